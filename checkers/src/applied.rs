@@ -13,6 +13,7 @@ pub const INSTALLED: &str = "installed";
 
 /// Whether a node's op with this `f` and value is about an index of a replicated log.
 pub fn has_index(f: &str, value: &Value) -> bool {
+    // With `through` or `pos`, the op counts the node's own deliveries instead, and its `index` is ignored.
     let is_positional =
         f == INSTALLED && value.get("through").is_some() || f == "deliver" && value.get("pos").is_some();
     ["deliver", INSTALLED, STATE].contains(&f) && value.get("index").is_some() && !is_positional

@@ -19,21 +19,24 @@ impl Census {
     /// Counts each role that has members. `processes` are all nodes that ever were, or might have become, members.
     pub fn of_roles(ledger: &Ledger, processes: &[Node]) -> Vec<Census> {
         let members = &ledger.members;
-        let census = |at: usize| {
-            let role = members.roles.get(at);
-            let nodes = processes.iter().filter(|node| members.role(**node) == at);
+        let census = |role_index: usize| {
+            let role = members.roles.get(role_index);
+            let nodes = processes.iter().filter(|node| members.role(**node) == role_index);
             let initial_size = nodes.clone().filter(|node| members.is_initial_member(**node)).count();
             let nodes = nodes.filter(|node| members.has(**node) || members.is_changing(**node));
             let size = nodes.clone().count();
+
             // A system that relies on a majority tolerates fewer faults once it has shrunk.
-            let shrunk = |faulty_max: usize| {
+            let limit_after_shrinking = |faulty_max: usize| {
                 if 2 * faulty_max < initial_size { faulty_max.min(size.saturating_sub(1) / 2) } else { faulty_max }
             };
             Census {
                 role: role.and_then(|role| role.name.clone()),
                 size,
                 faulty: nodes.copied().filter(|node| ledger.faulty(*node)).collect(),
-                allowed: role.map(|role| if size < initial_size { shrunk(role.faulty_max) } else { role.faulty_max }),
+                allowed: role.map(|role| {
+                    if size < initial_size { limit_after_shrinking(role.faulty_max) } else { role.faulty_max }
+                }),
             }
         };
         (0..members.roles.len().max(1)).map(census).filter(|census| census.size > 0).collect()

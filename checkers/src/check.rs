@@ -71,9 +71,11 @@ enum Groups {
     Seen,
 }
 
+/// Runs a custom checker on a history with this many ops.
 type Ask<'a> = Box<dyn FnOnce(&OwnChecker, u64) -> Option<Answer> + 'a>;
 
-/// Not generic, so the reader and this loop are compiled once, and with this package's optimisations.
+/// The body of [`check_with`]. It is not generic, so the reader and this loop are compiled once, and with this
+/// package's optimisations.
 fn check_boxed<'a>(
     open: &mut dyn FnMut() -> io::Result<Box<dyn Read + 'a>>,
     options: &Options,
@@ -82,25 +84,32 @@ fn check_boxed<'a>(
 ) -> Result<TypedVerdict, CheckError> {
     let mut reader = Reader::new(open().map_err(CheckError::Reopen)?);
     let first = reader.next().map_err(CheckError::History)?;
-    // An error in the options is not an error in the file.
-    let own = reader.header().and_then(|header| header.checker.as_ref());
-    let mut others = options.clone();
-    others.require.iter_mut().for_each(|names| names.retain(|name| own.is_none_or(|own| own.property != *name)));
-    Judge::new(None, &others).map_err(CheckError::Judge)?;
-    let is_own = own.is_some();
-    let unknown = |error: JudgeError| HistoryError { line: 1, offset: 0, what: ErrorKind::Line(error.to_string()) };
+    // Validate the options alone first, so that an unknown property in them is not blamed on the file. Only the file
+    // can name the property of its custom checker, so leave that out.
+    let custom = reader.header().and_then(|header| header.checker.as_ref());
+    let mut builtin_options = options.clone();
+    builtin_options
+        .require
+        .iter_mut()
+        .for_each(|names| names.retain(|name| custom.is_none_or(|custom| custom.property != *name)));
+    Judge::new(None, &builtin_options).map_err(CheckError::Judge)?;
+
+    let has_custom_checker = custom.is_some();
+    let as_header_error =
+        |error: JudgeError| HistoryError { line: 1, offset: 0, what: ErrorKind::Line(error.to_string()) };
     let judge = Judge::new(reader.header().cloned(), options);
-    let mut judge = judge.map_err(|error| CheckError::History(unknown(error)))?;
+    let mut judge = judge.map_err(|error| CheckError::History(as_header_error(error)))?;
     if groups == Groups::Seen {
         judge.expect_groups();
     }
 
+    // The first reading passes every op to the judge.
     if let Some(mut op) = first {
         let mut line = TransactionLine::default();
         let mut has_transactions = false;
         loop {
             if let Some(group) = reader.take_group() {
-                // Groups need all earlier ops, which the judge does not keep for other histories.
+                // The judge only keeps the ops about messages if it expects groups, so start over and tell it.
                 if !judge.expects_groups() {
                     drop((judge, reader));
                     return check_boxed(open, options, ask, Groups::Seen);
@@ -111,7 +120,7 @@ fn check_boxed<'a>(
             judge.op(&op, reader.names());
 
             // Transactions have a fast path of their own. Other histories don't pay for trying it.
-            has_transactions |= !is_own && matches!(&op.event, Event::Other(other) if other.f == TXN);
+            has_transactions |= !has_custom_checker && matches!(&op.event, Event::Other(other) if other.f == TXN);
             while has_transactions && reader.transaction(&mut line).map_err(CheckError::History)? {
                 judge.store_error(&line.op, || reader.last_error());
                 judge.transaction_line(&line, reader.names());
@@ -121,16 +130,19 @@ fn check_boxed<'a>(
             }
         }
     }
+
     if let Some(answer) = judge.custom_checker_to_ask().and_then(|checker| ask(checker, reader.lines())) {
         judge.answered(answer);
     }
     let tail = if reader.torn() { Tail::Torn } else { Tail::Whole };
     let names: Names = reader.names().clone();
     let mut findings = judge.finish(&names, tail);
+
+    // The second reading finds the ops that the witnesses cite.
     if findings.wants_more() {
-        let mut again = Reader::new(open().map_err(CheckError::Reopen)?);
+        let mut second_reader = Reader::new(open().map_err(CheckError::Reopen)?);
         while findings.wants_more()
-            && let Some(op) = again.next().map_err(CheckError::History)?
+            && let Some(op) = second_reader.next().map_err(CheckError::History)?
         {
             findings.locate(&op, &names);
         }

@@ -17,6 +17,7 @@ pub fn checksum(header: &Value) -> String {
     format!("{:016x}", hash.0)
 }
 
+/// An FNV-1a hash, to which each method adds the canonical JSON of its argument.
 struct Fnv(u64);
 
 impl Fnv {

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub use difference::DifferencePath;
-pub(crate) use rules::{Disagreement, Shape, differing_fields};
+pub(crate) use rules::{Disagreement, DisagreementKind, differing_fields};
 
 /// The name of the property.
 pub const PROPERTY: &str = "replicas-agree";
@@ -112,7 +112,9 @@ pub struct Comparison {
 /// The answers in one round, by the names of their nodes.
 #[derive(Debug)]
 pub(crate) struct Round {
+    /// When the round ended.
     pub time_ns: u64,
+    /// The copies of each node that answered.
     pub answers: BTreeMap<String, Arc<Parts>>,
     /// The error of each node on which the command failed.
     pub failed: BTreeMap<String, String>,
@@ -167,7 +169,8 @@ impl Comparison {
             return true;
         }
         let Some(window) = self.window() else { return false };
-        let has_timed_out = self.span_ns(0) >= self.within_ns.saturating_mul(2) && self.rounds.len() >= 2 * ROUNDS_MIN;
+        let has_timed_out =
+            self.time_since_round_ns(0) >= self.within_ns.saturating_mul(2) && self.rounds.len() >= 2 * ROUNDS_MIN;
         if has_timed_out {
             return true;
         }
@@ -181,7 +184,7 @@ impl Comparison {
 
         // Give up early if the command keeps failing on one node, and no other node is catching up.
         let keeps_failing = window[0].failed.keys().any(|node| window.iter().all(|round| round.has_failed(node)));
-        keeps_failing && violated.is_empty() && rules::is_quiet(window)
+        keeps_failing && violated.is_empty() && rules::is_nobody_catching_up(window)
     }
 
     /// Why the copies have not agreed, in words; `None` if they have.
@@ -202,20 +205,20 @@ impl Comparison {
 
     /// Whether two nodes have different states at the same position, for good.
     pub fn has_diverged(&self) -> bool {
-        self.disagreements().iter().any(|disagreement| disagreement.shape == Shape::Diverged)
+        self.disagreements().iter().any(|disagreement| disagreement.kind == DisagreementKind::Diverged)
     }
 
     /// Whether there is a violation other than that of a node at another position, which the next write may wake up.
     pub fn has_violation_without_lag(&self) -> bool {
         let Some(last) = self.rounds.last() else { return false };
-        self.disagreements().iter().any(|Disagreement { part, shape, nodes: [one, other] }| {
+        self.disagreements().iter().any(|Disagreement { part, kind, nodes: [one, other] }| {
             let position = |node: &str| last.copy(node, part).map(|copy| &copy.position);
-            *shape == Shape::Diverged || position(one) == position(other)
+            *kind == DisagreementKind::Diverged || position(one) == position(other)
         })
     }
 
     /// The violations, at most one for each part: two nodes that disagreed throughout the window, while neither was
-    /// catching up. The `shape` says how; `Diverged` means different states at the same position.
+    /// catching up. The `kind` says how; `Diverged` means different states at the same position.
     pub(crate) fn disagreements(&self) -> Vec<Disagreement> {
         let Some(window) = self.window() else { return Vec::new() };
         rules::disagreements(window, &self.disagreeing_parts())
@@ -245,22 +248,23 @@ impl Comparison {
     /// The fewest latest rounds that cover the time to agree.
     fn window(&self) -> Option<&[Round]> {
         let latest = self.rounds.len().checked_sub(ROUNDS_MIN)?;
-        let first = (0..=latest).rfind(|first| self.span_ns(*first) >= self.within_ns)?;
+        let first = (0..=latest).rfind(|first| self.time_since_round_ns(*first) >= self.within_ns)?;
         Some(&self.rounds[first..])
     }
 
     /// The time from the round with index `first` to the latest one.
-    fn span_ns(&self, first: usize) -> u64 {
+    fn time_since_round_ns(&self, first: usize) -> u64 {
         self.rounds.last().map_or(0, |last| last.time_ns.saturating_sub(self.rounds[first].time_ns))
     }
 
-    /// The parts that don't agree in the latest round, except those that are merely busy.
+    /// The parts that don't agree in the latest round, except those that keep changing on all holders.
     fn disagreeing_parts(&self) -> Vec<&str> {
         let Some(last) = self.rounds.last() else { return Vec::new() };
         let window = self.window().unwrap_or_default();
-        self.differing_parts(last).into_iter().filter(|part| !is_merely_busy(window, part)).collect()
+        self.differing_parts(last).into_iter().filter(|part| !is_changing_everywhere(window, part)).collect()
     }
 
+    /// The parts that don't agree in a round.
     fn differing_parts<'a>(&self, round: &'a Round) -> Vec<&'a str> {
         Vec::from_iter(round.parts().into_iter().filter(|part| !round.agrees(part)))
     }
@@ -268,7 +272,7 @@ impl Comparison {
 
 /// Whether a part is still changing on all its holders, and agreed in some round of the window. The copies of
 /// such a part are equal only by chance, so any round will do.
-fn is_merely_busy(window: &[Round], part: &str) -> bool {
+fn is_changing_everywhere(window: &[Round], part: &str) -> bool {
     let [.., previous, last] = window else { return false };
     let has_agreed = window.iter().any(|round| !round.holders(part).is_empty() && round.agrees(part));
     has_agreed
@@ -279,6 +283,7 @@ fn is_merely_busy(window: &[Round], part: &str) -> bool {
 }
 
 impl Round {
+    /// The names of all parts that any node holds.
     pub fn parts(&self) -> BTreeSet<&str> {
         self.answers.values().flat_map(|parts| parts.keys()).map(String::as_str).collect()
     }

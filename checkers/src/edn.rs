@@ -36,7 +36,8 @@ pub enum Dialect {
 /// A position in a text. After an error it is where the error was found.
 pub struct Parser<'a> {
     text: &'a [u8],
-    pub at: usize,
+    /// The index of the next byte.
+    pub position: usize,
     dialect: Dialect,
     /// By byte: its classes, [`BLANK`] and [`ENDS_WORD`], in this dialect.
     classes: &'static [u8; 256],
@@ -44,6 +45,7 @@ pub struct Parser<'a> {
     pub is_abridged: bool,
 }
 
+/// Builds the table of byte classes. Commas are white space, and in JSON so are colons.
 const fn classes(is_json: bool) -> [u8; 256] {
     let mut classes = [0; 256];
     let mut byte = 0;
@@ -72,17 +74,17 @@ pub fn key_text(key: &Value) -> String {
 impl<'a> Parser<'a> {
     pub fn new(text: &'a [u8], dialect: Dialect) -> Self {
         let classes = if dialect == Dialect::Edn { &const { classes(false) } } else { &const { classes(true) } };
-        Self { text, at: 0, dialect, classes, is_abridged: false }
+        Self { text, position: 0, dialect, classes, is_abridged: false }
     }
 
     /// Skips white space and comments, and returns the byte after them.
     #[inline(always)]
     pub fn peek(&mut self) -> Option<u8> {
-        let mut at = self.at;
+        let mut at = self.position;
         while self.text.get(at).is_some_and(|byte| self.classes[usize::from(*byte)] & BLANK != 0) {
             at += 1;
         }
-        self.at = at;
+        self.position = at;
         match *self.text.get(at)? {
             b';' if self.dialect == Dialect::Edn => self.skip_comments(),
             byte => Some(byte),
@@ -92,9 +94,12 @@ impl<'a> Parser<'a> {
     #[cold]
     fn skip_comments(&mut self) -> Option<u8> {
         loop {
-            match *self.text.get(self.at)? {
-                b';' => self.at = memchr::memchr(b'\n', self.rest()).map_or(self.text.len(), |end| self.at + end),
-                byte if self.classes[usize::from(byte)] & BLANK != 0 => self.at += 1,
+            match *self.text.get(self.position)? {
+                b';' => {
+                    self.position =
+                        memchr::memchr(b'\n', self.rest()).map_or(self.text.len(), |end| self.position + end)
+                }
+                byte if self.classes[usize::from(byte)] & BLANK != 0 => self.position += 1,
                 byte => return Some(byte),
             }
         }
@@ -112,7 +117,7 @@ impl<'a> Parser<'a> {
     #[cold]
     fn skip_discarded(&mut self, depth: usize) -> Result<Option<u8>, String> {
         while self.peek() == Some(b'#') && self.rest().starts_with(b"#_") {
-            self.at += 2;
+            self.position += 2;
             self.form(depth + 1)?;
         }
         Ok(self.peek())
@@ -120,7 +125,7 @@ impl<'a> Parser<'a> {
 
     /// The text that was not parsed yet.
     pub fn rest(&self) -> &'a [u8] {
-        &self.text[self.at..]
+        &self.text[self.position..]
     }
 
     /// Parses the next form. `depth` is how deeply it is nested, 0 at the top level.
@@ -128,11 +133,12 @@ impl<'a> Parser<'a> {
     pub fn form(&mut self, depth: usize) -> Result<Value, String> {
         match self.natural() {
             Some(number) => Ok(number.into()),
-            None => self.other_form(depth),
+            None => self.general_form(depth),
         }
     }
 
-    fn other_form(&mut self, depth: usize) -> Result<Value, String> {
+    /// Parses any form that the fast path for small natural numbers does not.
+    fn general_form(&mut self, depth: usize) -> Result<Value, String> {
         if depth > DEPTH_MAX {
             return Err("it is nested too deeply".to_owned());
         }
@@ -147,7 +153,7 @@ impl<'a> Parser<'a> {
             b'\\' if is_edn => self.character(),
             // Metadata is no part of a value.
             b'^' if is_edn => {
-                self.at += 1;
+                self.position += 1;
                 self.form(depth + 1)?;
                 self.form(depth + 1)
             }
@@ -161,7 +167,7 @@ impl<'a> Parser<'a> {
         depth: usize,
         mut entry: impl FnMut(&mut Self, Cow<'a, [u8]>) -> Result<(), String>,
     ) -> Result<(), String> {
-        self.at += 1;
+        self.position += 1;
         loop {
             let key = match self.peek_form(depth)? {
                 Some(b'}') => break,
@@ -177,7 +183,7 @@ impl<'a> Parser<'a> {
             }
             entry(self, key)?;
         }
-        self.at += 1;
+        self.position += 1;
         Ok(())
     }
 
@@ -189,6 +195,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
+    /// Parses a map. `namespace` is the prefix for its keys in `#:namespace{...}`.
     fn map(&mut self, depth: usize, namespace: Option<&str>) -> Result<Value, String> {
         let mut map = Map::new();
         self.entries(depth, |parser, key| {
@@ -203,26 +210,28 @@ impl<'a> Parser<'a> {
         Ok(Value::Object(map))
     }
 
+    /// Parses the items from an opening bracket up to the bracket `end`.
     fn list(&mut self, end: u8, depth: usize) -> Result<Vec<Value>, String> {
-        self.at += 1;
+        self.position += 1;
         let mut items = Vec::new();
         while self.peek_form(depth)? != Some(end) {
             match self.natural() {
                 Some(number) => items.push(number.into()),
-                None => items.push(self.other_form(depth + 1)?),
+                None => items.push(self.general_form(depth + 1)?),
             }
         }
-        self.at += 1;
+        self.position += 1;
         Ok(items)
     }
 
     /// A form that begins with `#`.
     fn dispatch_form(&mut self, depth: usize) -> Result<Value, String> {
-        self.at += 1;
+        self.position += 1;
         match self.rest().first().ok_or("it ends unexpectedly")? {
             b'{' => self.list(b'}', depth).map(set),
             b'"' => self.pattern(),
             b'<' => self.unreadable(),
+            // `##Inf` and `#'name` become strings.
             b'#' | b'\'' => self.word().map(|word| Value::String(format!("#{word}"))),
             b'(' => self.form(depth + 1),
             b':' => {
@@ -240,6 +249,7 @@ impl<'a> Parser<'a> {
     }
 }
 
+/// Represents a set as an object whose items are sorted.
 fn set(mut items: Vec<Value>) -> Value {
     items.sort_by_cached_key(|item| item.as_i64().ok_or_else(|| identity(item)));
     Value::Object(Map::from_iter([(SET.to_owned(), Value::Array(items))]))

@@ -1,18 +1,20 @@
 //! Excerpts of a file for error messages: short, and safe to print on a terminal.
 
 /// How many characters to show. With "..." and a full stop they fit into 80 columns.
-const SHOWN: usize = 75;
+const MAX_CHARS: usize = 75;
 /// How many characters of a serde_json message to show on each side of a cut.
-const SIDE: usize = 100;
+const CHARS_PER_SIDE: usize = 100;
 
 /// The beginning of these bytes. Control characters and invalid UTF-8 are escaped, and no escape is cut.
 pub fn excerpt(bytes: &[u8]) -> String {
     // A character has at most four bytes, so we never show more than this.
     let mut text = String::new();
     let mut shown = 0;
-    for piece in without_half_character(&bytes[..bytes.len().min(4 * SHOWN + 4)]).utf8_chunks().flat_map(pieces) {
+    for piece in
+        without_half_character(&bytes[..bytes.len().min(4 * MAX_CHARS + 4)]).utf8_chunks().flat_map(escaped_chars)
+    {
         shown += piece.chars().count();
-        if shown > SHOWN {
+        if shown > MAX_CHARS {
             return text + "...";
         }
         text.push_str(&piece);
@@ -21,7 +23,7 @@ pub fn excerpt(bytes: &[u8]) -> String {
 }
 
 /// The characters of a chunk, each as it is shown.
-fn pieces(chunk: std::str::Utf8Chunk<'_>) -> impl Iterator<Item = String> {
+fn escaped_chars(chunk: std::str::Utf8Chunk<'_>) -> impl Iterator<Item = String> {
     let valid = chunk.valid().chars().map(|c| escaped(c).collect());
     valid.chain(chunk.invalid().iter().map(|byte| format!("\\x{byte:02x}")))
 }
@@ -29,11 +31,11 @@ fn pieces(chunk: std::str::Utf8Chunk<'_>) -> impl Iterator<Item = String> {
 /// The beginning and the end of a message, which quotes the input and then says what was expected.
 pub fn abridged(message: &str) -> String {
     let text: Vec<char> = message.chars().flat_map(escaped).collect();
-    if text.len() <= 2 * SIDE {
+    if text.len() <= 2 * CHARS_PER_SIDE {
         return text.into_iter().collect();
     }
-    let begin = &text[..SIDE];
-    let end = &text[text.len() - SIDE..];
+    let begin = &text[..CHARS_PER_SIDE];
+    let end = &text[text.len() - CHARS_PER_SIDE..];
     begin.iter().chain(&['.', '.', '.']).chain(end).collect()
 }
 
@@ -47,8 +49,9 @@ fn without_half_character(bytes: &[u8]) -> &[u8] {
 
 /// A character, or its escape if it is a control character or changes the text direction.
 fn escaped(c: char) -> impl Iterator<Item = char> {
-    let marks = matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}');
-    let hidden = c.is_control() || marks;
+    let is_direction_mark =
+        matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}');
+    let hidden = c.is_control() || is_direction_mark;
     let (plain, escape) = if hidden { (None, Some(c.escape_default())) } else { (Some(c), None) };
     plain.into_iter().chain(escape.into_iter().flatten())
 }
@@ -65,8 +68,8 @@ mod tests {
 
     #[test]
     fn a_cut_goes_round_a_character() {
-        let text = "x".repeat(SHOWN - 1) + "\u{e9}\u{e9}";
-        assert_eq!(excerpt(text.as_bytes()), "x".repeat(SHOWN - 1) + "\u{e9}...");
+        let text = "x".repeat(MAX_CHARS - 1) + "\u{e9}\u{e9}";
+        assert_eq!(excerpt(text.as_bytes()), "x".repeat(MAX_CHARS - 1) + "\u{e9}...");
     }
 
     #[test]

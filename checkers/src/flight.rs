@@ -1,4 +1,7 @@
-//! A table of the messages in flight: one number per node for each message that some node has not delivered yet.
+//! Scratch space for the order checkers: a row with one `u32` per node, for each message that is still in flight.
+//!
+//! The checker of causal order stores the message's vector clock in its row. The checker of total order stores the
+//! position at which each node delivered it. Neither needs the row once the message has arrived everywhere.
 //!
 //! A message gets a row when the history first mentions it, and loses it once every node that can still deliver it has
 //! done so. So a message takes 4 bytes per node while it is in flight, and 4 bytes afterwards. (If the history does not
@@ -10,48 +13,48 @@ use crate::ledger::Ledger;
 use crate::ledger::messages::Id;
 use crate::op::Node;
 
-/// No row.
-const FREE: u32 = u32::MAX;
-/// From this many rows on, look for rows that can be freed.
-const SWEEP_MIN: usize = 4_096;
+/// Marks a message that has no row.
+const NO_ROW: u32 = u32::MAX;
+/// With fewer rows in use than this, a sweep is not worth its time.
+const MIN_ROWS_TO_SWEEP: usize = 4_096;
 
-/// One row per message in flight, with one number per node.
+/// One row per message in flight, with a column for each node. The caller decides what the values mean.
 #[derive(Default)]
-pub struct Flight {
-    /// How many numbers a row has.
+pub struct InFlightTable {
+    /// The number of columns: the highest node index so far, plus one.
     width: usize,
-    /// By message: the index of its row. A sliding window would thrash on a history that has one node's log after the
-    /// other.
-    rows: Vec<u32>,
-    /// By row: the message that had it last.
-    owners: Vec<Id>,
-    /// By row: how many nodes have delivered the message, then its numbers. Both are read together, so they lie
-    /// together.
+    /// By message id: the index of its row, or [`NO_ROW`]. This covers all ids rather than a window of recent ones,
+    /// because a history may have the whole log of one node before that of the next.
+    row_of_message: Vec<u32>,
+    /// By row: the message that uses it, or used it last.
+    message_of_row: Vec<Id>,
+    /// All rows, back to back. Each has `width + 1` cells: how many nodes have delivered the message, then the columns.
+    /// The count is stored there because it is read with them.
     cells: Vec<u32>,
     /// How many rows there are, in use or not.
-    count: usize,
+    row_count: usize,
     /// The rows that are not in use, longest unused first, so that rows are reused in the order of the messages.
-    vacant: VecDeque<u32>,
+    free_rows: VecDeque<u32>,
     /// The next sweep happens when this many rows are in use.
-    sweep_at: usize,
+    rows_at_next_sweep: usize,
 }
 
-impl Flight {
+impl InFlightTable {
     /// The row of a message, if it is in flight.
     #[inline]
     pub fn get(&self, id: Id) -> Option<&[u32]> {
-        let first = self.first_cell(id)?;
-        Some(&self.cells[first + 1..][..self.width])
+        let offset = self.row_offset(id)?;
+        Some(&self.cells[offset + 1..][..self.width])
     }
 
     /// The row of a message, mutable, if it is in flight.
     #[inline]
     pub fn get_mut(&mut self, id: Id) -> Option<&mut [u32]> {
-        let first = self.first_cell(id)?;
-        Some(&mut self.cells[first + 1..][..self.width])
+        let offset = self.row_offset(id)?;
+        Some(&mut self.cells[offset + 1..][..self.width])
     }
 
-    /// How many numbers a row has.
+    /// The number of columns in each row.
     pub fn width(&self) -> usize {
         self.width
     }
@@ -59,39 +62,46 @@ impl Flight {
     /// Adds a row of zeros for a message that has none, wide enough for this node.
     pub fn add(&mut self, ledger: &Ledger, id: Id, node: Node) {
         self.widen(node.at() + 1);
-        if self.first_cell(id).is_some() {
+        if self.row_offset(id).is_some() {
             return;
         }
         self.sweep(ledger);
+
         let at = id.at();
-        if at >= self.rows.len() {
-            self.rows.resize(at + 1, FREE);
+        if at >= self.row_of_message.len() {
+            self.row_of_message.resize(at + 1, NO_ROW);
         }
-        let row = self.vacant.pop_front().unwrap_or_else(|| {
-            self.count += 1;
-            self.owners.push(id);
-            self.cells.resize(self.count * (self.width + 1), 0);
-            self.count as u32 - 1
+
+        // Reuse a free row, or else append one.
+        let row = self.free_rows.pop_front().unwrap_or_else(|| {
+            self.row_count += 1;
+            self.message_of_row.push(id);
+            self.cells.resize(self.row_count * (self.width + 1), 0);
+            self.row_count as u32 - 1
         });
+
         let cells = &mut self.cells[row as usize * (self.width + 1)..][..self.width + 1];
         cells.fill(0);
-        self.rows[at] = row;
-        self.owners[row as usize] = id;
+        self.row_of_message[at] = row;
+        self.message_of_row[row as usize] = id;
     }
 
     /// Counts a delivery of a message, without freeing its row.
     pub fn count_delivery(&mut self, id: Id) {
-        if let Some(first) = self.first_cell(id) {
-            self.cells[first] += 1;
+        if let Some(offset) = self.row_offset(id) {
+            self.cells[offset] += 1;
         }
     }
 
     /// Counts a delivery of a message, and frees its row once all nodes have delivered it.
     #[inline]
     pub fn delivered(&mut self, ledger: &Ledger, id: Id) {
-        let Some(first) = self.first_cell(id) else { return };
-        self.cells[first] += 1;
-        if self.cells[first] as usize >= ledger.remaining_receivers() && ledger.is_everywhere(id) {
+        let Some(offset) = self.row_offset(id) else { return };
+        self.cells[offset] += 1;
+
+        // The count is a cheap first test. It may include repeats and nodes that have gone since, so the ledger
+        // decides.
+        if self.cells[offset] as usize >= ledger.remaining_receivers() && ledger.is_everywhere(id) {
             self.free(id);
         }
     }
@@ -101,8 +111,9 @@ impl Flight {
         if width <= self.width {
             return;
         }
-        let mut cells = Vec::with_capacity(self.count * (width + 1));
-        for row in 0..self.count {
+
+        let mut cells = Vec::with_capacity(self.row_count * (width + 1));
+        for row in 0..self.row_count {
             cells.extend_from_slice(&self.cells[row * (self.width + 1)..][..self.width + 1]);
             cells.resize((row + 1) * (width + 1), 0);
         }
@@ -110,47 +121,52 @@ impl Flight {
         self.width = width;
     }
 
-    /// Where the row of a message begins.
+    /// The index in `cells` of a message's delivery count, which its columns follow.
     #[inline]
-    fn first_cell(&self, id: Id) -> Option<usize> {
-        let row = *self.rows.get(id.at())?;
-        (row != FREE).then(|| row as usize * (self.width + 1))
+    fn row_offset(&self, id: Id) -> Option<usize> {
+        let row = *self.row_of_message.get(id.at())?;
+        (row != NO_ROW).then(|| row as usize * (self.width + 1))
     }
 
+    /// Makes the row of a message available for reuse.
     fn free(&mut self, id: Id) {
-        self.vacant.push_back(std::mem::replace(&mut self.rows[id.at()], FREE));
+        self.free_rows.push_back(std::mem::replace(&mut self.row_of_message[id.at()], NO_ROW));
     }
 
-    /// Frees the rows of messages that only departed nodes had not delivered.
+    /// Frees the rows that no further delivery will free, because the only nodes that lack their message have crashed
+    /// or left. Does nothing until enough rows are in use.
     fn sweep(&mut self, ledger: &Ledger) {
-        let used = self.count - self.vacant.len();
-        if used < self.sweep_at.max(SWEEP_MIN) {
+        let rows_in_use = self.row_count - self.free_rows.len();
+        if rows_in_use < self.rows_at_next_sweep.max(MIN_ROWS_TO_SWEEP) {
             return;
         }
-        for row in 0..self.count {
-            let id = self.owners[row];
-            if self.rows[id.at()] != FREE && ledger.is_everywhere(id) {
+
+        for row in 0..self.row_count {
+            let id = self.message_of_row[row];
+            if self.row_of_message[id.at()] != NO_ROW && ledger.is_everywhere(id) {
                 self.free(id);
             }
         }
-        self.sweep_at = (2 * (self.count - self.vacant.len())).max(self.count);
+
+        // Wait until the rows in use have doubled, so that sweeps take amortized constant time.
+        self.rows_at_next_sweep = (2 * (self.row_count - self.free_rows.len())).max(self.row_count);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Flight, SWEEP_MIN};
+    use super::{InFlightTable, MIN_ROWS_TO_SWEEP};
     use crate::header::{Acknowledges, Crashes};
     use crate::ledger::Ledger;
     use crate::ledger::messages::Id;
     use crate::op::Node;
 
     /// A ledger of three nodes, with this many messages from the first one and their rows.
-    fn sent(count: usize) -> (Ledger, Flight, Vec<Id>) {
+    fn sent(row_count: usize) -> (Ledger, InFlightTable, Vec<Id>) {
         let mut ledger = Ledger::new(Crashes::Stop, Acknowledges::Taken);
-        let mut flight = Flight::default();
+        let mut flight = InFlightTable::default();
         ledger.size = Some(3);
-        let ids = (0..count as u64).map(|number| {
+        let ids = (0..row_count as u64).map(|number| {
             let id = ledger.broadcast(Node(0), number).expect("each is news");
             flight.add(&ledger, id, Node(2));
             id
@@ -159,7 +175,7 @@ mod tests {
         (ledger, flight, ids)
     }
 
-    fn deliver(ledger: &mut Ledger, flight: &mut Flight, node: Node, id: Id) {
+    fn deliver(ledger: &mut Ledger, flight: &mut InFlightTable, node: Node, id: Id) {
         ledger.nodes.deliver(node, id);
         flight.delivered(ledger, id);
     }
@@ -177,8 +193,8 @@ mod tests {
 
     #[test]
     fn rows_go_in_the_end_where_only_nodes_are_lacking_that_are_gone() {
-        let (mut ledger, mut flight, ids) = sent(SWEEP_MIN);
-        let next = |ledger: &mut Ledger, flight: &mut Flight, number: usize| {
+        let (mut ledger, mut flight, ids) = sent(MIN_ROWS_TO_SWEEP);
+        let next = |ledger: &mut Ledger, flight: &mut InFlightTable, number: usize| {
             let id = ledger.broadcast(Node(0), number as u64).expect("each is news");
             flight.add(ledger, id, Node(0));
         };
@@ -187,13 +203,13 @@ mod tests {
             deliver(&mut ledger, &mut flight, Node(1), *id);
         }
         deliver(&mut ledger, &mut flight, Node(2), ids[1]);
-        next(&mut ledger, &mut flight, SWEEP_MIN);
+        next(&mut ledger, &mut flight, MIN_ROWS_TO_SWEEP);
         ledger.nodes.leave(Node(2));
         assert!(flight.get(ids[2]).is_some());
-        next(&mut ledger, &mut flight, SWEEP_MIN + 1);
+        next(&mut ledger, &mut flight, MIN_ROWS_TO_SWEEP + 1);
         assert!(flight.get(ids[0]).is_some(), "nobody has it");
         assert!(ids[1..].iter().all(|id| flight.get(*id).is_none()));
         // Only the first message and the last two still have rows.
-        assert_eq!((flight.count, flight.vacant.len()), (SWEEP_MIN, SWEEP_MIN - 3));
+        assert_eq!((flight.row_count, flight.free_rows.len()), (MIN_ROWS_TO_SWEEP, MIN_ROWS_TO_SWEEP - 3));
     }
 }

@@ -136,7 +136,7 @@ pub fn import<R: Read>(
             let (candidate, setup) = first_pass.choose(settings)?;
 
             // The initial value is a guess, but a concurrent write may explain that value too.
-            if setup.guess.is_some()
+            if setup.initial_value_doubt.is_some()
                 && setup.promises == ["linearizable"]
                 && let Some((text, imported)) = convert_with_empty_registers(&mut open, syntax, settings)?
             {

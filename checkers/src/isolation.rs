@@ -42,13 +42,17 @@ pub fn is_level(property: &str) -> bool {
     Level::named(property).is_some()
 }
 
-/// The transactions of a witness that is a cycle, in its order; otherwise none. The fact of each step is the edge to
-/// the next one, and its bar `is_wrong` if that edge is a missed write (rw). The other steps of clients are evidence
-/// for the edges.
+/// The transactions of a witness in the order of their cycle, each as its step and its bar. Empty if the witness is not
+/// a cycle.
+///
+/// The fact of each step describes the edge to the next one, and its bar `is_wrong` if that edge is a missed write
+/// (rw). The witness's other steps of clients are evidence for the edges.
 pub fn cycle(witness: &Witness) -> Vec<(&Step, &Bar)> {
     let transactions = witness.steps.iter().filter(|step| matches!(step.actor(), Actor::Client(_)));
-    let bar = |name: String| witness.bars.iter().find(|bar| bar.what == name);
-    let members = transactions.enumerate().map_while(|(at, step)| Some((step, bar(witness::name(at))?)));
+    let bar_named = |name: String| witness.bars.iter().find(|bar_named| bar_named.what == name);
+
+    // The members of the cycle come first, and only they have bars, which are named T1, T2 and so on.
+    let members = transactions.enumerate().map_while(|(index, step)| Some((step, bar_named(witness::name(index))?)));
     if anomalies::is_cycle(&witness.shape) { members.collect() } else { Vec::new() }
 }
 

@@ -1,5 +1,8 @@
 //! The judge: reads a history once, op by op, and drives every checker on the way.
 //!
+//! This file has its state, dispatches the ops, and handles broadcasts and deliveries. Each other kind of op has a
+//! submodule that adds methods to [`Judge`].
+//!
 //! It records the facts in the ledger (`ledger.rs`). It holds each delivery back until the position of its message is
 //! known (`judge/hold_back.rs`), and stops at the `drained` line. At the end every checker returns its finding, and
 //! `judge/outcome.rs` compares the findings with the promises. If there is a violation, a second reading finds the
@@ -53,7 +56,7 @@ use crate::orders::Orders;
 use crate::properties::availability::ALL_PPM;
 use crate::properties::durability;
 use crate::properties::payloads::DamagedDeliveries;
-use crate::property::{Close, Delivery, ReportContent};
+use crate::property::{Delivery, ReportContent, RunEnd};
 use crate::statistics::Availability;
 use crate::table::{CHECKERS, Checker};
 use crate::verdict::Counts;
@@ -76,35 +79,43 @@ pub enum Tail {
 /// Reads a history once, op by op, and drives every checker on the way.
 pub struct Judge {
     header: Option<Header>,
+    /// The properties that the system promises, each with the condition under which it does.
     promises: BTreeMap<String, Condition>,
     fifo_gaps: FifoGaps,
+    /// The share of requests that have to succeed, in millionths.
     availability_ppm: u32,
     /// All requests of clients.
     requests: Availability,
     ledger: Ledger,
+    /// The comparison of the nodes' delivery orders, which the checkers of total order share.
     orders: Orders,
+    /// The lines that wait for the broadcast of a message.
     hold_back: HoldBack,
-    damaged: DamagedDeliveries,
+    /// The deliveries with a corrupt payload.
+    damaged_deliveries: DamagedDeliveries,
     checkers: CheckerSet,
     /// The user's program that judges all requests, if there is one.
     custom_checker: Option<CustomChecker>,
+    /// A second judge, if faulty nodes come back after the heal. It checks the history up to that moment.
     before_return: before_return::BeforeReturn,
     /// The ops about messages, if they are judged group by group in the end.
     recording: Option<Box<groups::Recording>>,
     /// In the judge of one group, which gets no fault ops: whether a fault has affected a message of that group.
     is_group_disturbed: bool,
+    /// The totals that the verdict shows.
     counts: Counts,
     /// Requests that have completed in any way.
-    completed: u64,
+    completed_requests: u64,
     /// The highest position that any snapshot covers. A delivery up to here may reveal what a waiting snapshot holds.
     highest_snapshot_position: u64,
     /// Set by the `drained` line, after which nothing counts.
-    close: Option<Close>,
+    close: Option<RunEnd>,
     /// The current line.
     last: Moment,
     /// Why the run was interrupted, if it was.
     interrupted: Option<String>,
-    limits: evidence::Limits,
+    /// What makes the history weaker evidence than usual.
+    limits: evidence::EvidenceLimits,
     /// An assumption that the importer of another tool's history had to make. With one, only a violation is certain.
     import_assumption: Option<String>,
     /// Whether the harness ended the run because the host was too busy, or at one of its own limits. Missing events
@@ -118,8 +129,8 @@ pub struct Judge {
     tracks_service: bool,
     /// Whether the error texts of requests are kept for witnesses. Set at the heal, or at the first disk fault.
     keeps_errors: bool,
-    /// The error text of the next op.
-    error: Option<String>,
+    /// The error text of the op that comes next, which the reader passes separately.
+    next_error: Option<String>,
 }
 
 impl Judge {
@@ -130,6 +141,7 @@ impl Judge {
         Ok(Self::with_checkers(CHECKERS, header, promises, &options))
     }
 
+    /// Creates a judge that runs only these checkers.
     fn with_checkers<'t>(
         table: impl IntoIterator<Item = &'t Checker>,
         header: Option<Header>,
@@ -140,7 +152,8 @@ impl Judge {
         let fifo_gaps = options.fifo_gaps.unwrap_or_default();
         let checkers = CheckerSet::new(table.into_iter().map(|checker| (checker.start)(fifo_gaps)).collect());
 
-        let (crashes, ok) = header.as_ref().map_or_else(Default::default, |h| (h.crashes, h.ok));
+        // The header gives the failure model, and what the `ok` of a broadcast request promises.
+        let (crashes, ok) = header.as_ref().map_or_else(Default::default, |header| (header.crashes, header.ok));
         let mut ledger = Ledger::new(crashes, ok);
         if let Some(header) = &header {
             ledger.set_members(Members::new(header), header.nodes.len());
@@ -156,7 +169,7 @@ impl Judge {
         Judge {
             tracks_service: header.as_ref().is_some_and(|header| header.settle_us.is_some()),
             keeps_errors: false,
-            error: None,
+            next_error: None,
             before_return: Default::default(),
             custom_checker: header.as_ref().and_then(|header| header.checker.clone()).map(CustomChecker::new),
             header,
@@ -167,17 +180,20 @@ impl Judge {
             ledger,
             orders: Orders::default(),
             hold_back: HoldBack::default(),
-            damaged: DamagedDeliveries::default(),
+            damaged_deliveries: DamagedDeliveries::default(),
             checkers,
             recording: None,
             is_group_disturbed: false,
             counts: Counts::default(),
-            completed: 0,
+            completed_requests: 0,
             highest_snapshot_position: 0,
             close: None,
             last: Moment { index: 0, time: 0 },
             interrupted: None,
-            limits: evidence::Limits { is_required: options.require.is_some(), ..Default::default() },
+            limits: evidence::EvidenceLimits {
+                are_properties_required: options.require.is_some(),
+                ..Default::default()
+            },
             import_assumption: None,
             was_ended_by_harness: false,
             is_temblor_run: false,
@@ -193,6 +209,7 @@ impl Judge {
             recording.add(op, names);
         }
 
+        // A node that joins under the name of an earlier one has a new identity, so its ops are translated.
         match self.ledger.members.renamed() {
             None => self.dispatch(op, names),
             Some(names) => self.dispatch(&self.ledger.members.translated(op), &names),
@@ -208,23 +225,25 @@ impl Judge {
 
     /// Dispatches an op, once a node that has rejoined has been mapped to its new identity.
     fn dispatch(&mut self, op: &Op, names: &Names) {
-        if !self.count(op, names) {
+        if !self.observe_op(op, names) {
             return;
         }
 
+        // Each handler in a guard returns whether the op was of its kind, so the first one that fits takes it.
         match (op.process, &op.event) {
             (Process::Client(_), Event::Request { node, message }) if node.at() < MAX_NODES => {
-                self.request(op.kind, *node, *message);
+                self.broadcast_request(op.kind, *node, *message);
             }
-            (Process::Client(client), _) if self.register(op, client) => {}
+            (Process::Client(client), _) if self.numeric_register_request(op, client) => {}
             (Process::Client(client), Event::Other(other)) if self.custom_request(op, client, other, names) => {}
             (Process::Client(client), Event::Other(other)) if other.f == TXN => {
                 self.transaction(op, client, &other.value, names);
             }
-            (Process::Client(client), _) if self.wanted_request(op, client, names) => {}
-            (Process::Client(client), Event::Other(other)) if self.other_register(op, client, other, names) => {}
-            (Process::Client(client), Event::Other(other)) => self.recorded_request(op, client, other, names),
+            (Process::Client(client), _) if self.request_for_checkers(op, client, names) => {}
+            (Process::Client(client), Event::Other(other)) if self.json_register_request(op, client, other, names) => {}
+            (Process::Client(client), Event::Other(other)) => self.request_for_ledger(op, client, other, names),
             (Process::Node(node), event) if node.at() < MAX_NODES => self.node_op(node, event, op, names),
+            // The op is of a node beyond `MAX_NODES`.
             (Process::Node(_) | Process::Client(_), event) => {
                 self.limits.has_too_many_nodes = true;
                 if let Event::Broadcast(message) | Event::Request { message, .. } = event {
@@ -232,16 +251,17 @@ impl Judge {
                 }
             }
             (Process::Nemesis, Event::Other(other)) => {
-                self.nemesis(op, other, names);
+                self.nemesis_op(op, other, names);
                 self.recount_majority(names);
             }
             _ => {}
         }
     }
 
-    /// Does the bookkeeping that all ops share. Returns whether the op needs further handling.
+    /// Does the bookkeeping that all ops share. Returns whether the op needs further handling, which it doesn't after
+    /// the `drained` line, or if it is part of a test command's execution.
     #[inline]
-    fn count(&mut self, op: &Op, names: &Names) -> bool {
+    fn observe_op(&mut self, op: &Op, names: &Names) -> bool {
         self.counts.ops += 1;
         if self.close.is_some() {
             return false;
@@ -250,7 +270,7 @@ impl Judge {
         self.last = Moment::of(op);
         self.ledger.faults.fault_free.tick(op.time, self.ledger.messages.len());
         if let Process::Client(client) = op.process {
-            if self.execution(op, client, names) {
+            if self.record_execution(op, client, names) {
                 return false;
             }
             let reply = self.ledger.service.record(op, client, names);
@@ -268,6 +288,8 @@ impl Judge {
         if self.close.is_none() {
             self.release_all(None);
         }
+
+        // An empty majority ends the last period in which one had to serve.
         if let Some(bound_ns) = self.ledger.serves_within_ns() {
             self.ledger.majorities.set(Default::default(), self.last, &self.ledger.open_requests, bound_ns);
         }
@@ -275,15 +297,17 @@ impl Judge {
 
         let processes = self.processes(names);
         let names = &*self.ledger.members.with_successors(names);
+
+        // A node and the successors that took its name count as one.
         let crashed = processes.iter().filter(|node| self.ledger.nodes.get(**node).crashes > 0);
         let crashed = BTreeSet::from_iter(crashed.map(|node| self.ledger.members.first(*node)));
         self.counts.crashed = crashed.len() as u64;
         self.limits.has_too_many_nodes |= names.len() > MAX_NODES;
 
         // A history without a header, which only records what clients saw, needs no `drained` line either.
-        let is_bare =
+        let needs_no_drained_line =
             self.header.is_none() && self.counts.deliveries == 0 && !self.promises.contains_key("no-creation");
-        self.counts.cut_short = self.close.is_none() && !is_bare || tail == Tail::Torn;
+        self.counts.cut_short = self.close.is_none() && !needs_no_drained_line || tail == Tail::Torn;
         self.counts.indeterminate = self.counts.invoked.saturating_sub(self.counts.acknowledged + self.counts.failed);
         self.counts.bites = self.ledger.faults.effects.by_class.clone();
 
@@ -291,14 +315,14 @@ impl Judge {
     }
 
     /// Records a client's request for a broadcast, or its completion.
-    fn request(&mut self, kind: Kind, node: Node, message: Message) {
+    fn broadcast_request(&mut self, kind: Kind, node: Node, message: Message) {
         self.record_readable(kind, node, message);
         match kind {
             Kind::Invoke => {
                 self.counts.invoked += 1;
                 self.ledger.recovery.asked(message, self.last.time);
                 self.ledger.record_request(node, message, self.last);
-                self.release(message);
+                self.release_waiting_for(message);
                 return;
             }
             Kind::Ok => {
@@ -313,7 +337,7 @@ impl Judge {
             }
             Kind::Info => {}
         }
-        self.completed += 1;
+        self.completed_requests += 1;
     }
 
     /// Handles an op that a node reports.
@@ -322,8 +346,10 @@ impl Judge {
             return;
         }
         match event {
+            // Ignore the messages of nodes that serve no clients, and all messages once the hold-back queues have
+            // overflowed.
             Event::Deliver { .. } | Event::Broadcast(_)
-                if !self.ledger.members.serves(node) || self.limits.has_overflowed => {}
+                if !self.ledger.members.serves(node) || self.limits.has_dropped_deliveries => {}
             Event::Deliver { message, pos } => {
                 // Each group counts its own positions.
                 let position = if self.expects_groups() { None } else { pos.map(|pos| u64::from(pos.get())) };
@@ -339,7 +365,7 @@ impl Judge {
                 self.start(node);
                 // A caller may pass no names. Then no fault can refer to this node.
                 if node.at() < names.len() {
-                    self.ledger.faults.started(names.name(node), *incarnation, self.position());
+                    self.ledger.faults.started(names.name(node), *incarnation, self.read_position());
                 }
                 self.recount_majority(names);
             }
@@ -347,7 +373,7 @@ impl Judge {
                 self.ledger.record_leader(node, *term);
                 self.report(node, ReportContent::Leads(*term));
             }
-            Event::Other(other) => self.other(node, other, names),
+            Event::Other(other) => self.other_node_op(node, other, names),
             // Only clients send requests.
             Event::Request { .. } | Event::Unavailable { .. } => return,
             Event::Read { .. } | Event::Write { .. } | Event::Cas { .. } => return,
@@ -355,21 +381,22 @@ impl Judge {
         self.ledger.nodes.get_mut(node).seen = true;
     }
 
+    /// Records a node's report of a broadcast, and passes it to the checkers or holds it back.
     fn broadcast(&mut self, node: Node, message: Message) {
         self.counts.broadcasts += 1;
         let Some(id) = self.ledger.broadcast(node, message) else { return };
         self.ledger.logs.record(node, self.last, EventKind::Broadcast(id));
-        if self.hold_back.holds(node) {
+        if self.hold_back.has_waiting_lines(node) {
             self.hold_back.push(node, WaitingLine::Broadcast(id));
         } else {
-            self.pass_broadcast(node, id);
-            self.release(message);
+            self.pass_broadcast_to_checkers(node, id);
+            self.release_waiting_for(message);
         }
     }
 
     /// Passes a broadcast to the checkers, in the node's own order.
-    fn pass_broadcast(&mut self, node: Node, id: Id) {
-        self.ledger.messages.get_mut(id).mark(MessageFlag::Judged);
+    fn pass_broadcast_to_checkers(&mut self, node: Node, id: Id) {
+        self.ledger.messages.get_mut(id).mark(MessageFlag::PositionFinal);
         if self.ledger.logs.has_deliveries {
             self.ledger.logs.gaps.broadcast(node, id);
         }
@@ -381,12 +408,12 @@ impl Judge {
     fn delivery(&mut self, node: Node, message: Message) {
         self.counts.deliveries += 1;
         self.time_recovery(node, message);
-        if self.hold_back.holds(node) {
-            return self.hold(node, message);
+        if self.hold_back.has_waiting_lines(node) {
+            return self.hold_delivery(node, message);
         }
         match self.ledger.messages.find(message) {
-            Some(id) if self.ledger.has_final_position(id) => self.pass(node, id, self.last),
-            _ => self.hold(node, message),
+            Some(id) if self.ledger.has_final_position(id) => self.pass_delivery_to_checkers(node, id, self.last),
+            _ => self.hold_delivery(node, message),
         }
     }
 
@@ -394,10 +421,11 @@ impl Judge {
     #[inline]
     fn time_recovery(&mut self, node: Node, message: Message) {
         if !self.ledger.recovery.is_idle() {
-            let up = self.ledger.nodes.iter().filter(|(_, state)| state.down.is_none() && !state.unhealed);
+            let up_nodes =
+                self.ledger.nodes.iter().filter(|(_, state)| state.down.is_none() && !state.left_out_by_heal);
             let members = &self.ledger.members;
-            let up = up.map(|(node, _)| node).filter(|node| members.has(*node) && members.serves(*node));
-            self.ledger.recovery.delivered(message, node, self.last.time, up);
+            let up_nodes = up_nodes.map(|(node, _)| node).filter(|node| members.has(*node) && members.serves(*node));
+            self.ledger.recovery.delivered(message, node, self.last.time, up_nodes);
         }
     }
 
@@ -409,32 +437,38 @@ impl Judge {
         }
         self.ledger.tenures.end_incarnation(node, self.last);
         self.ledger.lose_volatile_state(node, self.last);
-        if self.hold_back.holds(node) {
+        if self.hold_back.has_waiting_lines(node) {
             self.hold_back.push(node, WaitingLine::Restart);
         } else {
-            self.restart(node);
+            self.pass_restart_to_checkers(node);
         }
     }
 
     /// Passes a delivery to the checkers, in the node's own order, once the position of its message is known.
     #[inline]
-    fn pass(&mut self, node: Node, id: Id, at: Moment) {
+    fn pass_delivery_to_checkers(&mut self, node: Node, id: Id, at: Moment) {
         let sender = self.ledger.messages.get(id).sender;
-        let remote = sender != node;
-        // A log does not show when its events happened, so a fault may have affected any of them.
-        let disturbed = remote
+        let is_remote = sender != node;
+
+        // The delivery tests fault tolerance if a fault may have affected it (`disturbed`), or an earlier one that it
+        // could have overtaken (`contested`). A log does not show when its events happened, so a fault may have
+        // affected any of them.
+        let disturbed = is_remote
             && (!self.ledger.faults.is_fault_free_since(id.at())
                 || self.ledger.logs.has_deliveries
                 || self.is_group_disturbed);
-        let contested = disturbed || remote && self.ledger.nodes.get(node).disturbed_before > id.at();
+        let contested = disturbed || is_remote && self.ledger.nodes.get(node).disturbed_before > id.at();
         if disturbed {
             self.ledger.disturbed.insert(id.at());
             self.ledger.nodes.get_mut(node).disturbed_before = self.ledger.messages.len();
         }
+
         let is_repeat = !self.ledger.nodes.deliver(node, id);
         if is_repeat {
             self.ledger.redeliveries += 1;
         }
+
+        // A node that joined without the old messages shows only a part of the order.
         let position = self.ledger.position(id);
         let is_partial = self.ledger.nodes.get(node).first_owed_id.is_some();
         let mut delivery =
@@ -442,9 +476,11 @@ impl Judge {
         if self.ledger.logs.has_deliveries {
             self.mark_missing_lines(&mut delivery, sender);
         }
+
         if let Some(volatile_state) = &mut self.ledger.volatile_state {
             volatile_state.record_delivery(node, id, at);
         }
+
         // A member of a consumer group has no order of its own.
         if self.ledger.consumers.is_member(node) {
             return self.ledger.consumers.record_delivery(node, id, at);
@@ -462,17 +498,22 @@ impl Judge {
         let follows_gap = logs.record_delivery(node, at.index, id, sender, is_repeat);
         delivery.is_partial |= follows_gap || logs.is_ambiguous_before(node, at.index);
         delivery.follows_kill = logs.may_lack_deliveries_before(node, at.index);
+
+        // The node may have delivered the message before, in a line that the kill has lost.
         delivery.is_repeat |= delivery.follows_kill && logs.lost.excuse(node, id).is_some();
     }
 
     /// Passes a restart to the checkers, in the node's own order.
-    fn restart(&mut self, node: Node) {
+    fn pass_restart_to_checkers(&mut self, node: Node) {
         match self.ledger.crashes {
+            // The node has lost its memory, so the checkers start afresh with it.
             Crashes::Stop => {
                 self.ledger.finish_incarnation(node);
                 self.ledger.nodes.begin_judged_incarnation(node);
                 self.checkers.restarted(node);
             }
+
+            // The node continues its earlier deliveries, so the checkers need not know.
             Crashes::Recover => {
                 let state = self.ledger.nodes.get_mut(node);
                 state.is_later_incarnation = true;
@@ -484,15 +525,15 @@ impl Judge {
     /// The nodes of the system: those in the header, or else all that the history names, plus the nodes that replaced
     /// one.
     fn processes(&self, names: &Names) -> Vec<Node> {
-        let mut group: Vec<Node> = match &self.header {
+        let mut nodes: Vec<Node> = match &self.header {
             Some(header) => header.nodes.iter().filter_map(|name| names.find(name)).collect(),
             None => names.iter().map(|(node, _)| node).collect(),
         };
-        group.extend(self.ledger.members.successors());
-        group.retain(|node| node.at() < MAX_NODES);
-        group.sort();
-        group.dedup();
-        group
+        nodes.extend(self.ledger.members.successors());
+        nodes.retain(|node| node.at() < MAX_NODES);
+        nodes.sort();
+        nodes.dedup();
+        nodes
     }
 }
 

@@ -32,35 +32,45 @@ pub(crate) fn statistics(ledger: &Ledger, names: &Names) -> Option<Statistics> {
     (statistics != Statistics::default()).then_some(statistics)
 }
 
+/// How many acknowledged messages of logs no poll returned; `None` if there were none to return.
 fn polled(topics: &Topics) -> Option<Polled> {
     let entries = topics.topics.values().flat_map(|topic| topic.entries.values());
     let acknowledged = entries.filter(|entry| entry.acknowledged != NEVER);
     let mut polled = Polled::default();
-    acknowledged.for_each(|entry| {
+    for entry in acknowledged {
         polled.acknowledged += 1;
-        polled.unseen += u64::from(!entry.is_polled);
-    });
+        if !entry.is_polled {
+            polled.unseen += 1;
+        }
+    }
     (polled.acknowledged > 0).then_some(polled)
 }
 
+/// Counts what became of each element that a client added or broadcast.
 fn visibility(reads: &Reads, names: &Names) -> Visibility {
     let elements = &reads.elements;
-    let last = reads.last.iter().filter(|(_, read)| !read.is_overtaken);
-    let last: Vec<_> = last.map(|(node, read)| (*node, read.asked, read.found.elements())).collect();
+    let final_reads = reads.last.iter().filter(|(_, read)| !read.is_overtaken);
+    let final_reads: Vec<_> = final_reads.map(|(node, read)| (*node, read.asked, read.found.elements())).collect();
+
     let mut visibility = Visibility { duplicated: elements.repeated.len() as u64, ..Visibility::default() };
     let mut latencies = Vec::new();
     for (id, element) in elements.iter().filter(|(_, element)| element.asked != NEVER) {
         visibility.attempts += 1;
-        let known = element.acknowledged.min(element.shown);
-        let is_there = last.iter().any(|(.., found)| found.contains(id.at()));
-        let lacking = last.iter().filter(|(_, asked, found)| known < *asked && !found.contains(id.at()));
+
+        // Compare the nodes' final reads. One lacks the element only if it began after the element was known to exist.
+        let known_since_line = element.acknowledged.min(element.shown);
+        let is_in_any_final_read = final_reads.iter().any(|(.., found)| found.contains(id.at()));
+        let lacking =
+            final_reads.iter().filter(|(_, asked, found)| known_since_line < *asked && !found.contains(id.at()));
         let lacking: Vec<Node> = lacking.map(|(node, ..)| *node).collect();
-        if is_there && !lacking.is_empty() {
+        if is_in_any_final_read && !lacking.is_empty() {
             visibility.partly_missing += 1;
             visibility.missing_at.extend(lacking.iter().map(|node| names.name(*node).to_owned()));
         } else if !lacking.is_empty() {
             visibility.gone += 1;
         }
+
+        // Independently of that, classify the element by the latest reads with and without it.
         match outcome_of(element, elements.latest_reads(id)) {
             ElementOutcome::Stable(latency_ns) => {
                 visibility.stale += u64::from(latency_ns > 0);
@@ -70,6 +80,7 @@ fn visibility(reads: &Reads, names: &Names) -> Visibility {
             ElementOutcome::NeverRead => visibility.never_read += 1,
         }
     }
+
     visibility.stable = latencies.len() as u64;
     latencies.sort_unstable();
     visibility.stable_latencies = quantiles(&latencies);
@@ -88,10 +99,10 @@ fn outcome_of(element: &Element, LatestReads { present_ns, absent_ns }: LatestRe
 }
 
 /// The quantiles of sorted numbers.
-fn quantiles(rising: &[u64]) -> Option<Quantiles> {
-    let at = |percent: usize| rising[(rising.len() * percent / 100).min(rising.len() - 1)];
-    let least_us = *rising.first()?;
-    let longest_us = *rising.last()?;
+fn quantiles(sorted_us: &[u64]) -> Option<Quantiles> {
+    let at = |percent: usize| sorted_us[(sorted_us.len() * percent / 100).min(sorted_us.len() - 1)];
+    let least_us = *sorted_us.first()?;
+    let longest_us = *sorted_us.last()?;
     Some(Quantiles { least_us, median_us: at(50), p95_us: at(95), p99_us: at(99), longest_us })
 }
 

@@ -166,7 +166,7 @@ pub struct Ledger {
     /// The nodes that subscribe only to groups (such as topics) without messages.
     pub idle_subscribers: Vec<Node>,
     /// The highest term with a leader, and the nodes that claimed to lead it.
-    pub led: Option<(u64, Vec<Node>)>,
+    pub highest_term_leaders: Option<(u64, Vec<Node>)>,
     /// How many nodes the system has, if the history says so and no more can join.
     pub size: Option<usize>,
     /// Whether a node joined after deliveries, though the header gave no reason to expect it.
@@ -174,9 +174,9 @@ pub struct Ledger {
     /// What the objects held at the beginning, if the history says so.
     pub initially: Option<serde_json::Value>,
     /// Whether the reports form a cycle: two nodes each delivered the other's message before it was broadcast.
-    pub circular: bool,
+    pub has_circular_reports: bool,
     /// A node that installed a snapshot of deliveries that no node reported, if any.
-    pub unreported: Option<Node>,
+    pub node_with_unknown_snapshot: Option<Node>,
     /// Whether a node reported a broadcast after the judge had classified it as one that reports none. The order that
     /// was assumed for its messages is then unreliable.
     pub has_late_reporter: bool,
@@ -229,12 +229,12 @@ impl Ledger {
             disturbed: Bits::default(),
             redeliveries: 0,
             idle_subscribers: Vec::new(),
-            led: None,
+            highest_term_leaders: None,
             size: None,
             joined_unannounced: false,
             initially: None,
-            circular: false,
-            unreported: None,
+            has_circular_reports: false,
+            node_with_unknown_snapshot: None,
             has_late_reporter: false,
             reporters: 0,
             streams: Streams::default(),
@@ -252,16 +252,21 @@ impl Ledger {
         Some(self.guarantees.as_ref()?.serves_within_us?.saturating_mul(1_000))
     }
 
+    /// Whether this node installed a snapshot of deliveries that no node reported. It may then have any message.
+    pub fn has_unknown_snapshot(&self, node: Node) -> bool {
+        self.node_with_unknown_snapshot == Some(node)
+    }
+
     /// Records a node's claim to lead a term. Only the claims for the highest term are kept.
     pub fn record_leader(&mut self, node: Node, term: u64) {
-        match &mut self.led {
+        match &mut self.highest_term_leaders {
             Some((highest, _)) if *highest > term => {}
             Some((highest, leaders)) if *highest == term => {
                 if !leaders.contains(&node) {
                     leaders.push(node);
                 }
             }
-            led => *led = Some((term, vec![node])),
+            outdated => *outdated = Some((term, vec![node])),
         }
     }
 }

@@ -38,6 +38,7 @@ const EARLIER_VIOLATION_BUDGET: u64 = 100_000;
 /// to the same value needs no search. If one is needed and there is a plain stale read, the search only looks for an
 /// earlier violation, and briefly.
 pub fn search(object: &Object, operations: &[TimedOperation], budget: u64) -> (SearchResult, u64) {
+    // A register whose values are each written once needs no search.
     if *object == Object::Register
         && let Some(has_order) = chains::has_order(operations)
     {
@@ -47,19 +48,25 @@ pub fn search(object: &Object, operations: &[TimedOperation], budget: u64) -> (S
         );
     }
 
-    let stale = (*object == Object::Register).then(|| stale::first(operations, &events(operations))).flatten();
-    let Some(stale) = stale else { return search_in_all_modes(object, operations, budget) };
+    let stale_return = match object {
+        Object::Register => stale::first_stale_return(operations, &events(operations)),
+        Object::Text(_) => None,
+    };
+    let Some(stale_return) = stale_return else { return search_in_all_modes(object, operations, budget) };
+
+    // The stale read proves a violation. Spend a little on looking for an earlier one.
     let share = budget.min(EARLIER_VIOLATION_BUDGET);
     match search_in_all_modes(object, operations, share) {
         (SearchResult::Nothing(position), unused) => {
-            (SearchResult::Nothing(position.min(stale)), budget - share + unused)
+            (SearchResult::Nothing(position.min(stale_return)), budget - share + unused)
         }
-        (_, unused) => (SearchResult::Nothing(stale), budget - share + unused),
+        (_, unused) => (SearchResult::Nothing(stale_return), budget - share + unused),
     }
 }
 
 /// Searches in one mode after the other, until one decides or the budget is used up.
 fn search_in_all_modes(object: &Object, operations: &[TimedOperation], budget: u64) -> (SearchResult, u64) {
+    // Each mode comes with a divisor: it gets that fraction of the remaining budget.
     let has_unanswered = operations.iter().any(|operation| !operation.returned() && !operation.action.is_read());
     let modes: &[(SearchMode, u64)] = match has_unanswered {
         true => &[(SearchMode::Beam, 2), (SearchMode::Relaxed, 2), (SearchMode::Exact, 1)],
@@ -67,7 +74,7 @@ fn search_in_all_modes(object: &Object, operations: &[TimedOperation], budget: u
     };
 
     let mut remaining = budget;
-    let mut fallback = SearchResult::Unknown;
+    let mut merged_result = SearchResult::Unknown;
     for &(mode, divisor) in modes {
         let share = remaining / divisor;
         let (result, unused) = search_in_mode(object, operations, mode, share);
@@ -76,26 +83,27 @@ fn search_in_all_modes(object: &Object, operations: &[TimedOperation], budget: u
             return (result, remaining);
         }
         if mode == SearchMode::Beam && *object == Object::Register {
-            (fallback, remaining) = search_merged(operations, remaining);
+            (merged_result, remaining) = search_merged(operations, remaining);
         }
-        // Without an order, the remaining attempts may still find an earlier position.
-        if fallback == SearchResult::Order {
+        // If the merged search only proved that there is no order, the remaining modes may still find an earlier
+        // position of the violation.
+        if merged_result == SearchResult::Order {
             break;
         }
     }
-    (fallback, remaining)
+    (merged_result, remaining)
 }
 
 /// Searches a register with its clusters merged, using at most half of the budget.
 fn search_merged(operations: &[TimedOperation], budget: u64) -> (SearchResult, u64) {
-    let merged = clusters::merged(operations);
+    let merged = clusters::merge_clusters(operations);
     if merged.len() == operations.len() {
         return (SearchResult::Unknown, budget);
     }
     let share = budget / 2;
     let (result, unused) = search_in_all_modes(&Object::Register, &merged, share);
     let result = match result {
-        // The merged reads may have returned at any later time.
+        // The merged reads may have returned at any later time, so the violation is only certain by the last return.
         SearchResult::Nothing(position) if clusters::is_exact(operations) => {
             let ends = operations.iter().filter(|operation| operation.returned()).map(|operation| operation.end);
             SearchResult::Nothing(ends.fold(position, u32::max))
@@ -138,6 +146,8 @@ fn run_search(
     budget: u64,
 ) -> (SearchResult, u64) {
     let events = events(operations);
+
+    // Find the most operations that are open at once. An odd event is a return.
     let mut open = 0_usize;
     let mut open_max = 0;
     for event in events.iter().filter(|event| **event != NEVER) {

@@ -121,6 +121,18 @@ pub struct Summary {
     pub flushing: BTreeMap<String, Flushing>,
 }
 
+impl Summary {
+    /// Whether the logs are files from a run that temblor did not make, so that their lines have no arrival times.
+    pub(crate) fn is_from_external_files(&self) -> bool {
+        self.of_files
+    }
+
+    /// Whether some delivered messages have no `broadcast` op, because their sender or position is unknown.
+    pub(crate) fn has_unidentified_messages(&self) -> bool {
+        self.anonymous
+    }
+}
+
 /// Whether a node's op with this `f` is an attempt to send a message, or its outcome.
 pub(crate) fn is_of_send(f: &str) -> bool {
     [SEND, ACKNOWLEDGED, REFUSED, ABANDONED].contains(&f)

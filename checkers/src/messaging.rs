@@ -1,4 +1,5 @@
-//! What real messaging systems promise: order within a group, from a subscription on, and at least once.
+//! The ways in which a real messaging system may differ from textbook broadcast: it orders messages only within a
+//! group, a subscriber gets them only from its subscription on, and it may deliver them more than once.
 
 mod wildcards;
 
@@ -17,9 +18,9 @@ pub const SESSION: &str = "session";
 /// The longest name of a group, in bytes.
 pub const GROUP_MAX: usize = 1_000;
 /// The properties that make a node owe messages from outside its sessions.
-const OF_ALL_MESSAGES: [&str; 3] = ["agreement", "uniform-agreement", "gap-free-order"];
+const NEED_ALL_MESSAGES: [&str; 3] = ["agreement", "uniform-agreement", "gap-free-order"];
 /// The properties that need a receiver's whole order, which the members of a consumer group don't have.
-const OF_WHOLE_ORDERS: [&str; 6] =
+const NEED_WHOLE_ORDER: [&str; 6] =
     ["causal-order", "total-order", "uniform-total-order", "one-order", "gap-free-order", "stable-log"];
 
 /// Which messages a receiver owes, and in which order it may get them again.
@@ -130,7 +131,7 @@ impl Messaging {
 
     /// Why a property can't be promised under these rules, if it can't.
     pub fn conflict(&self, property: &str) -> Option<String> {
-        if !self.consumer_groups.is_empty() && OF_WHOLE_ORDERS.contains(&property) {
+        if !self.consumer_groups.is_empty() && NEED_WHOLE_ORDER.contains(&property) {
             return Some(format!(
                 "{property} can't be checked for a consumer group, whose members run in parallel; fifo-order checks the \
                  order within each partition"
@@ -149,7 +150,7 @@ impl Messaging {
 impl Subscriptions {
     /// Why a property can't be promised with such subscriptions, if it can't.
     pub fn conflict(self, property: &str) -> Option<String> {
-        (self == Self::FromNow && OF_ALL_MESSAGES.contains(&property)).then(|| {
+        (self == Self::FromNow && NEED_ALL_MESSAGES.contains(&property)).then(|| {
             format!(
                 "{property} can't be checked with subscriptions from-now, because a node may miss messages between its sessions; \
                  fifo-order checks that it misses none within one"

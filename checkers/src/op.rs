@@ -122,9 +122,13 @@ pub enum Event {
     Other(Box<Other>),
 }
 
+/// Maelstrom's error codes: the key does not exist, it holds a different value, or another request interfered.
+const NO_SUCH_KEY: u32 = 20;
+const PRECONDITION_FAILED: u32 = 22;
+const CONFLICT: u32 = 30;
+
 impl Event {
-    /// The meaning of a failed request to a register, by its error code, if any. Maelstrom's code 20 means "no such
-    /// key", 22 "a different value", 30 "a conflict".
+    /// Turns a failed request to a register into what its error code, if any, reveals about the register.
     pub(crate) fn refused(self, code: Option<u32>) -> Event {
         let (node, key) = match self {
             Event::Read { node, key, .. } | Event::Write { node, key, .. } | Event::Cas { node, key, .. } => {
@@ -133,9 +137,9 @@ impl Event {
             other => return other,
         };
         match (code, &self) {
-            (Some(20), _) => Event::Read { node, key, value: NULL },
-            (Some(22) | None, Event::Cas { .. }) => self,
-            (Some(30), Event::Write { value, .. } | Event::Cas { to: value, .. }) => {
+            (Some(NO_SUCH_KEY), _) => Event::Read { node, key, value: NULL },
+            (Some(PRECONDITION_FAILED) | None, Event::Cas { .. }) => self,
+            (Some(CONFLICT), Event::Write { value, .. } | Event::Cas { to: value, .. }) => {
                 Event::Write { node, key, value: *value }
             }
             _ => Event::Unavailable { node },
@@ -146,7 +150,7 @@ impl Event {
 /// The key under which the value of a refused request to an object keeps the code of its error.
 pub(crate) const ERROR_CODE: &str = "error_code";
 
-/// The code of an error: of `["code 22","..."]` 22.
+/// The number in an error such as `code 22`.
 pub(crate) fn error_code(error: &str) -> Option<u32> {
     error.strip_prefix("code ")?.parse().ok()
 }
@@ -230,7 +234,7 @@ impl Names {
     /// The node of this name, if it is known.
     pub fn find(&self, name: &str) -> Option<Node> {
         // In the judge, a node that has joined again is a later one with the same name.
-        let at = self.names.iter().rposition(|n| n == name)?;
+        let at = self.names.iter().rposition(|known| known == name)?;
         u16::try_from(at).ok().map(Node)
     }
 

@@ -15,7 +15,7 @@
 pub mod merge;
 
 use crate::delivery::Delivery;
-use crate::flight::Flight;
+use crate::flight::InFlightTable;
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::messages::Id;
@@ -29,16 +29,16 @@ pub struct Orders {
     sequence: Vec<Id>,
     /// Whether the sequence ends where the first node diverged, because the rest no longer matters.
     is_truncated: bool,
+    /// By node index.
     nodes: Vec<Deliveries>,
     state: State,
-    /// How many deliveries tested the order: those after another sender's message, at a node that was not the first to
-    /// deliver both, with a fault in force. For a real system, all deliveries that complete a pair which another node
-    /// has too.
+    /// How many deliveries could have broken total order. Such a delivery may have overtaken its node's previous one
+    /// ([`Self::is_contested`]), and another node has delivered both this message and an earlier one.
     exercised: u64,
     /// Like `exercised`, for gap-free order, which a node can break without such a pair.
     compared_positions: u64,
-    /// Whether a node joined after positions that it must be compared with may have been freed. The verdict is then
-    /// unknown.
+    /// Whether a node joined unannounced after we had begun to free the positions of messages. It can't be compared
+    /// with the others, so the verdict is unknown.
     pub has_forgotten: bool,
 }
 
@@ -48,14 +48,15 @@ struct Deliveries {
     /// How many messages the node has delivered.
     length: u32,
     /// The sender of the node's last message.
-    last: Option<Node>,
+    last_sender: Option<Node>,
+    /// Where the node left the common sequence, if it has.
     diverged: Option<Divergence>,
     /// The position from which its positions mean nothing, because it joined without a past, or its log lacks lines.
     partial_from: Option<u32>,
-    /// The node's messages from position `kept_from` on, until a pair is inverted. Earlier ones are in the common
-    /// sequence.
-    kept: Vec<Id>,
-    kept_from: u32,
+    /// The node's messages from position `own_sequence_from` on, until a pair is inverted. Earlier ones are in the
+    /// common sequence.
+    own_sequence: Vec<Id>,
+    own_sequence_from: u32,
 }
 
 /// Where a node left the common sequence.
@@ -112,7 +113,7 @@ enum State {
 struct Pairs {
     /// A row for each message that some node has yet to deliver, with its position at each node, from 1; 0 means not
     /// delivered.
-    positions: Flight,
+    positions: InFlightTable,
     /// By nodes q and p: the highest position in p's order of a message that both have delivered, and that message.
     common: Vec<Vec<Option<(u32, Id)>>>,
     inversions: Vec<Inversion>,
@@ -139,19 +140,21 @@ impl Orders {
             self.nodes[node.at()].partial_from.get_or_insert(position);
         }
 
-        let is_first_there = position as usize == self.sequence.len();
+        let is_first_at_position = position as usize == self.sequence.len();
         let is_contested = self.is_contested(ledger, delivery);
-        let follows = self.follow(delivery, position);
+        let follows = self.follow_common_sequence(delivery, position);
         let is_compared = match &mut self.state {
-            State::Agreeing if follows => !is_first_there,
+            State::Agreeing if follows => !is_first_at_position,
             State::Agreeing => self.start_comparing(ledger, delivery),
             State::Comparing(_) => self.compare(ledger, delivery),
             State::Inverted(_) => false,
         };
+
+        // Count the deliveries that tested anything.
         if is_contested && is_compared {
             self.exercised += 1;
         }
-        if is_contested && !(follows && is_first_there) {
+        if is_contested && !(follows && is_first_at_position) {
             self.compared_positions += 1;
         }
         self.nodes[node.at()].length += 1;
@@ -220,17 +223,17 @@ impl Orders {
         }
         let sequences = self.nodes.iter().enumerate().map(|(at, deliveries)| Sequence {
             node: Node(at as u16),
-            common: &self.sequence[..deliveries.kept_from as usize],
-            suffix: &deliveries.kept,
+            common: &self.sequence[..deliveries.own_sequence_from as usize],
+            suffix: &deliveries.own_sequence,
         });
         find_cycle(&sequences.collect::<Vec<_>>(), messages)
     }
 
-    /// Whether this delivery could have overtaken its node's previous one.
+    /// Whether this delivery could have overtaken its node's previous one. Remembers its sender for the next call.
     #[inline]
     fn is_contested(&mut self, ledger: &Ledger, delivery: &Delivery) -> bool {
         let sender = ledger.messages.get(delivery.id).sender;
-        let previous = self.nodes[delivery.node.at()].last.replace(sender);
+        let previous = self.nodes[delivery.node.at()].last_sender.replace(sender);
 
         let is_real_system = ledger.guarantees.is_some();
         if is_real_system {
@@ -244,7 +247,7 @@ impl Orders {
 
     /// Whether this delivery follows the common sequence. The first node to reach a position fixes it.
     #[inline]
-    fn follow(&mut self, delivery: &Delivery, position: u32) -> bool {
+    fn follow_common_sequence(&mut self, delivery: &Delivery, position: u32) -> bool {
         let deliveries = &mut self.nodes[delivery.node.at()];
         if deliveries.diverged.is_some() || has_unknown_position(delivery) {
             return false;
@@ -281,7 +284,7 @@ impl Orders {
         for (position, id) in self.sequence.iter().enumerate().skip(shortest as usize) {
             let position = position as u32 + 1;
             for (at, _) in self.nodes.iter().enumerate().filter(|(_, deliveries)| deliveries.length >= position) {
-                pairs.enter(ledger, Node(at as u16), *id, position);
+                pairs.record_earlier_delivery(ledger, Node(at as u16), *id, position);
             }
         }
 
@@ -294,7 +297,7 @@ impl Orders {
         }
 
         for deliveries in &mut self.nodes {
-            deliveries.kept_from = deliveries.length;
+            deliveries.own_sequence_from = deliveries.length;
         }
         self.state = State::Comparing(Box::new(pairs));
         self.compare(ledger, delivery)
@@ -307,13 +310,13 @@ impl Orders {
         let deliveries = &mut self.nodes[delivery.node.at()];
         let position = deliveries.length + 1;
         if pairs.inversions.is_empty() {
-            deliveries.kept.push(delivery.id);
+            deliveries.own_sequence.push(delivery.id);
         }
 
         pairs.widen(self.nodes.len());
-        let before = pairs.inversions.len();
+        let inversions_before = pairs.inversions.len();
         let has_pair = pairs.deliver(ledger, delivery, position);
-        if before == 0 && !pairs.inversions.is_empty() {
+        if inversions_before == 0 && !pairs.inversions.is_empty() {
             self.drop_sequences();
         }
 
@@ -332,7 +335,7 @@ impl Orders {
     #[cold]
     fn drop_sequences(&mut self) {
         for deliveries in &mut self.nodes {
-            deliveries.kept = Vec::new();
+            deliveries.own_sequence = Vec::new();
         }
 
         // There may be no divergence: the pair may include a node that joined in the middle, while all others agree.
@@ -360,7 +363,7 @@ impl Pairs {
     }
 
     /// Records a delivery from before the first divergence, without comparing it.
-    fn enter(&mut self, ledger: &Ledger, node: Node, id: Id, position: u32) {
+    fn record_earlier_delivery(&mut self, ledger: &Ledger, node: Node, id: Id, position: u32) {
         self.positions.add(ledger, id, node);
         if let Some(row) = self.positions.get_mut(id) {
             row[node.at()] = position;
@@ -380,7 +383,7 @@ impl Pairs {
         for (p, position_at_p) in row.iter().copied().enumerate().filter(|(_, position_at_p)| *position_at_p > 0) {
             has_pair |= self.common[q.at()][p].is_some();
             // A message that q delivered before this one, and p after it.
-            if let Some((_, other)) = self.common[q.at()][p].filter(|(reach, _)| *reach > position_at_p)
+            if let Some((_, other)) = self.common[q.at()][p].filter(|(highest_at_p, _)| *highest_at_p > position_at_p)
                 && !self.inverted[q.at()][p]
             {
                 self.inverted[q.at()][p] = true;

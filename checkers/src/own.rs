@@ -48,6 +48,7 @@ pub(crate) enum ProgramVerdict {
     Invalid(Violation),
     /// There is no verdict, for this reason.
     Unknown(String),
+    /// The program crashed, timed out or printed no verdict.
     Failed(String),
 }
 
@@ -56,6 +57,7 @@ pub(crate) struct Violation {
     pub(crate) sentence: String,
     /// The index of each op of the proof, and why it matters.
     pub(crate) ops: Vec<(u64, String)>,
+    /// The program's label for this kind of violation.
     pub(crate) shape: String,
     pub(crate) checked: Option<u64>,
 }
@@ -90,7 +92,7 @@ impl Answer {
             "" => Err("printed nothing".to_owned()),
             object if object.starts_with('{') => {
                 let read = serde_json::from_str::<Output>(object);
-                read.map_err(|error| format!("printed no verdict: {}", line(&error.to_string())))?
+                read.map_err(|error| format!("printed no verdict: {}", one_line(&error.to_string())))?
                     .into_verdict(ops)
                     .map(Self)
             }
@@ -105,9 +107,9 @@ impl Answer {
 }
 
 impl Output {
-    fn into_verdict(self, count: u64) -> Result<ProgramVerdict, String> {
-        let ops = self.ops.iter().flatten().map(|op| parse_op(op, count)).collect::<Result<Vec<_>, _>>()?;
-        let sentence = self.sentence.as_deref().map(line).filter(|sentence| !sentence.is_empty());
+    fn into_verdict(self, op_count: u64) -> Result<ProgramVerdict, String> {
+        let ops = self.ops.iter().flatten().map(|op| parse_op(op, op_count)).collect::<Result<Vec<_>, _>>()?;
+        let sentence = self.sentence.as_deref().map(one_line).filter(|sentence| !sentence.is_empty());
         match (&self.valid, sentence) {
             (Value::Bool(true), _) if !ops.is_empty() => Err("said `valid`, but named `ops` of a violation".to_owned()),
             (Value::Bool(true), _) => Ok(ProgramVerdict::Valid(self.checked)),
@@ -118,7 +120,7 @@ impl Output {
             (Value::Bool(false), Some(sentence)) => Ok(ProgramVerdict::Invalid(Violation {
                 sentence,
                 ops,
-                shape: shape(self.shape)?,
+                shape: validate_shape(self.shape)?,
                 checked: self.checked,
             })),
             (valid, sentence) if valid == "unknown" => {
@@ -133,16 +135,16 @@ impl Output {
 
 /// Parses an op of a proof: its index, or an object with `index` and perhaps `fact`. So a program can return the ops as
 /// it read them.
-fn parse_op(op: &Value, count: u64) -> Result<(u64, String), String> {
+fn parse_op(op: &Value, op_count: u64) -> Result<(u64, String), String> {
     match op.get("index").unwrap_or(op).as_u64() {
-        Some(index) if index < count => Ok((index, op["fact"].as_str().map(line).unwrap_or_default())),
-        Some(index) => Err(format!("named op {index}, but the history ends with op {}", count.saturating_sub(1))),
+        Some(index) if index < op_count => Ok((index, op["fact"].as_str().map(one_line).unwrap_or_default())),
+        Some(index) => Err(format!("named op {index}, but the history ends with op {}", op_count.saturating_sub(1))),
         None => Err(format!("named the op {}, which is not an index", shortened(&op.to_string()))),
     }
 }
 
 /// Validates a shape, which becomes a part of file names.
-fn shape(given: Option<String>) -> Result<String, String> {
+fn validate_shape(given: Option<String>) -> Result<String, String> {
     let shape = given.unwrap_or_else(|| "violation".to_owned());
     let is_plain = shape.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
     match is_plain && (1..=SHAPE_MAX).contains(&shape.len()) {
@@ -154,7 +156,7 @@ fn shape(given: Option<String>) -> Result<String, String> {
 }
 
 /// A text as one line of a limited length, without a full stop.
-fn line(text: &str) -> String {
+fn one_line(text: &str) -> String {
     let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
     match line.char_indices().nth(TEXT_MAX) {
         Some((end, _)) => format!("{}...", &line[..end]),

@@ -18,7 +18,7 @@ use crate::wording;
 
 /// How many lines the second reading continues after the last op that completes a violation. Each node reports through
 /// its own pipe, so a broadcast may be recorded after its delivery.
-const SLACK: u64 = 100_000;
+const EXTRA_SEARCH_LINES: u64 = 100_000;
 
 /// A violation, put into words.
 pub struct Proof {
@@ -60,7 +60,7 @@ pub struct CitedOp {
     /// The op as a step, once found.
     found: Option<(Step, TypedStep)>,
     /// Whether a custom checker cited the op. Then we can't interpret its `f`, and its node joins the argument.
-    is_of_program: bool,
+    is_from_custom_checker: bool,
     /// The node of that op, once found.
     node: Option<Node>,
     /// Whether the search for the op is over.
@@ -104,7 +104,7 @@ impl CitedOp {
             subjects: Vec::new(),
             details: None,
             found: None,
-            is_of_program: false,
+            is_from_custom_checker: false,
             node: None,
             is_final: false,
         }
@@ -112,7 +112,7 @@ impl CitedOp {
 
     /// Cites an op that a custom checker names.
     pub fn of_program(index: u64, fact: String) -> CitedOp {
-        CitedOp { is_of_program: true, ..CitedOp::find(OpRef::Line(index), fact) }
+        CitedOp { is_from_custom_checker: true, ..CitedOp::find(OpRef::Line(index), fact) }
     }
 
     /// Cites a known op: its line and time, its process, and what it did.
@@ -166,13 +166,13 @@ impl CitedOp {
         if self.is_final {
             return;
         }
-        let Some(found) = self.op.matches(op) else { return };
-        self.is_final = found == Match::Final;
+        let Some(quality) = self.op.matches(op) else { return };
+        self.is_final = quality == Match::Final;
 
         let (process, mut what) = describe(op, names);
         // For a custom checker, note the op's node, and use neutral words for a client's request.
         match (op.process, &op.event) {
-            _ if !self.is_of_program => {}
+            _ if !self.is_from_custom_checker => {}
             (Process::Client(_), Event::Other(other)) => {
                 what = wording::of_any_request(op.kind, other);
                 self.node = other.value["node"].as_str().and_then(|name| names.find(name));
@@ -190,8 +190,8 @@ impl OpRef {
     fn message(self) -> Option<Message> {
         match self {
             OpRef::Here | OpRef::Line(_) => None,
-            OpRef::Broadcast(m) | OpRef::Request(m) | OpRef::Acknowledgement(m) => Some(m),
-            OpRef::DeliveryAt(m, _) | OpRef::DeliveryBefore(m, ..) => Some(m),
+            OpRef::Broadcast(message) | OpRef::Request(message) | OpRef::Acknowledgement(message) => Some(message),
+            OpRef::DeliveryAt(message, _) | OpRef::DeliveryBefore(message, ..) => Some(message),
         }
     }
 
@@ -282,26 +282,26 @@ pub struct CitedOpSearch {
     by_message: BTreeMap<Message, Vec<(usize, usize)>>,
     /// The citations of a line, in the same form.
     by_line: BTreeMap<u64, Vec<(usize, usize)>>,
-    /// How many cited ops without a final match may be anywhere in the file.
-    anywhere: usize,
+    /// How many citations of a message still lack a final match. Their line is unknown, so they may be anywhere.
+    unlocated_count: usize,
     /// The last line that is cited. The search goes at least this far.
     last_named_line: u64,
-    /// The line at which we give up on the ops that may be anywhere.
+    /// The line at which we give up on those.
     give_up_line: u64,
-    done: bool,
+    is_done: bool,
 }
 
 impl CitedOpSearch {
     /// Collects the ops that these proofs still lack. `waited` is the most lines by which any delivery in the history
     /// preceded its broadcast; the search goes that much further.
-    pub fn of(proofs: &[Proof], waited: u64) -> CitedOpSearch {
+    pub fn of(proofs: &[Proof], longest_wait: u64) -> CitedOpSearch {
         let mut search = CitedOpSearch {
             by_message: BTreeMap::new(),
             by_line: BTreeMap::new(),
-            anywhere: 0,
+            unlocated_count: 0,
             last_named_line: 0,
             give_up_line: 0,
-            done: false,
+            is_done: false,
         };
         for (proof_index, proof) in proofs.iter().enumerate() {
             for (cited_index, cited_op) in proof.cited_ops.iter().enumerate() {
@@ -315,21 +315,22 @@ impl CitedOpSearch {
                 match cited_op.op {
                     OpRef::DeliveryBefore(.., index) => search.last_named_line = search.last_named_line.max(index),
                     _ => {
-                        search.anywhere += 1;
-                        search.give_up_line =
-                            search.give_up_line.max(proof.completed_at().saturating_add(SLACK).saturating_add(waited));
+                        search.unlocated_count += 1;
+                        search.give_up_line = search
+                            .give_up_line
+                            .max(proof.completed_at().saturating_add(EXTRA_SEARCH_LINES).saturating_add(longest_wait));
                     }
                 }
             }
         }
 
-        search.done = search.by_message.is_empty() && search.by_line.is_empty();
+        search.is_done = search.by_message.is_empty() && search.by_line.is_empty();
         search
     }
 
     /// Whether the search can still find something.
     pub fn is_running(&self) -> bool {
-        !self.done
+        !self.is_done
     }
 
     /// Matches the next op of the second reading against the citations that may describe it.
@@ -347,7 +348,7 @@ impl CitedOpSearch {
                 let was_open = !cited_op.is_final;
                 cited_op.offer(op, names);
                 if was_open && cited_op.is_final {
-                    self.anywhere -= 1;
+                    self.unlocated_count -= 1;
                 }
             }
         }
@@ -355,7 +356,7 @@ impl CitedOpSearch {
             proofs[*proof_index].cited_ops[*cited_index].offer(op, names);
         }
 
-        self.done = op.index >= self.last_named_line && (self.anywhere == 0 || op.index >= self.give_up_line);
+        self.is_done = op.index >= self.last_named_line && (self.unlocated_count == 0 || op.index >= self.give_up_line);
     }
 }
 
@@ -390,7 +391,7 @@ impl Proof {
 
         // Each relevant fault goes before the first step that happened after it began.
         for step in context::steps(faults, &self.nodes, &steps, members, names) {
-            let at = steps.iter().position(|s| s.index > step.index).unwrap_or(steps.len());
+            let at = steps.iter().position(|other| other.index > step.index).unwrap_or(steps.len());
             typed.insert(at, TypedStep::at(step.index));
             steps.insert(at, step);
         }

@@ -79,11 +79,11 @@ pub trait Property {
     fn reported(&mut self, _ledger: &Ledger, _report: &NodeReport) {}
 
     /// Returns the finding, at the end of the history.
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding;
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding;
 }
 
 /// All that is known at the end of a history, from which a checker derives its finding.
-pub struct Ending<'a> {
+pub struct HistoryEnd<'a> {
     /// The facts of the whole history.
     pub ledger: &'a Ledger,
     /// The delivery orders of the nodes.
@@ -101,7 +101,7 @@ pub struct Ending<'a> {
     /// The last line that counts: `drained`, or else the last line of the file.
     pub last: Moment,
     /// How the history ends.
-    pub close: &'a Close,
+    pub close: &'a RunEnd,
     /// The number of deliveries.
     pub deliveries: u64,
     /// The requests that never completed.
@@ -120,7 +120,7 @@ pub struct Ending<'a> {
 
 /// How a history ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Close {
+pub enum RunEnd {
     /// `drained` is `ok`: everything still missing will never come.
     Drained,
     /// `drained` is `info`: the harness was late, so missing events prove nothing.
@@ -132,23 +132,23 @@ pub enum Close {
     CutShort,
 }
 
-/// The result of a checker.
+/// The result of a checker. It starts as a tally of violations, and the builder methods add what weakens it.
 pub struct Finding {
     /// The violations, or unmet obligations if `doubt` is set.
     pub tally: Tally<Proof>,
-    /// Why the violations prove nothing, if they don't.
+    /// Why the violations prove nothing. If set, a property with violations is unknown instead of violated.
     pub doubt: Option<Unknown>,
-    /// Why the property is unknown even without a violation, if it is.
+    /// Why the lack of violations proves nothing. If set, a property without violations is unknown.
     pub unknown: Option<Unknown>,
     /// How often the property could have been violated.
     pub exercised: u64,
     /// What else the verdict has to say about the property.
     pub note: Option<Note>,
-    /// Why the property is not proven, even if it holds.
+    /// A caveat for a property that held: it stays valid, but is shown as not proven.
     pub unproven: Option<String>,
     /// Whether missing deliveries had to be excused. The history then proves no model of broadcast.
     pub has_excused_loss: bool,
-    /// What the violations of strict FIFO order amount to.
+    /// The number and total size of the gaps that violate strict FIFO order.
     pub gaps: Gaps,
 }
 
@@ -185,8 +185,14 @@ impl Finding {
         }
     }
 
+    /// A finding without violations, of a property that was not exercised.
+    pub fn empty() -> Finding {
+        Finding::of_safety(Tally::new(), 0)
+    }
+
+    /// Whether there are violations, and whether they are in doubt.
     pub fn severity(&self) -> Severity {
-        match (self.tally.count(|_| true), &self.doubt) {
+        match (self.tally.total(), &self.doubt) {
             (0, _) => Severity::NoViolation,
             (_, Some(_)) => Severity::Doubtful,
             (_, None) => Severity::Proven,
@@ -248,7 +254,7 @@ impl Finding {
     }
 }
 
-impl Ending<'_> {
+impl HistoryEnd<'_> {
     /// A node's name.
     pub fn name(&self, node: Node) -> &str {
         self.names.name(node)
@@ -262,6 +268,8 @@ impl Ending<'_> {
     /// A node's name, which distinguishes the nodes if one left and another joined under its name.
     pub(crate) fn distinct_name(&self, node: Node) -> String {
         let name = self.name(node);
+
+        // `names.find` returns the latest node with this name.
         let is_later = (0..node.0).any(|earlier| self.name(Node(earlier)) == name);
         match (is_later, self.names.find(name) == Some(node)) {
             (false, true) => name.to_owned(),
@@ -270,8 +278,8 @@ impl Ending<'_> {
         }
     }
 
-    /// The exception to "these nodes never delivered the message", if one of them reported it in a conflict with its
-    /// own log.
+    /// A suffix for the sentence "these nodes never delivered the message". It is empty unless one of them reported the
+    /// message at a position that already held another.
     pub(crate) fn except_in_conflict(&self, nodes: &[Node], id: Id) -> &'static str {
         let message = self.ledger.messages.get(id).number;
         let is_reported = nodes.iter().any(|node| self.ledger.nodes.get(*node).log.is_conflicting(message));
@@ -310,7 +318,7 @@ impl Ending<'_> {
         self.correct().into_iter().filter(|node| self.ledger.is_receiver(*node)).collect()
     }
 
-    /// Whether an acknowledgement binds for ever.
+    /// Whether an `ok` promises that the message is delivered even if its sender crashes later.
     pub fn acknowledged_for_ever(&self) -> bool {
         self.ledger.ok == Acknowledges::Delivered
     }
@@ -321,8 +329,9 @@ impl Ending<'_> {
             || self.ledger.logs.sends.acknowledgement(id).is_some()
     }
 
-    /// Whether the acknowledgements of this node still count at the end.
-    pub fn binds(&self, node: Node) -> bool {
+    /// Whether what this node acknowledged must still exist at the end. That is so if the system promises it despite
+    /// crashes, if the node left gracefully and handed its data over, or if it is a correct replica.
+    pub fn acknowledgements_count(&self, node: Node) -> bool {
         let has_handed_over = self.ledger.members.has_left(node) && self.ledger.nodes.get(node).left_gracefully;
         self.acknowledged_for_ever() || has_handed_over || self.group.contains(&node) && !self.ledger.faulty(node)
     }
@@ -330,29 +339,34 @@ impl Ending<'_> {
     /// Why nodes are not to blame for what is still missing, if the run did not drain in time.
     pub(crate) fn excuse(&self) -> Option<String> {
         Some(match (self.close, self.ledger.service.overloaded) {
-            (Close::Drained, _) => return None,
-            (Close::Late { .. }, Some(node)) => {
+            (RunEnd::Drained, _) => return None,
+            (RunEnd::Late { .. }, Some(node)) => {
                 format!("{} was still serving old requests (try a lower --rate)", self.name(node))
             }
-            (Close::Late { late_us }, None) => {
+            (RunEnd::Late { late_us }, None) => {
                 format!("the harness or a node waited {} ms for a processor", late_us.div_ceil(1_000))
             }
-            (Close::CutShort, _) => "the history is cut short".to_owned(),
+            (RunEnd::CutShort, _) => "the history is cut short".to_owned(),
         })
+    }
+
+    /// Why an obligation that is still unmet proves no violation, if there is such a reason.
+    pub fn excuse_for_unmet_obligations(&self) -> Option<Unknown> {
+        match self.close {
+            RunEnd::Drained => self.ledger.node_with_unknown_snapshot.map(|node| {
+                let why = format!("{} installed a snapshot of deliveries that no node reported", self.name(node));
+                UnknownKind::UnreportedSnapshot.because(why)
+            }),
+            RunEnd::Late { .. } | RunEnd::CutShort => self.excuse().map(Unknown::from),
+        }
     }
 
     /// The finding of a liveness checker; `tally` has the unmet obligations.
     pub fn finding_of_liveness(&self, tally: Tally<Proof>, exercised: u64) -> Finding {
-        let doubt = match self.close {
-            Close::Drained => self.ledger.unreported.map(|node| {
-                let why = format!("{} installed a snapshot of deliveries that no node reported", self.name(node));
-                UnknownKind::UnreportedSnapshot.because(why)
-            }),
-            Close::Late { .. } | Close::CutShort => self.excuse().map(Unknown::from),
-        };
+        let doubt = self.excuse_for_unmet_obligations();
         let unknown = if self.correct().is_empty() {
             Some(format!("no node is correct{}", self.excused().map_or(String::new(), |it| format!(": {it}"))))
-        } else if *self.close == Close::CutShort && self.open_requests > 0 {
+        } else if *self.close == RunEnd::CutShort && self.open_requests > 0 {
             Some("the history is cut short with requests open".to_owned())
         } else {
             None

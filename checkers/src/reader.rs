@@ -73,20 +73,26 @@ impl std::error::Error for HistoryError {}
 pub struct Reader<R> {
     input: R,
     buffer: Vec<u8>,
-    /// How much of the buffer is consumed, and how much is filled.
-    used: usize,
+    /// How many bytes of the buffer have been parsed.
+    consumed: usize,
+    /// How many bytes of the buffer hold input.
     filled: usize,
-    ended: bool,
+    is_input_exhausted: bool,
+    /// Whether the file ended in the middle of a line.
     torn: bool,
+    /// Where the next line begins in the file, in bytes.
     offset: u64,
+    /// How many blank lines were skipped. They count in line numbers, but not in indexes.
     blank_lines: u64,
     context: Context,
 }
 
 /// The state that each line is checked against.
 struct Context {
+    /// The names of nodes and messages, by number.
     names: Names,
-    table: NameTable,
+    /// The nodes, by name.
+    node_table: NameTable,
     header: Option<Header>,
     /// Whether a description defines the requests. Then each keeps its JSON, whatever its name.
     has_custom_requests: bool,
@@ -97,6 +103,7 @@ struct Context {
     has_changing_nodes: bool,
     /// The index of the next op.
     index: u64,
+    /// The time of the latest op, in ns.
     time: u64,
 }
 
@@ -105,7 +112,7 @@ impl<R: Read> Reader<R> {
     pub fn new(input: R) -> Self {
         let context = Context {
             names: Names::default(),
-            table: NameTable::default(),
+            node_table: NameTable::default(),
             header: None,
             has_custom_requests: false,
             ids: MessageIds::default(),
@@ -117,9 +124,9 @@ impl<R: Read> Reader<R> {
         Self {
             input,
             buffer: vec![0; CHUNK_BYTES],
-            used: 0,
+            consumed: 0,
             filled: 0,
-            ended: false,
+            is_input_exhausted: false,
             torn: false,
             offset: 0,
             blank_lines: 0,
@@ -138,7 +145,7 @@ impl<R: Read> Reader<R> {
     /// move.
     #[inline(always)]
     pub fn read(&mut self, op: &mut Op) -> Result<bool, HistoryError> {
-        let length = match canonical::read(&self.buffer[self.used..self.filled], &self.context.table) {
+        let length = match canonical::read(&self.buffer[self.consumed..self.filled], &self.context.node_table) {
             Some((read, length)) if !self.context.has_custom_requests => {
                 *op = read;
                 length
@@ -150,26 +157,26 @@ impl<R: Read> Reader<R> {
         };
         self.context.check_next(op).map_err(|what| self.error(ErrorKind::Line(what)))?;
         self.offset += length as u64;
-        self.used += length;
+        self.consumed += length;
         Ok(true)
     }
 
     /// Overwrites `line` with the next op, if that is a transaction exactly as the recorder writes it. Returns whether
     /// it was.
     pub(crate) fn transaction(&mut self, line: &mut TransactionLine) -> Result<bool, HistoryError> {
-        let bytes = &self.buffer[self.used..self.filled];
+        let bytes = &self.buffer[self.consumed..self.filled];
         let context = &self.context;
-        let Some(length) = line.read(bytes, &context.table, &context.names) else { return Ok(false) };
+        let Some(length) = line.read(bytes, &context.node_table, &context.names) else { return Ok(false) };
         self.context.check_next(&line.op).map_err(|what| self.error(ErrorKind::Line(what)))?;
         self.offset += length as u64;
-        self.used += length;
+        self.consumed += length;
         Ok(true)
     }
 
     /// The text of the `error` in the line that was read last. An [`Op`] has no room for it, and few are needed.
     pub(crate) fn last_error(&self) -> Option<String> {
-        let read = self.buffer[..self.used].strip_suffix(b"\n")?;
-        tolerant::error(&read[memchr::memrchr(b'\n', read).map_or(0, |at| at + 1)..])
+        let read = self.buffer[..self.consumed].strip_suffix(b"\n")?;
+        tolerant::error_text(&read[memchr::memrchr(b'\n', read).map_or(0, |at| at + 1)..])
     }
 
     /// The group of messages that the latest op has named. An [`Op`] has no room for it. Call this after every op.
@@ -213,8 +220,8 @@ impl<R: Read> Reader<R> {
     #[cold]
     fn read_slow_path(&mut self, op: &mut Op) -> Result<Option<usize>, HistoryError> {
         let Some(end) = self.next_nonblank_line()? else { return Ok(None) };
-        let line = &self.buffer[self.used..end];
-        let read = match canonical::read(line, &self.context.table) {
+        let line = &self.buffer[self.consumed..end];
+        let read = match canonical::read(line, &self.context.node_table) {
             Some(read) if !self.context.has_custom_requests => Ok(read),
             _ => canonical::read_with_string_id(line, &mut self.context)
                 .map_or_else(|| tolerant::read(&line[..line.len() - 1], &mut self.context), Ok)
@@ -225,15 +232,15 @@ impl<R: Read> Reader<R> {
         Ok(Some(length))
     }
 
-    /// Like [`line`](Self::line), but skips blank lines.
+    /// Like [`buffer_line`](Self::buffer_line), but skips blank lines.
     fn next_nonblank_line(&mut self) -> Result<Option<usize>, HistoryError> {
         let begin = self.offset;
-        while let Some(end) = self.line()? {
-            if !self.buffer[self.used..end].trim_ascii().is_empty() {
+        while let Some(end) = self.buffer_line()? {
+            if !self.buffer[self.consumed..end].trim_ascii().is_empty() {
                 return Ok(Some(end));
             }
-            self.offset += (end - self.used) as u64;
-            self.used = end;
+            self.offset += (end - self.consumed) as u64;
+            self.consumed = end;
             self.blank_lines += 1;
             if self.offset - begin > LINE_MAX as u64 {
                 return Err(self.error(ErrorKind::Line(format!("more than {LINE_MAX} bytes of blank lines"))));
@@ -242,12 +249,12 @@ impl<R: Read> Reader<R> {
         Ok(None)
     }
 
-    /// Fills the buffer until it has a whole line from `used` on. Returns the end of the line, after its LF; `None` at
-    /// the end of the file.
-    fn line(&mut self) -> Result<Option<usize>, HistoryError> {
+    /// Fills the buffer until it has a whole line from `consumed` on. Returns the end of the line, after its LF; `None`
+    /// at the end of the file.
+    fn buffer_line(&mut self) -> Result<Option<usize>, HistoryError> {
         let mut searched = 0;
         loop {
-            let unread = &self.buffer[self.used..self.filled];
+            let unread = &self.buffer[self.consumed..self.filled];
             let found = memchr::memchr(b'\n', &unread[searched..]).map(|at| searched + at);
             searched = unread.len();
             if found.unwrap_or(searched) > LINE_MAX {
@@ -255,12 +262,13 @@ impl<R: Read> Reader<R> {
                 return Err(self.error(ErrorKind::Line(what)));
             }
             match found {
-                Some(length) => return Ok(Some(self.used + length + 1)),
-                None if self.ended && is_complete_object(unread) => {
+                Some(length) => return Ok(Some(self.consumed + length + 1)),
+                // Give a complete last line the LF that it lacks.
+                None if self.is_input_exhausted && is_complete_object(unread) => {
                     self.buffer.insert(self.filled, b'\n');
                     self.filled += 1;
                 }
-                None if self.ended => return self.end().map(|()| None),
+                None if self.is_input_exhausted => return self.handle_end_of_file().map(|()| None),
                 None => self.fill()?,
             }
         }
@@ -268,16 +276,16 @@ impl<R: Read> Reader<R> {
 
     /// Reads one more chunk into the buffer, after the part that is still needed.
     fn fill(&mut self) -> Result<(), HistoryError> {
-        if self.used > 0 {
-            self.buffer.copy_within(self.used..self.filled, 0);
-            self.filled -= self.used;
-            self.used = 0;
+        if self.consumed > 0 {
+            self.buffer.copy_within(self.consumed..self.filled, 0);
+            self.filled -= self.consumed;
+            self.consumed = 0;
         }
         if self.buffer.len() - self.filled < CHUNK_BYTES / 2 {
             self.buffer.resize(self.filled + CHUNK_BYTES, 0);
         }
         match self.input.read(&mut self.buffer[self.filled..]) {
-            Ok(0) => self.ended = true,
+            Ok(0) => self.is_input_exhausted = true,
             Ok(count) => self.filled += count,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(self.error(ErrorKind::Io(error))),
@@ -286,8 +294,8 @@ impl<R: Read> Reader<R> {
     }
 
     /// Handles the end of the file. A killed writer leaves the beginning of an object; any other fragment is an error.
-    fn end(&mut self) -> Result<(), HistoryError> {
-        let fragment = self.buffer[self.used..self.filled].trim_ascii_start();
+    fn handle_end_of_file(&mut self) -> Result<(), HistoryError> {
+        let fragment = self.buffer[self.consumed..self.filled].trim_ascii_start();
         if !fragment.is_empty() && fragment[0] != b'{' {
             let what =
                 format!("not an op: every line must be a JSON object ending with LF; found {}", excerpt(fragment));
@@ -333,9 +341,9 @@ impl Context {
 
     /// The node with this name. With a header it must be one of the header's nodes.
     fn node(&mut self, name: &str) -> Result<Node, String> {
-        match self.table.find(name) {
+        match self.node_table.find(name) {
             Some(node) => Ok(node),
-            None if self.header.is_none() || name.is_empty() => self.add(name),
+            None if self.header.is_none() || name.is_empty() => self.add_node(name),
             None => Err(format!("unknown node {}; {}", excerpt(name.as_bytes()), self.describe_known_nodes())),
         }
     }
@@ -352,7 +360,8 @@ impl Context {
         }
     }
 
-    fn add(&mut self, name: &str) -> Result<Node, String> {
+    /// Adds a node, if its name is valid.
+    fn add_node(&mut self, name: &str) -> Result<Node, String> {
         let problem = match name {
             "" => Some("a node's name is empty".to_owned()),
             "nemesis" => Some("a node can't be called nemesis: that is the process that injects faults".to_owned()),
@@ -365,17 +374,17 @@ impl Context {
             return Err(problem);
         }
         let node = self.names.push(name).ok_or("a history can have at most 65,536 nodes")?;
-        self.table.insert(name, node);
+        self.node_table.insert(name, node);
         Ok(node)
     }
 
     /// Records the header, and adds its nodes.
     fn set_header(&mut self, header: Header) -> Result<(), String> {
         for name in &header.nodes {
-            if self.table.find(name).is_some() {
+            if self.node_table.find(name).is_some() {
                 return Err(format!("the first line lists {} twice", excerpt(name.as_bytes())));
             }
-            self.add(name)?;
+            self.add_node(name)?;
         }
         self.has_custom_requests = header.checker.is_some();
         self.ids.has_checksum = header.checksum.is_some();

@@ -10,7 +10,7 @@
 //! integers and rounds probabilities up, so that rounding never blames a correct system.
 
 use crate::ledger::messages::Id;
-use crate::property::{Close, Ending};
+use crate::property::{HistoryEnd, RunEnd};
 
 /// With fewer undisturbed messages, the result is unknown.
 const MESSAGES_MIN: u64 = 100;
@@ -35,24 +35,27 @@ pub enum Spread {
 }
 
 /// Judges how the messages of a history spread.
-pub fn spread(end: &Ending<'_>, fanout: u32) -> Spread {
-    if *end.close != Close::Drained {
+pub fn spread(end: &HistoryEnd<'_>, fanout: u32) -> Spread {
+    if *end.close != RunEnd::Drained {
         return Spread::Unknown("the run did not drain in time".to_owned());
     }
     if end.ledger.members.has_changed {
         return Spread::Disturbed("the members changed, and the chances hold only for a fixed group".to_owned());
     }
-    let (messages, missed) = counts(end);
+
+    let (messages, missed) = count_undisturbed(end);
     if messages < MESSAGES_MIN && !end.ledger.faults.fault_free.is_unbroken() {
         let needed = format!("it takes {MESSAGES_MIN} messages that met no fault to tell a mistake from bad luck");
         return Spread::Disturbed(format!("{needed}, and this run has {messages}"));
     }
+
     let nodes = end.group.len();
-    let miss = chance_to_miss(nodes, fanout as usize);
-    if is_plausible(messages, missed, miss) {
+    let miss_chance = chance_to_miss(nodes, fanout as usize);
+    if is_plausible(messages, missed, miss_chance) {
         return Spread::Plausible(missed, messages);
     }
-    let tenths = miss * 1_000 / ONE;
+
+    let tenths = miss_chance * 1_000 / ONE;
     let sentence = format!(
         "{missed} of {messages} messages missed a node, but with fanout {fanout} among {nodes} nodes chance explains \
          only {}.{} %",
@@ -63,15 +66,15 @@ pub fn spread(end: &Ending<'_>, fanout: u32) -> Spread {
 }
 
 /// How many messages no fault affected, and how many of them missed a node.
-fn counts(end: &Ending<'_>) -> (u64, u64) {
+fn count_undisturbed(end: &HistoryEnd<'_>) -> (u64, u64) {
     let mut messages = 0;
     let mut missed = 0;
-    for at in end.ledger.faults.fault_free.undisturbed_messages(end.ledger.messages.len()).into_iter().flatten() {
-        let id = Id(at as u32);
-        let has = |node| end.ledger.nodes.get(node).has_ever_delivered(id);
-        if messages < MESSAGES_MAX && has(end.ledger.messages.get(id).sender) {
+    for index in end.ledger.faults.fault_free.undisturbed_messages(end.ledger.messages.len()).into_iter().flatten() {
+        let id = Id(index as u32);
+        let has_delivered = |node| end.ledger.nodes.get(node).has_ever_delivered(id);
+        if messages < MESSAGES_MAX && has_delivered(end.ledger.messages.get(id).sender) {
             messages += 1;
-            missed += u64::from(!end.group.iter().all(|node| has(*node)));
+            missed += u64::from(!end.group.iter().all(|node| has_delivered(*node)));
         }
     }
     (messages, missed)
@@ -84,17 +87,17 @@ fn counts(end: &Ending<'_>) -> (u64, u64) {
 /// message matters.
 fn chance_to_miss(nodes: usize, fanout: usize) -> u128 {
     let others = nodes.saturating_sub(1);
-    // By the number of nodes that lack the message.
+    // `chances[k]` is the probability that k nodes still lack the message.
     let mut chances = vec![0; nodes.max(1)];
     chances[others] = ONE;
-    for passed_on in 0..nodes {
+    for forwarders in 0..nodes {
         // If every node that has the message has forwarded it, the spreading is over.
-        chances[nodes - passed_on..].fill(0);
+        chances[nodes - forwarders..].fill(0);
         if chances[1.min(others)..].iter().all(|chance| *chance == 0) {
             break;
         }
         for drawn in 0..fanout.min(others) {
-            draw(&mut chances, (others - drawn) as u128);
+            draw_target(&mut chances, (others - drawn) as u128);
         }
     }
     ONE - chances[0]
@@ -102,13 +105,15 @@ fn chance_to_miss(nodes: usize, fanout: usize) -> u128 {
 
 /// Draws one more node among `left` remaining ones. `chances` are by the number of nodes that lack the message, rounded
 /// down.
-fn draw(chances: &mut [u128], left: u128) {
+fn draw_target(chances: &mut [u128], candidates: u128) {
     for lacking in 0..chances.len() {
-        let stays = chances[lacking];
-        let comes = chances.get(lacking + 1).copied().unwrap_or(0);
-        if stays > 0 || comes > 0 {
+        // This many lack it afterwards if the target already had the message, or if one more lacked it and was drawn.
+        let chance_unchanged = chances[lacking];
+        let chance_of_one_more = chances.get(lacking + 1).copied().unwrap_or(0);
+        if chance_unchanged > 0 || chance_of_one_more > 0 {
             let lacking_before = lacking as u128 + 1;
-            chances[lacking] = stays * left.saturating_sub(lacking as u128) / left + comes * lacking_before / left;
+            chances[lacking] = chance_unchanged * candidates.saturating_sub(lacking as u128) / candidates
+                + chance_of_one_more * lacking_before / candidates;
         }
     }
 }
@@ -118,74 +123,74 @@ fn draw(chances: &mut [u128], left: u128) {
 ///
 /// We compute each term of the binomial distribution from its neighbour, relative to the greatest term. Terms that
 /// favour the system are rounded up, the others down.
-fn is_plausible(messages: u64, missed: u64, miss: u128) -> bool {
+fn is_plausible(messages: u64, missed: u64, miss_chance: u128) -> bool {
     assert!(missed <= messages && messages <= MESSAGES_MAX, "no more are counted");
     let n = u128::from(messages);
-    let x = u128::from(missed);
-    if n * miss >= x * ONE {
+    let observed = u128::from(missed);
+    if n * miss_chance >= observed * ONE {
         // No more than expected.
         return true;
     }
-    if miss == 0 {
+    if miss_chance == 0 {
         return false;
     }
-    let mode = (n + 1) * miss / ONE;
-    let all = below(n, mode, miss) + above(n, mode, miss);
-    tail(n, x, mode, miss) * ODDS >= all
+    let mode = (n + 1) * miss_chance / ONE;
+    let total = sum_up_to_mode(n, mode, miss_chance) + sum_above_mode(n, mode, miss_chance);
+    tail_sum(n, observed, mode, miss_chance) * ODDS >= total
 }
 
-/// The greatest term.
-const TOP: u128 = 1 << 62;
+/// The value given to the term at the mode of the distribution. All other terms are relative to it.
+const GREATEST_TERM: u128 = 1 << 62;
 
 /// The fractional bits of a ratio of two terms.
 const RATIO_BITS: u32 = 32;
 
-/// The ratio of term `at + 1` to term `at`, rounded down.
-fn ratio(n: u128, at: u128, miss: u128) -> u128 {
-    (((n - at) * miss) << RATIO_BITS) / ((at + 1) * (ONE - miss))
+/// P(index + 1 misses) / P(index misses) among `n` messages, in fixed point, rounded down.
+fn ratio(n: u128, index: u128, miss_chance: u128) -> u128 {
+    (((n - index) * miss_chance) << RATIO_BITS) / ((index + 1) * (ONE - miss_chance))
 }
 
-/// The terms up to and including the greatest one, rounded down.
-fn below(n: u128, mode: u128, miss: u128) -> u128 {
-    let mut sum = TOP;
-    let mut term = TOP;
-    let mut at = mode;
-    while at > 0 && term > 0 {
-        at -= 1;
-        let ratio = (((at + 1) * (ONE - miss)) << RATIO_BITS) / ((n - at) * miss);
+/// The sum of the terms up to and including the greatest one, rounded down.
+fn sum_up_to_mode(n: u128, mode: u128, miss_chance: u128) -> u128 {
+    let mut sum = GREATEST_TERM;
+    let mut term = GREATEST_TERM;
+    let mut index = mode;
+    while index > 0 && term > 0 {
+        index -= 1;
+        let ratio = (((index + 1) * (ONE - miss_chance)) << RATIO_BITS) / ((n - index) * miss_chance);
         term = (term * ratio) >> RATIO_BITS;
         sum += term;
     }
     sum
 }
 
-/// The terms beyond the greatest one, rounded down.
-fn above(n: u128, mode: u128, miss: u128) -> u128 {
+/// The sum of the terms beyond the greatest one, rounded down.
+fn sum_above_mode(n: u128, mode: u128, miss_chance: u128) -> u128 {
     let mut sum = 0;
-    let mut term = TOP;
-    let mut at = mode;
-    while at < n && term > 0 {
-        term = (term * ratio(n, at, miss)) >> RATIO_BITS;
-        at += 1;
+    let mut term = GREATEST_TERM;
+    let mut index = mode;
+    while index < n && term > 0 {
+        term = (term * ratio(n, index, miss_chance)) >> RATIO_BITS;
+        index += 1;
         sum += term;
     }
     sum
 }
 
-/// The terms from `x` on, which is beyond the greatest one, rounded up.
-fn tail(n: u128, x: u128, mode: u128, miss: u128) -> u128 {
+/// The sum of the terms for `observed` or more misses, which is beyond the mode, rounded up.
+fn tail_sum(n: u128, observed: u128, mode: u128, miss_chance: u128) -> u128 {
     let mut sum = 0;
-    let mut term = TOP;
-    let mut at = mode;
-    while at < n && term > 1 {
-        if at >= x {
+    let mut term = GREATEST_TERM;
+    let mut index = mode;
+    while index < n && term > 1 {
+        if index >= observed {
             sum += term;
         }
-        term = (term * (ratio(n, at, miss) + 1)).div_ceil(1 << RATIO_BITS);
-        at += 1;
+        term = (term * (ratio(n, index, miss_chance) + 1)).div_ceil(1 << RATIO_BITS);
+        index += 1;
     }
     // None of the remaining terms is greater than the last one.
-    sum + term * (n - at.max(x) + 1)
+    sum + term * (n - index.max(observed) + 1)
 }
 
 #[cfg(test)]
@@ -224,13 +229,13 @@ mod tests {
         let pairs: Vec<Vec<(usize, usize)>> = (0..nodes)
             .map(|me| {
                 let others: Vec<usize> = (0..nodes).filter(|node| *node != me).collect();
-                let all = others.iter().flat_map(|a| others.iter().map(move |b| (*a, *b)));
-                all.filter(|(a, b)| a < b).collect()
+                let total = others.iter().flat_map(|a| others.iter().map(move |b| (*a, *b)));
+                total.filter(|(a, b)| a < b).collect()
             })
             .collect();
         let each = pairs[0].len();
-        let all = each.pow(nodes as u32);
-        let misses = (0..all).filter(|choice| {
+        let total = each.pow(nodes as u32);
+        let misses = (0..total).filter(|choice| {
             let mut reached = vec![false; nodes];
             let mut waiting = vec![0];
             reached[0] = true;
@@ -244,22 +249,22 @@ mod tests {
             }
             !reached.iter().all(|reached| *reached)
         });
-        (misses.count() as u64, all as u64)
+        (misses.count() as u64, total as u64)
     }
 
     #[test]
     fn the_chance_is_that_of_all_choices_tried_and_rounded_up() {
         for nodes in [3, 4, 5] {
-            let (misses, all) = by_all_choices(nodes);
-            let expected = u128::from(misses) * ONE / u128::from(all);
+            let (misses, total) = by_all_choices(nodes);
+            let expected = u128::from(misses) * ONE / u128::from(total);
             let chance = chance_to_miss(nodes, 2);
-            assert!((expected..expected + 256).contains(&chance), "{nodes}: {misses} of {all}");
+            assert!((expected..expected + 256).contains(&chance), "{nodes}: {misses} of {total}");
         }
     }
 
     /// The first count that chance no longer explains.
-    fn first_implausible(messages: u64, miss: u128) -> u64 {
-        (0..=messages).find(|missed| !is_plausible(messages, *missed, miss)).unwrap_or(messages + 1)
+    fn first_implausible(messages: u64, miss_chance: u128) -> u64 {
+        (0..=messages).find(|missed| !is_plausible(messages, *missed, miss_chance)).unwrap_or(messages + 1)
     }
 
     #[test]

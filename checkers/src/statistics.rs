@@ -13,49 +13,53 @@ pub struct Statistics {
     /// Messages that clients appended to logs, if they did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub logs: Option<Polled>,
-    /// By kind of request, reads included.
+    /// How many requests succeeded, by kind of request, reads included.
     pub availability: BTreeMap<String, Availability>,
 }
 
 /// How the elements that clients added showed up in reads.
+///
+/// An element is known to exist once its add was acknowledged, or a read has returned it. The elements are counted in
+/// two independent ways. `stable`, `lost` and `never_read` go by the latest reads at any node, as in Jepsen's
+/// `set-full`, and add up to `attempts`. `gone` and `partly_missing` compare the final reads of the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Visibility {
     /// Elements that clients added.
     pub attempts: u64,
-    /// Stable: visible everywhere in the end.
+    /// Elements that reads kept returning from some time on.
     pub stable: u64,
-    /// Lost: known, but no longer visible.
+    /// Elements that were known to exist, but that the latest read did not return.
     pub lost: u64,
-    /// Gone: known, but no node's final read returns them.
+    /// Elements that were known to exist, but that no node's final read returns.
     #[serde(default)]
     pub gone: u64,
-    /// Known, but only some nodes' final reads return them.
+    /// Elements that were known to exist, but that only some nodes' final reads return.
     #[serde(default)]
     pub partly_missing: u64,
-    /// The nodes whose final reads lack those.
+    /// The nodes whose final reads lack a `partly_missing` element.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub missing_at: BTreeSet<String>,
-    /// Never read: no read shows whether they are there.
+    /// Elements for which no read shows whether they exist.
     pub never_read: u64,
-    /// Stale: stable, though a read lacked them after they were known.
+    /// Those `stable` elements that a read missed although they were already known to exist.
     pub stale: u64,
-    /// Duplicated: a single read returned them more than once.
+    /// Elements that a single read returned more than once.
     pub duplicated: u64,
-    /// How long they took to become stable; absent if none did.
+    /// How long the `stable` elements took until no read missed them any more; `None` if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stable_latencies: Option<Quantiles>,
 }
 
-/// How many acknowledged messages of logs the polls returned.
+/// How many of the messages that clients appended to Kafka-style logs came back in polls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Polled {
     /// Acknowledged messages.
     pub acknowledged: u64,
-    /// Unseen: no poll returned them. They may be lost, or late.
+    /// Acknowledged messages that no poll returned. They may be lost, or late.
     pub unseen: u64,
 }
 
-/// Latencies, us.
+/// The distribution of some latencies, in microseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quantiles {
     /// The shortest (quantile 0).
@@ -73,7 +77,7 @@ pub struct Quantiles {
 /// How many requests succeeded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Availability {
-    /// Requests.
+    /// Requests that clients sent.
     pub asked: u64,
     /// Requests that returned `ok`.
     pub ok: u64,

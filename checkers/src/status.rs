@@ -1,7 +1,7 @@
 //! The status of a process that has ended, in the words of a history: `code 101`, `signal 9`.
 
 /// The signals of a crash, by their numbers on Linux.
-const CRASHES: [(i32, &str); 7] =
+const CRASH_SIGNALS: [(i32, &str); 7] =
     [(4, "SIGILL"), (5, "SIGTRAP"), (6, "SIGABRT"), (7, "SIGBUS"), (8, "SIGFPE"), (11, "SIGSEGV"), (31, "SIGSYS")];
 
 /// How a process has ended.
@@ -46,7 +46,7 @@ impl ProcessStatus {
     /// The name of the signal, if this status shows a crash.
     pub fn crash_signal(self) -> Option<&'static str> {
         let signal = self.signal()?;
-        CRASHES.iter().find(|(number, _)| *number == signal).map(|(_, name)| *name)
+        CRASH_SIGNALS.iter().find(|(number, _)| *number == signal).map(|(_, name)| *name)
     }
 }
 

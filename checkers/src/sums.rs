@@ -1,4 +1,5 @@
-//! Subset sums: which sums a selection of numbers can have.
+//! Subset sums: which sums a selection of numbers can have. The checker of counters needs this, because any subset of
+//! the adds without a reply may have taken effect.
 //!
 //! For small numbers, each sum is one bit, and adding a number shifts the bits. If that takes too long, we accept every
 //! multiple of the common divisor between the least and the greatest sum. This may accept too many sums, but never too
@@ -7,7 +8,7 @@
 use std::collections::BTreeMap;
 
 /// How many words may be shifted for one set of numbers.
-const WORK: u128 = 1 << 26;
+const MAX_WORD_SHIFTS: u128 = 1 << 26;
 
 /// The possible sums of a selection of numbers.
 pub struct Sums {
@@ -23,24 +24,26 @@ pub struct Sums {
 impl Sums {
     /// The sums of these numbers, given with their counts.
     pub fn of(numbers: &BTreeMap<i64, u64>) -> Sums {
-        let each = || numbers.iter().map(|(number, count)| (i128::from(*number), i128::from(*count)));
-        let least = each().filter(|(number, _)| *number < 0).map(|(number, count)| number * count).sum();
-        let greatest = each().filter(|(number, _)| *number > 0).map(|(number, count)| number * count).sum();
-        let divisor = each().map(|(number, _)| number).fold(0, divisor);
+        let with_counts = || numbers.iter().map(|(number, count)| (i128::from(*number), i128::from(*count)));
+        let least = with_counts().filter(|(number, _)| *number < 0).map(|(number, count)| number * count).sum();
+        let greatest = with_counts().filter(|(number, _)| *number > 0).map(|(number, count)| number * count).sum();
+        let divisor = with_counts().map(|(number, _)| number).fold(0, gcd);
         let mut sums = Sums { least, greatest, divisor, bits: None };
-        // Starting from the least sum, leaving out a negative number is the same as adding its absolute value.
-        let steps: Vec<u128> = each()
+        // A number that occurs many times becomes a few steps, each of which a selection may take or leave. Starting
+        // from the least sum, leaving out a negative number is the same as adding its absolute value.
+        let steps: Vec<u128> = with_counts()
             .filter(|(number, _)| *number != 0)
             .flat_map(|(number, count)| {
-                binary_parts(count.unsigned_abs()).map(move |half| half * number.unsigned_abs())
+                binary_parts(count.unsigned_abs()).map(move |part| part * number.unsigned_abs())
             })
             .map(|step| step / divisor.unsigned_abs())
             .collect();
+
         let words = steps.iter().sum::<u128>() / 64 + 1;
-        if words.saturating_mul(steps.len() as u128 + 1) <= WORK {
+        if words.saturating_mul(steps.len() as u128 + 1) <= MAX_WORD_SHIFTS {
             let mut bits = vec![0; words as usize];
             bits[0] = 1;
-            steps.iter().for_each(|step| add(&mut bits, *step as usize));
+            steps.iter().for_each(|step| add_optional_step(&mut bits, *step as usize));
             sums.bits = Some(bits);
         }
         sums
@@ -70,15 +73,16 @@ fn binary_parts(count: u128) -> impl Iterator<Item = u128> {
     let mut left = count;
     let mut next = 1;
     std::iter::from_fn(move || {
-        let half = next.min(left);
-        left -= half;
+        let part = next.min(left);
+        left -= part;
         next *= 2;
-        (half > 0).then_some(half)
+        (part > 0).then_some(part)
     })
 }
 
 /// Adds an optional `step` to every sum.
-fn add(bits: &mut [u64], step: usize) {
+fn add_optional_step(bits: &mut [u64], step: usize) {
+    // Computes `bits |= bits << step`, from the highest word down.
     let words = step / 64;
     let rest = step % 64;
     for at in (words..bits.len()).rev() {
@@ -87,8 +91,8 @@ fn add(bits: &mut [u64], step: usize) {
     }
 }
 
-fn divisor(a: i128, b: i128) -> i128 {
-    if b == 0 { a.abs() } else { divisor(b, a % b) }
+fn gcd(a: i128, b: i128) -> i128 {
+    if b == 0 { a.abs() } else { gcd(b, a % b) }
 }
 
 #[cfg(test)]

@@ -78,6 +78,7 @@ impl PropertyKind {
 
 /// Every checker, in the order of the reports.
 pub const CHECKERS: &[Checker] = &{
+    // Concatenate the two halves at compile time. The first row only fills the array until it is overwritten.
     let mut all = [const { Checker { ..OF_NODES[0] } }; OF_NODES.len() + OF_CLIENTS.len()];
     let mut at = 0;
     while at < all.len() {

@@ -16,22 +16,25 @@ const _: () = assert!(SHAPES <= CANDIDATES);
 
 /// Whether a violation is independent of earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rank {
+pub enum ViolationKind {
     /// No earlier violation explains this one.
-    First,
+    Independent,
     /// This violation follows from an earlier one.
     Consequence,
 }
 
 /// The violations of one property.
 pub struct Tally<V> {
-    /// By sender: 0 means none, n + 1 is node n.
+    /// Index 0 has the violations without a sender, and index n + 1 those of node n.
     by_sender: Vec<SenderViolations<V>>,
     /// Whether the checker has chosen the witnesses itself.
     keeps_all: bool,
 }
 
+/// The violations about one sender's messages. Each kept one has its sort key, usually a line, and both lists are
+/// sorted by it.
 struct SenderViolations<V> {
+    /// How many there are, kept or not.
     count: u64,
     independent: Vec<(u64, V)>,
     consequences: Vec<(u64, V)>,
@@ -48,35 +51,42 @@ impl<V> Tally<V> {
         Tally { keeps_all: true, ..Tally::new() }
     }
 
-    /// Counts a violation about a message of `sender`, and keeps it if it is among the first few by `order`.
-    pub fn add(&mut self, sender: Option<Node>, rank: Rank, order: u64, violation: impl FnOnce() -> V) {
-        let at = sender.map_or(0, |node| node.at() + 1);
-        if at >= self.by_sender.len() {
-            self.by_sender.resize_with(at + 1, SenderViolations::new);
+    /// Counts a violation about a message of `sender`. It is built and kept only if it is among the first few by the
+    /// sort key `order`.
+    pub fn add(&mut self, sender: Option<Node>, kind: ViolationKind, order: u64, violation: impl FnOnce() -> V) {
+        let index = sender.map_or(0, |node| node.at() + 1);
+        if index >= self.by_sender.len() {
+            self.by_sender.resize_with(index + 1, SenderViolations::new);
         }
-        let violations = &mut self.by_sender[at];
+        let violations = &mut self.by_sender[index];
         violations.count += 1;
-        let (kept, limit) = match rank {
-            Rank::First => (&mut violations.independent, CANDIDATES),
-            Rank::Consequence => (&mut violations.consequences, KEPT),
+
+        let (kept, limit) = match kind {
+            ViolationKind::Independent => (&mut violations.independent, CANDIDATES),
+            ViolationKind::Consequence => (&mut violations.consequences, KEPT),
         };
         if kept.len() < limit || kept.last().is_some_and(|(last, _)| order < *last) {
-            let at = kept.partition_point(|(earlier, _)| *earlier <= order);
-            kept.insert(at, (order, violation()));
+            let index = kept.partition_point(|(earlier, _)| *earlier <= order);
+            kept.insert(index, (order, violation()));
             kept.truncate(limit);
         }
     }
 
     /// Adds all violations of another tally.
     pub fn merge(&mut self, other: Tally<V>) {
-        for (at, violations) in other.by_sender.into_iter().enumerate().filter(|(_, violations)| violations.count > 0) {
+        for (index, violations) in
+            other.by_sender.into_iter().enumerate().filter(|(_, violations)| violations.count > 0)
+        {
             let unkept = violations.count - (violations.independent.len() + violations.consequences.len()) as u64;
-            for (rank, kept) in [(Rank::First, violations.independent), (Rank::Consequence, violations.consequences)] {
+            for (kind, kept) in [
+                (ViolationKind::Independent, violations.independent),
+                (ViolationKind::Consequence, violations.consequences),
+            ] {
                 for (order, violation) in kept {
-                    self.add(sender(at), rank, order, || violation);
+                    self.add(sender(index), kind, order, || violation);
                 }
             }
-            self.count_more(sender(at), unkept);
+            self.count_more(sender(index), unkept);
         }
     }
 
@@ -91,47 +101,57 @@ impl<V> Tally<V> {
         violations
             .into_iter()
             .flat_map(|kept| kept.independent.iter_mut().chain(&mut kept.consequences))
-            .map(|(_, v)| v)
+            .map(|(_, violation)| violation)
     }
 
     /// Converts every kept violation.
     pub fn map<W>(self, mut convert: impl FnMut(V) -> W) -> Tally<W> {
-        let mut each = |kept: Vec<(u64, V)>| kept.into_iter().map(|(order, v)| (order, convert(v))).collect();
+        let mut convert_all =
+            |kept: Vec<(u64, V)>| kept.into_iter().map(|(order, violation)| (order, convert(violation))).collect();
         let by_sender = self.by_sender.into_iter();
         let by_sender = by_sender
             .map(|old| SenderViolations {
                 count: old.count,
-                independent: each(old.independent),
-                consequences: each(old.consequences),
+                independent: convert_all(old.independent),
+                consequences: convert_all(old.consequences),
             })
             .collect();
         Tally { by_sender, keeps_all: self.keeps_all }
     }
 
+    /// The number of all violations.
+    pub fn total(&self) -> u64 {
+        self.count(|_| true)
+    }
+
     /// The number of violations about messages of senders for which `counts` returns true.
-    pub fn count(&self, counts: impl Fn(Option<Node>) -> bool) -> u64 {
+    pub fn count(&self, is_counted_sender: impl Fn(Option<Node>) -> bool) -> u64 {
         let by_sender = self.by_sender.iter().enumerate();
-        by_sender.filter(|(at, _)| counts(sender(*at))).map(|(_, violations)| violations.count).sum()
+        by_sender.filter(|(index, _)| is_counted_sender(sender(*index))).map(|(_, violations)| violations.count).sum()
     }
 
     /// The first few violations about messages of these senders, in order, each with its sender. If there is not enough
     /// room, consequences are dropped first, and `choose` rearranges both before that.
     fn into_chosen(
         self,
-        counts: impl Fn(Option<Node>) -> bool,
-        choose: impl Fn(&mut Ranked<V>, &mut Ranked<V>),
+        is_counted_sender: impl Fn(Option<Node>) -> bool,
+        choose: impl Fn(&mut Candidates<V>, &mut Candidates<V>),
     ) -> Vec<(Option<Node>, V)> {
         let (is_crowded, limit) =
-            if self.keeps_all { (false, SHAPES) } else { (self.count(&counts) > KEPT as u64, KEPT) };
-        let by_sender = self.by_sender.into_iter().enumerate().map(|(at, violations)| (sender(at), violations));
+            if self.keeps_all { (false, SHAPES) } else { (self.count(&is_counted_sender) > KEPT as u64, KEPT) };
+
+        let by_sender = self.by_sender.into_iter().enumerate().map(|(index, violations)| (sender(index), violations));
         let mut kept = Vec::new();
         let mut consequences = Vec::new();
-        for (sender, violations) in by_sender.filter(|(sender, _)| counts(*sender)) {
-            kept.extend(violations.independent.into_iter().map(|(order, v)| (order, (sender, v))));
-            consequences.extend(violations.consequences.into_iter().map(|(order, v)| (order, (sender, v))));
+        for (sender, violations) in by_sender.filter(|(sender, _)| is_counted_sender(*sender)) {
+            kept.extend(violations.independent.into_iter().map(|(order, violation)| (order, (sender, violation))));
+            consequences
+                .extend(violations.consequences.into_iter().map(|(order, violation)| (order, (sender, violation))));
         }
         kept.sort_by_key(|(order, _)| *order);
         consequences.sort_by_key(|(order, _)| *order);
+
+        // Independent violations get their places first, and consequences take those that are left.
         if is_crowded {
             choose(&mut kept, &mut consequences);
         }
@@ -144,31 +164,38 @@ impl<V> Tally<V> {
 }
 
 /// Violations with their order and their senders.
-type Ranked<V> = Vec<(u64, (Option<Node>, V))>;
+type Candidates<V> = Vec<(u64, (Option<Node>, V))>;
 
 impl Tally<Proof> {
     /// The first few violations, chosen so that a frequent cause hides no other. If there is no room for all, each
     /// cause is kept once, and each shape comes before the second cause of any.
-    pub(crate) fn into_causes(self, counts: impl Fn(Option<Node>) -> bool) -> Vec<(Option<Node>, Proof)> {
-        self.into_chosen(counts, |independent, consequences| {
+    pub(crate) fn into_causes(self, is_counted_sender: impl Fn(Option<Node>) -> bool) -> Vec<(Option<Node>, Proof)> {
+        self.into_chosen(is_counted_sender, |independent, consequences| {
             let mut causes = Vec::new();
             let mut shapes = Vec::new();
+
+            // Drop the violations whose cause has been seen. Independent ones may repeat a cause if all of them fit.
             let have_room = independent.len() <= KEPT;
-            independent.retain(|(_, (_, proof))| is_new(&mut causes, proof.cause()) || have_room);
-            consequences.retain(|(_, (_, proof))| is_new(&mut causes, proof.cause()));
-            let (mut leading, mut others): (Ranked<Proof>, _) =
-                std::mem::take(independent).into_iter().partition(|(_, (_, proof))| is_new(&mut shapes, proof.shape));
-            leading.append(&mut others);
-            *independent = leading;
+            independent.retain(|(_, (_, proof))| insert_if_new(&mut causes, proof.cause()) || have_room);
+            consequences.retain(|(_, (_, proof))| insert_if_new(&mut causes, proof.cause()));
+
+            // Move the first violation of each shape to the front, so that it survives the truncation.
+            let (mut new_shapes, mut others): (Candidates<Proof>, _) = std::mem::take(independent)
+                .into_iter()
+                .partition(|(_, (_, proof))| insert_if_new(&mut shapes, proof.shape));
+            new_shapes.append(&mut others);
+            *independent = new_shapes;
         })
     }
 }
 
 /// Adds a value, and returns whether it was missing.
-fn is_new<T: PartialEq>(known: &mut Vec<T>, value: T) -> bool {
-    let is_new = !known.contains(&value);
-    known.extend(is_new.then_some(value));
-    is_new
+fn insert_if_new<T: PartialEq>(known: &mut Vec<T>, value: T) -> bool {
+    if known.contains(&value) {
+        return false;
+    }
+    known.push(value);
+    true
 }
 
 impl<V> SenderViolations<V> {
@@ -179,7 +206,7 @@ impl<V> SenderViolations<V> {
 
 /// The sender whose violations are at this index of `by_sender`.
 fn sender(index: usize) -> Option<Node> {
-    index.checked_sub(1).map(|at| Node(at as u16))
+    index.checked_sub(1).map(|index| Node(index as u16))
 }
 
 #[cfg(test)]
@@ -190,14 +217,15 @@ mod tests {
     fn firsts_are_kept_before_consequences_and_everything_is_counted() {
         let mut tally = Tally::new();
         for order in 0..20 {
-            tally.add(Some(Node(0)), Rank::Consequence, order, || order);
+            tally.add(Some(Node(0)), ViolationKind::Consequence, order, || order);
         }
-        tally.add(Some(Node(1)), Rank::First, 15, || 100);
-        tally.add(None, Rank::First, 3, || 200);
-        tally.add(Some(Node(1)), Rank::First, 14, || 99);
+        tally.add(Some(Node(1)), ViolationKind::Independent, 15, || 100);
+        tally.add(None, ViolationKind::Independent, 3, || 200);
+        tally.add(Some(Node(1)), ViolationKind::Independent, 14, || 99);
         assert_eq!(tally.count(|_| true), 23);
         assert_eq!(tally.count(|sender| sender == Some(Node(0))), 20);
-        let kept: Vec<u64> = tally.into_chosen(|_| true, |_, _| {}).into_iter().map(|(_, v)| v).collect();
+        let kept: Vec<u64> =
+            tally.into_chosen(|_| true, |_, _| {}).into_iter().map(|(_, violation)| violation).collect();
         assert_eq!(kept, [0, 1, 2, 200, 3, 4, 5, 6, 99, 100]);
     }
 }

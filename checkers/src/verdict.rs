@@ -44,7 +44,7 @@ pub struct PropertyVerdict {
     pub standing: Standing,
     /// The judgement. It counts for the run if the standing is `Promised`.
     pub judgement: Judgement,
-    /// Why the judgement is `unknown`, or what chance explains; otherwise absent.
+    /// Why the judgement is `unknown`, or a caveat to another judgement, such as what had to be excused.
     pub reason: Option<String>,
     /// How often the property could have failed; 0 is shown as "not exercised".
     pub exercised: u64,
@@ -172,8 +172,8 @@ impl Verdict {
     }
 }
 
-/// How long the service took to recover from a kind of fault: until a request from after the fault had completed at all
-/// running nodes, or was acknowledged if that says as much.
+/// How long the service took to recover from a kind of fault: until a request from after the fault was acknowledged or,
+/// for a broadcast, delivered at all running nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recoveries {
     /// Faults with a recovery.

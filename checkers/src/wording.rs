@@ -6,16 +6,18 @@ use crate::op::{ERROR_CODE, Kind, Other};
 use crate::text::shortened;
 
 /// How many fields of a request a step shows.
-const FIELDS: usize = 6;
+const MAX_FIELDS: usize = 6;
 
 /// A client's op as a verb phrase.
 pub fn of_client(kind: Kind, other: &Other) -> String {
     let Other { f, value } = other;
     let json = |name: &str| shortened(&value.get(name).unwrap_or(&Value::Null).to_string());
     let node = value.get("node").and_then(Value::as_str).unwrap_or("a node");
-    let Some((asks, what)) = request(other, node, json) else { return of_any_request(kind, other) };
+    let Some((invocation, what)) = describe_known_request(other, node, json) else {
+        return of_any_request(kind, other);
+    };
     match (kind, f.as_str()) {
-        (Kind::Invoke, _) => asks,
+        (Kind::Invoke, _) => invocation,
         (Kind::Ok, "scan") => format!("scans {node}"),
         (Kind::Ok, "read") => format!("reads {node}"),
         (Kind::Ok, "balances") => format!("reads the balances at {node}"),
@@ -50,8 +52,13 @@ pub fn of_election(Other { f, value }: &Other) -> Option<String> {
     })
 }
 
-/// A known request as a verb phrase, and its object.
-fn request(Other { f, value }: &Other, node: &str, json: impl Fn(&str) -> String) -> Option<(String, String)> {
+/// Two phrases for a known request: its invocation (`asks n1 to add 5`), and how its reply refers to it (`5`). `json`
+/// formats a field of the op's value.
+fn describe_known_request(
+    Other { f, value }: &Other,
+    node: &str,
+    json: impl Fn(&str) -> String,
+) -> Option<(String, String)> {
     Some(match f.as_str() {
         "add" => {
             let what = json(if value.get("element").is_some() { "element" } else { "delta" });
@@ -120,8 +127,8 @@ pub fn of_any_request(kind: Kind, Other { f, value }: &Other) -> String {
         value if name == f => value,
         value => format!("{} {value}", shortened(name)),
     };
-    let mut fields: Vec<String> = fields.take(FIELDS + 1).map(field).collect();
-    fields.iter_mut().skip(FIELDS).for_each(|more| *more = "...".to_owned());
+    let mut fields: Vec<String> = fields.take(MAX_FIELDS + 1).map(field).collect();
+    fields.iter_mut().skip(MAX_FIELDS).for_each(|more| *more = "...".to_owned());
     let request = format!("{} {}", shortened(f), fields.join(", "));
     let request = request.trim_end();
     match kind {

@@ -53,7 +53,7 @@ impl FaultEntry {
         self.is_crash()
     }
 
-    /// Whether the fault crashes nodes. This is the crate's own name for the released method above.
+    /// The crate's own name for [`Self::ends_lives`].
     pub(crate) fn is_crash(&self) -> bool {
         self.has(CRASHES)
     }
@@ -66,23 +66,38 @@ impl FaultEntry {
     /// Whether this is a fault of a disk or a clock. `all` includes those only if the description claims to survive
     /// them.
     pub fn is_of_machines(&self) -> bool {
+        self.is_disk_or_clock_fault()
+    }
+
+    /// The crate's own name for [`Self::is_of_machines`].
+    pub(crate) fn is_disk_or_clock_fault(&self) -> bool {
         matches!(self.class, "disk" | "io" | "clock")
     }
 
     /// Whether a system gets the fault only by its name or by a claim in its description. Such a fault needs machines,
     /// repeats `lose-unsynced`, or changes the cluster itself.
     pub fn is_opt_in(&self) -> bool {
-        self.is_added() || self.needs_machines() || self.has(ON_POWER.or(ON_MEMBERS).or(ON_VERSION))
+        self.is_newer_than_class() || self.needs_machines() || self.has(ON_POWER.or(ON_MEMBERS).or(ON_VERSION))
     }
 
     /// Whether the fault was added after its class and `all` were released. They don't include it, so that their seeds
     /// keep their plans.
     pub fn is_added(&self) -> bool {
+        self.is_newer_than_class()
+    }
+
+    /// The crate's own name for [`Self::is_added`].
+    pub(crate) fn is_newer_than_class(&self) -> bool {
         added::row(self.name).is_some()
     }
 
     /// Whether the fault acts on links.
     pub fn is_of_links(&self) -> bool {
+        self.is_link_fault()
+    }
+
+    /// The crate's own name for [`Self::is_of_links`].
+    pub(crate) fn is_link_fault(&self) -> bool {
         self.has(ON_LINKS)
     }
 
@@ -108,7 +123,7 @@ impl Kind {
 impl Aim {
     /// Whether a fault can have this aim.
     pub(crate) fn suits(&self, fault: &FaultEntry) -> bool {
-        (self.process.is_none() || fault.can_hit_process()) && (self.peer.is_none() || fault.is_of_links())
+        (self.process.is_none() || fault.can_hit_process()) && (self.peer.is_none() || fault.is_link_fault())
     }
 
     /// Explains why the fault or class with this name can't have this aim.
@@ -157,13 +172,16 @@ pub fn class_of(kind: &Kind) -> &'static str {
 /// Whether the model allows this particular fault. Reliable links allow partitions that only hold frames.
 pub fn is_within(kind: &Kind, setting: &Setting) -> bool {
     match kind {
-        Kind::Partition { mode, .. } if !kind.is_added() => *mode == PartitionMode::Hold || fair_loss(setting),
-        // Frames that a killed node had not sent are lost because of its crash.
+        Kind::Partition { mode, .. } if !kind.is_newer_than_class() => {
+            *mode == PartitionMode::Hold || fair_loss(setting)
+        }
+        // This fault lists the fate of single frames. Reliable links may delay frames, but not lose or duplicate them.
         Kind::Bites { frames, .. } => {
             let only_late =
                 frames.iter().all(|listed| matches!(listed.fate, PlannedFate::LateUs(_) | PlannedFate::AtUs(_)));
             only_late || fair_loss(setting)
         }
+        // A power failure that names no nodes hits all of them.
         Kind::PowerFailure { nodes, .. } if nodes.is_empty() => {
             recovers_from_disk(setting) && setting.faulty_max as usize >= setting.nodes.len()
         }
@@ -178,6 +196,7 @@ pub fn matters(fault: &FaultEntry, setting: &Setting) -> bool {
         ADMIN if fault.name == ACTION => !setting.features.actions.is_empty(),
         ADMIN => setting.is_real(),
         MEMBERSHIP => setting.min_members().is_some(),
+        // `silent` nodes send nothing to each other.
         class => !setting.silent || matches!(class, "kill" | "pause" | "clock" | VERSION),
     }
 }

@@ -14,11 +14,11 @@
 //! The executor handles faults that affect connections instead of frames (`reset-connections`, the ends of a half-open
 //! connection).
 //!
-//! **Why is a flap (a link that keeps failing and healing) not an effect of `link::decide`?** The nemesis applies and
+//! **Why is a flap (a link that keeps failing and healing) not an effect here?** The nemesis applies and
 //! heals an ordinary cut in turns. So the history has the time of every transition, and there is only one effect that
 //! blocks frames.
 //!
-//! **Why is a limited rate just a number in `link::decide`, not a separate queue?** The waiting time of a frame follows
+//! **Why is a limited rate just a number here, not a separate queue?** The waiting time of a frame follows
 //! from the arrival times and lengths of the frames before it. So all executors delay it by the same time, and the
 //! network needs only one queue.
 
@@ -49,7 +49,7 @@ pub struct ActiveFault {
     /// Until when earlier frames occupy a link with a limited rate, ns.
     pub busy_until_ns: u64,
     /// The outcomes that the plan lists for single frames, by the hash of the key and the occurrence.
-    fates: Arc<BTreeMap<(u64, u32), Vec<PlannedFate>>>,
+    listed_outcomes: Arc<BTreeMap<(u64, u32), Vec<PlannedFate>>>,
     /// Whether the fault hit the last frame: it blocked the frame, or delayed or duplicated one that nothing blocked.
     pub struck: bool,
 }
@@ -125,13 +125,13 @@ impl ActiveFault {
         // A `Bites` fault lists the outcomes of single frames. Its `silent` nodes lose all their other frames.
         let Kind::Bites { frames, silent } = kind else { return Some(fault) };
 
-        let mut fates: BTreeMap<(u64, u32), Vec<PlannedFate>> = BTreeMap::new();
+        let mut listed_outcomes: BTreeMap<(u64, u32), Vec<PlannedFate>> = BTreeMap::new();
         for listed in frames.iter().filter(|listed| listed.link.0 == from && listed.link.1 == to) {
-            fates.entry((of_bytes(listed.key.as_bytes()), listed.nth)).or_default().push(listed.fate);
+            listed_outcomes.entry((of_bytes(listed.key.as_bytes()), listed.nth)).or_default().push(listed.fate);
         }
         let is_silent = silent.iter().any(|node| node == from);
         let effect = if is_silent { FaultEffect::BitesAlone } else { FaultEffect::Bites };
-        Some(Self { effect, fates: Arc::new(fates), ..fault })
+        Some(Self { effect, listed_outcomes: Arc::new(listed_outcomes), ..fault })
     }
 
     /// The effect of `kind` on any link. Unlike `on_link`, this leaves out the planned outcomes of single frames.
@@ -141,7 +141,14 @@ impl ActiveFault {
             View::Added { effect, .. } => FaultEffect::Cut(effect.blocks()?),
             View::Released(kind) => Self::effect_of(kind)?,
         };
-        Some(Self { id, effect, seen: Occurrences::default(), busy_until_ns: 0, fates: Arc::default(), struck: false })
+        Some(Self {
+            id,
+            effect,
+            seen: Occurrences::default(),
+            busy_until_ns: 0,
+            listed_outcomes: Arc::default(),
+            struck: false,
+        })
     }
 
     fn effect_of(released: &Kind) -> Option<FaultEffect> {
@@ -217,7 +224,7 @@ impl ActiveFault {
     /// Applies the planned outcomes of the next frame with this key. Returns whether the frame was affected.
     fn apply_listed(&mut self, key: u64, decision: &mut Decision) -> bool {
         let nth = self.seen.next(key);
-        let outcomes = self.fates.get(&(key, nth)).map_or(&[][..], Vec::as_slice);
+        let outcomes = self.listed_outcomes.get(&(key, nth)).map_or(&[][..], Vec::as_slice);
         for outcome in outcomes {
             match outcome {
                 PlannedFate::Lost => decision.blocked = decision.blocked.or(Some((self.id, PartitionMode::Drop))),
@@ -262,11 +269,11 @@ impl ActiveFault {
             FaultEffect::Rate(bytes_per_second) if decision.blocked.is_none() => {
                 // The frame queues behind earlier ones, after the delays that it has had so far.
                 let copies = if decision.doubled_by.is_some() { 2 } else { 1 };
-                let came_ns = at_ns.saturating_add(decision.delay_ns);
-                let begins_ns = came_ns.max(self.busy_until_ns);
-                let takes_ns = crossing_ns(bytes.saturating_mul(copies), bytes_per_second);
+                let queued_at_ns = at_ns.saturating_add(decision.delay_ns);
+                let begins_ns = queued_at_ns.max(self.busy_until_ns);
+                let takes_ns = transmission_ns(bytes.saturating_mul(copies), bytes_per_second);
                 self.busy_until_ns = begins_ns.saturating_add(takes_ns);
-                decision.delay(self.id, self.busy_until_ns - came_ns)
+                decision.delay(self.id, self.busy_until_ns - queued_at_ns)
             }
             FaultEffect::Duplicate(_)
             | FaultEffect::Reorder(..)
@@ -297,13 +304,13 @@ impl Decision {
 /// A random time with this mean, approximately exponential: half of all frames take less than ln 2 of it, half of the
 /// others less than twice that, and so on. All arithmetic uses integers.
 fn exponential(hash: u64, mean_ns: u64) -> u64 {
-    let half_ns = u128::from(mean_ns) * 693_147 / 1_000_000;
+    let half_life_ns = u128::from(mean_ns) * 693_147 / 1_000_000;
 
     // Each leading zero of the hash has a chance of one half and adds a half-life. The other bits add a uniform
     // fraction.
-    let halves = u128::from(hash.leading_zeros().min(40));
-    let rest = (u128::from(hash << (hash.leading_zeros() + 1).min(63)) * half_ns) >> 64;
-    u64::try_from(halves * half_ns + rest).unwrap_or(u64::MAX)
+    let half_lives = u128::from(hash.leading_zeros().min(40));
+    let fraction_ns = (u128::from(hash << (hash.leading_zeros() + 1).min(63)) * half_life_ns) >> 64;
+    u64::try_from(half_lives * half_life_ns + fraction_ns).unwrap_or(u64::MAX)
 }
 
 /// A number from 0 to `max`, derived from a hash.
@@ -313,7 +320,7 @@ fn up_to(hash: u64, max: u64) -> u64 {
 }
 
 /// The transmission time at this rate, ns, rounded up.
-fn crossing_ns(bytes: u64, bytes_per_second: u64) -> u64 {
+fn transmission_ns(bytes: u64, bytes_per_second: u64) -> u64 {
     let ns = (u128::from(bytes) * 1_000_000_000).div_ceil(u128::from(bytes_per_second.max(1)));
     u64::try_from(ns).unwrap_or(u64::MAX)
 }

@@ -24,8 +24,9 @@ const SLOTS_MIN: usize = 64;
 pub struct Occurrences {
     /// Open addressing with linear probing; the length is 0 or a power of two, and half of the slots are free.
     slots: Vec<Slot>,
+    /// How many slots have a key.
     used: usize,
-    /// Empty until a late key comes.
+    /// The counters that keys beyond [`KEYS_MAX`] share. Empty until there is such a key.
     shared: Vec<u32>,
 }
 

@@ -1,4 +1,5 @@
-//! The steps of a fault that kills nodes. They are the same on real processes and in virtual time.
+//! Lists the actions that make up a fault which kills nodes: kills, waits and restarts. They are the same on real
+//! processes and in virtual time.
 //!
 //! **Why does `lose-unsynced` wait for a write?** A node that syncs every write has unsynced data only for a fraction
 //! of a millisecond, and no timer can hit that. On real processes the kernel reports the write (inotify), and we send
@@ -41,6 +42,8 @@ pub fn steps(kind: &Kind, target: &str, nodes: &[String]) -> VecDeque<RebootStep
     let crash_loop = |kills: u32, down_us: u64, up_us: u64| {
         let cycle = [kill(), RebootStep::Wait(down_us), RebootStep::Start(target.to_owned()), RebootStep::Wait(up_us)];
         let mut steps: VecDeque<RebootStep> = (0..kills).flat_map(|_| cycle.clone()).collect();
+
+        // No wait follows the last restart.
         steps.pop_back();
         steps
     };

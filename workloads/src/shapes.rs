@@ -1,7 +1,8 @@
-//! Shapes of partitions: functions from the node list to the directed links that are cut.
+//! The topologies of partitions, such as two halves or a ring. Each is a function from the node list to the directed
+//! links that are cut. Plans and the released API call a topology a shape, which has nothing to do with the shape of a
+//! failure.
 //!
-//! A directed cut is the only primitive, and every named shape is a set of cuts. The shapes come from Jepsen and from
-//! the literature on partial partitions (Alfatafta et al. 2020).
+//! The topologies come from Jepsen and from the literature on partial partitions (Alfatafta et al. 2020).
 
 use rand::seq::SliceRandom;
 
@@ -73,6 +74,7 @@ pub fn around(nodes: &[String], leader: &str, around: &AroundLeader) -> Vec<Link
     directed(&pairs, around.direction).into_iter().map(|(a, b)| (a.clone(), b.clone())).collect()
 }
 
+/// Turns pairs into links: from the first node of each pair for `Out`, to it for `In`, or both.
 fn directed<T: Copy>(pairs: &[(T, T)], direction: Direction) -> Vec<(T, T)> {
     let out = pairs.iter().copied().filter(|_| direction != Direction::In);
     let into = pairs.iter().map(|(a, b)| (*b, *a)).filter(|_| direction != Direction::Out);
@@ -89,8 +91,9 @@ fn shuffled(nodes: usize, rng: &mut Generator) -> Vec<usize> {
     order
 }
 
-fn split(order: &[usize], first: usize) -> Vec<(usize, usize)> {
-    let (group, rest) = order.split_at(first);
+/// Separates the `group_size` first nodes in `order` from the rest.
+fn split(order: &[usize], group_size: usize) -> Vec<(usize, usize)> {
+    let (group, rest) = order.split_at(group_size);
     between(group, rest)
 }
 
@@ -116,6 +119,7 @@ fn majority_minority(nodes: usize, rng: &mut Generator) -> Vec<(usize, usize)> {
 }
 
 fn bridge(nodes: usize, rng: &mut Generator) -> Vec<(usize, usize)> {
+    // The first node in the order is the bridge, so none of its links is cut.
     let order = shuffled(nodes, rng);
     split(&order[1..], (nodes - 1) / 2)
 }

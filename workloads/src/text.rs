@@ -34,7 +34,7 @@ impl Plan {
     pub fn parse(text: &str) -> Result<Plan, PlanError> {
         check_object(text)?;
         check_format(text)?;
-        let plan: Plan = serde_json::from_str(text).map_err(|error| syntax(&error))?;
+        let plan: Plan = serde_json::from_str(text).map_err(|error| syntax_error(&error))?;
         check(&plan).map_err(|flaw| locate(text, flaw))?;
         Ok(plan)
     }
@@ -47,6 +47,8 @@ impl Plan {
     /// The plan as a file, with one entry per line. The same plan always gives the same bytes.
     pub fn to_json(&self) -> String {
         let mut text = String::from("{\n");
+
+        // Write the short keys first, each on one line.
         let head = serde_json::to_value(Plan {
             operations: Vec::new(),
             faults: Vec::new(),
@@ -60,21 +62,24 @@ impl Plan {
                 text.push_str(&format!("\"{key}\": {value},\n"));
             }
         }
-        entries(&mut text, "operations", &self.operations);
+
+        // Then write the long lists.
+        write_entries(&mut text, "operations", &self.operations);
         text.push_str(",\n");
         if !self.bodies.is_empty() {
             let lines: Vec<String> = self.bodies.iter().map(|(number, body)| format!("\"{number}\": {body}")).collect();
             text.push_str(&format!("\"bodies\": {{\n  {}\n}},\n", lines.join(",\n  ")));
         }
-        entries(&mut text, "faults", &self.faults);
+        write_entries(&mut text, "faults", &self.faults);
         text.push_str(",\n");
-        entries(&mut text, "rules", &self.rules);
+        write_entries(&mut text, "rules", &self.rules);
         text.push_str("\n}\n");
         text
     }
 }
 
-fn entries<T: Serialize>(text: &mut String, key: &str, entries: &[T]) {
+/// Appends `key` with a list that has one entry per line.
+fn write_entries<T: Serialize>(text: &mut String, key: &str, entries: &[T]) {
     let lines: Vec<String> =
         entries.iter().map(|entry| serde_json::to_string(entry).expect("an entry is plain data")).collect();
     let open = if lines.is_empty() { "" } else { "\n  " };
@@ -110,7 +115,7 @@ fn check_format(text: &str) -> Result<(), PlanError> {
 }
 
 /// serde_json's error in plain words, without its position.
-fn syntax(error: &serde_json::Error) -> PlanError {
+fn syntax_error(error: &serde_json::Error) -> PlanError {
     let text = error.to_string();
     let what = text.rsplit_once(" at line ").map_or(text.as_str(), |(what, _)| what);
     let what = ["u64", "u32"].iter().fold(what.to_owned(), |what, kind| {
@@ -121,7 +126,7 @@ fn syntax(error: &serde_json::Error) -> PlanError {
 
 /// Adds line and column to a flaw.
 fn locate(text: &str, flaw: Flaw) -> PlanError {
-    let begin = raw(text, flaw.place).map_or(0, |raw| raw.get().as_ptr() as usize - text.as_ptr() as usize);
+    let begin = raw_value(text, flaw.place).map_or(0, |raw| raw.get().as_ptr() as usize - text.as_ptr() as usize);
     let before = &text.as_bytes()[..begin];
     let line_begin = before.iter().rposition(|byte| *byte == b'\n').map_or(0, |newline| newline + 1);
     let newlines = before.iter().filter(|byte| **byte == b'\n').count();
@@ -129,7 +134,7 @@ fn locate(text: &str, flaw: Flaw) -> PlanError {
 }
 
 /// The part of the text for a place. serde_json borrows it, so its address gives its position in the text.
-fn raw(text: &str, place: Place) -> Option<&RawValue> {
+fn raw_value(text: &str, place: Place) -> Option<&RawValue> {
     let (key, at) = match place {
         Place::Whole(key) => (key, None),
         Place::Operation(at) => ("operations", Some(at)),

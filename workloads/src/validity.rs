@@ -12,7 +12,7 @@ mod waiting;
 
 use std::collections::BTreeSet;
 
-use self::entries::Names;
+use self::entries::DefinedNames;
 use crate::faults::FAULTS;
 use crate::plan::{Aim, Ask, Kind, LEADER, Plan, Selection, check_time};
 use crate::setting::Setting;
@@ -63,10 +63,10 @@ impl Place {
 
 /// Checks a plan by itself.
 pub fn check(plan: &Plan) -> Result<(), Flaw> {
-    check_head(plan)?;
+    check_top_level_keys(plan)?;
 
     // Entries may refer only to the nodes, messages and faults that the plan defines.
-    let names = Names::collect(plan)?;
+    let names = DefinedNames::collect(plan)?;
     for (at, operation) in plan.operations.iter().enumerate() {
         let place = Place::Operation(at);
         names.check_node(&operation.node, place)?;
@@ -92,14 +92,14 @@ pub fn check(plan: &Plan) -> Result<(), Flaw> {
     waiting::check(plan)
 }
 
-fn check_scenes(plan: &Plan, names: &Names) -> Result<(), Flaw> {
+fn check_scenes(plan: &Plan, names: &DefinedNames) -> Result<(), Flaw> {
     let place = Place::Whole("scenes");
     if !plan.scenes.is_sorted_by(|one, next| one.at_us < next.at_us) {
         return Err(place.flaw("each scene must start after the previous one"));
     }
     for scene in &plan.scenes {
-        within_a_year(scene.at_us, place)?;
-        within_a_year(scene.wait_us, place)?;
+        check_time_limit(scene.at_us, place)?;
+        check_time_limit(scene.wait_us, place)?;
         scene.nodes().try_for_each(|node| names.check_node(node, place))?;
     }
     Ok(())
@@ -142,15 +142,15 @@ fn check_faulty_nodes(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
 
 /// Checks that the plan was written for this system.
 fn check_system(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
-    let planned = name(&plan.algorithm, &plan.over, plan.fanout, plan.http);
-    let wanted = name(&setting.algorithm, &setting.over, setting.fanout, setting.http);
+    let planned = full_name(&plan.algorithm, &plan.over, plan.fanout, plan.http);
+    let wanted = full_name(&setting.algorithm, &setting.over, setting.fanout, setting.http);
 
     // For a real system, `over` is a variant (the base) with choices that differ from plan to plan, such as
     // `serializable+batch-limit=1`. Only the base has to match.
     let base = |over: &Option<String>| Selection::parse(over.as_deref()).base;
     let is_same_variant = setting.is_real()
-        && name(&plan.algorithm, &base(&plan.over), plan.fanout, plan.http)
-            == name(&setting.algorithm, &base(&setting.over), setting.fanout, setting.http);
+        && full_name(&plan.algorithm, &base(&plan.over), plan.fanout, plan.http)
+            == full_name(&setting.algorithm, &base(&setting.over), setting.fanout, setting.http);
     if planned == wanted || is_same_variant {
         return Ok(());
     }
@@ -192,14 +192,14 @@ fn check_requests(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
 }
 
 /// A system's full name: `fifo over best-effort`, `gossip with fanout 2`, `rpc with HTTP`.
-fn name(algorithm: &str, over: &Option<String>, fanout: Option<u32>, http: bool) -> String {
+fn full_name(algorithm: &str, over: &Option<String>, fanout: Option<u32>, http: bool) -> String {
     let over = over.as_ref().map_or(String::new(), |over| format!(" over {over}"));
     let fanout = fanout.map_or(String::new(), |fanout| format!(" with fanout {fanout}"));
     format!("{algorithm}{over}{fanout}{}", if http { " with HTTP" } else { "" })
 }
 
 /// Checks the keys that apply to the whole plan.
-fn check_head(plan: &Plan) -> Result<(), Flaw> {
+fn check_top_level_keys(plan: &Plan) -> Result<(), Flaw> {
     let nodes = Place::Whole("nodes");
     if plan.nodes.is_empty() {
         return Err(nodes.flaw("a plan needs at least one node"));
@@ -228,13 +228,13 @@ fn check_head(plan: &Plan) -> Result<(), Flaw> {
         }
     }
 
-    within_a_year(plan.surroundings.disk.map_or(0, |disk| disk.sync_us), Place::Whole("surroundings"))?;
-    within_a_year(plan.surroundings.overtime_us.unwrap_or(0), Place::Whole("surroundings"))?;
+    check_time_limit(plan.surroundings.disk.map_or(0, |disk| disk.sync_us), Place::Whole("surroundings"))?;
+    check_time_limit(plan.surroundings.overtime_us.unwrap_or(0), Place::Whole("surroundings"))?;
     if !LEASES_MS.contains(&plan.surroundings.lease_ms()) {
         let (least, most) = LEASES_MS.into_inner();
         return Err(Place::Whole("surroundings").flaw(format!("lease_ms must be from {least} to {most}")));
     }
-    within_a_year(plan.length_us, Place::Whole("length_us"))
+    check_time_limit(plan.length_us, Place::Whole("length_us"))
 }
 
 fn check_name(name: &str) -> Result<(), Flaw> {
@@ -251,6 +251,6 @@ fn check_name(name: &str) -> Result<(), Flaw> {
     Err(Place::Whole("nodes").flaw(format!("{name:?} is not a valid node name: {rule}; {reserved} are reserved")))
 }
 
-fn within_a_year(time_us: u64, place: Place) -> Result<(), Flaw> {
+fn check_time_limit(time_us: u64, place: Place) -> Result<(), Flaw> {
     check_time(time_us).map_err(|what| place.flaw(what))
 }

@@ -81,8 +81,8 @@ pub(crate) enum Pattern {
     Steady,
     /// Like `Steady`, but for all nodes except the first one, which is the server.
     Clients,
-    /// Some requests begin chains of replies.
-    Chains,
+    /// Some requests begin conversations, in which nodes answer each other's broadcasts.
+    Conversations,
     /// Many at once from one sender, then a pause.
     Bursts,
     /// Several at once to different nodes, for the same object.
@@ -174,10 +174,11 @@ pub fn find(name: &str) -> Option<&'static Workload> {
 
 /// The workload of a plan, by its requests. If they fit several, or clients only read whole nodes, its name decides.
 pub fn of_plan(plan: &Plan) -> &'static Workload {
-    let named = if plan.requests.is_empty() && plan.workload != TESTS { find(&plan.workload) } else { Some(&own::OWN) };
-    let asks = plan.operations.iter().map(|operation| operation.ask).find(|ask| *ask != Ask::Look);
-    let named = named.filter(|workload| asks.is_none_or(|ask| ask.principal() == workload.asks));
-    named.or_else(|| of(asks.unwrap_or_default().principal()).next()).expect("every request has a workload")
+    let by_name =
+        if plan.requests.is_empty() && plan.workload != TESTS { find(&plan.workload) } else { Some(&own::OWN) };
+    let first_request = plan.operations.iter().map(|operation| operation.ask).find(|ask| *ask != Ask::Look);
+    let by_name = by_name.filter(|workload| first_request.is_none_or(|ask| ask.principal() == workload.asks));
+    by_name.or_else(|| of(first_request.unwrap_or_default().principal()).next()).expect("every request has a workload")
 }
 
 impl Workload {

@@ -15,7 +15,7 @@ const CONTEXT_CHARS: usize = 6;
 pub struct DifferencePath {
     steps: Vec<Step>,
     /// How many characters to leave out of the string at its end.
-    skipped: usize,
+    skipped_chars: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ impl DifferencePath {
     pub fn between(mut one: &Value, mut other: &Value) -> Self {
         let mut path = Self::default();
         while let Some(step) = Step::first_differing(one, other) {
-            let inner = step.take(one).zip(step.take(other));
+            let inner = step.select(one).zip(step.select(other));
             path.steps.push(step);
             let Some(inner) = inner else { return path };
             one = inner.0;
@@ -38,16 +38,16 @@ impl DifferencePath {
 
         if let (Value::String(one), Value::String(other)) = (one, other) {
             let equal = one.chars().zip(other.chars()).take_while(|(left, right)| left == right).count();
-            path.skipped = if equal > 2 * CONTEXT_CHARS { equal - CONTEXT_CHARS } else { 0 };
+            path.skipped_chars = if equal > 2 * CONTEXT_CHARS { equal - CONTEXT_CHARS } else { 0 };
         }
         path
     }
 
     /// What a value has at this path; `None` if the path does not exist in it.
     pub fn follow(&self, value: &Value) -> Option<Value> {
-        Some(match self.steps.iter().try_fold(value, |value, step| step.take(value))? {
-            Value::String(text) if self.skipped > 0 => {
-                String::from_iter("...".chars().chain(text.chars().skip(self.skipped))).into()
+        Some(match self.steps.iter().try_fold(value, |value, step| step.select(value))? {
+            Value::String(text) if self.skipped_chars > 0 => {
+                String::from_iter("...".chars().chain(text.chars().skip(self.skipped_chars))).into()
             }
             inner => inner.clone(),
         })
@@ -55,6 +55,7 @@ impl DifferencePath {
 }
 
 impl Step {
+    /// The first item or field in which two arrays or objects differ; `None` for other values.
     fn first_differing(one: &Value, other: &Value) -> Option<Self> {
         match (one, other) {
             (Value::Array(one), Value::Array(other)) => {
@@ -67,7 +68,8 @@ impl Step {
         }
     }
 
-    fn take<'v>(&self, value: &'v Value) -> Option<&'v Value> {
+    /// The item or field of `value` that this step leads to.
+    fn select<'v>(&self, value: &'v Value) -> Option<&'v Value> {
         match self {
             Self::Field(name) => value.get(name),
             Self::Item(at) => value.get(at),

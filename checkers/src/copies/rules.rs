@@ -16,7 +16,7 @@ const WHOLE_STATE: &str = "state";
 
 /// How two nodes disagree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Shape {
+pub(crate) enum DisagreementKind {
     /// The nodes have different states at the same position.
     Diverged,
     /// The nodes' lists of members differ, or the second one is a member and lacks the part.
@@ -29,7 +29,7 @@ pub(crate) enum Shape {
 #[derive(Clone, Debug)]
 pub(crate) struct Disagreement {
     pub part: String,
-    pub shape: Shape,
+    pub kind: DisagreementKind,
     pub nodes: [String; 2],
 }
 
@@ -37,13 +37,14 @@ pub(crate) struct Disagreement {
 struct CopySeries<'a> {
     /// For each round, the members and the differing fields; `None` without the part.
     contents: Vec<Option<Content<'a>>>,
+    /// For each round, the node's position in the part's log; null if unknown.
     positions: Vec<&'a Value>,
 }
 
 /// A copy's members, and its values of the fields in which the two nodes differ.
 type Content<'a> = (&'a BTreeSet<String>, Vec<Option<&'a Value>>);
 
-impl Shape {
+impl DisagreementKind {
     pub fn name(self) -> &'static str {
         match self {
             Self::Diverged => "diverged",
@@ -62,15 +63,16 @@ pub(super) fn disagreements(window: &[Round], parts: &[&str]) -> Vec<Disagreemen
     let nodes = always_answering(window);
     let not_catching_up = Vec::from_iter(nodes.iter().copied().filter(|node| !is_catching_up(window, &nodes, node)));
 
-    // Of all pairs that disagree about a part, report the one whose shape is declared first.
+    // Of all pairs that disagree about a part, report the one whose kind is declared first.
     let mut violations = Vec::new();
     for part in parts {
         let pairs = not_catching_up.iter().flat_map(|one| not_catching_up.iter().map(move |other| [*one, *other]));
-        let shapes =
-            pairs.filter(|[one, other]| one != other).filter_map(|pair| Some((shape(window, part, pair)?, pair)));
-        violations.extend(shapes.min().map(|(shape, pair)| Disagreement {
+        let kinds = pairs
+            .filter(|[one, other]| one != other)
+            .filter_map(|pair| Some((disagreement_kind(window, part, pair)?, pair)));
+        violations.extend(kinds.min().map(|(kind, pair)| Disagreement {
             part: (*part).to_owned(),
-            shape,
+            kind,
             nodes: pair.map(str::to_owned),
         }));
     }
@@ -78,7 +80,7 @@ pub(super) fn disagreements(window: &[Round], parts: &[&str]) -> Vec<Disagreemen
 }
 
 /// Whether no node is catching up.
-pub(super) fn is_quiet(window: &[Round]) -> bool {
+pub(super) fn is_nobody_catching_up(window: &[Round]) -> bool {
     let nodes = always_answering(window);
     !nodes.iter().any(|node| is_catching_up(window, &nodes, node))
 }
@@ -129,6 +131,7 @@ pub(crate) fn differing_fields<'a>(copies: impl Iterator<Item = &'a PartCopy>) -
     names.filter(|name| all.iter().any(|fields| fields.get(name) != all[0].get(name))).collect()
 }
 
+/// The fields of a state. A state that is not an object is a single field.
 fn fields(state: &Value) -> BTreeMap<&str, &Value> {
     match state.as_object() {
         Some(object) => object.iter().map(|(name, value)| (name.as_str(), value)).collect(),
@@ -137,7 +140,7 @@ fn fields(state: &Value) -> BTreeMap<&str, &Value> {
 }
 
 /// Reduces a copy to its members and the fields with these names.
-fn content<'a>(copy: &'a PartCopy, names: &BTreeSet<&str>) -> Content<'a> {
+fn reduce_to_content<'a>(copy: &'a PartCopy, names: &BTreeSet<&str>) -> Content<'a> {
     let fields = fields(&copy.state);
     (&copy.members, names.iter().map(|name| fields.get(name).copied()).collect())
 }
@@ -149,7 +152,7 @@ fn always_answering(window: &[Round]) -> Vec<&str> {
 }
 
 /// How two nodes that are not catching up have disagreed about a part throughout the window, if they have.
-fn shape(window: &[Round], part: &str, [one, other]: [&str; 2]) -> Option<Shape> {
+fn disagreement_kind(window: &[Round], part: &str, [one, other]: [&str; 2]) -> Option<DisagreementKind> {
     // A node is compared only if it counts itself as a member throughout.
     if !always_lists(window, part, one, one) {
         return None;
@@ -158,7 +161,7 @@ fn shape(window: &[Round], part: &str, [one, other]: [&str; 2]) -> Option<Shape>
     // An excused node may fall behind or lose a part, so it can only be blamed for diverging.
     let are_correct = window.iter().all(|round| !round.excused.contains(one) && !round.excused.contains(other));
     if always_lists(window, part, one, other) && window.iter().all(|round| round.lacks(other, part)) {
-        return are_correct.then_some(Shape::Members);
+        return are_correct.then_some(DisagreementKind::Members);
     }
     if !always_lists(window, part, other, other) {
         return None;
@@ -166,7 +169,7 @@ fn shape(window: &[Round], part: &str, [one, other]: [&str; 2]) -> Option<Shape>
 
     let copies = Vec::from_iter(window.iter().filter_map(|round| round.copy(one, part).zip(round.copy(other, part))));
     if copies.iter().all(|(ours, theirs)| ours.members != theirs.members) {
-        return are_correct.then_some(Shape::Members);
+        return are_correct.then_some(DisagreementKind::Members);
     }
     if copies.iter().any(|(ours, theirs)| ours.state == theirs.state) {
         return None;
@@ -176,11 +179,11 @@ fn shape(window: &[Round], part: &str, [one, other]: [&str; 2]) -> Option<Shape>
     let [ours, theirs] = CopySeries::pair(window, part, [one, other]);
     let diverges_at_rest = ours.has_constant_content() && theirs.has_constant_content() && ours.neither_lags(&theirs);
     if diverges_at_rest || ours.diverges_while_changing(&theirs) {
-        return Some(Shape::Diverged);
+        return Some(DisagreementKind::Diverged);
     }
 
     let is_stuck = theirs.has_constant_content() && !theirs.has_changed_position() && !theirs.is_ahead_of(&ours);
-    (are_correct && is_stuck).then_some(Shape::Stuck)
+    (are_correct && is_stuck).then_some(DisagreementKind::Stuck)
 }
 
 /// Whether `node` lists `member` as a member of the part in every round.
@@ -214,7 +217,7 @@ impl<'a> CopySeries<'a> {
         nodes.map(|node| {
             let copies = window.iter().map(|round| round.copy(node, part));
             Self {
-                contents: copies.clone().map(|copy| copy.map(|copy| content(copy, &names))).collect(),
+                contents: copies.clone().map(|copy| copy.map(|copy| reduce_to_content(copy, &names))).collect(),
                 positions: copies.map(|copy| copy.map_or(&Value::Null, |copy| &copy.position)).collect(),
             }
         })

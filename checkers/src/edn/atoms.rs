@@ -1,5 +1,8 @@
 //! Parses the EDN and JSON forms that contain no others: words, numbers, strings and characters. Jepsen's histories are
 //! imported this way, with every form mapped to a JSON value.
+//!
+//! `Parser::form` calls these methods when it meets such a form. They read `text` from `position` on, and move
+//! `position` past the form.
 
 use std::borrow::Cow;
 
@@ -21,12 +24,13 @@ impl<'a> Parser<'a> {
         }
     }
 
+    /// Consumes the bytes up to white space or a bracket, which may be none.
     #[inline(always)]
     pub(super) fn word_bytes(&mut self) -> &'a [u8] {
         let rest = self.rest();
         let length =
             rest.iter().position(|byte| self.classes[usize::from(*byte)] & ENDS_WORD != 0).unwrap_or(rest.len());
-        self.at += length;
+        self.position += length;
         &rest[..length]
     }
 
@@ -40,7 +44,7 @@ impl<'a> Parser<'a> {
                 digit @ 0..=9 => number = number * 10 + u64::from(digit),
                 _ if length == 0 || self.classes[usize::from(*byte)] & ENDS_WORD == 0 => break,
                 _ => {
-                    self.at += length;
+                    self.position += length;
                     return Some(number);
                 }
             }
@@ -105,20 +109,20 @@ impl<'a> Parser<'a> {
                 _ => {}
             }
             if depth == 0 {
-                self.at += at + 1;
+                self.position += at + 1;
                 return Ok(Value::from(String::from_utf8_lossy(&rest[..=at])));
             }
         }
 
-        self.at += rest.len();
+        self.position += rest.len();
         Err("`#<` is not closed".to_owned())
     }
 
     /// Parses a character such as `\a`, `\newline` or `\u00e9`, as a string.
     pub(super) fn character(&mut self) -> Result<Value, String> {
-        self.at += 1;
+        self.position += 1;
         if let Some(byte) = self.rest().first().filter(|byte| byte.is_ascii() && !byte.is_ascii_alphanumeric()) {
-            self.at += 1;
+            self.position += 1;
             return Ok(Value::from(char::from(*byte).to_string()));
         }
 
@@ -141,7 +145,7 @@ impl<'a> Parser<'a> {
         let mut end = 0;
         loop {
             let Some(found) = rest.get(end..).and_then(|rest| memchr::memchr2(b'"', b'\\', rest)) else {
-                self.at = self.text.len();
+                self.position = self.text.len();
                 return Err("a string is not closed".to_owned());
             };
             end += found;
@@ -152,7 +156,7 @@ impl<'a> Parser<'a> {
             // Skip the backslash and the byte that it escapes.
             end += 2;
         }
-        self.at += end + 2;
+        self.position += end + 2;
         utf8(&rest[..end])
     }
 }
@@ -161,6 +165,7 @@ pub(super) fn utf8(bytes: &[u8]) -> Result<&str, String> {
     std::str::from_utf8(bytes).map_err(|_| format!("not UTF-8: {}", excerpt(bytes)))
 }
 
+/// Resolves the escapes in the text of a string.
 fn unescaped(raw: &str) -> Result<String, String> {
     // Collect UTF-16 units, because an escape may be one half of a surrogate pair.
     let mut units = Vec::with_capacity(raw.len());

@@ -18,6 +18,7 @@ use crate::op::{Event, Kind, Names, Op, Process};
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct FaultTimeline {
+    /// The faults in force, by id.
     open: BTreeMap<u64, FaultInterval>,
     /// The partitions around left-out nodes, once the heal has passed them over.
     unhealed: Vec<FaultInterval>,
@@ -59,6 +60,7 @@ pub struct FaultInterval {
     pub resumed: Option<Moment>,
     /// What the history has shown of its effect so far.
     pub effect: Effect,
+    /// Whether this is the partition around the nodes that the heal leaves out.
     outlasts_heal: bool,
 }
 
@@ -127,7 +129,7 @@ impl FaultTimeline {
     pub fn observe_nemesis(&mut self, at: Moment, kind: Kind, op: &FaultOp) -> Vec<FaultChange> {
         match (op.kind(), kind, op.id) {
             (FaultKind::Heal, Kind::Ok, _) => self.heal(),
-            (FaultKind::Return, Kind::Info, _) => self.end_absence(),
+            (FaultKind::Return, Kind::Info, _) => self.end_left_out_partitions(),
             (_, _, None) => Vec::new(),
             (FaultKind::Resume, Kind::Invoke, Some(id)) => Vec::from_iter(self.resume(id, at)),
             (FaultKind::Resume, Kind::Ok | Kind::Info, Some(id)) => Vec::from_iter(self.end(id, EndedBy::Resume)),
@@ -215,7 +217,8 @@ impl FaultTimeline {
         changes
     }
 
-    fn end_absence(&mut self) -> Vec<FaultChange> {
+    /// Ends the partitions around the nodes that the heal left out, because these return.
+    fn end_left_out_partitions(&mut self) -> Vec<FaultChange> {
         // After a heal that was not `ok`, the partition is still among the others.
         let ids = Vec::from_iter(self.open.values().filter(|fault| fault.outlasts_heal).map(|fault| fault.id));
         let mut changes = Vec::from_iter(ids.into_iter().filter_map(|id| self.end(id, EndedBy::Heal)));

@@ -43,19 +43,22 @@ const HOUSEKEEPING: [&str; 11] = [
 /// The state of the second pass.
 struct Conversion<'a, W> {
     first_pass: FirstPass,
+    /// The model that was chosen.
     candidate: Candidate,
     setup: Setup,
     out: &'a mut W,
     /// A reusable buffer for one output line.
     buffer: Vec<u8>,
-    /// The ops from position `written` on.
-    waiting: VecDeque<PendingOp>,
-    written: u64,
+    /// The ops that can't be written yet, because the request of the first one is still open.
+    pending_ops: VecDeque<PendingOp>,
+    /// How many ops of the file have been written, which is the position of the first pending one.
+    written_ops: u64,
+    /// The output time of the latest op, in ns. It never goes back.
     time: u64,
     /// Whether an invocation has an earlier time than an op before it.
     is_unsorted: bool,
     /// The line in the file of each op that was written.
-    lines: Vec<u64>,
+    source_lines: Vec<u64>,
     /// By whether they could change the verdict, and by what they are: how many requests were skipped.
     skipped: BTreeMap<(bool, String), u64>,
 }
@@ -75,20 +78,20 @@ pub fn convert(
     (candidate, setup): (Candidate, Setup),
     out: &mut impl Write,
 ) -> Result<Imported, ImportError> {
-    let (buffer, waiting, lines, skipped) = Default::default();
     let mut conversion = Conversion {
         first_pass,
         candidate,
         setup,
         out,
-        buffer,
-        waiting,
-        written: 0,
+        buffer: Vec::new(),
+        pending_ops: VecDeque::new(),
+        written_ops: 0,
         time: 0,
         is_unsorted: false,
-        lines,
-        skipped,
+        source_lines: Vec::new(),
+        skipped: BTreeMap::new(),
     };
+
     conversion.write(1, 0, &[conversion.header()])?;
     let mut last_line = 1;
     while let Some(mut op) = ops.next()? {
@@ -99,6 +102,7 @@ pub fn convert(
 }
 
 impl<W: Write> Conversion<'_, W> {
+    /// The first line of the output.
     fn header(&self) -> Line {
         let Setup { subject, nodes, promises, initially, observes_refusals, .. } = &self.setup;
         let promises: Map<String, Value> = promises.iter().map(|name| ((*name).to_owned(), "always".into())).collect();
@@ -112,6 +116,7 @@ impl<W: Write> Conversion<'_, W> {
 
     /// Translates an op, and writes all ops that no longer wait for an open request.
     fn convert_op(&mut self, op: &mut JepsenOp) -> Result<(), ImportError> {
+        // Times count from the start of the test, and must not decrease. A file without times gets evenly spaced ones.
         let origin = self.first_pass.first_time.filter(|first| *first > DATE_MIN).unwrap_or(0);
         let is_early = op.kind == Kind::Invoke && op.time.is_some_and(|time| time.saturating_sub(origin) < self.time);
         self.is_unsorted |= is_early;
@@ -120,7 +125,7 @@ impl<W: Write> Conversion<'_, W> {
             (time, _) => self.time.max(time.unwrap_or(0).saturating_sub(origin)),
         };
 
-        let position = self.written + self.waiting.len() as u64;
+        let position = self.written_ops + self.pending_ops.len() as u64;
         let line = op.line;
         let lines = if op.is_of_nemesis() {
             Some(self.first_pass.nemesis.translate(op, &self.setup.nodes))
@@ -135,10 +140,10 @@ impl<W: Write> Conversion<'_, W> {
             }
         };
 
-        self.waiting.push_back(PendingOp { line, time: self.time, lines });
-        while self.waiting.front().is_some_and(|slot| slot.lines.is_some()) {
-            let PendingOp { line, time, lines } = self.waiting.pop_front().expect("there is a first one");
-            self.written += 1;
+        self.pending_ops.push_back(PendingOp { line, time: self.time, lines });
+        while self.pending_ops.front().is_some_and(|slot| slot.lines.is_some()) {
+            let PendingOp { line, time, lines } = self.pending_ops.pop_front().expect("there is a first one");
+            self.written_ops += 1;
             self.write(line, time, &lines.unwrap_or_default())?;
         }
         Ok(())
@@ -150,10 +155,14 @@ impl<W: Write> Conversion<'_, W> {
         if let Some(why) = skipped {
             self.skip(false, format!("`{}` {why}", request.f));
         }
+
+        // If the invocation came earlier, it is still pending and gets its lines now.
         if request.begin < position {
-            self.waiting[(request.begin - self.written) as usize].lines = Some(invocation);
+            self.pending_ops[(request.begin - self.written_ops) as usize].lines = Some(invocation);
             return Ok(completion);
         }
+
+        // Otherwise this one op is the whole request: a completion without an invocation, or the reverse.
         if request.end == position {
             invocation.extend(completion);
         }
@@ -162,7 +171,7 @@ impl<W: Write> Conversion<'_, W> {
 
     /// Asks the model to translate a request, or skips the request if the model can't.
     fn translate_or_skip(&mut self, request: &Request) -> Result<Translation, ImportError> {
-        let is_known = self.candidate.row.has(&request.f);
+        let is_known = self.candidate.row.has_function(&request.f);
         if is_known && !request.is_abridged {
             return self.candidate.model.translate(request).map_err(|why| ImportError::at(request.line, why));
         }
@@ -182,13 +191,15 @@ impl<W: Write> Conversion<'_, W> {
         Ok(Translation::default())
     }
 
+    /// Counts a skipped request. `matters` says whether it could change the verdict.
     fn skip(&mut self, matters: bool, what: String) {
         *self.skipped.entry((matters, what)).or_default() += 1;
     }
 
+    /// Writes `lines` with their index and this time. `line` is the line of the file that they stand for.
     fn write(&mut self, line: u64, time: u64, lines: &[Line]) -> Result<(), ImportError> {
         for Line { client, text } in lines {
-            let index = self.lines.len() as u64;
+            let index = self.source_lines.len() as u64;
             let mut out = std::mem::take(&mut self.buffer);
             out.clear();
             put(&mut out, "{\"index\":", &index);
@@ -197,10 +208,13 @@ impl<W: Write> Conversion<'_, W> {
                 Some(client) => put(&mut out, ",\"process\":", &self.client_number(*client)),
                 None => out.extend_from_slice(b",\"process\":\"nemesis\""),
             }
-            [b",", &text[..], b"}\n"].into_iter().for_each(|part| out.extend_from_slice(part));
+            out.push(b',');
+            out.extend_from_slice(text);
+            out.extend_from_slice(b"}\n");
+
             self.out.write_all(&out)?;
             self.buffer = out;
-            self.lines.push(line);
+            self.source_lines.push(line);
         }
         Ok(())
     }
@@ -214,10 +228,10 @@ impl<W: Write> Conversion<'_, W> {
 
     /// Ends the open faults, and writes the model's last lines and the `drained` op.
     fn finish(mut self, last_line: u64) -> Result<Imported, ImportError> {
-        if !self.waiting.is_empty() {
+        if !self.pending_ops.is_empty() {
             return Err(ImportError::of_file("the file changed while it was read".to_owned()));
         }
-        if self.setup.is_guessed
+        if self.setup.is_model_guessed
             && let Some(structures) = self.candidate.model.structures()
         {
             structures.check(self.setup.model)?;
@@ -229,16 +243,22 @@ impl<W: Write> Conversion<'_, W> {
             self.write(line, self.time, &lines)?;
         }
 
+        // The `drained` op carries the reasons why an OK may prove nothing. A torn file gets none, so that it counts as
+        // cut short.
         let reading = self.reading();
         let skipped = reading.skipped.iter().filter(|skipped| skipped.matters).map(ToString::to_string);
         let skipped = Some(listed(skipped.collect())).filter(|skipped| !skipped.is_empty());
         let doubt = skipped.map(|skipped| format!("temblor skipped {skipped}"));
-        let guess = self.setup.guess.take().or_else(|| self.candidate.model.doubt());
+        let guess = self.setup.initial_value_doubt.take().or_else(|| self.candidate.model.doubt());
         let value = json!({ "doubt": doubt, "unsettled": self.setup.why_no_final_reads, "guess": guess });
         if !self.first_pass.facts.is_torn {
             self.write(last_line, self.time, &[Line::of_nemesis(Kind::Ok, "drained", &value)])?;
         }
-        Ok(Imported { reading: Some(reading), lines: self.lines, has_times: self.first_pass.first_time.is_some() })
+        Ok(Imported {
+            reading: Some(reading),
+            lines: self.source_lines,
+            has_times: self.first_pass.first_time.is_some(),
+        })
     }
 
     /// Collects the assumptions and the skipped requests.
@@ -253,7 +273,7 @@ impl<W: Write> Conversion<'_, W> {
         if self.is_unsorted && !self.first_pass.facts.is_log {
             assumed.push("the ops happened in the order of their lines, though some of their times differ".to_owned());
         }
-        if !self.first_pass.pairing.has_invocations && self.lines.len() > 2 {
+        if !self.first_pass.pairing.has_invocations && self.source_lines.len() > 2 {
             assumed.push("the file has no invocations, so each request begins in the line of its reply".to_owned());
         }
 

@@ -28,6 +28,7 @@ const FUNCTIONS_MAX: usize = 64;
 /// What the first pass has found so far.
 pub struct FirstPass {
     syntax: Syntax,
+    /// The models that may explain the history.
     candidates: Vec<Candidate>,
     /// Matches invocations with their completions, to form requests.
     pub pairing: Pairing,
@@ -39,11 +40,12 @@ pub struct FirstPass {
     functions: BTreeMap<String, String>,
     /// The number of requests that may have had an effect.
     requests: u64,
+    /// The number of ops so far.
     pub ops: u64,
     /// The time of the first op that has one.
     pub first_time: Option<u64>,
     /// Some tests name an op's object in a `:key` field. This is the first such key.
-    key: Option<Value>,
+    first_key: Option<Value>,
     /// The line of the first request with a different key, which a model of one object can't accept.
     second_key_line: Option<u64>,
     /// Whether the ops are wrapped in one list.
@@ -52,11 +54,12 @@ pub struct FirstPass {
     pub facts: LogFacts,
 }
 
-/// A model, and how many requests have its shapes.
+/// A model, and how well the requests so far fit it.
 pub struct Candidate {
     pub row: &'static ModelRow,
     pub model: Box<dyn Model>,
-    fitting: u64,
+    /// How many requests had values that the model expects.
+    fitting_requests: u64,
     /// Whether any fitting request is not a read.
     has_changes: bool,
     /// The first request with one of the model's functions, but with a value that doesn't fit: its line and a
@@ -79,15 +82,15 @@ pub fn scan(input: impl Read, syntax: Syntax, settings: &Settings) -> Result<Sca
     let mut first_pass = FirstPass::new(syntax, settings)?;
     let mut ops = Ops::new(input, syntax);
     // The line numbers of the first ops show whether the file has one op per line.
-    let mut lines = Vec::new();
+    let mut first_lines = Vec::new();
     while let Some(mut op) = ops.next()? {
-        if lines.len() < 2 {
-            lines.push(op.line);
+        if first_lines.len() < 2 {
+            first_lines.push(op.line);
         }
         if syntax != Syntax::Lines && native::is_native(&op) {
-            lines.extend(ops.next().ok().flatten().map(|next| next.line));
+            first_lines.extend(ops.next().ok().flatten().map(|next| next.line));
             let is_json = syntax == Syntax::Forms(Dialect::Json) && !ops.is_list();
-            let is_canonical = is_json && op.has_index && op.time.is_some() && lines.starts_with(&[1, 2]);
+            let is_canonical = is_json && op.has_index && op.time.is_some() && first_lines.starts_with(&[1, 2]);
             return Ok(ScanResult::Native { is_canonical });
         }
         first_pass.record_op(&mut op)?;
@@ -113,7 +116,13 @@ impl FirstPass {
             // Variants of a model take part only if the user names them.
             let is_wanted = settings.model.as_ref().map_or(row.is_auto_detected, |name| row.is_called(name));
             if is_wanted {
-                candidates.push(Candidate { row, model: (row.start)(), fitting: 0, has_changes: false, misfit: None });
+                candidates.push(Candidate {
+                    row,
+                    model: (row.start)(),
+                    fitting_requests: 0,
+                    has_changes: false,
+                    misfit: None,
+                });
             }
         }
         if candidates.is_empty()
@@ -135,7 +144,7 @@ impl FirstPass {
             requests: 0,
             ops: 0,
             first_time: None,
-            key: None,
+            first_key: None,
             second_key_line: None,
             is_list: false,
             facts: LogFacts::default(),
@@ -160,7 +169,7 @@ impl FirstPass {
         if !self.functions.contains_key(&request.f) && self.functions.len() < FUNCTIONS_MAX {
             self.functions.insert(request.f.clone(), excerpt(request.argument()));
         }
-        if !request.key.is_null() && *self.key.get_or_insert_with(|| request.key.clone()) != request.key {
+        if !request.key.is_null() && *self.first_key.get_or_insert_with(|| request.key.clone()) != request.key {
             self.second_key_line.get_or_insert(request.line);
         }
         if request.outcome != Kind::Fail {
@@ -171,13 +180,13 @@ impl FirstPass {
         if request.is_abridged {
             return;
         }
-        for candidate in self.candidates.iter_mut().filter(|candidate| candidate.row.has(&request.f)) {
+        for candidate in self.candidates.iter_mut().filter(|candidate| candidate.row.has_function(&request.f)) {
             if candidate.model.scan(request) {
-                candidate.fitting += 1;
+                candidate.fitting_requests += 1;
                 candidate.has_changes |= request.f != "read";
             } else if request.outcome != Kind::Fail && request.f != "init" {
                 // `init` is exempt because it only creates the set or the accounts, and is skipped in translation.
-                candidate.misfit.get_or_insert_with(|| (request.line, request.shown()));
+                candidate.misfit.get_or_insert_with(|| (request.line, request.describe()));
             }
         }
     }
@@ -187,15 +196,15 @@ impl FirstPass {
         // A tie goes to the model for which the requests make sense together, and then to the first in the table.
         let candidates = std::mem::take(&mut self.candidates).into_iter().rev();
         let mut best = candidates
-            .max_by_key(|candidate| (candidate.fitting, candidate.model.is_plausible()))
+            .max_by_key(|candidate| (candidate.fitting_requests, candidate.model.is_plausible()))
             .expect("there is a candidate");
 
         // Most models have reads, so reads alone identify one only if there are no other requests.
-        let is_weak_guess = settings.model.is_none() && !best.has_changes && best.fitting < self.requests;
-        if !self.functions.is_empty() && (best.fitting == 0 || is_weak_guess) {
+        let is_weak_guess = settings.model.is_none() && !best.has_changes && best.fitting_requests < self.requests;
+        if !self.functions.is_empty() && (best.fitting_requests == 0 || is_weak_guess) {
             return Err(self.no_model_error(settings));
         }
-        self.check_shapes(&best)?;
+        self.check_fit(&best)?;
 
         // The test's log and the file's style show which tool wrote it, and so which conventions apply.
         let log = if self.facts.preamble.is_empty() { &settings.log } else { &self.facts.preamble };
@@ -219,11 +228,12 @@ impl FirstPass {
         Ok((best, setup))
     }
 
-    /// Refuses a history in which a request has a function of the model, but not its shape. A verdict would be a guess.
-    fn check_shapes(&self, Candidate { row, misfit, .. }: &Candidate) -> Result<(), ImportError> {
-        let ModelRow { name, shapes, .. } = row;
+    /// Refuses a history in which a request has a function of the model, but a value that doesn't fit it. A verdict
+    /// would be a guess.
+    fn check_fit(&self, Candidate { row, misfit, .. }: &Candidate) -> Result<(), ImportError> {
+        let ModelRow { name, examples, .. } = row;
         if let Some((line, request)) = misfit {
-            let what = format!("no model fits: `{name}` comes closest, but it has {shapes}, not {request}");
+            let what = format!("no model fits: `{name}` comes closest, but it has {examples}, not {request}");
             return Err(ImportError::at(*line, what));
         }
         if row.is_one_object
@@ -246,11 +256,11 @@ impl FirstPass {
 
     /// The error for a history that no candidate fits.
     fn no_model_error(&self, settings: &Settings) -> ImportError {
-        let shapes = self.functions.iter().map(|(f, value)| format!("`{} {value}`", shortened(f)));
-        let shapes = listed(shapes.collect());
+        let requests = self.functions.iter().map(|(f, value)| format!("`{} {value}`", shortened(f)));
+        let requests = listed(requests.collect());
         ImportError::of_file(match &settings.model {
-            Some(model) => format!("the model `{model}` has no requests like {shapes}"),
-            None => format!("no model has requests like {shapes}; `temblor check --help` lists the models"),
+            Some(model) => format!("the model `{model}` has no requests like {requests}"),
+            None => format!("no model has requests like {requests}; `temblor check --help` lists the models"),
         })
     }
 }

@@ -16,9 +16,10 @@ pub struct Forms<R> {
     input: R,
     dialect: Dialect,
     buffer: Vec<u8>,
-    used: usize,
-    is_ended: bool,
-    /// The line at `used`, from 1.
+    /// How many bytes of the buffer have been parsed.
+    consumed: usize,
+    is_input_exhausted: bool,
+    /// The line at `consumed`, from 1.
     line: u64,
     /// The bracket that ends the list of ops, inside such a list.
     closing_bracket: Option<u8>,
@@ -40,8 +41,8 @@ impl<R: Read> Forms<R> {
             input,
             dialect,
             buffer: Vec::new(),
-            used: 0,
-            is_ended: false,
+            consumed: 0,
+            is_input_exhausted: false,
             line: 1,
             closing_bracket: None,
             is_list: false,
@@ -54,22 +55,23 @@ impl<R: Read> Forms<R> {
         parse: impl Fn(&mut Parser<'_>) -> Result<T, String>,
     ) -> Result<Option<(u64, T)>, ImportError> {
         loop {
-            let text = &self.buffer[self.used..];
+            let text = &self.buffer[self.consumed..];
             let mut parser = Parser::new(text, self.dialect);
-            let skipped = parser.peek_form(0);
-            let begin = parser.at;
-            let token = skipped.and_then(|next_byte| next_token(&mut parser, next_byte, self.closing_bracket, &parse));
-            let end = parser.at;
+            let first_byte = parser.peek_form(0);
+            let begin = parser.position;
+            let token =
+                first_byte.and_then(|next_byte| next_token(&mut parser, next_byte, self.closing_bracket, &parse));
+            let end = parser.position;
             let line = self.line + count_newlines(&text[..begin]);
 
             // Whatever touches the end of the buffer may go on after it.
-            if end + 1 >= text.len() && !self.is_ended {
+            if end + 1 >= text.len() && !self.is_input_exhausted {
                 self.fill(line)?;
                 continue;
             }
 
             self.line = line + count_newlines(&text[begin..end]);
-            self.used += end;
+            self.consumed += end;
             match token.map_err(|why| self.malformed(line, &why))? {
                 Token::Form(form) => return Ok(Some((line, form))),
                 Token::ListStart(closing_bracket) => {
@@ -84,13 +86,13 @@ impl<R: Read> Forms<R> {
 
     /// Doubles the text that was not parsed yet, so that a long form is parsed only a few times.
     fn fill(&mut self, line: u64) -> Result<(), ImportError> {
-        self.buffer.drain(..self.used);
-        self.used = 0;
+        self.buffer.drain(..self.consumed);
+        self.consumed = 0;
         if self.buffer.len() > FORM_MAX {
             return Err(ImportError::at(line, format!("no op ends within {FORM_MAX} bytes")));
         }
         let wanted = self.buffer.len().min(FORM_MAX - self.buffer.len()).max(CHUNK_BYTES);
-        self.is_ended = self.input.by_ref().take(wanted as u64).read_to_end(&mut self.buffer)? < wanted;
+        self.is_input_exhausted = self.input.by_ref().take(wanted as u64).read_to_end(&mut self.buffer)? < wanted;
         Ok(())
     }
 
@@ -105,6 +107,7 @@ fn count_newlines(text: &[u8]) -> u64 {
     memchr::memchr_iter(b'\n', text).count() as u64
 }
 
+/// Parses what begins with the byte `next`: a form, or a bracket of the list of ops.
 fn next_token<T>(
     parser: &mut Parser<'_>,
     next: Option<u8>,
@@ -115,17 +118,18 @@ fn next_token<T>(
         (None, None) => return Ok(Token::End),
         (None, Some(_)) => return Err("the list of ops is not closed".to_owned()),
         _ if next == closing_bracket => {
-            parser.at += 1;
+            parser.position += 1;
             return Ok(Token::ListEnd);
         }
         (Some(bracket @ (b'[' | b'(')), None) => {
-            let before = parser.at;
-            parser.at += 1;
-            // Otherwise the list is an op itself: `[3 :invoke :write 4]`.
+            let before = parser.position;
+            parser.position += 1;
+            // A bracket opens the list of ops only if a collection or the end follows. Otherwise it begins an op, such
+            // as `[3 :invoke :write 4]`.
             if matches!(parser.peek(), None | Some(b'{' | b'[' | b'(' | b'#' | b']' | b')')) {
                 return Ok(Token::ListStart(if bracket == b'[' { b']' } else { b')' }));
             }
-            parser.at = before;
+            parser.position = before;
         }
         _ => {}
     }

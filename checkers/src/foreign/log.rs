@@ -26,7 +26,7 @@ const PORCUPINE: &str = "INFO  jepsen.util -";
 /// How much of the text before the first op to keep, in bytes.
 pub const PREAMBLE_MAX: usize = 1 << 20;
 /// The most bytes from one op to the next.
-const GAP_MAX: usize = 256 << 20;
+const BYTES_BETWEEN_OPS_MAX: usize = 256 << 20;
 
 /// A reader of the ops in a log or a table.
 pub struct Log<R> {
@@ -79,24 +79,24 @@ impl<R: Read> Log<R> {
 
     /// The next op; `None` at the end.
     pub fn next(&mut self) -> Result<Option<JepsenOp>, ImportError> {
-        let mut gap = 0;
+        let mut bytes_since_op = 0;
         loop {
             self.text.clear();
             self.line += 1;
             // `FORM_MAX` is the size limit of an op. One more byte reveals a line that exceeds it.
             let length = self.input.by_ref().take(FORM_MAX as u64 + 1).read_until(b'\n', &mut self.text)?;
-            gap += length;
+            bytes_since_op += length;
             if length == 0 {
                 return Ok(None);
             }
             if length > FORM_MAX {
                 return Err(ImportError::at(self.line, format!("the line is longer than {FORM_MAX} bytes")));
             }
-            if gap > GAP_MAX {
-                return Err(ImportError::at(self.line, format!("no op in {GAP_MAX} bytes")));
+            if bytes_since_op > BYTES_BETWEEN_OPS_MAX {
+                return Err(ImportError::at(self.line, format!("no op in {BYTES_BETWEEN_OPS_MAX} bytes")));
             }
 
-            if let Some(op) = self.op().map_err(|why| ImportError::at(self.line, why))? {
+            if let Some(op) = self.parse_line().map_err(|why| ImportError::at(self.line, why))? {
                 self.has_ops = true;
                 return Ok(Some(JepsenOp { line: self.line, ..op }));
             }
@@ -104,7 +104,7 @@ impl<R: Read> Log<R> {
     }
 
     /// Parses the current line; `None` if it has no op.
-    fn op(&mut self) -> Result<Option<JepsenOp>, String> {
+    fn parse_line(&mut self) -> Result<Option<JepsenOp>, String> {
         let text = without_colours(String::from_utf8_lossy(&self.text));
         let facts = &mut self.facts;
         // Lines are split at LF, so an op after a CR would be lost.
@@ -120,7 +120,7 @@ impl<R: Read> Log<R> {
         facts.is_porcupine |= !self.has_ops && facts.other_lines == 0 && row.prefix == PORCUPINE;
 
         // A malformed last line without a newline was torn off, which is no error.
-        let op = row.op();
+        let op = row.parse();
         facts.is_torn = op.is_err() && !text.ends_with('\n');
         if facts.is_torn { Ok(None) } else { op.map(Some) }
     }
@@ -158,6 +158,7 @@ impl<'a> Row<'a> {
         memchr::memchr_iter(b':', line.as_bytes()).find_map(|at| Self::with_type_at(line, at))
     }
 
+    /// The row whose type begins at byte `at` of the line, if the text around it looks like an op.
     fn with_type_at(line: &'a str, at: usize) -> Option<Row<'a>> {
         let before = line[..at].strip_suffix([' ', '\t'])?.trim_end();
         let (word, rest) = line[at..].split_once([' ', '\t'])?;
@@ -179,7 +180,7 @@ impl<'a> Row<'a> {
     }
 
     /// Parses the row's columns. `form(0)` parses one EDN value at nesting depth 0, and turns a keyword into a string.
-    fn op(&self) -> Result<JepsenOp, String> {
+    fn parse(&self) -> Result<JepsenOp, String> {
         let process = Parser::new(self.process.as_bytes(), Dialect::Edn).form(0)?;
         let mut parser = Parser::new(self.rest.as_bytes(), Dialect::Edn);
         let f = parser.form(0).map_err(|_| "an op needs a function after its type")?;
@@ -213,9 +214,10 @@ fn without_colours(line: Cow<'_, str>) -> Cow<'_, str> {
 
 /// The time of `2026-01-05 10:00:00,123` in a prefix, in ns since 1968-02-29 (not the Unix epoch).
 fn timestamp_ns(prefix: &str) -> Option<u64> {
-    const SHAPE: &[u8] = b"0000-00-00 00:00:00,000";
-    let fits = |text: &&[u8]| text.iter().zip(SHAPE).all(|(byte, shape)| byte.is_ascii_digit() == (*shape == b'0'));
-    let stamp = prefix.as_bytes().windows(SHAPE.len()).find(fits)?;
+    const PATTERN: &[u8] = b"0000-00-00 00:00:00,000";
+    let fits =
+        |text: &&[u8]| text.iter().zip(PATTERN).all(|(byte, expected)| byte.is_ascii_digit() == (*expected == b'0'));
+    let stamp = prefix.as_bytes().windows(PATTERN.len()).find(fits)?;
     let number = |at: usize, digits| stamp[at..][..digits].iter().fold(0, |n, digit| 10 * n + u64::from(digit - b'0'));
 
     // Count from March 1968, so that a leap day ends its year. Four years have 1461 days, and five months 153.

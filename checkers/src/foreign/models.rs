@@ -64,14 +64,17 @@ pub trait Model {
 /// What is known about a history besides its requests.
 pub struct Context<'a> {
     pub settings: &'a Settings,
+    /// What the test's log and results say.
     pub test: TestOptions,
     /// Whether the file's syntax can show `:final?`. Tables and logs can't.
     pub can_mark_final: bool,
+    /// Whether the file has invocations, rather than only completions.
     pub has_invocations: bool,
     /// Whether the file is a Maelstrom log that ends before the final reads.
     pub is_unfinished: bool,
     /// Whether the file is written like Knossos's examples: one list of ops without times.
     pub is_knossos: bool,
+    /// Whether the file is written like the logs that Porcupine is tested with.
     pub is_porcupine: bool,
 }
 
@@ -80,17 +83,22 @@ pub struct Setup {
     pub model: &'static str,
     /// What was tested, for the title of the verdict.
     pub subject: &'static str,
+    /// The properties to check.
     pub promises: Vec<&'static str>,
+    /// The node names that the translation uses.
     pub nodes: Vec<String>,
+    /// The initial value, for the header.
     pub initially: Value,
+    /// Whether a failed compare-and-set proves that the register held another value.
     pub observes_refusals: bool,
+    /// The assumptions to show to the user.
     pub assumed: Vec<String>,
     /// Why the last reads can't count as final reads, if they can't.
     pub why_no_final_reads: Option<String>,
     /// Why a pass would prove nothing, if the initial value is a guess.
-    pub guess: Option<String>,
+    pub initial_value_doubt: Option<String>,
     /// Whether the model was inferred from the shapes of the requests alone.
-    pub is_guessed: bool,
+    pub is_model_guessed: bool,
     /// The verdict of the test's own checker.
     pub was_valid: Option<bool>,
 }
@@ -100,39 +108,46 @@ pub struct ModelRow {
     pub name: &'static str,
     /// The model's names in Maelstrom and elle-cli.
     pub aliases: &'static [&'static str],
-    pub about: &'static str,
+    /// What such a history tests, for the title of the verdict.
+    pub subject: &'static str,
+    /// The `f` of the requests that the model knows.
     functions: &'static [&'static str],
     /// Examples of the model's requests, for an error message.
-    pub shapes: &'static str,
+    pub examples: &'static str,
     /// Whether the model has one object, so that a `:key` beside the values would be overlooked.
     pub is_one_object: bool,
+    /// The properties that are checked by default.
     promises: &'static [&'static str],
     /// Whether the model is a candidate when the user names none. The others are variants.
     pub is_auto_detected: bool,
+    /// Whether `--initial` applies to the model.
     pub has_initial: bool,
+    /// Creates the model for a new history.
     pub start: fn() -> Box<dyn Model>,
 }
 
 const REGISTER: ModelRow = ModelRow {
     name: "register",
     aliases: &["lin-kv"],
-    about: "registers",
+    subject: "registers",
     functions: &register::FUNCTIONS,
-    shapes: "`write 3` and `read 3`, or with a key `write [7 3]`",
+    examples: "`write 3` and `read 3`, or with a key `write [7 3]`",
     is_one_object: false,
     promises: &["linearizable"],
     is_auto_detected: true,
     has_initial: true,
     start: || Box::<Registers>::default(),
 };
+/// The defaults for a variant of the register that the user has to name.
 const VARIANT: ModelRow = ModelRow { aliases: &[], is_auto_detected: false, ..REGISTER };
+/// The defaults for all other models.
 const OTHER: ModelRow = ModelRow { aliases: &[], has_initial: false, ..REGISTER };
 const SET: ModelRow = ModelRow {
     name: "set",
     aliases: &["g-set", "set-full"],
-    about: "a set",
+    subject: "a set",
     functions: &["add", "read", "final-read", "init"],
-    shapes: "`add 3` and `read #{1 3}`, or with a key `add [7 3]` and `read [7 #{1 3}]`",
+    examples: "`add 3` and `read #{1 3}`, or with a key `add [7 3]` and `read [7 #{1 3}]`",
     is_one_object: true,
     promises: &["reads-complete", "reads-invent-nothing", "reads-lose-nothing"],
     start: || Box::<set::Set>::default(),
@@ -140,9 +155,9 @@ const SET: ModelRow = ModelRow {
 };
 const COUNTER: ModelRow = ModelRow {
     name: "counter",
-    about: "a counter",
+    subject: "a counter",
     functions: &["add", "read", "final-read", "inc", "incr", "increment", "decr", "decrement"],
-    shapes: "`add 2` and `read 5`, without keys",
+    examples: "`add 2` and `read 5`, without keys",
     is_one_object: true,
     promises: &["counter-bounds"],
     has_initial: true,
@@ -152,9 +167,9 @@ const COUNTER: ModelRow = ModelRow {
 const TRANSACTIONS: ModelRow = ModelRow {
     name: "list-append",
     aliases: &["txn-list-append"],
-    about: "transactions on lists",
+    subject: "transactions on lists",
     functions: &["txn", "", "read", "write", "append", "r", "w"],
-    shapes: "lists of steps like `[:r key value]`",
+    examples: "lists of steps like `[:r key value]`",
     promises: &[],
     has_initial: true,
     start: || Box::<Transactions>::default(),
@@ -169,15 +184,15 @@ pub const MODELS: &[ModelRow] = &[
     ModelRow { name: "independent-register", start: || Box::new(Registers::with(Layout::Pairs)), ..VARIANT },
     ModelRow {
         name: "mutex",
-        about: "a mutex",
+        subject: "a mutex",
         functions: &locks::FUNCTIONS,
-        shapes: "`acquire` and `release` without tokens",
+        examples: "`acquire` and `release` without tokens",
         start: || Box::new(locks::Mutex),
         ..OTHER
     },
     ModelRow {
         name: "lock",
-        about: "locks with tokens",
+        subject: "locks with tokens",
         functions: &["acquire", "release", "renew"],
         promises: &["mutual-exclusion", "fencing"],
         start: || Box::new(locks::Leases),
@@ -187,9 +202,9 @@ pub const MODELS: &[ModelRow] = &[
     ModelRow {
         name: "broadcast",
         aliases: &[],
-        about: "broadcast",
+        subject: "broadcast",
         functions: &["broadcast", "read"],
-        shapes: "`broadcast 3` and `read [1 3]`",
+        examples: "`broadcast 3` and `read [1 3]`",
         start: || Box::new(set::Set::of_messages()),
         ..SET
     },
@@ -203,7 +218,7 @@ pub const MODELS: &[ModelRow] = &[
     },
     ModelRow {
         name: "echo",
-        about: "echoes",
+        subject: "echoes",
         functions: &["echo"],
         promises: &["echoes-exact"],
         start: || Box::new(replies::Echo),
@@ -211,7 +226,7 @@ pub const MODELS: &[ModelRow] = &[
     },
     ModelRow {
         name: "unique-ids",
-        about: "unique ids",
+        subject: "unique ids",
         functions: &["generate"],
         is_one_object: true,
         promises: &["ids-unique"],
@@ -220,9 +235,9 @@ pub const MODELS: &[ModelRow] = &[
     },
     ModelRow {
         name: "kafka",
-        about: "logs of messages",
+        subject: "logs of messages",
         functions: &["send", "poll", "txn", "assign", "subscribe"],
-        shapes: "lists of steps like `[:send key value]` and `[:poll]`",
+        examples: "lists of steps like `[:send key value]` and `[:poll]`",
         promises: &["offsets-unique", "sends-in-order", "polls-invent-nothing", "polls-in-order", "no-lost-message"],
         start: || Box::<kafka::Kafka>::default(),
         ..OTHER
@@ -232,9 +247,9 @@ pub const MODELS: &[ModelRow] = &[
     ModelRow { name: "long-fork", aliases: &[], is_auto_detected: false, ..TRANSACTIONS },
     ModelRow {
         name: "bank",
-        about: "a bank",
+        subject: "a bank",
         functions: &["transfer", "read", "init"],
-        shapes: "`transfer {:from 0, :to 1, :amount 3}` and `read {0 97, 1 3}`",
+        examples: "`transfer {:from 0, :to 1, :amount 3}` and `read {0 97, 1 3}`",
         is_one_object: true,
         promises: &["total-constant", "no-overdraft"],
         has_initial: true,
@@ -244,9 +259,9 @@ pub const MODELS: &[ModelRow] = &[
     ModelRow {
         name: "queue",
         aliases: &["total-queue"],
-        about: "a queue",
+        subject: "a queue",
         functions: &["enqueue", "dequeue", "drain"],
-        shapes: "`enqueue 3`, `dequeue 3` and `drain [4 5]`, without keys",
+        examples: "`enqueue 3`, `dequeue 3` and `drain [4 5]`, without keys",
         is_one_object: true,
         promises: &["acknowledged-survives", "nothing-invented"],
         start: || Box::<queue::Queue>::default(),
@@ -259,7 +274,7 @@ impl ModelRow {
         self.name == name || self.aliases.contains(&name)
     }
 
-    pub fn has(&self, f: &str) -> bool {
+    pub fn has_function(&self, f: &str) -> bool {
         self.functions.contains(&f)
     }
 }
@@ -269,15 +284,15 @@ impl Setup {
     pub fn of(row: &ModelRow, context: &Context<'_>) -> Setup {
         Setup {
             model: row.name,
-            subject: row.about,
+            subject: row.subject,
             promises: row.promises.to_vec(),
             nodes: vec![DEFAULT_NODE.to_owned()],
             initially: Value::Null,
             observes_refusals: false,
             assumed: Vec::new(),
             why_no_final_reads: None,
-            guess: None,
-            is_guessed: context.settings.model.is_none() && !context.test.is_maelstrom,
+            initial_value_doubt: None,
+            is_model_guessed: context.settings.model.is_none() && !context.test.is_maelstrom,
             was_valid: context.test.was_valid,
         }
     }
@@ -291,7 +306,7 @@ impl Setup {
     fn guess_initial(&mut self, what: &str, value: &Value) {
         let flag = if value.is_string() { format!("'{value}'") } else { value.to_string() };
         let why = format!("that {what} {value} is a guess, which may hide a violation (--initial {flag} confirms it)");
-        self.guess = (self.was_valid != Some(true)).then_some(why);
+        self.initial_value_doubt = (self.was_valid != Some(true)).then_some(why);
     }
 }
 

@@ -29,7 +29,7 @@ const RESERVED: [&str; 12] = [
     "contact",
 ];
 /// The most faults in force, and the longest name of one.
-const OPEN_MAX: usize = 64;
+const ACTIVE_MAX: usize = 64;
 const NAME_MAX: usize = 40;
 
 /// The faults in force.
@@ -38,9 +38,11 @@ pub struct Nemesis {
     /// Whether a plain `start` begins a partition.
     starts_partitions: bool,
     /// The action that was recorded once so far.
-    pending: Option<String>,
-    open: Vec<Fault>,
-    count: u64,
+    half_recorded_action: Option<String>,
+    /// The faults that have begun and not ended.
+    active: Vec<Fault>,
+    /// How many faults have begun, which is the id of the latest.
+    fault_count: u64,
 }
 
 struct Fault {
@@ -61,24 +63,27 @@ impl Nemesis {
     /// Translates an op in the second pass. A fault targets all `nodes`, since the file does not say which client uses
     /// which.
     pub fn translate(&mut self, op: &JepsenOp, nodes: &[String]) -> Vec<Line> {
-        let mut lines = self.end(|fault| !fault.is_lasting);
-        if self.pending.take().is_some_and(|f| f == op.f) && op.kind != Kind::Invoke {
+        // A momentary fault ends at the next op. The second record of an action adds nothing.
+        let mut lines = self.end_faults(|fault| !fault.is_lasting);
+        if self.half_recorded_action.take().is_some_and(|f| f == op.f) && op.kind != Kind::Invoke {
             return lines;
         }
-        self.pending = Some(op.f.clone());
+        self.half_recorded_action = Some(op.f.clone());
 
+        // The subject of `start-partition` is `partition`.
         let words: Vec<&str> = op.f.split(['-', '_']).collect();
-        let others = words.iter().filter(|word| !["start", "stop"].contains(word));
-        let subject = others.copied().collect::<Vec<_>>().join("-");
+        let subject_words = words.iter().filter(|word| !["start", "stop"].contains(word));
+        let subject = subject_words.copied().collect::<Vec<_>>().join("-");
 
         // Jepsen's `start` begins a partition if it has no value, and restarts nodes if it names some.
-        let is_down = self.open.iter().any(|fault| is_kill(&fault.name));
+        let has_killed_nodes = self.active.iter().any(|fault| is_kill(&fault.name));
         let is_partition = self.starts_partitions && (op.value.is_null() || op.value[0] == "isolated");
         let restarts =
-            (is_down || op.value == "all") && !is_partition && ["", "node", "db"].contains(&subject.as_str());
+            (has_killed_nodes || op.value == "all") && !is_partition && ["", "node", "db"].contains(&subject.as_str());
 
+        // The first and the last word say which faults the action ends. Any other action begins a fault.
         let is_healed: &dyn Fn(&Fault) -> bool = match (words[0], words[words.len() - 1]) {
-            ("start", _) if restarts || self.is_open(&format!("kill-{subject}")) => &|fault| is_kill(&fault.name),
+            ("start", _) if restarts || self.is_active(&format!("kill-{subject}")) => &|fault| is_kill(&fault.name),
             ("restart", _) => &|fault| is_kill(&fault.name),
             ("resume", _) => &|fault| fault.name.starts_with("pause"),
             ("stop", _) | (_, "stop") if !subject.is_empty() => &|fault| fault.name.contains(&subject),
@@ -86,24 +91,25 @@ impl Nemesis {
             (first, _) if HEAL_WORDS.contains(&first) => &|_| true,
             (first, last) => {
                 let is_lasting = first == "start" || last == "start" || LASTING_FAULT_WORDS.contains(&first);
-                lines.extend(self.begin(&subject, is_lasting, nodes));
+                lines.extend(self.begin_fault(&subject, is_lasting, nodes));
                 return lines;
             }
         };
-        lines.extend(self.end(is_healed));
+        lines.extend(self.end_faults(is_healed));
         lines
     }
 
     /// Ends the faults that are still in force.
     pub fn finish(&mut self) -> Vec<Line> {
-        self.end(|_| true)
+        self.end_faults(|_| true)
     }
 
-    fn is_open(&self, name: &str) -> bool {
-        self.open.iter().any(|fault| fault.name == name)
+    fn is_active(&self, name: &str) -> bool {
+        self.active.iter().any(|fault| fault.name == name)
     }
 
-    fn begin(&mut self, subject: &str, is_lasting: bool, nodes: &[String]) -> Option<Line> {
+    /// Begins a fault, unless one of that name is in force, or too many are.
+    fn begin_fault(&mut self, subject: &str, is_lasting: bool, nodes: &[String]) -> Option<Line> {
         let name = match subject {
             "" if self.starts_partitions => "partition".to_owned(),
             "" => "fault".to_owned(),
@@ -112,21 +118,22 @@ impl Nemesis {
             _ if RESERVED.contains(&subject) => format!("{subject}-fault"),
             _ => subject.chars().take(NAME_MAX).collect(),
         };
-        if self.is_open(&name) || self.open.len() == OPEN_MAX {
+        if self.is_active(&name) || self.active.len() == ACTIVE_MAX {
             return None;
         }
 
-        self.count += 1;
-        let value = json!({ "id": self.count, "class": name, "nodes": nodes });
+        self.fault_count += 1;
+        let value = json!({ "id": self.fault_count, "class": name, "nodes": nodes });
         let line = Line::of_nemesis(Kind::Invoke, &name, &value);
-        self.open.push(Fault { id: self.count, name, is_lasting });
+        self.active.push(Fault { id: self.fault_count, name, is_lasting });
         Some(line)
     }
 
-    fn end(&mut self, ends: impl Fn(&Fault) -> bool) -> Vec<Line> {
+    /// Ends the faults for which `ends` is true.
+    fn end_faults(&mut self, ends: impl Fn(&Fault) -> bool) -> Vec<Line> {
         let line =
             |fault: Fault| Line::of_nemesis(Kind::Ok, &fault.name, &json!({ "id": fault.id, "class": fault.name }));
-        self.open.extract_if(.., |fault| ends(fault)).map(line).collect()
+        self.active.extract_if(.., |fault| ends(fault)).map(line).collect()
     }
 }
 

@@ -24,6 +24,7 @@ pub struct JepsenOp {
     pub error: Value,
     /// `:final?`, Maelstrom's mark on the reads after recovery.
     pub is_final: bool,
+    /// Whether the op has an `:index`.
     pub has_index: bool,
     /// Whether the file shows only a part of the value.
     pub is_abridged: bool,
@@ -72,7 +73,7 @@ impl JepsenOp {
         let mut op = Box::new(JepsenOp::new(Value::Null, Kind::Info, Value::Null, Value::Null));
         let mut kind = None;
         // One bit for each field, to reject duplicates.
-        let mut seen = 0_u16;
+        let mut seen_fields = 0_u16;
 
         // A Clojure record has a tag before its map.
         parser.skip_tag()?;
@@ -80,8 +81,8 @@ impl JepsenOp {
             parser.entries(0, |parser, key| {
                 let Some(field) = Field::from_key(&key) else { return parser.form(1).map(drop) };
                 op.parse_field(field, parser, &mut kind)?;
-                let is_new = seen & 1 << field as u16 == 0;
-                seen |= 1 << field as u16;
+                let is_new = seen_fields & 1 << field as u16 == 0;
+                seen_fields |= 1 << field as u16;
                 if is_new { Ok(()) } else { Err(format!("it has `{}` twice", String::from_utf8_lossy(&key))) }
             })?;
         } else if let Value::Array(items) = parser.form(0)? {
@@ -101,13 +102,13 @@ impl JepsenOp {
     /// Parses the value of a key.
     #[inline(always)]
     fn parse_field(&mut self, field: Field, parser: &mut Parser<'_>, kind: &mut Option<Kind>) -> Result<(), String> {
-        let start = parser.at;
+        let start = parser.position;
         if self.parse_field_fast(field, parser, kind).is_some() {
             return Ok(());
         }
 
         // Rewind, and parse it in general. The parser sets `is_abridged` at a `...`, which matters only in the value.
-        parser.at = start;
+        parser.position = start;
         parser.is_abridged = false;
         self.set(field, parser.form(1)?, kind);
         self.is_abridged |= parser.is_abridged && field == Field::Value;
@@ -133,12 +134,13 @@ impl JepsenOp {
         Some(())
     }
 
+    /// Stores a field. The type goes into `kind`, so that the caller can tell whether the op has one.
     #[inline(always)]
     fn set(&mut self, field: Field, value: Value, kind: &mut Option<Kind>) {
         match field {
             Field::Process => self.process = value,
             Field::Type => *kind = value.as_str().and_then(self::kind),
-            Field::F => self.f = function(value),
+            Field::F => self.f = function_name(value),
             Field::Value => self.value = value,
             Field::Error => self.error = value,
             Field::Key => self.key = value,
@@ -156,7 +158,7 @@ impl JepsenOp {
             time: None,
             process,
             kind,
-            f: function(f),
+            f: function_name(f),
             value,
             key: Value::Null,
             error: Value::Null,
@@ -174,7 +176,7 @@ impl JepsenOp {
 
 /// The name of an op's function, without leading colons.
 #[inline]
-fn function(f: Value) -> String {
+fn function_name(f: Value) -> String {
     match f {
         Value::String(f) if !f.starts_with(':') => f,
         Value::Null => String::new(),

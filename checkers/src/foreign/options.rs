@@ -26,7 +26,7 @@ impl TestOptions {
     /// Reads the beginning of a log, and `results.edn`. Either may be empty.
     pub fn of(log: &str, results: &str) -> TestOptions {
         let models = ["expected-consistency-model", "consistency-models", "consistency-model"];
-        let models = models.iter().find_map(|name| option(log, name)).unwrap_or_default();
+        let models = models.iter().find_map(|name| find_option(log, name)).unwrap_or_default();
         let consistency_models = match (items(&models), models.as_str()) {
             (Some(models), _) => models.iter().map(key_text).collect(),
             (None, models) => models.into_iter().flat_map(|models| models.split(',')).map(str::to_owned).collect(),
@@ -36,8 +36,8 @@ impl TestOptions {
         TestOptions {
             is_maelstrom: log.contains("maelstrom.") || results.contains(":msgs-per-op"),
             consistency_models,
-            total: option(log, "total-amount").and_then(|total| total.as_i64().or(total.as_str()?.parse().ok())),
-            allows_overdraft: option(log, "negative-balances?").is_some_and(|allows| allows == true),
+            total: find_option(log, "total-amount").and_then(|total| total.as_i64().or(total.as_str()?.parse().ok())),
+            allows_overdraft: find_option(log, "negative-balances?").is_some_and(|allows| allows == true),
             was_valid: was_valid(&verdict),
         }
     }
@@ -54,13 +54,14 @@ fn was_valid(results: &Value) -> Option<bool> {
 }
 
 /// The value of an option in the test's map, or else in its command line.
-fn option(log: &str, name: &str) -> Option<Value> {
-    let after = |prefix: &str| {
+fn find_option(log: &str, name: &str) -> Option<Value> {
+    let text_after_option = |prefix: &str| {
         let word = format!("{prefix}{name}");
         let rests = log.match_indices(&word).map(|(at, found)| &log[at + found.len()..]);
         rests.filter_map(|rest| rest.strip_prefix([' ', '\r', '\n', '='])).next()
     };
-    let in_map = after(":").and_then(|rest| Parser::new(rest.as_bytes(), Dialect::Edn).form(0).ok());
-    let in_command_line = || Some(Value::from(after("--")?.split_whitespace().next()?.trim_matches(['"', '\''])));
+    let in_map = text_after_option(":").and_then(|rest| Parser::new(rest.as_bytes(), Dialect::Edn).form(0).ok());
+    let in_command_line =
+        || Some(Value::from(text_after_option("--")?.split_whitespace().next()?.trim_matches(['"', '\''])));
     in_map.filter(|value| !value.is_null()).or_else(in_command_line)
 }

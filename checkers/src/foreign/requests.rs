@@ -36,6 +36,7 @@ pub struct Request {
     pub reply_value: Value,
     /// The op's `:key`, if it has one beside its value; otherwise null.
     pub key: Value,
+    /// The `:error` of the request's last op, or null.
     pub error: Value,
     /// Whether Maelstrom marked the request as a read after recovery.
     pub is_final: bool,
@@ -56,6 +57,7 @@ pub enum Paired {
 /// The open requests of all clients.
 #[derive(Default)]
 pub struct Pairing {
+    /// By client: the request that awaits its completion.
     open: BTreeMap<u32, Box<Request>>,
     /// The numbers given to the clients that the file identifies by name.
     pub names: BTreeMap<String, u32>,
@@ -65,6 +67,7 @@ pub struct Pairing {
     abandoned: Vec<Request>,
     /// Whether a client may go on without a completion, as in old logs.
     pub may_abandon: bool,
+    /// Whether any op so far was an invocation.
     pub has_invocations: bool,
     /// The error for the first `ok` of no request. A history that has only completions is no error.
     pub orphan: Option<ImportError>,
@@ -89,6 +92,7 @@ impl Request {
         })
     }
 
+    /// The request with its completion `op`, which is at position `end`.
     fn completed(mut self: Box<Self>, op: &mut JepsenOp, end: u64) -> Box<Request> {
         if op.kind == Kind::Ok {
             self.line = op.line;
@@ -112,7 +116,7 @@ impl Request {
     }
 
     /// The request's function and values, for an error message.
-    pub fn shown(&self) -> String {
+    pub fn describe(&self) -> String {
         let invocation = format!("`{} {}`", shortened(&self.f), excerpt(&self.invoke_value));
         let has_result = self.is_ok() && self.reply_value != self.invoke_value;
         if has_result { format!("{invocation} with the reply {}", excerpt(&self.reply_value)) } else { invocation }
@@ -125,10 +129,10 @@ impl Request {
 }
 
 impl Pairing {
-    /// Pairs the client's op at position `at`, and moves its values into the request.
-    pub fn pair(&mut self, op: &mut JepsenOp, at: u64) -> Result<Paired, ImportError> {
+    /// Pairs the client's op at this position, and moves its values into the request.
+    pub fn pair(&mut self, op: &mut JepsenOp, position: u64) -> Result<Paired, ImportError> {
         let client = self.client(&op.process);
-        let error = |what: &str| ImportError::at(op.line, format!("process {} {what}", shown(&op.process)));
+        let error = |what: &str| ImportError::at(op.line, format!("process {} {what}", process_name(&op.process)));
         match (op.kind, self.open.remove(&client)) {
             (Kind::Invoke, Some(open)) if !self.may_abandon => {
                 Err(error(&format!("starts a request, but the one in line {} is still open", open.line)))
@@ -137,8 +141,8 @@ impl Pairing {
                 self.has_invocations = true;
                 self.abandoned.extend(open.map(|open| *open));
 
-                let request = Request::from_first_op(op, at, client);
-                if self.unanswered.contains(&at) {
+                let request = Request::from_first_op(op, position, client);
+                if self.unanswered.contains(&position) {
                     return Ok(Paired::Ends(request));
                 }
                 self.open.insert(client, request);
@@ -149,14 +153,14 @@ impl Pairing {
                 let ends = shortened(&op.f);
                 Err(error(&format!("completes `{ends}`, but it invoked `{began}` in line {}", open.line)))
             }
-            (_, Some(open)) => Ok(Paired::Ends(open.completed(op, at))),
+            (_, Some(open)) => Ok(Paired::Ends(open.completed(op, position))),
             (Kind::Fail | Kind::Info, None) if self.has_invocations => Ok(Paired::Stray),
             // A history may list only completions. Each is then a whole request.
             (kind, None) => {
                 if kind == Kind::Ok && self.orphan.is_none() {
                     self.orphan = Some(error(&format!("has an `{}`, but no open request", name(kind))));
                 }
-                Ok(Paired::Ends(Request::from_first_op(&mut op.clone(), at, client).completed(op, at)))
+                Ok(Paired::Ends(Request::from_first_op(&mut op.clone(), position, client).completed(op, position)))
             }
         }
     }
@@ -176,11 +180,12 @@ impl Pairing {
         let next = FIRST_NAMED_CLIENT.saturating_add(self.names.len() as u32);
         match number.filter(|number| *number < u64::from(FIRST_NAMED_CLIENT)) {
             Some(number) => number as u32,
-            None => *self.names.entry(shown(process)).or_insert(next),
+            None => *self.names.entry(process_name(process)).or_insert(next),
         }
     }
 }
 
-fn shown(process: &Value) -> String {
+/// A process as the file names it.
+fn process_name(process: &Value) -> String {
     if process.is_null() { "nil".to_owned() } else { key_text(process) }
 }

@@ -26,14 +26,15 @@ impl Source {
 /// Reads a foreign history as one in temblor's format, in memory; [`import`] needs less memory. A history that is
 /// already in temblor's format passes through unchanged.
 pub struct Foreign<R> {
+    /// `None` once it has been converted.
     input: Option<R>,
-    ready: io::Cursor<Vec<u8>>,
+    output: io::Cursor<Vec<u8>>,
 }
 
 impl<R: Read> Foreign<R> {
     /// A reader for a history. Its content shows its format.
     pub fn new(input: R, _source: Source) -> Self {
-        Self { input: Some(input), ready: io::Cursor::default() }
+        Self { input: Some(input), output: io::Cursor::default() }
     }
 }
 
@@ -44,34 +45,34 @@ impl<R: Read> Read for Foreign<R> {
             input.read_to_end(&mut text)?;
             let mut converted = Vec::new();
             let imported = import(|| Ok(&text[..]), &Settings::default(), &mut converted).map_err(invalid)?;
-            self.ready = io::Cursor::new(if imported.is_some() { converted } else { text });
+            self.output = io::Cursor::new(if imported.is_some() { converted } else { text });
         }
-        self.ready.read(buffer)
+        self.output.read(buffer)
     }
 }
 
 /// A file of EDN, read as JSON lines: one for each form, or for each item if the file is a list of ops.
 pub struct AsJson<R> {
     forms: Forms<R>,
-    ready: io::Cursor<Vec<u8>>,
+    output: io::Cursor<Vec<u8>>,
 }
 
 impl<R: Read> AsJson<R> {
     /// A reader for this EDN.
     pub fn new(input: R) -> Self {
-        Self { forms: Forms::new(input, Dialect::Edn), ready: io::Cursor::default() }
+        Self { forms: Forms::new(input, Dialect::Edn), output: io::Cursor::default() }
     }
 }
 
 impl<R: Read> Read for AsJson<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.ready.position() == self.ready.get_ref().len() as u64
+        if self.output.position() == self.output.get_ref().len() as u64
             && let Some((_, mut form)) = self.forms.next(|parser| parser.form(0)).map_err(invalid)?
         {
             native::sets_to_lists(&mut form);
-            self.ready = io::Cursor::new(format!("{form}\n").into_bytes());
+            self.output = io::Cursor::new(format!("{form}\n").into_bytes());
         }
-        self.ready.read(buffer)
+        self.output.read(buffer)
     }
 }
 

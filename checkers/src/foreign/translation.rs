@@ -82,18 +82,18 @@ impl Line {
 }
 
 impl Translation {
-    /// Translates a request at [`DEFAULT_NODE`], as function `f` with the fields `asked`. If it is acknowledged, the
-    /// fields of `result` are added to its completion, or replace others there.
-    pub fn of(request: &Request, f: &str, asked: Fields<'_>, result: Fields<'_>) -> Translation {
-        Translation::at(DEFAULT_NODE, request, f, asked, result)
+    /// Translates a request at [`DEFAULT_NODE`], as function `f` with the fields `arguments`. If it is acknowledged,
+    /// the fields of `result` are added to its completion, or replace others there.
+    pub fn of(request: &Request, f: &str, arguments: Fields<'_>, result: Fields<'_>) -> Translation {
+        Translation::at(DEFAULT_NODE, request, f, arguments, result)
     }
 
     /// Like [`Translation::of`], but at the given node.
-    pub fn at(node: &str, request: &Request, f: &str, asked: Fields<'_>, result: Fields<'_>) -> Translation {
+    pub fn at(node: &str, request: &Request, f: &str, arguments: Fields<'_>, result: Fields<'_>) -> Translation {
         let result = if request.is_ok() { result } else { &[] };
-        let unchanged = asked.iter().filter(|(name, _)| result.iter().all(|(other, _)| other != name));
+        let unchanged = arguments.iter().filter(|(name, _)| result.iter().all(|(other, _)| other != name));
         Translation {
-            invocation: vec![Line::new(request.client, Kind::Invoke, f, node, asked)],
+            invocation: vec![Line::new(request.client, Kind::Invoke, f, node, arguments)],
             completion: vec![Line::of(request.client, request.outcome, f, node, unchanged.chain(result).copied())],
             skipped: None,
         }

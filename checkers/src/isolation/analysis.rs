@@ -62,7 +62,7 @@ pub enum Status {
 }
 
 /// The explanation of `count` cases of a direct anomaly, or of the cycles that break a rule.
-struct Explained<Cause> {
+struct ExplainedViolation<Cause> {
     cause: Cause,
     explanation: Rc<Explanation>,
     count: u64,
@@ -76,13 +76,13 @@ impl Analysis {
     pub fn of(history: &History, is_promised: &dyn Fn(&Level) -> bool) -> Analysis {
         // First assume nothing where the history is ambiguous, so that every violation is certain.
         let versions = Versions::of(history, Interpretation::Cautious);
-        let mut levels = statuses(&versions, is_promised);
+        let mut levels = level_statuses(&versions, is_promised);
         let doubts: Vec<Option<String>> = LEVELS.iter().map(|level| ambiguity(&versions, level)).collect();
         drop(versions);
 
         // A level that depends on an ambiguity must also hold under the likeliest interpretation.
         if levels.iter().zip(&doubts).any(|(status, doubt)| matches!(status, Status::Holds) && doubt.is_some()) {
-            let likeliest = statuses(&Versions::of(history, Interpretation::Likeliest), is_promised);
+            let likeliest = level_statuses(&Versions::of(history, Interpretation::Likeliest), is_promised);
             for ((status, likeliest), doubt) in levels.iter_mut().zip(likeliest).zip(doubts) {
                 if let Some(doubt) = doubt
                     && matches!(status, Status::Holds)
@@ -114,11 +114,11 @@ fn reads_written_value(access: Access, history: &History) -> bool {
     }
 }
 
-/// What the history does not say, though a level depends on it.
+/// Describes an ambiguity of the history on which a level depends, if there is one.
 fn ambiguity(versions: &Versions<'_>, level: &Level) -> Option<String> {
     let history = versions.history;
     let text = |scalar| shortened(&history.scalars.text(scalar));
-    if let Some((key, value)) = versions.repeated {
+    if let Some((key, value)) = versions.ambiguous_value {
         let key = text(history.keys[key as usize].name);
         let value = text(value);
         return Some(format!("key {key} got the value {value} more than once, so it is not known which one was read"));
@@ -137,9 +137,9 @@ fn not_understood(history: &History) -> Option<String> {
 }
 
 /// The status of each of [`LEVELS`], under one interpretation of the history.
-fn statuses(versions: &Versions<'_>, is_promised: &dyn Fn(&Level) -> bool) -> Vec<Status> {
+fn level_statuses(versions: &Versions<'_>, is_promised: &dyn Fn(&Level) -> bool) -> Vec<Status> {
     let decisions = Decisions::decide_all(versions, is_promised);
-    let anomalies = Vec::from_iter(versions.anomalies.0.iter().map(|&(cause, count)| Explained {
+    let anomalies = Vec::from_iter(versions.anomalies.0.iter().map(|&(cause, count)| ExplainedViolation {
         cause,
         explanation: Rc::new(witness::of_anomaly(versions, cause)),
         count,
@@ -148,7 +148,7 @@ fn statuses(versions: &Versions<'_>, is_promised: &dyn Fn(&Level) -> bool) -> Ve
 
     let mut statuses = Vec::new();
     for level in LEVELS.iter() {
-        let explanations = violations(level, &anomalies, &cycles);
+        let explanations = violations_of(level, &anomalies, &cycles);
         statuses.push(if !explanations.is_empty() {
             Status::Broken(explanations)
         } else if decisions.holds(level.rule) {
@@ -165,10 +165,10 @@ fn statuses(versions: &Versions<'_>, is_promised: &dyn Fn(&Level) -> bool) -> Ve
 
 /// The smallest explanation of each kind of anomaly that breaks a level, the worst kind first, with the number of
 /// cases.
-fn violations(
+fn violations_of(
     level: &Level,
-    anomalies: &[Explained<Anomaly>],
-    cycles: &[Explained<Rule>],
+    anomalies: &[ExplainedViolation<Anomaly>],
+    cycles: &[ExplainedViolation<Rule>],
 ) -> Vec<(Rc<Explanation>, u64)> {
     let mut explanations = Vec::new();
     for anomaly in anomalies.iter().filter(|anomaly| anomaly.cause.breaks(level)) {
@@ -213,6 +213,7 @@ impl Decisions {
         self.0.iter().any(|(stronger, decision)| matches!(decision, Decision::Holds) && stronger.implies(rule))
     }
 
+    /// The rules that were found to be broken, each with its proof.
     fn broken(&self) -> impl Iterator<Item = (Rule, &Refutation)> {
         self.0.iter().filter_map(|(rule, decision)| match decision {
             Decision::Broken(refutation) => Some((*rule, refutation)),
@@ -226,24 +227,24 @@ impl Decisions {
     }
 
     /// Explains the cycles of the weakest broken rules. A stronger rule may have come across a shorter cycle of the
-    /// same kind, so that is included too, unless its proof needs further cycles as evidence.
-    fn explain_cycles(&self, versions: &Versions<'_>) -> Vec<Explained<Rule>> {
+    /// same kind, so that is included too, unless its proof needs further cycles.
+    fn explain_cycles(&self, versions: &Versions<'_>) -> Vec<ExplainedViolation<Rule>> {
         let mut cycles = Vec::new();
-        let mut weakest_shapes = Vec::new();
+        let mut weakest_kinds = Vec::new();
         for (rule, refutation) in self.broken() {
             let is_weakest = self.is_weakest_broken(rule);
-            if !is_weakest && !refutation.justification.evidence.is_empty() {
+            if !is_weakest && !refutation.justification.excluding_cycles.is_empty() {
                 continue;
             }
 
             let explanation = Rc::new(witness::of_cycle(versions, rule, refutation));
             if is_weakest {
-                weakest_shapes.push(explanation.shape);
+                weakest_kinds.push(explanation.shape);
             }
-            cycles.push(Explained { cause: rule, explanation, count: refutation.count });
+            cycles.push(ExplainedViolation { cause: rule, explanation, count: refutation.count });
         }
 
-        cycles.retain(|cycle| weakest_shapes.contains(&cycle.explanation.shape));
+        cycles.retain(|cycle| weakest_kinds.contains(&cycle.explanation.shape));
         cycles
     }
 }
@@ -267,16 +268,17 @@ fn budget_for(rule: Rule, versions: &Versions<'_>, is_promised: &dyn Fn(&Level) 
 /// writes.
 fn decide(versions: &Versions<'_>, rule: Rule, budget: Budget) -> Decision {
     let graph = Graph::of(versions, rule);
-    // Find the strongly connected components. `cyclic` counts those with a cycle; without any, `order` is topological.
+    // Find the strongly connected components. `cyclic_count` counts those with a cycle; without any, `order` is
+    // topological.
     let components = Components::of(&graph);
-    if components.cyclic > 0 {
+    if components.cyclic_count > 0 {
         // The budget is fixed, so that a witness does not depend on what is promised. A cycle of certain edges assumes
         // no order of writes, so it needs no `Justification`.
         let cycle = components.shortest_cycle(&graph, Budget(BUDGET_COMMON));
         return Decision::Broken(Refutation {
             cycle,
             justification: Justification::default(),
-            count: components.cyclic,
+            count: components.cyclic_count,
         });
     }
 

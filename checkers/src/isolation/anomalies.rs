@@ -3,7 +3,8 @@
 use super::levels::{Cycles, Level, Timing};
 use crate::ledger::transactions::micro_ops::Scalar;
 
-/// An anomaly that shows without a search for cycles.
+/// An anomaly that shows without a search for cycles. Fields of type `u32`, except `position`, are the numbers of
+/// micro-operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Anomaly {
     /// A read has an element more often than it was appended.
@@ -12,7 +13,7 @@ pub enum Anomaly {
     Aborted { read: u32, write: u32 },
     /// A read returns what nobody wrote.
     Garbage { read: u32, value: Scalar },
-    /// A read of a list returns something else.
+    /// A read of a list returns a value that is not a list.
     NoList { read: u32 },
     /// Of two reads of a list, neither is a prefix of the other. They differ at this position.
     Incompatible { read: u32, other: u32, position: u32 },
@@ -32,7 +33,7 @@ pub enum Anomaly {
 #[derive(Debug, Default)]
 pub struct Anomalies(pub Vec<(Anomaly, u64)>);
 
-/// A kind of cycle.
+/// A kind of cycle, by its edges: ww (overwrites), wr (reads from) and rw (misses a write). The worst kind comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phenomenon {
     /// Only ww.
@@ -50,7 +51,7 @@ pub enum Phenomenon {
 /// The name of a lost update, which is shown as a cycle.
 pub const LOST_UPDATE: &str = "lost-update";
 
-/// By [`Phenomenon`] and [`Timing`].
+/// The names of cycles, indexed by [`Phenomenon`] and then by [`Timing`].
 const CYCLE_NAMES: [[&str; 3]; 5] = [
     ["G0", "G0-process", "G0-realtime"],
     ["G1c", "G1c-process", "G1c-realtime"],

@@ -16,10 +16,10 @@ pub struct Budget(pub u64);
 
 /// The strongly connected components of a graph.
 pub struct Components {
-    /// The vertices. Outside cycles, each comes after its predecessors and otherwise as late as its number allows.
+    /// All vertices. Outside cycles, each comes after its predecessors, and otherwise as late as its number allows.
     pub order: Vec<u32>,
     /// How many components have a cycle.
-    pub cyclic: u64,
+    pub cyclic_count: u64,
     /// By vertex: its component, or [`NONE`] if it is on no cycle.
     component_of: Vec<u32>,
 }
@@ -46,7 +46,7 @@ struct Tarjan<'a> {
     graph: &'a Graph,
     /// By vertex: 0 before its visit, [`NONE`] once it has a component, and in between the lowest position in
     /// `stack` that it reaches.
-    lowest: Vec<u32>,
+    lowlink: Vec<u32>,
     /// The visited vertices that have no component yet. Positions count from 1.
     stack: Vec<u32>,
     /// The path of the depth-first search.
@@ -58,10 +58,11 @@ struct Frame<'a> {
     vertex: u32,
     /// The position of the vertex in [`Tarjan::stack`].
     position: u32,
+    /// The incoming edges of the vertex that the search has not finished with.
     remaining_edges: &'a [InEdge],
 }
 
-/// What a search for paths looks for.
+/// The two ends of the path that a search looks for, and a limit on its length.
 #[derive(Clone, Copy)]
 pub struct Goal {
     /// Where the paths end.
@@ -89,24 +90,24 @@ impl Components {
     pub fn of(graph: &Graph) -> Components {
         let vertices = graph.in_edges.len();
         let mut components =
-            Components { order: Vec::with_capacity(vertices), cyclic: 0, component_of: vec![NONE; vertices] };
-        let mut tarjan = Tarjan { graph, lowest: vec![0; vertices], stack: Vec::new(), path: Vec::new() };
+            Components { order: Vec::with_capacity(vertices), cyclic_count: 0, component_of: vec![NONE; vertices] };
+        let mut tarjan = Tarjan { graph, lowlink: vec![0; vertices], stack: Vec::new(), path: Vec::new() };
         for root in 0..vertices as u32 {
-            if tarjan.lowest[root as usize] == 0 {
+            if tarjan.lowlink[root as usize] == 0 {
                 tarjan.search_from(root, &mut components);
             }
         }
         components
     }
 
-    /// Adds a component.
+    /// Appends a component to `order`, and numbers it if it has a cycle.
     fn add_component(&mut self, members: &[u32]) {
         self.order.extend(members);
         if members.len() > 1 {
             for member in members {
-                self.component_of[*member as usize] = self.cyclic as u32;
+                self.component_of[*member as usize] = self.cyclic_count as u32;
             }
-            self.cyclic += 1;
+            self.cyclic_count += 1;
         }
     }
 
@@ -119,15 +120,18 @@ impl Components {
         let mut paths = Paths::new(graph);
         let mut shortest = Vec::new();
         for (&component, end) in self.component_of.iter().zip(0..).filter(|(component, _)| **component != NONE) {
-            let is_inside = |in_edge: &InEdge| {
+            // Follow only the edges within this component that come from this transaction or a later one.
+            let is_allowed = |in_edge: &InEdge| {
                 self.component_of[in_edge.from as usize] == component && layout.owner(in_edge.from) >= layout.owner(end)
             };
-            let in_edges = |vertex| graph.in_edges.get(vertex).iter().copied().filter(is_inside);
+            let in_edges = |vertex| graph.in_edges.get(vertex).iter().copied().filter(is_allowed);
 
             // Only a shorter cycle is of interest. Before the first one, the subtraction wraps to "no limit".
             let goal = Goal { end, origin: end, length_max: (shortest.len() as u32).wrapping_sub(1) };
             if paths.search(goal, in_edges, &mut budget) {
-                shortest = edges(layout, &paths.path(end, end));
+                shortest = edges_between_transactions(layout, &paths.path(end, end));
+
+                // Close the cycle at its first transaction, whichever vertex the search began at.
                 let first = shortest[0].from;
                 shortest.last_mut().expect("a cycle has edges").to = first;
             }
@@ -147,17 +151,17 @@ impl Tarjan<'_> {
     fn search_from(&mut self, root: u32, components: &mut Components) {
         self.enter(root);
         while let Some(frame) = self.path.last_mut() {
-            if let Some(next) = frame.next_unvisited(&mut self.lowest) {
+            if let Some(next) = frame.next_unvisited(&mut self.lowlink) {
                 self.enter(next);
                 continue;
             }
 
             // A vertex that reaches nothing below itself forms a component with all vertices above it.
-            if self.lowest[frame.vertex as usize] == frame.position {
+            if self.lowlink[frame.vertex as usize] == frame.position {
                 let first = frame.position as usize - 1;
                 let members = &self.stack[first..];
                 for member in members {
-                    self.lowest[*member as usize] = NONE;
+                    self.lowlink[*member as usize] = NONE;
                 }
                 components.add_component(members);
                 self.stack.truncate(first);
@@ -171,7 +175,7 @@ impl Tarjan<'_> {
     fn enter(&mut self, vertex: u32) {
         self.stack.push(vertex);
         let position = self.stack.len() as u32;
-        self.lowest[vertex as usize] = position;
+        self.lowlink[vertex as usize] = position;
         self.path.push(Frame { vertex, position, remaining_edges: self.graph.in_edges.get(vertex) });
     }
 }
@@ -180,12 +184,12 @@ impl Frame<'_> {
     /// Consumes edges up to the first unvisited neighbour, and returns that. Its edge remains, so that the next call
     /// takes over the neighbour's lowest position.
     #[inline]
-    fn next_unvisited(&mut self, lowest: &mut [u32]) -> Option<u32> {
+    fn next_unvisited(&mut self, lowlink: &mut [u32]) -> Option<u32> {
         while let Some((in_edge, rest)) = self.remaining_edges.split_first() {
-            if lowest[in_edge.from as usize] == 0 {
+            if lowlink[in_edge.from as usize] == 0 {
                 return Some(in_edge.from);
             }
-            lowest[self.vertex as usize] = lowest[self.vertex as usize].min(lowest[in_edge.from as usize]);
+            lowlink[self.vertex as usize] = lowlink[self.vertex as usize].min(lowlink[in_edge.from as usize]);
             self.remaining_edges = rest;
         }
         None
@@ -268,7 +272,7 @@ impl Paths {
 }
 
 /// Converts a path into edges between transactions. An edge without a dependency only extends the previous edge.
-pub fn edges(layout: Layout, path: &[(u32, InEdge)]) -> Vec<Edge> {
+pub fn edges_between_transactions(layout: Layout, path: &[(u32, InEdge)]) -> Vec<Edge> {
     let mut edges: Vec<Edge> = Vec::new();
     for (to, in_edge) in path {
         let from = layout.owner(in_edge.from);

@@ -36,18 +36,21 @@ impl<T> FlatLists<T> {
 }
 
 impl FlatLists<u32> {
-    /// Sorts `(list, item)` pairs into `lists` lists, keeping their order.
-    pub fn sorted(lists: usize, pairs: impl Iterator<Item = (u32, u32)> + Clone) -> FlatLists<u32> {
-        // Shifted by one, so that filling a list moves its entry from its start to its end.
-        let mut starts = vec![0_u32; lists + 2];
+    /// Sorts `(list, item)` pairs into `list_count` lists, keeping their order.
+    pub fn sorted(list_count: usize, pairs: impl Iterator<Item = (u32, u32)> + Clone) -> FlatLists<u32> {
+        // This is a counting sort. First count the items of each list and add the counts up.
+        // Each list then begins at `starts[list + 1]`.
+        let mut starts = vec![0_u32; list_count + 2];
         for (list, _) in pairs.clone() {
             starts[list as usize + 2] += 1;
         }
-        for at in 2..starts.len() {
-            starts[at] += starts[at - 1];
+        for index in 2..starts.len() {
+            starts[index] += starts[index - 1];
         }
 
-        let mut items = vec![0; starts[lists + 1] as usize];
+        // Placing the items moves each `starts[list + 1]` on to the end of its list, which is where the next one
+        // begins.
+        let mut items = vec![0; starts[list_count + 1] as usize];
         for (list, item) in pairs {
             let next = &mut starts[list as usize + 1];
             items[*next as usize] = item;

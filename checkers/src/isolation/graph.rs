@@ -64,8 +64,9 @@ pub struct InEdge {
 #[derive(Clone, Copy, Debug)]
 pub struct Layout {
     rule: Rule,
-    /// The vertices of each transaction: its commit, perhaps its start, perhaps its helper.
-    width: u32,
+    /// Each transaction has a commit vertex, perhaps a start, and perhaps a helper, in this order.
+    vertices_per_transaction: u32,
+    /// How many transactions there are.
     transactions: u32,
 }
 
@@ -85,21 +86,21 @@ struct Builder<'a> {
     versions: &'a Versions<'a>,
     graph: Graph,
     /// A buffer for the edges to the start of a transaction, which come after those to its commit.
-    to_start: Vec<InEdge>,
+    edges_to_start: Vec<InEdge>,
     /// By client: its latest transaction so far.
     last_of_client: NumberMap<u32>,
     /// The versions that have a helper vertex, in the order of those vertices.
     versions_with_helper: Vec<u32>,
     /// By version: its helper vertex.
-    helpers: NumberMap<u32>,
+    helper_of_version: NumberMap<u32>,
     /// By version with many readers: the first of them that overwrote it.
-    updaters: NumberMap<u32>,
+    first_overwriting_reader: NumberMap<u32>,
 }
 
 impl Layout {
     /// The vertex at which a transaction takes effect.
     pub fn commit(self, transaction: u32) -> u32 {
-        transaction * self.width
+        transaction * self.vertices_per_transaction
     }
 
     /// The vertex at which a transaction reads.
@@ -109,7 +110,7 @@ impl Layout {
 
     /// The transaction that a vertex belongs to. Those of the helpers of versions are beyond the last one.
     pub fn owner(self, vertex: u32) -> u32 {
-        vertex / self.width
+        vertex / self.vertices_per_transaction
     }
 
     /// The transaction that commits at this vertex, if any.
@@ -126,7 +127,7 @@ impl Layout {
         }
     }
 
-    /// The vertex that stands for "this transaction and all earlier ones have returned".
+    /// The helper vertex that stands for "this transaction and all earlier ones have returned".
     fn helper(self, transaction: u32) -> u32 {
         self.start(transaction) + 1
     }
@@ -142,12 +143,12 @@ impl Graph {
     /// the graph lacks the rw edges that depend on what was seen, which the module `visibility` checks.
     pub fn of(versions: &Versions<'_>, rule: Rule) -> Graph {
         let history = versions.history;
-        let mut layout = Layout { rule, width: 1, transactions: history.transactions.len() as u32 };
+        let mut layout = Layout { rule, vertices_per_transaction: 1, transactions: history.transactions.len() as u32 };
         if layout.has_snapshots() {
-            layout.width += 1;
+            layout.vertices_per_transaction += 1;
         }
         if rule.timing != Timing::Unconstrained {
-            layout.width += 1;
+            layout.vertices_per_transaction += 1;
         }
 
         let reads =
@@ -157,11 +158,11 @@ impl Graph {
         let mut builder = Builder {
             versions,
             graph: Graph { layout, in_edges: FlatLists::new(), readers },
-            to_start: Vec::new(),
+            edges_to_start: Vec::new(),
             last_of_client: NumberMap::default(),
             versions_with_helper: Vec::new(),
-            helpers: NumberMap::default(),
-            updaters: NumberMap::default(),
+            helper_of_version: NumberMap::default(),
+            first_overwriting_reader: NumberMap::default(),
         };
         for transaction in 0..layout.transactions {
             builder.add_transaction(transaction);
@@ -182,20 +183,20 @@ fn counts_rw(rule: Rule, versions: &Versions<'_>, read: u32) -> bool {
     match rule.cycles {
         Cycles::Prefix | Cycles::Nonadjacent | Cycles::Any => true,
         // Both forbid lost updates. `Single` (G-single) leaves its other rw edges to the module `visibility`.
-        Cycles::Cursor | Cycles::Single => versions.is_cursor(read),
+        Cycles::Cursor | Cycles::Single => versions.is_read_before_write(read),
         _ => false,
     }
 }
 
 impl Builder<'_> {
-    /// Adds the vertices of a transaction.
+    /// Adds the vertices of a transaction, with the edges into them.
     fn add_transaction(&mut self, transaction: u32) {
         let versions = self.versions;
         let layout = self.graph.layout;
         let Rule { cycles, timing } = layout.rule;
 
-        // The commit vertex comes first. The edges into the start wait in `to_start`.
-        let mut to_start = std::mem::take(&mut self.to_start);
+        // The commit vertex comes first. The edges into the start wait in `edges_to_start`.
+        let mut edges_to_start = std::mem::take(&mut self.edges_to_start);
         for op in versions.history.ops_of(transaction) {
             let Some(base) = versions.base(op) else { continue };
             let is_write = versions.history.op(op).is_write();
@@ -209,9 +210,9 @@ impl Builder<'_> {
                 // Writers may overlap under this rule, so ww only orders their commits.
                 self.add_edge(from, Some(Dependency::Ww));
             } else if is_write {
-                to_start.push(InEdge { from, dependency: Some(Dependency::Ww) });
+                edges_to_start.push(InEdge { from, dependency: Some(Dependency::Ww) });
             } else if cycles != Cycles::Writes {
-                to_start.push(InEdge { from, dependency: Some(Dependency::Wr) });
+                edges_to_start.push(InEdge { from, dependency: Some(Dependency::Wr) });
             }
         }
 
@@ -220,10 +221,10 @@ impl Builder<'_> {
             self.add_edge(layout.start(transaction), None);
             self.close_vertex();
         }
-        for in_edge in to_start.drain(..) {
+        for in_edge in edges_to_start.drain(..) {
             self.graph.in_edges.push(in_edge);
         }
-        self.to_start = to_start;
+        self.edges_to_start = edges_to_start;
 
         if timing != Timing::Unconstrained {
             self.add_timing_edges(transaction);
@@ -291,14 +292,15 @@ impl Builder<'_> {
         if !layout.has_snapshots()
             && readers.binary_search_by_key(&writer, |read| history.op(*read).transaction).is_ok()
         {
-            return match *self.updaters.entry(version).or_insert(writer) {
+            return match *self.first_overwriting_reader.entry(version).or_insert(writer) {
                 first if first == writer => self.add_reader_edges(version, writer),
                 // Two readers that both overwrite the version form a cycle, so one edge is enough.
                 first => self.add_edge(layout.start(first), Some(Dependency::Rw)),
             };
         }
 
-        let helper = *self.helpers.entry(version).or_insert_with(|| {
+        // All other writers get one edge from the version's helper, which stands for all its readers.
+        let helper = *self.helper_of_version.entry(version).or_insert_with(|| {
             self.versions_with_helper.push(version);
             // Take the next free vertex after those of all transactions. `Graph::of` adds the edges into it.
             layout.commit(layout.transactions) + self.versions_with_helper.len() as u32 - 1
@@ -316,10 +318,12 @@ impl Builder<'_> {
         }
     }
 
+    /// Adds an edge into the current vertex.
     fn add_edge(&mut self, from: u32, dependency: Option<Dependency>) {
         self.graph.in_edges.push(InEdge { from, dependency });
     }
 
+    /// Moves on to the next vertex.
     #[inline]
     fn close_vertex(&mut self) {
         self.graph.in_edges.close();

@@ -91,7 +91,7 @@ impl Rule {
 impl Cycles {
     /// Whether a history without these cycles has none of the others either.
     pub fn include(self, other: Cycles) -> bool {
-        let next: &[Cycles] = match self {
+        let next_weaker: &[Cycles] = match self {
             Cycles::Writes => &[],
             Cycles::Flow => &[Cycles::Writes],
             Cycles::Cursor | Cycles::Vanishing => &[Cycles::Flow],
@@ -102,7 +102,7 @@ impl Cycles {
             Cycles::Nonadjacent => &[Cycles::Prefix, Cycles::Single],
             Cycles::Any => &[Cycles::Nonadjacent],
         };
-        self == other || next.iter().any(|next| next.include(other))
+        self == other || next_weaker.iter().any(|next_weaker| next_weaker.include(other))
     }
 }
 

@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use super::cycles::{Budget, Goal, Paths, edges};
+use super::cycles::{Budget, Goal, Paths, edges_between_transactions};
 use super::graph::{Dependency, Edge, Graph, InEdge};
 use super::versions::Versions;
 use crate::ledger::transactions::NONE;
 use crate::linearizability::hashing::NumberMap;
 
-/// How many cycles are kept as the evidence for an assumption.
-pub const EVIDENCE_MAX: usize = 32;
+/// How many excluding cycles a [`Justification`] keeps.
+pub const EXCLUDING_CYCLES_MAX: usize = 32;
 
 /// A topological order of a graph's vertices, and the position of a sweep through it.
 pub struct DynamicOrder<'a> {
@@ -25,21 +25,49 @@ pub struct DynamicOrder<'a> {
     pub budget: Budget,
     /// The result of the last search for paths.
     pub paths: Paths,
+    /// The vertices in their present order.
     vertices: Vec<u32>,
+    /// By vertex: its index in `vertices`.
     positions: Vec<u32>,
-    /// By vertex: the added edges that lead to it, with their assumptions.
-    added: NumberMap<Vec<(InEdge, Edge, u32)>>,
-    /// The assumptions in force, by number: their edges and justification.
-    assumptions: BTreeMap<u32, (Vec<Edge>, Justification)>,
+    /// By vertex: the assumed edges that lead to it.
+    added_edges: NumberMap<Vec<AddedEdge>>,
+    /// The assumptions in force, by number.
+    assumptions: BTreeMap<u32, Assumption>,
+    /// How many assumptions were ever made, including retracted ones.
     assumption_count: u32,
     /// How many vertices the sweep has passed.
-    swept: u32,
+    sweep_position: u32,
     /// By key: its last version so far.
-    current: Vec<u32>,
-    /// For each version so far: the position of its writer, its key, and the version before it.
-    passed: Vec<(u32, u32, u32)>,
+    current_versions: Vec<u32>,
+    /// The overwrites that the sweep has passed, so that `rewind` can undo them.
+    overwrite_log: Vec<Overwrite>,
     /// By version that has been overwritten: the position of the next writer.
-    overwritten: Vec<u32>,
+    overwritten_at: Vec<u32>,
+}
+
+/// Edges that the search has added together, because it guessed or derived an order of two writes.
+struct Assumption {
+    edges: Vec<Edge>,
+    justification: Justification,
+}
+
+/// An edge of an assumption, as stored at its target vertex.
+struct AddedEdge {
+    /// The edge between vertices.
+    in_edge: InEdge,
+    /// The same edge between transactions.
+    edge: Edge,
+    /// The number of the assumption.
+    assumption: u32,
+}
+
+/// A write that the sweep has passed.
+struct Overwrite {
+    /// The position of the writer's commit.
+    position: u32,
+    key: u32,
+    /// The version that the write replaced.
+    previous: u32,
 }
 
 /// The guesses and cycles from which an edge follows.
@@ -47,8 +75,8 @@ pub struct DynamicOrder<'a> {
 pub struct Justification {
     /// The numbers of the guessed assumptions that the edge rests on, sorted.
     pub guesses: Vec<u32>,
-    /// The cycles that rule out anything else.
-    pub evidence: Vec<Rc<[Edge]>>,
+    /// The cycles that the opposite orders of writes would close, and that therefore force the edge.
+    pub excluding_cycles: Vec<Rc<[Edge]>>,
     /// Whether there were more such cycles than are kept.
     pub is_truncated: bool,
 }
@@ -69,22 +97,23 @@ impl Justification {
         self.guesses.sort_unstable();
         self.guesses.dedup();
         self.is_truncated |= other.is_truncated;
-        other.evidence.iter().for_each(|cycle| self.keep(Rc::clone(cycle)));
+        other.excluding_cycles.iter().for_each(|cycle| self.add_cycle(Rc::clone(cycle)));
     }
 
-    /// Adds a cycle to the evidence, if there is one.
+    /// Adds an excluding cycle, unless it is empty.
     pub fn cite(&mut self, cycle: &[Edge]) {
         if !cycle.is_empty() {
-            self.keep(cycle.into());
+            self.add_cycle(cycle.into());
         }
     }
 
-    fn keep(&mut self, cycle: Rc<[Edge]>) {
-        let is_full = self.evidence.len() == EVIDENCE_MAX;
-        if is_full && self.is_truncated || self.evidence.iter().any(|kept| is_same_cycle(kept, &cycle)) {
+    /// Keeps a cycle, unless it is known already or the list is full.
+    fn add_cycle(&mut self, cycle: Rc<[Edge]>) {
+        let is_full = self.excluding_cycles.len() == EXCLUDING_CYCLES_MAX;
+        if is_full && self.is_truncated || self.excluding_cycles.iter().any(|kept| is_same_cycle(kept, &cycle)) {
             return;
         }
-        if is_full { self.is_truncated = true } else { self.evidence.push(cycle) }
+        if is_full { self.is_truncated = true } else { self.excluding_cycles.push(cycle) }
     }
 }
 
@@ -105,55 +134,55 @@ impl<'a> DynamicOrder<'a> {
             paths: Paths::new(graph),
             vertices,
             positions,
-            added: NumberMap::default(),
+            added_edges: NumberMap::default(),
             assumptions: BTreeMap::new(),
             assumption_count: 0,
-            swept: 0,
-            current: (0..versions.history.keys.len() as u32).map(|key| versions.initial(key)).collect(),
-            passed: Vec::new(),
-            overwritten: vec![NONE; versions.len()],
+            sweep_position: 0,
+            current_versions: (0..versions.history.keys.len() as u32).map(|key| versions.initial(key)).collect(),
+            overwrite_log: Vec::new(),
+            overwritten_at: vec![NONE; versions.len()],
         }
     }
 
     /// The transaction that commits next in the sweep; `None` at the end.
-    pub fn next(&mut self) -> Option<u32> {
+    pub fn next_transaction(&mut self) -> Option<u32> {
         loop {
-            match self.graph.layout.committing(*self.vertices.get(self.swept as usize)?) {
+            match self.graph.layout.committing(*self.vertices.get(self.sweep_position as usize)?) {
                 Some(transaction) => return Some(transaction),
-                None => self.swept += 1,
+                None => self.sweep_position += 1,
             }
         }
     }
 
     /// Moves the sweep past the transaction that commits next.
-    pub fn pass(&mut self, transaction: u32) {
+    pub fn advance_past(&mut self, transaction: u32) {
         for version in self.versions.written_by(transaction) {
             let key = self.versions.history.op(version).key;
-            let previous = std::mem::replace(&mut self.current[key as usize], version);
-            self.overwritten[previous as usize] = self.swept;
-            self.passed.push((self.swept, key, previous));
+            let previous = std::mem::replace(&mut self.current_versions[key as usize], version);
+            self.overwritten_at[previous as usize] = self.sweep_position;
+            self.overwrite_log.push(Overwrite { position: self.sweep_position, key, previous });
         }
         self.budget.spend(1 + self.versions.history.ops_of(transaction).len());
-        self.swept += 1;
+        self.sweep_position += 1;
     }
 
     /// Takes the sweep back to a position, if it is past it.
     pub fn rewind(&mut self, position: u32) {
-        while let Some((_, key, previous)) = self.passed.pop_if(|(passed, ..)| *passed >= position) {
-            self.current[key as usize] = previous;
-            self.overwritten[previous as usize] = NONE;
+        while let Some(Overwrite { key, previous, .. }) = self.overwrite_log.pop_if(|last| last.position >= position) {
+            self.current_versions[key as usize] = previous;
+            self.overwritten_at[previous as usize] = NONE;
         }
-        self.swept = self.swept.min(position);
+        self.sweep_position = self.sweep_position.min(position);
     }
 
     /// The last version of a key that the sweep has passed.
-    pub fn current(&self, key: u32) -> u32 {
-        self.current[key as usize]
+    pub fn current_version(&self, key: u32) -> u32 {
+        self.current_versions[key as usize]
     }
 
     /// The position at which a version was overwritten, if the sweep has passed it.
-    pub fn overwritten(&self, version: u32) -> Option<u32> {
-        Some(self.overwritten[version as usize]).filter(|position| *position != NONE)
+    pub fn overwritten_at(&self, version: u32) -> Option<u32> {
+        Some(self.overwritten_at[version as usize]).filter(|position| *position != NONE)
     }
 
     /// The position of a transaction's commit.
@@ -162,7 +191,7 @@ impl<'a> DynamicOrder<'a> {
     }
 
     /// Whether the order agrees with an edge.
-    pub fn keeps(&self, edge: &Edge) -> bool {
+    pub fn agrees_with(&self, edge: &Edge) -> bool {
         let (from, to) = self.graph.layout.ends(edge.from, edge.to, edge.dependency);
         self.positions[from as usize] < self.positions[to as usize]
     }
@@ -172,11 +201,11 @@ impl<'a> DynamicOrder<'a> {
         let (from, to) = self.graph.layout.ends(from, to, Dependency::Ww);
         let in_edge = InEdge { from, dependency: Some(Dependency::Ww) };
         self.graph.in_edges.get(to).contains(&in_edge)
-            || self.added.get(&to).into_iter().flatten().any(|added| added.0 == in_edge)
+            || self.added_edges.get(&to).into_iter().flatten().any(|added| added.in_edge == in_edge)
     }
 
     /// The number that the next assumption gets.
-    pub fn next_number(&self) -> u32 {
+    pub fn next_assumption_number(&self) -> u32 {
         self.assumption_count
     }
 
@@ -186,33 +215,37 @@ impl<'a> DynamicOrder<'a> {
         for edge in &edges {
             let (from, to) = self.graph.layout.ends(edge.from, edge.to, edge.dependency);
             let in_edge = InEdge { from, dependency: Some(edge.dependency) };
-            self.added.entry(to).or_default().push((in_edge, *edge, self.assumption_count));
+            let added = AddedEdge { in_edge, edge: *edge, assumption: self.assumption_count };
+            self.added_edges.entry(to).or_default().push(added);
         }
-        self.assumptions.insert(self.assumption_count, (edges, justification));
+        self.assumptions.insert(self.assumption_count, Assumption { edges, justification });
         self.assumption_count += 1;
         Ok(())
     }
 
     /// Takes back a guess and all that rests on it. Returns the first edge of the guess.
     pub fn retract(&mut self, guess: u32) -> Edge {
-        let first = self.assumptions[&guess].0[0];
+        let first = self.assumptions[&guess].edges[0];
         self.budget.spend((self.assumption_count - guess) as usize);
+
+        // A guess lists itself in its justification, so this includes it.
         let dependents =
-            self.assumptions.range(guess..).filter(|(_, (_, justification))| justification.guesses.contains(&guess));
+            self.assumptions.range(guess..).filter(|(_, assumption)| assumption.justification.guesses.contains(&guess));
         for number in dependents.map(|(number, _)| *number).collect::<Vec<_>>() {
-            for edge in self.assumptions.remove(&number).into_iter().flat_map(|(edges, _)| edges) {
+            for edge in self.assumptions.remove(&number).into_iter().flat_map(|assumption| assumption.edges) {
                 let (_, to) = self.graph.layout.ends(edge.from, edge.to, edge.dependency);
-                self.added.entry(to).or_default().retain(|(.., assumption)| *assumption != number);
+                self.added_edges.entry(to).or_default().retain(|added| added.assumption != number);
             }
         }
         first
     }
 
-    /// Searches backwards from a vertex, along the edges that `admits` accepts, as far as a position.
+    /// Searches backwards from `goal.end` along the certain and the added edges that `admits` accepts. Ignores the
+    /// vertices before the position `earliest`. Returns whether it reached `goal.origin`.
     pub fn search(&mut self, goal: Goal, earliest: u32, admits: impl Fn(&InEdge) -> bool) -> bool {
         let in_edges = |vertex: u32| {
-            let added = self.added.get(&vertex).into_iter().flatten().map(|(in_edge, ..)| in_edge);
-            let all = self.graph.in_edges.get(vertex).iter().chain(added).copied();
+            let added_edges = self.added_edges.get(&vertex).into_iter().flatten().map(|added| &added.in_edge);
+            let all = self.graph.in_edges.get(vertex).iter().chain(added_edges).copied();
             all.filter(|in_edge| self.positions[in_edge.from as usize] >= earliest && admits(in_edge))
         };
         self.paths.search(goal, in_edges, &mut self.budget)
@@ -222,16 +255,17 @@ impl<'a> DynamicOrder<'a> {
     pub fn path(&self, from: u32, end: u32) -> (Vec<Edge>, Justification) {
         let path = self.paths.path(from, end);
         let mut justification = Justification::default();
-        let mut path_edges = edges(self.graph.layout, &path);
+        let mut path_edges = edges_between_transactions(self.graph.layout, &path);
         for (edge, (to, in_edge)) in
             path_edges.iter_mut().zip(path.iter().filter(|(_, in_edge)| in_edge.dependency.is_some()))
         {
-            let added = self.added.get(to).into_iter().flatten().find(|(added, ..)| added == in_edge);
-            if let Some((_, added, number)) = added
+            // An edge that is not certain rests on the assumption that added it.
+            let added = self.added_edges.get(to).into_iter().flatten().find(|added| added.in_edge == *in_edge);
+            if let Some(added) = added
                 && !self.graph.in_edges.get(*to).contains(in_edge)
             {
-                *edge = *added;
-                justification.join(&self.assumptions[number].1);
+                *edge = added.edge;
+                justification.join(&self.assumptions[&added.assumption].justification);
             }
         }
         (path_edges, justification)
@@ -240,26 +274,30 @@ impl<'a> DynamicOrder<'a> {
     /// Moves the source of an edge, and all that must come before it, in front of its target.
     fn reorder_for(&mut self, edge: &Edge) -> Result<(), Conflict> {
         let (from, to) = self.graph.layout.ends(edge.from, edge.to, edge.dependency);
-        let first = self.positions[to as usize];
-        let last = self.positions[from as usize];
-        if last < first {
+        let target_position = self.positions[to as usize];
+        let source_position = self.positions[from as usize];
+        if source_position < target_position {
             return Ok(());
         }
-        if self.search(Goal { end: from, origin: to, length_max: NONE }, first, |_| true) {
+
+        // If the target already leads to the source, the edge would close a cycle.
+        if self.search(Goal { end: from, origin: to, length_max: NONE }, target_position, |_| true) {
             let (mut cycle, justification) = self.path(to, from);
             cycle.insert(0, *edge);
             return Err(Conflict { cycle, justification });
         }
 
-        let window = &mut self.vertices[first as usize..=last as usize];
+        // Between the two ends, move the source and its predecessors to the front. Both groups keep their own order.
+        let window = &mut self.vertices[target_position as usize..=source_position as usize];
         let (moved, others): (Vec<u32>, Vec<u32>) =
             window.iter().partition(|vertex| **vertex == from || self.paths.has_reached(**vertex));
-        for ((slot, vertex), position) in window.iter_mut().zip(moved.into_iter().chain(others)).zip(first..) {
+        for ((slot, vertex), position) in window.iter_mut().zip(moved.into_iter().chain(others)).zip(target_position..)
+        {
             *slot = vertex;
             self.positions[vertex as usize] = position;
         }
-        self.budget.spend((last - first) as usize / 4);
-        self.rewind(first);
+        self.budget.spend((source_position - target_position) as usize / 4);
+        self.rewind(target_position);
         Ok(())
     }
 }

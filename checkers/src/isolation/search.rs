@@ -24,8 +24,8 @@ pub enum Decision {
 pub struct Refutation {
     /// A forbidden cycle.
     pub cycle: Vec<Edge>,
-    /// What the cycle's inferred edges rest on. Without guesses, every order of the writes has this cycle or one of the
-    /// evidence.
+    /// What the cycle's inferred edges rest on. If that includes no guess, every order of the writes has either this
+    /// cycle or one of the justification's.
     pub justification: Justification,
     /// How many such violations there are, at least.
     pub count: u64,
@@ -34,12 +34,12 @@ pub struct Refutation {
 /// Looks for an order of the versions in which the graph has no cycle.
 pub fn search(order: &mut DynamicOrder<'_>) -> Decision {
     order.rewind(0);
-    while let Some(transaction) = order.next() {
+    while let Some(transaction) = order.next_transaction() {
         if order.budget.is_spent() {
             return Decision::Unknown;
         }
         match find_misplaced_write(order, transaction) {
-            None => order.pass(transaction),
+            None => order.advance_past(transaction),
             Some((earlier, later)) => {
                 if let Err(decision) = guess_write_order(order, earlier, later) {
                     return decision;
@@ -50,20 +50,26 @@ pub fn search(order: &mut DynamicOrder<'_>) -> Decision {
     Decision::Holds
 }
 
-/// A version and the one by which this transaction overwrites it, if the order breaks an edge that follows from that.
+/// Finds a write of this transaction that comes too early: it overwrites a version that a later transaction still
+/// reads, or otherwise implies an edge against the order. Returns the overwritten version and the write.
 pub fn find_misplaced_write(order: &mut DynamicOrder<'_>, transaction: u32) -> Option<(u32, u32)> {
     let versions = order.versions;
     versions.written_by(transaction).find_map(|later| {
         let key = versions.history.op(later).key;
-        let earlier = order.current(key);
-        // The graph has the edges of the initial state.
-        versions.writer(earlier).filter(|writer| *writer != transaction && versions.has_unknown_order[key as usize])?;
+        let earlier = order.current_version(key);
+        // Skip the initial state and keys with a known order, whose edges are in the graph already.
+        let writer = versions.writer(earlier)?;
+        if writer == transaction || !versions.has_unknown_order[key as usize] {
+            return None;
+        }
+
         order.budget.spend(1 + order.graph.readers.get(earlier).len());
-        implied_edges(order, earlier, later).any(|edge| !order.keeps(&edge)).then_some((earlier, later))
+        implied_edges(order, earlier, later).any(|edge| !order.agrees_with(&edge)).then_some((earlier, later))
     })
 }
 
-/// The edges that follow if one version comes before another one, beginning with ww.
+/// The edges that follow if version `earlier` comes before `later`: ww between their writers, and then rw from each
+/// reader of `earlier`.
 pub fn implied_edges<'a>(order: &DynamicOrder<'a>, earlier: u32, later: u32) -> impl Iterator<Item = Edge> + use<'a> {
     let history = order.versions.history;
     let edge = move |op: u32, dependency| {
@@ -71,17 +77,19 @@ pub fn implied_edges<'a>(order: &DynamicOrder<'a>, earlier: u32, later: u32) -> 
         let to = history.op(later).transaction;
         Edge { from, to, dependency, ops: Some((op, later)), is_inferred: true }
     };
-    let missed = order.graph.readers.get(earlier).iter().map(move |read| edge(*read, Dependency::Rw));
-    std::iter::once(edge(earlier, Dependency::Ww)).chain(missed).filter(|edge| edge.from != edge.to)
+    let rw_edges = order.graph.readers.get(earlier).iter().map(move |read| edge(*read, Dependency::Rw));
+    std::iter::once(edge(earlier, Dependency::Ww)).chain(rw_edges).filter(|edge| edge.from != edge.to)
 }
 
 /// Fixes the order of two versions, as given if that is possible. An error ends the search.
 pub fn guess_write_order(order: &mut DynamicOrder<'_>, earlier: u32, later: u32) -> Result<(), Decision> {
-    let guess = Justification { guesses: vec![order.next_number()], ..Justification::default() };
+    let guess = Justification { guesses: vec![order.next_assumption_number()], ..Justification::default() };
     let Err(conflict) = order.assume(implied_edges(order, earlier, later).collect(), guess) else { return Ok(()) };
+
+    // The guess would close a cycle, so the opposite order is forced.
     let mut justification = conflict.justification;
     justification.cite(&conflict.cycle);
-    reverse(order, (earlier, later), justification)
+    reverse_write_order(order, (earlier, later), justification)
 }
 
 /// Reverses the last guess that a cycle rests on. If there is none, the rule is broken.
@@ -89,11 +97,11 @@ pub fn backtrack(order: &mut DynamicOrder<'_>, mut refutation: Refutation) -> Re
     let Some(guess) = refutation.justification.guesses.pop() else { return Err(Decision::Broken(refutation)) };
     refutation.justification.cite(&refutation.cycle);
     let versions = order.retract(guess).ops.expect("an inferred edge names its versions");
-    reverse(order, versions, refutation.justification)
+    reverse_write_order(order, versions, refutation.justification)
 }
 
 /// Puts two versions in the other order, since `justification` rules out the given one.
-fn reverse(
+fn reverse_write_order(
     order: &mut DynamicOrder<'_>,
     (mut earlier, mut later): (u32, u32),
     mut justification: Justification,
@@ -102,6 +110,8 @@ fn reverse(
         let Err(conflict) = order.assume(implied_edges(order, later, earlier).collect(), justification.clone()) else {
             return Ok(());
         };
+
+        // Both orders close a cycle. Undo the latest guess that they rest on, and try to reverse that one instead.
         justification.join(&conflict.justification);
         let Some(guess) = justification.guesses.pop() else {
             return Err(Decision::Broken(Refutation { cycle: conflict.cycle, justification, count: 1 }));

@@ -42,16 +42,16 @@ pub struct Versions<'a> {
     /// By key: whether the reads may leave the order of its versions unknown.
     pub has_unknown_order: Vec<bool>,
     /// A key and a value that was read from it and written to it more than once, if any.
-    pub repeated: Option<(u32, Scalar)>,
+    pub ambiguous_value: Option<(u32, Scalar)>,
     /// By micro-operation: the version that a read returned, or the base of a version.
     bases: Vec<u32>,
     /// By micro-operation: the position of an appended element in the longest read.
     list_positions: Vec<u32>,
     /// By micro-operation: whether it is the last write of its transaction to the key.
-    is_final: Vec<bool>,
+    is_last_write: Vec<bool>,
     /// By micro-operation: whether it is its transaction's first use of the key, a read, and a write of the key
     /// follows.
-    is_cursor: Vec<bool>,
+    is_read_before_write: Vec<bool>,
 }
 
 /// The writes to one key as `(value, has failed, micro-operation)`, sorted by value. Among equal ones, those of failed
@@ -62,23 +62,24 @@ struct Writes(Vec<(Scalar, bool, u32)>);
 impl<'a> Versions<'a> {
     /// The versions of a history.
     pub fn of(history: &'a History, interpretation: Interpretation) -> Versions<'a> {
-        let ops = history.ops.len();
-        let keys = history.keys.len();
-        let by_key = FlatLists::sorted(keys, history.ops.iter().zip(0..).map(|(op, number)| (op.key, number)));
+        let op_count = history.ops.len();
+        let key_count = history.keys.len();
+        let by_key = FlatLists::sorted(key_count, history.ops.iter().zip(0..).map(|(op, number)| (op.key, number)));
         let mut versions = Versions {
             history,
             interpretation,
             by_key: FlatLists::new(),
             anomalies: Anomalies::default(),
             observed_by: BTreeMap::new(),
-            has_unknown_order: vec![false; keys],
-            repeated: None,
-            bases: vec![NONE; ops],
-            list_positions: vec![NONE; ops],
-            is_final: vec![false; ops],
-            is_cursor: vec![false; ops],
+            has_unknown_order: vec![false; key_count],
+            ambiguous_value: None,
+            bases: vec![NONE; op_count],
+            list_positions: vec![NONE; op_count],
+            is_last_write: vec![false; op_count],
+            is_read_before_write: vec![false; op_count],
         };
-        // A key that is both a list and a register has no meaning; the verdict says so.
+
+        // Trace each read to its write. A key that is both a list and a register has no meaning; the verdict says so.
         let keys = || history.keys.iter().zip(0..).filter(|(key, _)| !(key.is_appended && key.is_written));
         let mut writes = Writes::default();
         let mut lists = Vec::new();
@@ -91,7 +92,8 @@ impl<'a> Versions<'a> {
                 versions.trace_register(number, ops, &writes);
             }
         }
-        // Only now is it known which transactions committed.
+
+        // Only now is it known which transactions committed, so that their writes can be ordered.
         for list in &lists {
             versions.order_list(list, by_key.get(list.key));
         }
@@ -131,8 +133,8 @@ impl<'a> Versions<'a> {
     }
 
     /// Whether a read is its transaction's first use of the key, and a write of the key follows.
-    pub fn is_cursor(&self, op: u32) -> bool {
-        self.is_cursor[op as usize]
+    pub fn is_read_before_write(&self, op: u32) -> bool {
+        self.is_read_before_write[op as usize]
     }
 
     /// Whether a transaction certainly took effect.
@@ -155,14 +157,15 @@ impl<'a> Versions<'a> {
         reads.filter_map(|read| Some((read, self.base(read)?)))
     }
 
-    /// Sorts the writes of a key, and marks the last one of each transaction.
+    /// Fills `writes` with the writes among a key's `ops`, and marks the last one of each transaction.
     fn index_writes(&mut self, ops: &[u32], writes: &mut Writes) {
         writes.0.clear();
-        let mut later = NONE;
+        let mut later_writer = NONE;
         for &number in ops.iter().rev() {
             let op = self.history.op(number);
             let Access::Write(value) = op.access else { continue };
-            self.is_final[number as usize] = std::mem::replace(&mut later, op.transaction) != op.transaction;
+            self.is_last_write[number as usize] =
+                std::mem::replace(&mut later_writer, op.transaction) != op.transaction;
             writes.0.push((value, self.history.transaction(op.transaction).outcome == Kind::Fail, number));
         }
         writes.0.sort_unstable();
@@ -188,18 +191,20 @@ impl<'a> Versions<'a> {
     /// Finds two transactions that read the same version of a key and then wrote it.
     fn find_lost_updates(&mut self, ops: &[u32]) {
         let history = self.history;
-        let mut updates = Vec::new();
+        let mut read_versions = Vec::new();
         for transaction_ops in by_transaction(history, ops).filter(|transaction_ops| transaction_ops.len() > 1) {
             let is_update = !history.op(transaction_ops[0]).is_write()
                 && transaction_ops.iter().any(|op| history.op(*op).is_write());
             if is_update && let Some(version) = self.base(transaction_ops[0]) {
-                self.is_cursor[transaction_ops[0] as usize] = true;
-                updates.push((version, transaction_ops[0]));
+                self.is_read_before_write[transaction_ops[0] as usize] = true;
+                read_versions.push((version, transaction_ops[0]));
             }
         }
 
-        updates.sort_unstable();
-        for pair in updates.windows(2).filter(|pair| pair[0].0 == pair[1].0) {
+        // Each entry is a version and a read of it whose transaction then wrote the key. Two of one version are a lost
+        // update.
+        read_versions.sort_unstable();
+        for pair in read_versions.windows(2).filter(|pair| pair[0].0 == pair[1].0) {
             self.anomalies.add(Anomaly::LostUpdate { read: pair[0].1, other: pair[1].1 });
         }
     }
@@ -209,6 +214,8 @@ impl Writes {
     /// All writes of a value.
     fn of(&self, value: Scalar) -> &[(Scalar, bool, u32)] {
         let rest = &self.0[self.0.partition_point(|write| write.0 < value)..];
+
+        // Most values are written once, which saves the second binary search.
         match rest {
             [only, next, ..] if only.0 == value && next.0 != value => &rest[..1],
             _ => &rest[..rest.partition_point(|write| write.0 == value)],

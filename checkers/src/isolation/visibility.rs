@@ -28,17 +28,21 @@ use crate::ledger::transactions::NONE;
 struct StaleRead {
     key: u32,
     /// The position in the order at which the version was overwritten.
-    since: u32,
+    overwritten_at: u32,
+    /// The read's micro-operation.
     read: u32,
+    /// The version that the read returned.
     version: u32,
 }
 
 /// A write that a transaction has seen and that a read of it missed.
-struct Miss {
+struct MissedWrite {
     read: StaleRead,
+    /// The micro-operation of the missed write.
     write: u32,
     /// How the transaction has seen the writer.
     path: Vec<Edge>,
+    /// What the edges of `path` rest on.
     justification: Justification,
 }
 
@@ -58,9 +62,9 @@ pub fn decide(order: &mut DynamicOrder<'_>, rule: Rule) -> Decision {
 /// rule only holds once all writes have an order. Each pair's order is a guess at first.
 fn order_all_writes(order: &mut DynamicOrder<'_>, rule: Rule) -> Result<(), Decision> {
     loop {
-        let assumptions = order.next_number();
+        let assumptions_before_sweep = order.next_assumption_number();
         order.rewind(0);
-        while let Some(transaction) = order.next() {
+        while let Some(transaction) = order.next_transaction() {
             if order.budget.is_spent() {
                 return Err(Decision::Unknown);
             }
@@ -74,8 +78,8 @@ fn order_all_writes(order: &mut DynamicOrder<'_>, rule: Rule) -> Result<(), Deci
                 continue;
             }
 
-            let Some(miss) = find_miss(order, transaction, rule) else {
-                order.pass(transaction);
+            let Some(miss) = find_missed_write(order, transaction, rule) else {
+                order.advance_past(transaction);
                 continue;
             };
             if let Err(refutation) = order_missed_write_first(order, miss) {
@@ -85,7 +89,7 @@ fn order_all_writes(order: &mut DynamicOrder<'_>, rule: Rule) -> Result<(), Deci
 
         // Repeat until a sweep assumes nothing new, because a retracted guess may take edges with it that the sweep has
         // passed.
-        if order.next_number() == assumptions {
+        if order.next_assumption_number() == assumptions_before_sweep {
             return Ok(());
         }
     }
@@ -100,7 +104,7 @@ fn find_unordered_writes(order: &DynamicOrder<'_>, transaction: u32) -> Option<(
             return None;
         }
         // This is the key's last version that the sweep has passed.
-        let earlier = order.current(key);
+        let earlier = order.current_version(key);
         let writer = versions.writer(earlier)?;
         (writer != transaction && !order.overwrites(writer, transaction)).then_some((earlier, later))
     })
@@ -112,11 +116,11 @@ fn sweep(order: &mut DynamicOrder<'_>, rule: Rule) -> Decision {
     let mut violators = BTreeSet::new();
 
     order.rewind(0);
-    while let Some(transaction) = order.next() {
+    while let Some(transaction) = order.next_transaction() {
         if order.budget.is_spent() {
             break;
         }
-        if let Some(miss) = find_miss(order, transaction, rule) {
+        if let Some(miss) = find_missed_write(order, transaction, rule) {
             // After a repair, the order has changed, so look at the current transaction anew.
             let Err(refutation) = order_missed_write_first(order, miss) else { continue };
             violators.insert(transaction);
@@ -124,25 +128,30 @@ fn sweep(order: &mut DynamicOrder<'_>, rule: Rule) -> Decision {
                 shortest = Some(refutation);
             }
         }
-        order.pass(transaction);
+        order.advance_past(transaction);
     }
 
     match shortest {
         Some(shortest) => Decision::Broken(Refutation { count: violators.len() as u64, ..shortest }),
-        None if order.next().is_some() => Decision::Unknown,
+        None if order.next_transaction().is_some() => Decision::Unknown,
         None => Decision::Holds,
     }
 }
 
 /// The nearest write that a transaction misses in the present order.
-fn find_miss(order: &mut DynamicOrder<'_>, transaction: u32, rule: Rule) -> Option<Miss> {
+fn find_missed_write(order: &mut DynamicOrder<'_>, transaction: u32, rule: Rule) -> Option<MissedWrite> {
     let versions = order.versions;
     let stale = versions.read_by(transaction).filter_map(|(read, version)| {
-        Some(StaleRead { key: versions.history.op(read).key, since: order.overwritten(version)?, read, version })
+        Some(StaleRead {
+            key: versions.history.op(read).key,
+            overwritten_at: order.overwritten_at(version)?,
+            read,
+            version,
+        })
     });
     let mut stale: Vec<StaleRead> = stale.collect();
     stale.sort_unstable();
-    let earliest = stale.iter().map(|read| read.since).min()?;
+    let earliest = stale.iter().map(|read| read.overwritten_at).min()?;
 
     if matches!(rule.cycles, Cycles::Vanishing | Cycles::Fractured) {
         // Without sessions (`Timing::Unconstrained`), only the writers that this transaction read from count as seen.
@@ -163,13 +172,18 @@ fn find_miss(order: &mut DynamicOrder<'_>, transaction: u32, rule: Rule) -> Opti
 
     // Any of the stale reads may miss the write, so start at read 0.
     let (writer, (read, write)) =
-        seen.into_iter().find_map(|seen| Some((seen, missed_write(order, &stale, seen, 0)?)))?;
+        seen.into_iter().find_map(|seen| Some((seen, find_missed_write_of(order, &stale, seen, 0)?)))?;
     let (path, justification) = order.path(layout.commit(writer), end);
-    Some(Miss { read, write, path, justification })
+    Some(MissedWrite { read, write, path, justification })
 }
 
 /// A missed write of a transaction from which this one has read.
-fn find_direct_miss(order: &mut DynamicOrder<'_>, transaction: u32, rule: Rule, stale: &[StaleRead]) -> Option<Miss> {
+fn find_direct_miss(
+    order: &mut DynamicOrder<'_>,
+    transaction: u32,
+    rule: Rule,
+    stale: &[StaleRead],
+) -> Option<MissedWrite> {
     let versions = order.versions;
     let mut tried = BTreeSet::new();
     for (seeing_read, version) in versions.read_by(transaction) {
@@ -180,17 +194,17 @@ fn find_direct_miss(order: &mut DynamicOrder<'_>, transaction: u32, rule: Rule, 
         order.budget.spend(versions.history.ops_of(from).len());
 
         let first_read = if rule.cycles == Cycles::Vanishing { seeing_read } else { 0 };
-        if let Some((read, write)) = missed_write(order, stale, from, first_read) {
+        if let Some((read, write)) = find_missed_write_of(order, stale, from, first_read) {
             let ops = Some((version, seeing_read));
             let path = vec![Edge { from, to: transaction, dependency: Dependency::Wr, ops, is_inferred: false }];
-            return Some(Miss { read, write, path, justification: Justification::default() });
+            return Some(MissedWrite { read, write, path, justification: Justification::default() });
         }
     }
     None
 }
 
 /// One of the sorted `stale` reads, from `first_read` on, and the write of `writer` that it misses.
-fn missed_write(
+fn find_missed_write_of(
     order: &DynamicOrder<'_>,
     stale: &[StaleRead],
     writer: u32,
@@ -200,7 +214,7 @@ fn missed_write(
     versions.written_by(writer).find_map(|write| {
         let key = versions.history.op(write).key;
         let from_key = stale[stale.partition_point(|stale| stale.key < key)..].iter();
-        let mut older = from_key.take_while(|stale| stale.key == key && stale.since <= order.position(writer));
+        let mut older = from_key.take_while(|stale| stale.key == key && stale.overwritten_at <= order.position(writer));
         let read = older.find(|stale| stale.read >= first_read && versions.writer(stale.version) != Some(writer))?;
         Some((*read, write))
     })
@@ -218,8 +232,8 @@ fn makes_visible(in_edge: &InEdge, rule: Rule) -> bool {
 }
 
 /// Puts the missed write before the version that was read. If that is impossible, the rule is broken.
-fn order_missed_write_first(order: &mut DynamicOrder<'_>, miss: Miss) -> Result<(), Refutation> {
-    let Miss { read: StaleRead { key, read, version, .. }, write, path: mut cycle, mut justification } = miss;
+fn order_missed_write_first(order: &mut DynamicOrder<'_>, miss: MissedWrite) -> Result<(), Refutation> {
+    let MissedWrite { read: StaleRead { key, read, version, .. }, write, path: mut cycle, mut justification } = miss;
     let versions = order.versions;
     let history = order.versions.history;
     let reader = history.op(read).transaction;
@@ -228,17 +242,17 @@ fn order_missed_write_first(order: &mut DynamicOrder<'_>, miss: Miss) -> Result<
     // Only a written version of a register can move. Nothing comes before the initial state, or into the part of a list
     // that was read.
     let is_register = history.keys[key as usize].is_written;
-    let movable = if is_register { versions.writer(version) } else { None };
+    let movable_writer = if is_register { versions.writer(version) } else { None };
     let ops = Some((read, write));
-    let is_inferred = movable.is_some();
+    let is_inferred = movable_writer.is_some();
     cycle.insert(0, Edge { from: reader, to: writer, dependency: Dependency::Rw, ops, is_inferred });
-    let Some(to) = movable else { return Err(Refutation { cycle, justification, count: 1 }) };
+    let Some(to) = movable_writer else { return Err(Refutation { cycle, justification, count: 1 }) };
 
     // The cycle rules out the present order of the two writes. If the opposite order closes a cycle too, none is left.
     let edge = Edge { from: writer, to, dependency: Dependency::Ww, ops: Some((write, version)), is_inferred };
-    let mut cited = justification.clone();
-    cited.cite(&cycle);
-    order.assume(vec![edge], cited).map_err(|conflict| {
+    let mut with_cycle = justification.clone();
+    with_cycle.cite(&cycle);
+    order.assume(vec![edge], with_cycle).map_err(|conflict| {
         justification.cite(&conflict.cycle);
         justification.join(&conflict.justification);
         Refutation { cycle, justification, count: 1 }

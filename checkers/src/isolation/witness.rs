@@ -32,6 +32,7 @@ const ELEMENTS_SHOWN: usize = 6;
 pub struct Explanation {
     /// The name of the anomaly, such as `G1c`.
     pub shape: &'static str,
+    /// The anomaly in one sentence.
     sentence: String,
     participants: Vec<Participant>,
 }
@@ -39,10 +40,12 @@ pub struct Explanation {
 /// A transaction in a witness.
 #[derive(Debug)]
 struct Participant {
+    /// The transaction's number in the history.
     number: u32,
     transaction: Transaction,
     /// The transaction's name and its micro-operations.
-    what: String,
+    summary: String,
+    /// What the transaction shows, for the note beside it.
     fact: String,
     role: Role,
 }
@@ -63,7 +66,7 @@ struct ExplanationBuilder<'a> {
     versions: &'a Versions<'a>,
     participants: Vec<Participant>,
     /// The micro-operations that the sentences mention.
-    mentioned: Vec<u32>,
+    mentioned_ops: Vec<u32>,
 }
 
 impl Explanation {
@@ -97,17 +100,22 @@ impl Explanation {
         }
 
         let sentence = self.sentence.clone();
-        let cited_ops =
-            self.participants.iter().enumerate().map(|(at, participant)| participant.cited_op(at, names)).collect();
+        let cited_ops = self
+            .participants
+            .iter()
+            .enumerate()
+            .map(|(index, participant)| participant.cited_op(index, names))
+            .collect();
         Proof { sentence, cited_ops, nodes, messages: Vec::new(), shape: self.shape, consequence_of: None }
     }
 }
 
 impl Participant {
-    /// The transaction as op number `at` of a witness. Unless it is only evidence, it gets an interval in the diagram.
-    fn cited_op(&self, at: usize, names: &Names) -> CitedOp {
+    /// The transaction as op number `index` of a witness. Unless it is only evidence, it gets an interval in the
+    /// diagram.
+    fn cited_op(&self, index: usize, names: &Names) -> CitedOp {
         let Transaction { called, ended, client, node, outcome, .. } = self.transaction;
-        let cited_op = CitedOp::known(ended, &format!("client {client}"), self.what.clone(), self.fact.clone());
+        let cited_op = CitedOp::known(ended, &format!("client {client}"), self.summary.clone(), self.fact.clone());
         if self.role == Role::Evidence {
             return cited_op;
         }
@@ -118,7 +126,7 @@ impl Participant {
         cited_op.with_bar(Bar {
             client,
             node: names.name(node).to_owned(),
-            what: name(at),
+            what: name(index),
             begin_ns: called.time,
             end_ns: (outcome != Kind::Info).then_some(ended.time),
             lines,
@@ -128,27 +136,28 @@ impl Participant {
 }
 
 /// The name of the transaction at this position of a witness.
-pub fn name(at: usize) -> String {
-    format!("T{}", at + 1)
+pub fn name(index: usize) -> String {
+    format!("T{}", index + 1)
 }
 
 impl<'a> ExplanationBuilder<'a> {
     fn new(versions: &'a Versions<'a>) -> ExplanationBuilder<'a> {
-        ExplanationBuilder { versions, participants: Vec::new(), mentioned: Vec::new() }
+        ExplanationBuilder { versions, participants: Vec::new(), mentioned_ops: Vec::new() }
     }
 
     /// Adds a transaction.
     fn add(&mut self, number: u32, role: Role, fact: String) {
         let transaction = *self.versions.history.transaction(number);
-        self.participants.push(Participant { number, transaction, what: String::new(), fact, role });
+        self.participants.push(Participant { number, transaction, summary: String::new(), fact, role });
     }
 
     /// Adds the transaction of a micro-operation as evidence, unless it is there already.
     fn cite(&mut self, op: u32, fact: &str) {
-        self.mentioned.push(op);
+        self.mentioned_ops.push(op);
         self.cite_transaction(self.versions.history.op(op).transaction, fact);
     }
 
+    /// Adds a transaction as evidence, unless it is there already.
     fn cite_transaction(&mut self, number: u32, fact: &str) {
         if self.participants.iter().all(|participant| participant.number != number) {
             self.add(number, Role::Evidence, fact.to_owned());
@@ -157,8 +166,8 @@ impl<'a> ExplanationBuilder<'a> {
 
     /// The name of a transaction that has been added.
     fn name(&self, number: u32) -> String {
-        let at = self.participants.iter().position(|participant| participant.number == number);
-        name(at.expect("a transaction is added before it is named"))
+        let index = self.participants.iter().position(|participant| participant.number == number);
+        name(index.expect("a transaction is added before it is named"))
     }
 
     /// The name of the transaction of a micro-operation.
@@ -166,13 +175,14 @@ impl<'a> ExplanationBuilder<'a> {
         self.name(self.versions.history.op(op).transaction)
     }
 
-    fn key(&self, op: u32) -> String {
+    /// The key of a micro-operation, as in `key 5`.
+    fn key_text(&self, op: u32) -> String {
         format!("key {}", self.key_name(op))
     }
 
     fn key_name(&self, op: u32) -> String {
         let history = self.versions.history;
-        self.scalar(history.keys[history.op(op).key as usize].name)
+        self.scalar_text(history.keys[history.op(op).key as usize].name)
     }
 
     /// Whether the key of a micro-operation is a list, rather than a register.
@@ -185,28 +195,28 @@ impl<'a> ExplanationBuilder<'a> {
         if self.is_list(write) { "appended" } else { "wrote" }
     }
 
-    fn scalar(&self, scalar: Scalar) -> String {
+    fn scalar_text(&self, scalar: Scalar) -> String {
         shortened(&self.versions.history.scalars.text(scalar))
     }
 
     /// What a micro-operation wrote or read. Of a long list, the end.
-    fn value(&self, op: u32) -> String {
-        self.value_around(op, usize::MAX)
+    fn value_text(&self, op: u32) -> String {
+        self.value_text_around(op, usize::MAX)
     }
 
     /// What a micro-operation wrote or read. Of a long list, the elements up to the one after `position`.
-    fn value_around(&self, op: u32, position: usize) -> String {
+    fn value_text_around(&self, op: u32, position: usize) -> String {
         let history = self.versions.history;
         // `Prefix` and `Divergent` are the two ways to store a read of a list. A list that was read as null is empty.
         let list = match history.op(op).access {
             Access::Read(Scalar::NULL) if history.keys[history.op(op).key as usize].is_appended => &[],
-            Access::Write(value) | Access::Read(value) => return self.scalar(value),
+            Access::Write(value) | Access::Read(value) => return self.scalar_text(value),
             Access::Prefix(_) | Access::Divergent(_) => history.list(op).unwrap_or_default(),
         };
 
         let end = list.len().min(position.saturating_add(2).max(ELEMENTS_SHOWN));
         let begin = end.saturating_sub(ELEMENTS_SHOWN);
-        let mut words = Vec::from_iter(list[begin..end].iter().map(|element| self.scalar(*element)));
+        let mut words = Vec::from_iter(list[begin..end].iter().map(|element| self.scalar_text(*element)));
         if begin > 0 {
             words.insert(0, "...".to_owned());
         }
@@ -218,22 +228,22 @@ impl<'a> ExplanationBuilder<'a> {
 
     /// Describes a read, as in `T1 read key 5 as [1 4]`.
     fn describe_read(&self, read: u32) -> String {
-        format!("{} read {} as {}", self.transaction_name(read), self.key(read), self.value(read))
+        format!("{} read {} as {}", self.transaction_name(read), self.key_text(read), self.value_text(read))
     }
 
     /// Completes the explanation.
     fn finish(mut self, shape: &'static str, sentence: String) -> Explanation {
         // A transaction with an unknown outcome counts only because some read shows it, so cite that read.
-        for at in 0..self.participants.len() {
-            let number = self.participants[at].number;
+        for index in 0..self.participants.len() {
+            let number = self.participants[index].number;
             if let Some(read) = self.versions.observed_by.get(&number) {
                 self.cite(*read, &format!("this shows that {} took effect", self.name(number)));
             }
         }
 
         // Summaries come last, when all mentioned micro-operations are known.
-        for at in 0..self.participants.len() {
-            self.participants[at].what = self.summary(self.participants[at].number);
+        for index in 0..self.participants.len() {
+            self.participants[index].summary = self.summary(self.participants[index].number);
         }
         Explanation { shape, sentence, participants: self.participants }
     }
@@ -244,10 +254,9 @@ impl<'a> ExplanationBuilder<'a> {
         let history = self.versions.history;
         let ops = history.ops_of(number);
         let is_short = ops.len() <= OPS_SHOWN;
-        let mut words =
-            Vec::from_iter(ops.map(|op| {
-                if is_short || self.mentioned.contains(&op) { self.describe_op(op) } else { "...".to_owned() }
-            }));
+        let mut words = Vec::from_iter(ops.map(|op| {
+            if is_short || self.mentioned_ops.contains(&op) { self.describe_op(op) } else { "...".to_owned() }
+        }));
         words.dedup_by(|a, b| a == "..." && b == "...");
 
         let outcome = match history.transaction(number).outcome {
@@ -267,6 +276,6 @@ impl<'a> ExplanationBuilder<'a> {
         } else {
             "w"
         };
-        format!("{function} {} {}", self.key_name(op), self.value(op))
+        format!("{function} {} {}", self.key_name(op), self.value_text(op))
     }
 }

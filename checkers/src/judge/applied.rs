@@ -1,4 +1,7 @@
-//! Handles the ops of a replicated log with indexes. They wait until the history ends, and then become deliveries.
+//! Handles the ops in which nodes report what they applied at each index of a replicated log.
+//!
+//! The judge stores these reports in `ledger.applied`, and queues a placeholder among the node's held-back lines. At
+//! the end of the history it compares the logs of all nodes, and replaces each placeholder by ordinary deliveries.
 
 use super::Judge;
 use super::hold_back::{WAITING_MAX, WaitingLine};
@@ -10,22 +13,25 @@ use crate::property::ReportContent;
 
 impl Judge {
     /// Records a node's report of an applied entry, a snapshot or a state hash.
-    pub(super) fn applied(&mut self, node: Node, Other { f, value }: &Other) {
-        self.limits.has_overflowed |= self.ledger.applied.len >= WAITING_MAX;
-        if !self.ledger.members.serves(node) || self.limits.has_overflowed {
+    pub(super) fn record_applied(&mut self, node: Node, Other { f, value }: &Other) {
+        self.limits.has_dropped_deliveries |= self.ledger.applied.len >= WAITING_MAX;
+        if !self.ledger.members.serves(node) || self.limits.has_dropped_deliveries {
             return;
         }
+
         self.counts.deliveries += u64::from(f == "deliver");
         if !self.ledger.recovery.is_idle()
             && let Some(message) = value["message"].as_u64()
         {
             self.time_recovery(node, message);
         }
+
+        // If lines may be missing anywhere in the node's output, each report may skip indexes, as after a restart.
         if self.ledger.logs.gaps.is_anywhere(node) {
             self.ledger.applied.restart(node, self.last);
         }
-        let reports = self.ledger.applied.record(node, f, value, self.last);
-        self.hold_back.push_applied(node, reports);
+        let report_count = self.ledger.applied.record(node, f, value, self.last);
+        self.hold_back.push_applied(node, report_count);
     }
 
     /// Records a start that a program reports itself. The program no longer leads, and may apply its log again.
@@ -46,30 +52,36 @@ impl Judge {
             return;
         }
         let comparison = Comparison::of(&self.ledger);
-        // Without senders, the checkers of broadcasts have nothing to add.
+        // Without senders, the checkers of broadcasts have nothing to add, so the placeholders are just dropped.
         let has_senders = self.ledger.messages.len() > 0;
         let sent = self.ledger.messages.iter().map(|(_, message)| message.number).collect();
+        // If logs don't identify all senders, a message may have been sent without being in that set.
+        let all_sent = (!self.ledger.logs.summary.has_unidentified_messages()).then_some(&sent);
         for (&node, reports) in &self.ledger.applied.nodes {
-            let mut deliveries =
-                Deliveries::new(node, &comparison, (!self.ledger.logs.summary.anonymous).then_some(&sent));
+            let mut deliveries = Deliveries::new(node, &comparison, all_sent);
             deliveries.is_member = self.ledger.consumers.is_member(node);
-            let mut done = 0;
+
+            // Rebuild the node's queue. Each placeholder stands for its reports up to the index `until`.
+            let mut first_unread = 0;
             for line in self.hold_back.take_all(node) {
                 match line {
-                    WaitingLine::Applied(until) if has_senders => {
-                        for report in &reports[done..until] {
-                            deliveries.after(report).into_iter().for_each(|message| {
-                                self.hold_back.push(node, WaitingLine::Delivery(message, report.at))
-                            });
+                    WaitingLine::AppliedEntries(until) if has_senders => {
+                        for report in &reports[first_unread..until] {
+                            for message in deliveries.after(report) {
+                                self.hold_back.push(node, WaitingLine::Delivery(message, report.at));
+                            }
                         }
-                        done = until;
+                        first_unread = until;
                     }
-                    WaitingLine::Applied(_) => {}
+                    WaitingLine::AppliedEntries(_) => {}
                     other => self.hold_back.push(node, other),
                 }
             }
         }
-        self.ledger.unreported = self.ledger.unreported.or(comparison.unreported);
+
+        self.ledger.node_with_unknown_snapshot = self.ledger.node_with_unknown_snapshot.or(comparison.unreported);
+
+        // If only snapshots had an index, there are no entries to compare.
         if self.ledger.applied.entries > 0 {
             self.ledger.comparison = Some(comparison);
         } else if self.counts.deliveries > 0 {

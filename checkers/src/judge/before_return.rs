@@ -6,7 +6,7 @@
 
 use serde_json::Value;
 
-use super::outcome::Judged;
+use super::outcome::JudgedProperty;
 use super::{Judge, node_in};
 use crate::ledger::Ledger;
 use crate::ledger::logs::{BROADCAST, DELIVER, Logs};
@@ -14,7 +14,7 @@ use crate::logs::Summary;
 use crate::op::{Names, Node, Op};
 use crate::options::Options;
 use crate::proof::Proof;
-use crate::property::Close;
+use crate::property::RunEnd;
 use crate::reason::Reason;
 use crate::table::{CHECKERS, Checker};
 use crate::verdict::{Judgement, NOT_PROVEN, Standing};
@@ -58,7 +58,7 @@ pub(super) enum BeforeReturn {
 
 /// The properties that were violated, unknown or not proven before the `return`.
 #[derive(Default)]
-pub(super) struct FindingsBeforeReturn(Vec<Judged>);
+pub(super) struct FindingsBeforeReturn(Vec<JudgedProperty>);
 
 impl Judge {
     /// Starts the second judge with the first line, if that says that nodes may return.
@@ -69,11 +69,11 @@ impl Judge {
 
         let options = Options { fifo_gaps: Some(self.fifo_gaps), ..Options::default() };
         let mut earlier = Judge::with_checkers(CHECKERS, self.header.clone(), self.promises.clone(), &options);
-        earlier.limits.is_required = self.limits.is_required;
+        earlier.limits.are_properties_required = self.limits.are_properties_required;
         if self.expects_groups() {
             earlier.expect_groups();
         }
-        earlier.count(first_line, names);
+        earlier.observe_op(first_line, names);
         earlier.read_first_line(value, names);
         self.before_return = BeforeReturn::Expected(Box::new(earlier));
     }
@@ -89,8 +89,9 @@ impl Judge {
             unchanged => unchanged,
         };
 
+        // The returning nodes count as correct again, and the final comparison of replicas starts over.
         for node in value["nodes"].as_array().into_iter().flatten().filter_map(|name| node_in(name, names)) {
-            self.ledger.nodes.get_mut(node).unhealed = false;
+            self.ledger.nodes.get_mut(node).left_out_by_heal = false;
         }
         self.ledger.service.returned = Some(self.last);
         self.ledger.copies.restart_final_rounds();
@@ -103,25 +104,27 @@ impl Judge {
             return FindingsBeforeReturn::default();
         };
 
+        // End the second judge's history at the `return`. Senders were still active then, so it has not settled.
         let logs = &self.ledger.logs;
         earlier.ledger.logs.summary = Summary { settled: false, ..logs.summary.clone() };
         earlier.ledger.logs.has_summary = logs.has_summary;
-        if let (Some(monitor), Some(final_watch)) = (&mut earlier.ledger.logs.monitor, &logs.monitor) {
-            monitor.flushing.clone_from(&final_watch.flushing);
+        if let (Some(monitor), Some(final_monitor)) = (&mut earlier.ledger.logs.monitor, &logs.monitor) {
+            monitor.flushing.clone_from(&final_monitor.flushing);
         }
-        earlier.drained(Close::Drained, &value, names);
+        earlier.drained(RunEnd::Drained, &value, names);
         earlier.ledger.transactions.close();
 
-        let mut of_groups = earlier.judge_groups(processes, names);
+        // Keep only the results that a returning node could have changed.
+        let mut group_findings = earlier.judge_groups(processes, names);
         let states = earlier.checkers.take_all();
         let mut findings = Vec::new();
         earlier.with_evidence(processes, names, |evidence| {
             for (checker, state) in
                 CHECKERS.iter().zip(states).filter(|(checker, _)| REPAIRABLE.contains(&checker.name))
             {
-                let mut finding = of_groups.finish_and_judge(checker, state, evidence);
+                let mut finding = group_findings.finish_and_judge(checker, state, evidence);
                 if counts_after_return(&finding, checker, logs) {
-                    if rests_on_logs(checker, logs) {
+                    if is_parsed_from_logs(checker, logs) {
                         excuse_late_lines(&mut finding, &self.ledger);
                     }
                     findings.push(finding);
@@ -154,19 +157,21 @@ impl FindingsBeforeReturn {
     }
 
     /// Gives each property the worse of its results before the `return` and at the end.
-    pub(super) fn merge_into(self, at_end: &mut [Judged]) {
+    pub(super) fn merge_into(self, at_end: &mut [JudgedProperty]) {
         for mut earlier in self.0 {
             let later = at_end.iter_mut().find(|later| later.verdict.property == earlier.verdict.property);
             let later = later.expect("both judges have the same table");
             match (earlier.verdict.judgement, later.verdict.judgement) {
                 (Judgement::Invalid, Judgement::Invalid) if earlier.verdict.standing == later.verdict.standing => {
-                    // Most violations show up both times. One of another shape must not be masked.
+                    // Most violations show up both times. Keep the earlier ones, and add only the later ones of another
+                    // kind.
                     later.proofs.retain(|proof| earlier.proofs.iter().all(|known| known.shape != proof.shape));
                     earlier.verdict.violations += later.proofs.len() as u64;
                     earlier.proofs.append(&mut later.proofs);
                     *later = earlier;
                 }
                 (Judgement::Invalid, _) | (Judgement::Unknown, Judgement::Valid) => *later = earlier,
+                // An earlier result is only valid here if it is not proven. Carry that caveat over.
                 (Judgement::Valid, Judgement::Valid) if later.verdict.unproven().is_none() => {
                     later.verdict.reason = earlier.verdict.reason;
                 }
@@ -177,7 +182,7 @@ impl FindingsBeforeReturn {
 }
 
 /// Whether a finding from before the `return` counts, whatever happens later.
-fn counts_after_return(finding: &Judged, checker: &Checker, logs: &Logs) -> bool {
+fn counts_after_return(finding: &JudgedProperty, checker: &Checker, logs: &Logs) -> bool {
     if matches!(finding.verdict.standing, Standing::NotInForce(_)) {
         return false;
     }
@@ -185,14 +190,14 @@ fn counts_after_return(finding: &Judged, checker: &Checker, logs: &Logs) -> bool
     match finding.verdict.judgement {
         Judgement::Valid => false,
         // A buffered line that arrived after the `return` may have been written before it.
-        Judgement::Invalid => !(logs.summary.may_be_buffered && rests_on_logs(checker, logs)),
-        Judgement::Unknown => !rests_on_logs(checker, logs),
+        Judgement::Invalid => !(logs.summary.may_be_buffered && is_parsed_from_logs(checker, logs)),
+        Judgement::Unknown => !is_parsed_from_logs(checker, logs),
     }
 }
 
 /// Turns a violation into "not proven" if each of its proofs is about a buffered log, whose lines may have come too
 /// late.
-fn excuse_late_lines(finding: &mut Judged, ledger: &Ledger) {
+fn excuse_late_lines(finding: &mut JudgedProperty, ledger: &Ledger) {
     let is_buffered = |proof: &Proof| proof.nodes.iter().any(|node| ledger.is_buffered(*node));
     let Some(proof) = finding.proofs.first() else { return };
     if finding.proofs.iter().all(is_buffered) {
@@ -203,7 +208,7 @@ fn excuse_late_lines(finding: &mut Judged, ledger: &Ledger) {
 }
 
 /// Whether the events of a property are parsed from logs.
-fn rests_on_logs(checker: &Checker, logs: &Logs) -> bool {
+fn is_parsed_from_logs(checker: &Checker, logs: &Logs) -> bool {
     if checker.feed.is_of_messages() {
         return logs.declares(DELIVER) || logs.declares(BROADCAST);
     }

@@ -9,7 +9,8 @@ use crate::ledger::messages::Id;
 use crate::op::Node;
 use crate::property::{Delivery, NodeReport, Property, RecordedRequest, SpuriousDelivery};
 
-/// The checkers of one judge. Each list of positions in `all` has those that want one kind of event.
+/// The checkers of one judge. Each `for_` list has the indexes in `all` of those that want one kind of event, so that
+/// an event costs nothing in the others.
 pub(super) struct CheckerSet {
     all: Vec<Box<dyn Property>>,
     for_deliveries: Vec<usize>,
@@ -22,14 +23,14 @@ pub(super) struct CheckerSet {
 
 impl CheckerSet {
     pub fn new(all: Vec<Box<dyn Property>>) -> Self {
-        let for_deliveries = (0..all.len()).filter(|at| all[*at].wants_deliveries()).collect();
-        let for_broadcasts = (0..all.len()).filter(|at| all[*at].wants_broadcasts()).collect();
-        let for_spurious = (0..all.len()).filter(|at| all[*at].wants_spurious_deliveries()).collect();
+        let for_deliveries = (0..all.len()).filter(|index| all[*index].wants_deliveries()).collect();
+        let for_broadcasts = (0..all.len()).filter(|index| all[*index].wants_broadcasts()).collect();
+        let for_spurious = (0..all.len()).filter(|index| all[*index].wants_spurious_deliveries()).collect();
 
         let mut for_requests: BTreeMap<&'static str, Vec<usize>> = BTreeMap::new();
-        for (at, checker) in all.iter().enumerate() {
+        for (index, checker) in all.iter().enumerate() {
             for f in checker.wants() {
-                for_requests.entry(f).or_default().push(at);
+                for_requests.entry(f).or_default().push(index);
             }
         }
         Self { all, for_deliveries, for_broadcasts, for_spurious, for_requests }
@@ -47,33 +48,33 @@ impl CheckerSet {
 
     /// Whether a checker knows that this invocation of a wanted request changes nothing.
     pub fn only_reads(&self, f: &str, value: &Value) -> bool {
-        self.for_requests[f].iter().any(|at| self.all[*at].only_reads(f, value))
+        self.for_requests[f].iter().any(|index| self.all[*index].only_reads(f, value))
     }
 
     /// Passes on the invocation or the completion of a wanted request.
     pub fn requested(&mut self, ledger: &Ledger, request: &RecordedRequest, f: &str, value: &Value) {
-        for at in &self.for_requests[f] {
-            self.all[*at].requested(ledger, request, f, value);
+        for index in &self.for_requests[f] {
+            self.all[*index].requested(ledger, request, f, value);
         }
     }
 
     #[inline]
     pub fn broadcast(&mut self, ledger: &Ledger, node: Node, id: Id) {
-        for at in &self.for_broadcasts {
-            self.all[*at].broadcast(ledger, node, id);
+        for index in &self.for_broadcasts {
+            self.all[*index].broadcast(ledger, node, id);
         }
     }
 
     #[inline]
     pub fn delivered(&mut self, ledger: &Ledger, delivery: &Delivery) {
-        for at in &self.for_deliveries {
-            self.all[*at].delivered(ledger, delivery);
+        for index in &self.for_deliveries {
+            self.all[*index].delivered(ledger, delivery);
         }
     }
 
     pub fn delivered_spurious(&mut self, delivery: &SpuriousDelivery) {
-        for at in &self.for_spurious {
-            self.all[*at].delivered_spurious(delivery);
+        for index in &self.for_spurious {
+            self.all[*index].delivered_spurious(delivery);
         }
     }
 

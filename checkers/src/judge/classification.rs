@@ -9,7 +9,7 @@
 //! on all other messages, uniform reliable adds uniform agreement, and FIFO adds FIFO order to reliable. If a property
 //! is unknown, the result is "at least" the strongest model that was decided.
 
-use super::outcome::Judged;
+use super::outcome::JudgedProperty;
 use crate::verdict::Judgement;
 
 /// One model: its name, the models that it includes, and the properties that it adds.
@@ -17,6 +17,7 @@ struct Model {
     name: &'static str,
     includes: &'static [&'static str],
     adds: &'static [&'static str],
+    /// The properties that it adds only for messages whose senders never crashed.
     of_uncrashed_senders: &'static [&'static str],
 }
 
@@ -41,27 +42,37 @@ const MODELS: &[Model] = &[
 ];
 
 /// The strongest models that the history is consistent with.
-pub fn classification(judged: &[Judged]) -> Vec<String> {
-    let levels: Vec<(&Model, Judgement)> = MODELS.iter().map(|model| (model, level(model, judged))).collect();
-    let holds = |name: &str| levels.iter().any(|(m, j)| m.name == name && *j == Judgement::Valid);
-    let is_exceeded = |name: &str| levels.iter().any(|(m, _)| m.includes.contains(&name) && holds(m.name));
-    let mut strongest: Vec<String> =
-        levels.iter().filter(|(m, _)| holds(m.name) && !is_exceeded(m.name)).map(|(m, _)| m.name.to_owned()).collect();
+pub fn classification(judged: &[JudgedProperty]) -> Vec<String> {
+    let judgements: Vec<(&Model, Judgement)> = MODELS.iter().map(|model| (model, judge_model(model, judged))).collect();
+    let holds =
+        |name: &str| judgements.iter().any(|(model, judgement)| model.name == name && *judgement == Judgement::Valid);
+    let has_stronger_model =
+        |name: &str| judgements.iter().any(|(model, _)| model.includes.contains(&name) && holds(model.name));
+
+    let mut strongest: Vec<String> = judgements
+        .iter()
+        .filter(|(model, _)| holds(model.name) && !has_stronger_model(model.name))
+        .map(|(model, _)| model.name.to_owned())
+        .collect();
     if strongest.is_empty() {
         strongest.push("none".to_owned());
     }
-    if levels.iter().any(|(_, judgement)| *judgement == Judgement::Unknown) {
+    if judgements.iter().any(|(_, judgement)| *judgement == Judgement::Unknown) {
         strongest.iter_mut().for_each(|name| *name = format!("at least {name}"));
     }
     strongest
 }
 
-fn level(model: &Model, judged: &[Judged]) -> Judgement {
-    let find =
-        |name: &str| judged.iter().find(|j| j.verdict.property == name).expect("models ask for checked properties");
+/// The worst judgement among the properties that a model adds, and the models that it includes.
+fn judge_model(model: &Model, judged: &[JudgedProperty]) -> Judgement {
+    let find = |name: &str| {
+        judged.iter().find(|judged| judged.verdict.property == name).expect("models ask for checked properties")
+    };
+
     let added = model.adds.iter().map(|name| find(name).overall);
     let added = added.chain(model.of_uncrashed_senders.iter().map(|name| find(name).of_uncrashed_senders));
-    let below = MODELS.iter().filter(|below| model.includes.contains(&below.name)).map(|below| level(below, judged));
+    let below =
+        MODELS.iter().filter(|below| model.includes.contains(&below.name)).map(|below| judge_model(below, judged));
     let worst = added.chain(below).max().unwrap_or(Judgement::Valid);
 
     // An excused loss breaks no promise, but neither does it show that every message arrived.

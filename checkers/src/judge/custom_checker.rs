@@ -1,5 +1,7 @@
-//! Handles the requests that a user's custom checker judges. The judge counts them like all others, and turns the
-//! program's answer into a finding.
+//! Handles the requests that a user's custom checker judges.
+//!
+//! The judge only counts these requests. Once the history is read, its caller runs the program that
+//! `custom_checker_to_ask` names, and passes the result to `answered`. [`CustomChecker::finish`] makes a finding of it.
 
 use std::collections::BTreeSet;
 
@@ -8,18 +10,19 @@ use super::requests::{RequestInfo, node_of};
 use crate::op::{Kind, Names, Op, Other};
 use crate::own::{Answer, OwnChecker, ProgramVerdict, Violation};
 use crate::proof::{CitedOp, Proof};
-use crate::property::{Ending, Finding};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd};
+use crate::tally::{Tally, ViolationKind};
 use crate::unknown::Unknown;
 
 /// A witness shows at most this many ops.
-const SHOWN: usize = 40;
+const MAX_CITED_OPS: usize = 40;
 
 /// A user's checker program, and what the judge knows about its property.
 pub(super) struct CustomChecker {
     pub(super) checker: OwnChecker,
     /// The types of final requests that have not succeeded since the heal.
     unanswered: BTreeSet<String>,
+    /// What the program replied; unknown until it has run.
     answer: Answer,
 }
 
@@ -29,31 +32,36 @@ impl CustomChecker {
         Self { unanswered: checker.finals.iter().cloned().collect(), checker, answer }
     }
 
-    /// The shape of the program's violation, which a [`Proof`] can't hold.
+    /// The program's label for its kind of violation. A [`Proof`] can't hold it, because its shape is a `&'static str`.
     pub(super) fn shape(&self) -> Option<String> {
         let ProgramVerdict::Invalid(violation) = &self.answer.0 else { return None };
         Some(violation.shape.clone())
     }
 
     /// The finding of the program.
-    pub(super) fn finish(self, end: &Ending<'_>) -> Finding {
+    pub(super) fn finish(self, end: &HistoryEnd<'_>) -> Finding {
         let mut tally = Tally::new();
         let has_replies =
             end.requests.ok > 0 && self.unanswered.is_empty() && end.ledger.service.unanswered_final.is_none();
         let (checked, unknown) = match self.answer.0 {
-            // What was lost often shows only in the final requests.
+            // A loss often shows only in the final requests, so "valid" proves nothing unless those were answered.
             ProgramVerdict::Valid(checked) => {
-                let of_type =
+                let unanswered_type =
                     self.unanswered.first().map(|f| format!("no final `{f}` request succeeded after the heal"));
-                let single = end.ledger.service.unanswered_final.as_ref();
-                (checked, of_type.or(single.map(|request| format!("no node answered the final request {request}"))))
+                let unanswered_request = end.ledger.service.unanswered_final.as_ref();
+                (
+                    checked,
+                    unanswered_type
+                        .or(unanswered_request.map(|request| format!("no node answered the final request {request}"))),
+                )
             }
             ProgramVerdict::Invalid(violation) => {
                 let checked = violation.checked.map(|checked| checked.max(1));
-                tally.add(None, Rank::First, 0, || proof(violation));
+                tally.add(None, ViolationKind::Independent, 0, || proof(violation));
                 (checked, None)
             }
-            // A checker may rely on replies that an outage has prevented.
+            // A program that fails is at fault only if it had all replies. Otherwise an outage may have left it without
+            // the data that it relies on.
             ProgramVerdict::Failed(reason) if has_replies => {
                 return Finding::of_safety(tally, 0).unknown_if_held(Some(Unknown::checker_error(reason)));
             }
@@ -79,20 +87,24 @@ impl Judge {
     pub(super) fn custom_request(&mut self, op: &Op, client: u32, Other { f, value }: &Other, names: &Names) -> bool {
         let Some(custom) = &self.custom_checker else { return false };
         let info = RequestInfo { client, node: node_of(value, names), f, only_reads: custom.checker.reads.contains(f) };
-        let request = self.track(op, info);
-        if let (Some(custom), Kind::Ok, true) = (&mut self.custom_checker, op.kind, request.is_after_heal) {
+        let request = self.track_request(op, info);
+        if let Some(custom) = &mut self.custom_checker
+            && op.kind == Kind::Ok
+            && request.is_after_heal
+        {
             custom.unanswered.remove(f);
         }
         true
     }
 }
 
+/// Converts the program's violation. Each op is cited once, and only the last ones if there are too many.
 fn proof(Violation { mut sentence, ops, .. }: Violation) -> Proof {
-    let mut known = BTreeSet::new();
-    let ops: Vec<_> = ops.into_iter().filter(|(index, _)| known.insert(*index)).collect();
-    let left_out = ops.len().saturating_sub(SHOWN);
+    let mut seen_lines = BTreeSet::new();
+    let ops: Vec<_> = ops.into_iter().filter(|(index, _)| seen_lines.insert(*index)).collect();
+    let left_out = ops.len().saturating_sub(MAX_CITED_OPS);
     if left_out > 0 {
-        sentence += &format!("; the proof takes {} ops, and here are the last {SHOWN}", ops.len());
+        sentence += &format!("; the proof takes {} ops, and here are the last {MAX_CITED_OPS}", ops.len());
     }
     let cited_ops = ops.into_iter().skip(left_out).map(|(index, fact)| CitedOp::of_program(index, fact)).collect();
     Proof { sentence, cited_ops, nodes: Vec::new(), messages: Vec::new(), shape: "", consequence_of: None }

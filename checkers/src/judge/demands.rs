@@ -16,7 +16,7 @@ use std::ops::Range;
 
 use super::evidence::Evidence;
 use super::groups::Recording;
-use super::outcome::{Judged, outside_the_model};
+use super::outcome::{JudgedProperty, outside_the_model};
 use crate::ledger::faults::Moment;
 use crate::ledger::logs::absence::{Absence, Absences};
 use crate::ledger::logs::events::EventKind;
@@ -27,32 +27,34 @@ use crate::messaging::{Messaging, Subscriptions};
 use crate::op::Node;
 use crate::options::FifoGaps;
 use crate::proof::{CitedOp, Proof};
-use crate::property::{Ending, Finding};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd};
+use crate::tally::{Tally, ViolationKind};
 use crate::text::seconds;
 use crate::verdict::{Judgement, Standing};
 
-pub(super) const OF_DELIVERIES: [&str; 3] = ["validity", "agreement", "uniform-agreement"];
-const OF_LEADERS: [&str; 3] = ["eventual-leadership", "one-leader-in-the-end", "all-follow-the-leader"];
+pub(super) const DELIVERY_PROPERTIES: [&str; 3] = ["validity", "agreement", "uniform-agreement"];
+const LEADER_PROPERTIES: [&str; 3] = ["eventual-leadership", "one-leader-in-the-end", "all-follow-the-leader"];
 const FIFO_ORDER: &str = "fifo-order";
 
 /// A time without faults: either a long one in the main phase, or the final one from the heal to the end.
 struct Period {
+    /// When the period began and ended, in ns.
     times: Range<u64>,
-    /// The end of the period's first `settle`, in ns. Later messages are fresh, and have another `settle` to arrive.
-    fresh_ns: u64,
+    /// When the system has had `settle` to recover, in ns. A message is fresh if it is sent later, and then has another
+    /// `settle` to arrive.
+    settled_ns: u64,
     /// The line that ends the period; `None` for the final one.
     last_line: Option<Moment>,
 }
 
 /// The messages of a history, with their times.
 struct Traffic<'a> {
-    end: &'a Ending<'a>,
+    end: &'a HistoryEnd<'a>,
     monitor: &'a LogMonitor,
     messaging: &'a Messaging,
     /// The messages that count as broadcast.
     sent: Vec<SentMessage<'a>>,
-    /// By receiver and message: its first delivery.
+    /// By receiver and message id: the line of the first delivery.
     deliveries: BTreeMap<Node, Vec<Option<Moment>>>,
     /// By receiver: the time of its very first delivery, in ns.
     first_deliveries_ns: BTreeMap<Node, u64>,
@@ -65,15 +67,18 @@ struct SentMessage<'a> {
     group: Option<&'a str>,
     /// From when on the system has the message, in ns.
     time_ns: u64,
-    /// When a crash of the sender ended the obligation to deliver the message, in ns.
-    released_ns: u64,
+    /// When a crash of the sender ended the obligation to deliver the message, in ns; `u64::MAX` if none did.
+    obligation_end_ns: u64,
 }
 
 /// What the fault-free periods show about one property.
-struct Shortfall {
+struct PeriodFindings {
     tally: Tally<Proof>,
+    /// The missing deliveries that something else can explain.
     absences: Absences,
+    /// Why the property is unknown, if it has no violation.
     unknown: Option<String>,
+    /// Why the property holds, but is not proven.
     unproven: Option<String>,
 }
 
@@ -83,46 +88,50 @@ pub(super) fn judge(evidence: &Evidence<'_>, recording: Option<&Recording>) -> B
     let mut findings = BTreeMap::new();
     let properties = Vec::from_iter(delivery_promises(end));
     let is_within_model = evidence.header.is_none_or(|header| outside_the_model(header, end).is_none());
-    if properties.is_empty() || !is_within_model || evidence.limits.has_overflowed {
+    if properties.is_empty() || !is_within_model || evidence.limits.has_dropped_deliveries {
         return findings;
     }
     let Some(traffic) = Traffic::new(end, recording) else { return findings };
 
     for property in properties {
-        let mut shortfall = Shortfall::new(senders::silent(&traffic));
+        let mut period_findings = PeriodFindings::new(senders::describe_silent(&traffic));
         for period in traffic.periods() {
+            // The ordinary checkers cover the other properties in the final period.
             if property == FIFO_ORDER {
-                deafness::add(&traffic, &period, &mut shortfall);
+                deafness::add(&traffic, &period, &mut period_findings);
             } else if !period.is_final() {
-                overdue::add(&traffic, &period, property, &mut shortfall);
+                overdue::add(&traffic, &period, property, &mut period_findings);
             }
         }
-        findings.insert(property, shortfall.into_finding(end));
+        findings.insert(property, period_findings.into_finding(end));
     }
     findings
 }
 
 /// What the demand still waits for, if the history ends in the middle of it.
-pub(super) fn owed(judged: &[Judged], end: &Ending<'_>) -> Option<Owed> {
+pub(super) fn owed(judged: &[JudgedProperty], end: &HistoryEnd<'_>) -> Option<Owed> {
     let ledger = end.ledger;
     let monitor = ledger.logs.monitor.as_ref()?;
     let demand = monitor.demand.filter(|demand| demand.ended.is_none())?;
     let is_unmet = |property: &str| {
-        let Some(Judged { verdict, proofs, .. }) = judged.iter().find(|judged| judged.verdict.property == property)
+        let Some(JudgedProperty { verdict, proofs, .. }) =
+            judged.iter().find(|judged| judged.verdict.property == property)
         else {
             return false;
         };
-        // Waiting can't repair a swap, or a hole in a session.
-        let is_final = property == FIFO_ORDER && proofs.iter().any(|proof| !["missing", "deaf"].contains(&proof.shape));
-        verdict.standing == Standing::Promised && verdict.judgement != Judgement::Valid && !is_final
+        // Waiting can't repair deliveries out of order, or a message that a session has skipped.
+        let is_beyond_repair =
+            property == FIFO_ORDER && proofs.iter().any(|proof| !["missing", "deaf"].contains(&proof.shape));
+        verdict.standing == Standing::Promised && verdict.judgement != Judgement::Valid && !is_beyond_repair
     };
 
     // Logs that have shown nothing so far may only be written at the end, so waiting would not help.
     let awaits_deliveries = end.deliveries > 0 && delivery_promises(end).next().is_some();
     let lacks_delivery = awaits_deliveries && delivery_promises(end).any(is_unmet);
     let lacks_leader =
-        ledger.logs.declares("leader") && ledger.reported.leaders && OF_LEADERS.into_iter().any(is_unmet);
+        ledger.logs.declares("leader") && ledger.reported.leaders && LEADER_PROPERTIES.into_iter().any(is_unmet);
 
+    // Wait for the senders' fresh messages, and then give whatever is still missing another `settle`.
     let mut until_ns = 0;
     if awaits_deliveries && let Some(traffic) = Traffic::new(end, None) {
         until_ns = senders::awaited_until_ns(&traffic, demand);
@@ -138,17 +147,18 @@ pub(super) fn owed(judged: &[Judged], end: &Ending<'_>) -> Option<Owed> {
 }
 
 /// The promises that require deliveries, if deliveries are parsed from logs.
-fn delivery_promises(end: &Ending<'_>) -> impl Iterator<Item = &'static str> {
+fn delivery_promises(end: &HistoryEnd<'_>) -> impl Iterator<Item = &'static str> {
     let guarantees = end.ledger.guarantees.as_ref();
     let has_sessions =
         guarantees.is_some_and(|guarantees| guarantees.messaging.subscriptions == Subscriptions::FromNow);
-    let of_sessions = (has_sessions && end.fifo_gaps == FifoGaps::Forbidden).then_some(FIFO_ORDER);
-    let all = OF_DELIVERIES.into_iter().chain(of_sessions);
+    let session_order = (has_sessions && end.fifo_gaps == FifoGaps::Forbidden).then_some(FIFO_ORDER);
+    let all = DELIVERY_PROPERTIES.into_iter().chain(session_order);
     all.filter(|property| end.ledger.logs.has_deliveries && end.promises.contains_key(*property))
 }
 
 impl<'a> Traffic<'a> {
-    fn new(end: &'a Ending<'a>, recording: Option<&'a Recording>) -> Option<Self> {
+    /// Collects the sends and deliveries. `None` unless the history is of a real system whose logs were monitored.
+    fn new(end: &'a HistoryEnd<'a>, recording: Option<&'a Recording>) -> Option<Self> {
         let ledger = end.ledger;
         let monitor = ledger.logs.monitor.as_ref()?;
         let messaging = &ledger.guarantees.as_ref()?.messaging;
@@ -160,8 +170,9 @@ impl<'a> Traffic<'a> {
             for event in events {
                 match event.kind {
                     EventKind::Deliver(id) => {
-                        let firsts = deliveries.entry(node).or_insert_with(|| vec![None; ledger.messages.len()]);
-                        firsts[id.at()].get_or_insert(event.at);
+                        let first_deliveries =
+                            deliveries.entry(node).or_insert_with(|| vec![None; ledger.messages.len()]);
+                        first_deliveries[id.at()].get_or_insert(event.at);
                         first_deliveries_ns.entry(node).or_insert(event.at.time);
                     }
                     EventKind::BroadcastLogCut | EventKind::Start => {
@@ -176,10 +187,11 @@ impl<'a> Traffic<'a> {
         let mut sent = Vec::new();
         for (id, sender, time_ns) in ledger.timed_sends(&ledger.owed_from()) {
             let later_crash = crashes.get(&sender).and_then(|times| times.iter().copied().find(|ns| *ns >= time_ns));
-            // A message may reach a receiver after its sender has crashed, and then no later crash is the cause.
-            let released_ns = if ledger.may_be_unsent(id) { later_crash.unwrap_or(0) } else { u64::MAX };
+            // A message that may never have left its sender is owed only until that sender's next crash. If it was
+            // first seen after the crash, it is never owed.
+            let obligation_end_ns = if ledger.may_be_unsent(id) { later_crash.unwrap_or(0) } else { u64::MAX };
             let group = group_of.as_ref().and_then(|group_of| group_of(ledger.messages.get(id).number));
-            sent.push(SentMessage { id, sender, group, time_ns, released_ns });
+            sent.push(SentMessage { id, sender, group, time_ns, obligation_end_ns });
         }
         Some(Self { end, monitor, messaging, sent, deliveries, first_deliveries_ns })
     }
@@ -190,21 +202,21 @@ impl<'a> Traffic<'a> {
         let mut periods = Vec::new();
         if !ledger.members.is_dynamic && ledger.comparison.is_none() {
             for &(from_ns, to) in &self.monitor.fault_free_periods {
-                let fresh_ns = from_ns.saturating_add(self.monitor.settle_ns);
-                periods.push(Period { times: from_ns..to.time, fresh_ns, last_line: Some(to) });
+                let settled_ns = from_ns.saturating_add(self.monitor.settle_ns);
+                periods.push(Period { times: from_ns..to.time, settled_ns, last_line: Some(to) });
             }
         }
         if let Some(demand) = self.monitor.demand {
             let times = self.monitor.heal_ns..demand.ended.unwrap_or(self.end.last).time;
-            periods.push(Period { times, fresh_ns: demand.began.time, last_line: None });
+            periods.push(Period { times, settled_ns: demand.began.time, last_line: None });
         }
         periods
     }
 
     /// The first delivery of a message by a node, or by another member of its consumer group.
     fn delivery(&self, node: Node, id: Id) -> Option<Moment> {
-        let each = self.end.ledger.consumers.peers(node).filter_map(|peer| self.deliveries.get(&peer)?[id.at()]);
-        each.min_by_key(|at| at.index)
+        let by_peers = self.end.ledger.consumers.peers(node).filter_map(|peer| self.deliveries.get(&peer)?[id.at()]);
+        by_peers.min_by_key(|at| at.index)
     }
 
     fn is_subscribed(&self, node: Node, message: &SentMessage<'_>) -> bool {
@@ -217,18 +229,18 @@ impl<'a> Traffic<'a> {
 
     /// Whether a message that is owed since this time had a full `settle` to arrive, after the period's first `settle`.
     fn is_overdue(&self, since_ns: u64, period: &Period) -> bool {
-        since_ns.max(period.fresh_ns).saturating_add(self.monitor.settle_ns) <= period.times.end
+        since_ns.max(period.settled_ns).saturating_add(self.monitor.settle_ns) <= period.times.end
     }
 
     /// Whether a node has delivered anything by the end of a period. A first start may take longer than a recovery.
     fn has_started(&self, node: Node, period: &Period) -> bool {
-        let mut firsts_ns =
+        let mut first_deliveries_ns =
             self.end.ledger.consumers.peers(node).filter_map(|peer| self.first_deliveries_ns.get(&peer));
-        firsts_ns.any(|first_ns| *first_ns <= period.times.end)
+        first_deliveries_ns.any(|first_ns| *first_ns <= period.times.end)
     }
 
     /// Whether a busy host may have delayed the system in a period before the heal.
-    fn was_late(&self, period: &Period) -> bool {
+    fn was_host_busy(&self, period: &Period) -> bool {
         let late = &self.end.ledger.service.late;
         !period.is_final()
             && late.iter().any(|&(from_ns, to_ns)| from_ns < period.times.end && period.times.start < to_ns)
@@ -254,7 +266,7 @@ impl Period {
     }
 }
 
-impl Shortfall {
+impl PeriodFindings {
     fn new(unproven: Option<String>) -> Self {
         Self { tally: Tally::new(), absences: Absences::default(), unknown: None, unproven }
     }
@@ -263,17 +275,17 @@ impl Shortfall {
     fn add(&mut self, absence: Absence, traffic: &Traffic<'_>, period: &Period, proof: impl FnOnce() -> Proof) {
         match absence {
             Absence::InFlight => {}
-            Absence::Proven if traffic.was_late(period) => {
+            Absence::Proven if traffic.was_host_busy(period) => {
                 self.unknown.get_or_insert_with(|| format!("{}, but the host was busy", proof().sentence));
             }
-            Absence::Proven => self.tally.add(None, Rank::First, period.times.end, proof),
+            Absence::Proven => self.tally.add(None, ViolationKind::Independent, period.times.end, proof),
             other => self.absences.add(other),
         }
     }
 
-    fn into_finding(self, end: &Ending<'_>) -> Finding {
+    fn into_finding(self, end: &HistoryEnd<'_>) -> Finding {
         Finding::of_safety(self.tally, 0)
-            .unknown_if_violated(end.finding_of_liveness(Tally::new(), 0).doubt)
+            .unknown_if_violated(end.excuse_for_unmet_obligations())
             .unknown_if_held(self.unknown)
             .unproven_if_held(self.unproven)
             .with_absences(&self.absences, &end.ledger.logs)

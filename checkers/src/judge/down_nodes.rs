@@ -17,7 +17,7 @@ use crate::table::find;
 use crate::verdict::{Judgement, PropertyVerdict, Standing};
 
 /// The liveness properties that oblige each correct node. Their checkers need only the ledger, so they can run again.
-const OF_EACH_NODE: [&str; 8] = [
+const REQUIRE_EACH_NODE: [&str; 8] = [
     "validity",
     "agreement",
     "uniform-agreement",
@@ -28,7 +28,7 @@ const OF_EACH_NODE: [&str; 8] = [
     "no-lost-message",
 ];
 /// The property that a down node excuses only if no majority is left.
-const OF_ANY_NODE: &str = "eventual-leadership";
+const REQUIRES_MAJORITY: &str = "eventual-leadership";
 
 /// Finds the nodes that stayed down without an excuse, and marks them as faulty in the ledger.
 pub(super) fn down_nodes(
@@ -38,6 +38,8 @@ pub(super) fn down_nodes(
     names: &Names,
 ) -> DownNodes {
     let nodes = Vec::from_iter(processes.iter().copied().filter(|node| stays_down(*node, &judge.ledger)));
+
+    // The nodes that crashed by themselves but serve again, each with the time of its first acknowledged write.
     let back_since_ns = processes
         .iter()
         .filter_map(|node| match judge.ledger.nodes.get(*node).crash_recovery {
@@ -48,15 +50,19 @@ pub(super) fn down_nodes(
     if nodes.is_empty() {
         return DownNodes { back_since_ns, ..DownNodes::default() };
     }
+
+    // Pretend that a fault killed each, and see which violations disappear.
     for node in &nodes {
         let state = judge.ledger.nodes.get_mut(*node);
-        state.unhealed = true;
+        state.left_out_by_heal = true;
         state.crashes += 1;
     }
     let properties = judge.with_evidence(processes, names, |evidence| {
         let excused = judged.iter().filter(|verdict| is_violated(verdict) && is_excused(verdict, evidence));
         excused.map(|verdict| verdict.property.clone()).collect()
     });
+
+    // The line of a node's last start, or of a later attempt to restart it.
     let last_start = |node: &Node| {
         let restart = judge.ledger.service.unready.get(node).map_or(0, |at| at.index);
         (names.name(*node).to_owned(), judge.ledger.nodes.get(*node).started.max(restart))
@@ -77,9 +83,10 @@ fn is_excused(verdict: &PropertyVerdict, evidence: &Evidence<'_>) -> bool {
     let Some(checker) = find(&verdict.property) else { return false };
     let end = evidence.end;
     let has_majority = end.censuses.iter().all(Census::has_majority);
-    if !OF_EACH_NODE.contains(&checker.name) {
-        return checker.name == OF_ANY_NODE && !has_majority;
+    if !REQUIRE_EACH_NODE.contains(&checker.name) {
+        return checker.name == REQUIRES_MAJORITY && !has_majority;
     }
+
     let rejudged = finish_and_judge(checker, (checker.start)(end.fifo_gaps), evidence).verdict;
     if has_majority && verdict.promised == Some(Condition::Always) {
         // One more faulty node may exceed the model. That must not hide a loss among the healthy majority.

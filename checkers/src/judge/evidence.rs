@@ -2,7 +2,7 @@
 //! promises are about.
 //!
 //! Each checker names the kind of events that it needs, its [`Feed`]. Every [`Finding`] passes through
-//! [`Evidence::apply_limits`], which may set two of its fields:
+//! [`Evidence::weaken_by_missing_evidence`], which may set two of its fields:
 //! - `unknown`: why the lack of a violation proves nothing, such as missing events. A violation still wins.
 //! - `doubt`: why even a violation proves nothing, since the lines that could refute it are lost (see [`doubts`]).
 
@@ -17,61 +17,56 @@ use crate::op::Node;
 use crate::options::FifoGaps;
 use crate::proof::Proof;
 use crate::properties::{applied_log, consumers};
-use crate::property::{Ending, Finding, Note, listed};
+use crate::property::{Finding, HistoryEnd, Note, listed};
 use crate::table::{Checker, Feed, find};
-use crate::tally::Tally;
 use crate::unknown::{Unknown, UnknownKind};
 use crate::verdict::OTHER_WORKLOAD;
 
 /// The evidence that a history provides for all properties.
 pub(super) struct Evidence<'a> {
-    pub end: &'a Ending<'a>,
+    pub end: &'a HistoryEnd<'a>,
     pub header: Option<&'a Header>,
-    pub limits: &'a Limits,
+    pub limits: &'a EvidenceLimits,
 }
 
 /// What limits a history's value as evidence.
 #[derive(Default)]
-pub(super) struct Limits {
+pub(super) struct EvidenceLimits {
     /// Whether the user chose the properties, so that none of them is optional.
-    pub is_required: bool,
+    pub are_properties_required: bool,
     /// Why a history that was converted from another tool's format proves nothing.
-    pub doubt: Option<String>,
+    pub import_doubt: Option<String>,
     /// Why a converted history proves nothing about liveness.
-    pub unsettled: Option<String>,
+    pub liveness_doubt: Option<String>,
     /// Whether there are more nodes than the judge supports.
     pub has_too_many_nodes: bool,
     /// Whether the judge stopped checking messages, because it had to hold too many deliveries in memory.
-    pub has_overflowed: bool,
+    pub has_dropped_deliveries: bool,
     /// Whether snapshots have indexes, but deliveries don't.
     pub lacks_indexes: bool,
-    /// The kinds of op that the nodes said they could report, but never did.
+    /// The `f` of each kind of op that the nodes said they could report, but never did.
     pub offered: Vec<String>,
     /// How long after the faults ended a replica still lacked data, if it caught up only in extra time.
-    pub behind_us: Option<u64>,
+    pub replica_lag_us: Option<u64>,
     /// How long after the faults ended reads still failed, if they succeeded only in extra time.
-    pub unread_us: Option<u64>,
+    pub reads_failing_us: Option<u64>,
 }
 
 /// The finding for a property that does not apply to this run.
 fn not_judged(why: String) -> Finding {
-    Finding {
-        unknown: Some(why.clone().into()),
-        note: Some(Note::NotInForce(why)),
-        ..Finding::of_safety(Tally::new(), 0)
-    }
+    Finding { unknown: Some(why.clone().into()), note: Some(Note::NotInForce(why)), ..Finding::empty() }
 }
 
-/// Whether a run with `other` events has tested enough without `feed`. Requests to objects outrank everything; messages
-/// and leaders outrank the nodes' reports about consensus.
-fn outranks(other: Feed, feed: Feed) -> bool {
+/// Whether a run with `other` events has tested enough without those of `feed`. Requests to objects suffice in any
+/// case. Messages and leaders suffice in place of the nodes' reports about consensus.
+fn makes_optional(other: Feed, feed: Feed) -> bool {
     let is_consensus_report = feed.report().is_some() && !feed.is_of_messages();
     other.is_of_objects() || is_consensus_report && (other.is_of_messages() || other == Feed::Leaders)
 }
 
 impl Evidence<'_> {
     /// Adds to a checker's finding all that the history leaves open.
-    pub fn apply_limits(&self, checker: &Checker, mut finding: Finding) -> Finding {
+    pub fn weaken_by_missing_evidence(&self, checker: &Checker, mut finding: Finding) -> Finding {
         // `ledger.comparison` is set if deliveries carry their index in a replicated log. They are then compared by
         // that index, and stand in for commits.
         let is_by_index = self.end.ledger.comparison.is_some() && applied_log::PROPERTIES.contains(&checker.name);
@@ -84,7 +79,7 @@ impl Evidence<'_> {
         };
         let is_by_index = is_by_index || is_by_offset;
         let checker = &Checker { feed, ..*checker };
-        if self.is_of_other_workload(checker) {
+        if self.is_promised_only_by_other_workload(checker) {
             return not_judged(OTHER_WORKLOAD.to_owned());
         }
 
@@ -92,10 +87,9 @@ impl Evidence<'_> {
         let is_promised = self.end.promises.contains_key(checker.name);
         let is_classified = feed.is_of_messages() && self.end.deliveries > 0;
         if (is_promised || is_classified)
-            && let Some(missing) = self.missing(feed)
+            && let Some(missing) = self.explain_missing(feed)
         {
-            // The closure selects violations by the sender of their message.
-            let has_violations = finding.tally.count(|_| true) > 0;
+            let has_violations = finding.tally.total() > 0;
             if is_promised && !has_violations && self.is_optional(feed) {
                 return not_judged(missing.why);
             }
@@ -107,12 +101,12 @@ impl Evidence<'_> {
             }
         }
 
-        if let Some(doubt) = self.doubt(checker).map(Unknown::from) {
+        if let Some(doubt) = self.why_violations_prove_nothing(checker).map(Unknown::from) {
             finding.unknown = Some(doubt.clone());
             finding.doubt = Some(doubt);
         } else if finding.unknown.is_none() {
-            // `unproven` looks for other limits, such as lines that the judge had to drop.
-            finding.unknown = self.unproven(checker, is_by_index).map(Unknown::from);
+            // Look for other limits, such as lines that the judge had to drop.
+            finding.unknown = self.why_passing_proves_nothing(checker, is_by_index).map(Unknown::from);
         }
 
         // An id that was broadcast twice, or a replayed delivery, can fake a violation unless indexes identify the
@@ -151,8 +145,8 @@ impl Evidence<'_> {
     }
 
     /// Whether only a workload that did not run promises this property.
-    pub fn is_of_other_workload(&self, checker: &Checker) -> bool {
-        let Ending { ledger, promises, .. } = self.end;
+    pub fn is_promised_only_by_other_workload(&self, checker: &Checker) -> bool {
+        let HistoryEnd { ledger, promises, .. } = self.end;
         let is_promised = promises.contains_key(checker.name);
         let is_listed = match ledger.guarantees.as_ref().and_then(|guarantees| guarantees.other_workloads.as_ref()) {
             Some(names) => names.iter().any(|name| name == checker.name),
@@ -163,7 +157,7 @@ impl Evidence<'_> {
                     && (checker.feed.is_of_objects() || checker.feed == Feed::Assertions)
             }
         };
-        if !is_listed || self.limits.is_required {
+        if !is_listed || self.limits.are_properties_required {
             return false;
         }
 
@@ -209,9 +203,9 @@ impl Evidence<'_> {
     }
 
     /// Explains which events of this feed are missing, and which log pattern or op would supply them.
-    fn missing(&self, feed: Feed) -> Option<Unknown> {
+    fn explain_missing(&self, feed: Feed) -> Option<Unknown> {
         if self.has(feed) {
-            return self.partly_missing(feed).map(Unknown::from);
+            return self.explain_partly_missing(feed).map(Unknown::from);
         }
         let ledger = self.end.ledger;
         let kind = match (feed, feed.report()) {
@@ -223,13 +217,13 @@ impl Evidence<'_> {
             _ => UnknownKind::Other,
         };
         Some(kind.because(match feed.report() {
-            Some(report) => self.unreported(report),
+            Some(report) => self.explain_unreported(report),
             None => format!("the history has no {}", feed.events()),
         }))
     }
 
     /// Explains what is missing although the history has some events of this feed.
-    fn partly_missing(&self, feed: Feed) -> Option<String> {
+    fn explain_partly_missing(&self, feed: Feed) -> Option<String> {
         let end = self.end;
         let logs = &end.ledger.logs;
         let messages = end.ledger.messages.len();
@@ -242,7 +236,7 @@ impl Evidence<'_> {
         let lacks_senders = needs_senders && messages <= logs.delivery_only_messages;
         let lacks_broadcasts = feed == Feed::Broadcasts && logs.summary.unlogged >= messages as u64;
         if lacks_messages || lacks_senders || lacks_broadcasts {
-            return Some(self.unreported(BROADCAST));
+            return Some(self.explain_unreported(BROADCAST));
         }
 
         // An order needs deliveries from every receiver. A node passes for a publisher only if enough others deliver.
@@ -295,7 +289,7 @@ impl Evidence<'_> {
     fn assumed_publishers(&self) -> Option<String> {
         let nodes = self.silent_nodes().into_iter().filter(|node| self.seems_to_only_send(*node));
         let names = Vec::from_iter(nodes.map(|node| self.end.name(node).to_owned()));
-        if names.is_empty() || self.end.ledger.logs.summary.of_files {
+        if names.is_empty() || self.end.ledger.logs.summary.is_from_external_files() {
             return None;
         }
         let verb = if names.len() == 1 { "sends" } else { "send" };
@@ -326,7 +320,7 @@ impl Evidence<'_> {
     }
 
     /// Explains that no node reported the op `f`, with the likely remedy.
-    fn unreported(&self, f: &str) -> String {
+    fn explain_unreported(&self, f: &str) -> String {
         let logs = &self.end.ledger.logs;
         // `key` names the log pattern that would supply the op. A `term` pattern yields no op, but votes carry terms.
         let key = if f == "term" { "vote" } else { f };
@@ -357,8 +351,8 @@ impl Evidence<'_> {
 
         let mut others = self.end.promises.keys().filter_map(|name| find(name)).map(|checker| checker.feed);
         is_bundled
-            && !self.limits.is_required
+            && !self.limits.are_properties_required
             && !is_offered
-            && others.any(|other| outranks(other, feed) && self.has(other))
+            && others.any(|other| makes_optional(other, feed) && self.has(other))
     }
 }

@@ -4,6 +4,9 @@
 //! A node may exit after SIGTERM, while it is not a member, and when it has lost a daemon to a fault. It must not crash
 //! then, that is, die of a signal such as SIGABRT. Only a fault of its disk excuses that too. If the system claims to
 //! be `memory_safe`, a mere I/O error excuses no memory error.
+//!
+//! The judge calls these methods for the ops that report such an event. They update the node's state in the ledger, and
+//! pass a report to the checkers.
 
 use serde_json::Value;
 
@@ -18,17 +21,17 @@ use crate::status::{ProcessStatus, crash_signal, is_segmentation_fault};
 use crate::text::{quoted, shortened};
 
 /// How many lines of a log a witness shows.
-const LINES: usize = 6;
+const MAX_QUOTED_LINES: usize = 6;
 
 impl Judge {
     /// Handles a node's `exit` op, with a value such as `{"process":"store","status":"code 134"}`.
     pub(super) fn exit(&mut self, node: Node, value: &Value, names: &Names) {
         let status = value["status"].as_str();
         let daemon = value["process"].as_str().map(shortened);
-        let by_kill = self.ledger.faults.explains_exit(names.name(node), status.map(ProcessStatus::parse));
+        let is_caused_by_kill = self.ledger.faults.explains_exit(names.name(node), status.map(ProcessStatus::parse));
         let status = status.unwrap_or("status unknown");
         let may_stop = self.ledger.may_stop(node);
-        let crash = self.crash(node, daemon.as_deref(), status);
+        let crash = self.unexcused_crash(node, daemon.as_deref(), status);
         let crash = crash.or_else(|| self.memory_error(node, daemon.as_deref(), status, value));
 
         // A node has given up if it exits again after a disk error that is over, and that the system claims to recover
@@ -37,15 +40,15 @@ impl Judge {
         let is_member = self.ledger.members.has(node);
         let state = self.ledger.nodes.get_mut(node);
         // `may_stop` still holds after such an error, but `is_excused` ends with the first start after it.
-        let gives_up = !by_kill && may_stop && is_member && !state.is_excused() && !state.has_lost_daemon;
-        let cause = if by_kill || may_stop { ExitCause::Kill } else { ExitCause::Itself };
+        let gives_up = !is_caused_by_kill && may_stop && is_member && !state.is_excused() && !state.has_lost_daemon;
+        let cause = if is_caused_by_kill || may_stop { ExitCause::Kill } else { ExitCause::Itself };
         state.gave_up = gives_up.then(|| (self.last, status.to_owned()));
         state.is_terminating = false;
         self.ledger.record_exit(node, if gives_up { ExitCause::Itself } else { cause });
-        self.ledger.faults.exited(names.name(node), self.position());
+        self.ledger.faults.exited(names.name(node), self.read_position());
 
         // If deliveries of the node still wait for their broadcasts to be read, the exit queues up behind them.
-        if self.hold_back.holds(node) {
+        if self.hold_back.has_waiting_lines(node) {
             self.hold_back.push(node, WaitingLine::Exit);
         } else {
             self.ledger.finish_incarnation(node);
@@ -64,7 +67,7 @@ impl Judge {
         let daemon = shortened(value["process"].as_str().unwrap_or("a process"));
         let status = shortened(value["status"].as_str().unwrap_or("status unknown"));
         if let Some(line) = value["crash"].as_str()
-            && !self.excuses_lines(node, &daemon)
+            && !self.excuses_forbidden_lines(node, &daemon)
         {
             let what = format!("crashed ({daemon}: {status}): {}", quoted(line));
             self.report(node, ReportContent::Misbehaved(Misbehaviour::Crash, what));
@@ -85,7 +88,7 @@ impl Judge {
         let daemon = shortened(value["process"].as_str().unwrap_or("a process"));
         let status = shortened(value["status"].as_str().unwrap_or("status unknown"));
         let mut what =
-            crashed(Some(&daemon), &status).unwrap_or_else(|| format!("could not restart ({daemon}: {status})"));
+            describe_crash(Some(&daemon), &status).unwrap_or_else(|| format!("could not restart ({daemon}: {status})"));
         if let Some(case) = value["case"].as_str() {
             what += &format!(" in {}", quoted(case));
         }
@@ -94,14 +97,14 @@ impl Judge {
             None if value["after"] == "fault" => what += " after a fault had killed it",
             None => {}
         }
-        if !self.excuses_lines(node, &daemon) {
+        if !self.excuses_forbidden_lines(node, &daemon) {
             self.report(node, ReportContent::Misbehaved(Misbehaviour::Crash, what));
         }
     }
 
     /// Describes the crash of a node that was allowed to exit, but not to crash.
-    fn crash(&mut self, node: Node, daemon: Option<&str>, status: &str) -> Option<String> {
-        let crashed = crashed(daemon, status)?;
+    fn unexcused_crash(&mut self, node: Node, daemon: Option<&str>, status: &str) -> Option<String> {
+        let description = describe_crash(daemon, status)?;
         let is_member = self.ledger.members.has(node);
         let state = self.ledger.nodes.get_mut(node);
         // A disk fault excuses the crash. A member with all its daemons may not exit at all, which `exit` reports.
@@ -118,14 +121,14 @@ impl Judge {
         } else {
             return None;
         };
-        Some(format!("{crashed} {when}"))
+        Some(format!("{description} {when}"))
     }
 
     /// Describes an exit, if it is a memory error that the node's I/O error does not excuse.
     fn memory_error(&self, node: Node, daemon: Option<&str>, status: &str, value: &Value) -> Option<String> {
         let fault = self.io_error_without_excuse(node)?;
         if is_segmentation_fault(status) {
-            return Some(format!("{} after {fault}", crashed(daemon, status)?));
+            return Some(format!("{} after {fault}", describe_crash(daemon, status)?));
         }
         let daemon = daemon.map_or(String::new(), |daemon| format!("{daemon}: "));
         Some(format!("crashed ({daemon}{status}) after {fault}: {}", quoted(value["memory_error"].as_str()?)))
@@ -168,16 +171,22 @@ impl Judge {
         let is_impaired = state.disk_fault.is_some();
         for (daemon, status) in value["statuses"].as_object().into_iter().flatten() {
             let status = status.as_str().unwrap_or_default();
-            let counts = !is_impaired || is_segmentation_fault(status) && self.io_error_without_excuse(node).is_some();
-            if counts && let Some(crashed) = crashed(Some(&shortened(daemon)), status) {
-                self.report(node, ReportContent::Misbehaved(Misbehaviour::Crash, format!("{crashed} after SIGTERM")));
+
+            // A disk fault excuses any crash, except a memory error in a system that claims to have none.
+            let is_inexcusable =
+                !is_impaired || is_segmentation_fault(status) && self.io_error_without_excuse(node).is_some();
+            if is_inexcusable && let Some(description) = describe_crash(Some(&shortened(daemon)), status) {
+                self.report(
+                    node,
+                    ReportContent::Misbehaved(Misbehaviour::Crash, format!("{description} after SIGTERM")),
+                );
             }
         }
     }
 
     /// The report for a forbidden line of a log, unless a fault excuses that line.
     pub(super) fn forbidden_line(&mut self, node: Node, value: &Value) -> Option<ReportContent> {
-        let lines = value["lines"].as_array()?.iter().filter_map(Value::as_str).take(LINES).map(quoted);
+        let lines = value["lines"].as_array()?.iter().filter_map(Value::as_str).take(MAX_QUOTED_LINES).map(quoted);
         let lines = Vec::from_iter(lines);
         let first_line = value["lines"][0].as_str().unwrap_or_default().to_owned();
         let daemon = shortened(value["process"].as_str().unwrap_or("a process"));
@@ -189,8 +198,9 @@ impl Judge {
             return Some(ReportContent::Logged(what, lines, first_line));
         }
 
+        // A joining node may crash once, but not again.
         let is_joining = members.is_changing(node) && !members.has_left(node);
-        if is_joining && value["crash"] == true && !self.is_disturbed(node, &daemon) {
+        if is_joining && value["crash"] == true && !self.has_reason_to_exit(node, &daemon) {
             let what = format!("crashed ({daemon}) again while it was joining: {}", lines.first()?);
             return self.crashes_again(node).then_some(ReportContent::Misbehaved(Misbehaviour::Crash, what));
         }
@@ -198,7 +208,7 @@ impl Judge {
         // A reason to exit is no reason for a memory error, in a log as in a status.
         let is_memory_error =
             value["memory_error"] == true && !is_joining && self.ledger.nodes.get(node).disk_fault.is_none();
-        if !is_memory_error && self.excuses_lines(node, &daemon) {
+        if !is_memory_error && self.excuses_forbidden_lines(node, &daemon) {
             return None;
         }
 
@@ -209,12 +219,12 @@ impl Judge {
     }
 
     /// Whether forbidden lines in this daemon's log are tolerated now.
-    fn excuses_lines(&self, node: Node, daemon: &str) -> bool {
-        !self.ledger.members.has(node) || self.is_disturbed(node, daemon)
+    fn excuses_forbidden_lines(&self, node: Node, daemon: &str) -> bool {
+        !self.ledger.members.has(node) || self.has_reason_to_exit(node, daemon)
     }
 
     /// Whether a fault gives this daemon a reason to end. Its own kill gives it none: it has to recover from that.
-    fn is_disturbed(&self, node: Node, daemon: &str) -> bool {
+    fn has_reason_to_exit(&self, node: Node, daemon: &str) -> bool {
         let state = self.ledger.nodes.get(node);
         let lacks_other_daemon = self.ledger.faults.in_force().any(|fault| {
             fault.kind == FaultKind::KillProcess
@@ -226,7 +236,7 @@ impl Judge {
 }
 
 /// `crashed (store: code 134, SIGABRT)`, if this status shows a crash.
-fn crashed(daemon: Option<&str>, status: &str) -> Option<String> {
+fn describe_crash(daemon: Option<&str>, status: &str) -> Option<String> {
     let signal = crash_signal(status)?;
     let daemon = daemon.map_or(String::new(), |daemon| format!("{daemon}: "));
     Some(format!("crashed ({daemon}{status}, {signal})"))

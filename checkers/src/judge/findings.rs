@@ -14,8 +14,8 @@ use super::coverage::shortfall;
 use super::custom_checker::CustomChecker;
 use super::down_nodes::down_nodes;
 use super::evidence::Evidence;
-use super::outcome::{Conclusion, Judged, conclude, judged};
-use super::{Close, Judge, demands};
+use super::outcome::{Conclusion, JudgedProperty, conclude, judge_property};
+use super::{Judge, RunEnd, demands};
 use crate::census::Census;
 use crate::isolation;
 use crate::latencies::statistics;
@@ -30,7 +30,7 @@ use crate::op::{Event, Names, Node, Op, Process};
 use crate::outage::Outage;
 use crate::proof::{CitedOpSearch, Proof};
 use crate::properties::recovers;
-use crate::property::Ending;
+use crate::property::HistoryEnd;
 use crate::reason::Reason;
 use crate::steps::{DownNodes, OrderForm, TypedVerdict};
 use crate::table::{CHECKERS, PropertyKind};
@@ -40,11 +40,13 @@ use crate::verdict::{Counts, FORMAT, Standing, Verdict, with_disk};
 pub struct Findings {
     /// The verdict, without witnesses.
     verdict: Verdict,
+    /// Why the run is inconclusive, or has nothing to judge.
     reasons: Vec<Reason>,
     /// The proofs of all properties, in the order of the table.
     proofs: Vec<Proof>,
-    /// The property of the verdict that each proof belongs to.
-    owners: Vec<usize>,
+    /// For each proof, the index of its property in the verdict.
+    property_indexes: Vec<usize>,
+    /// All faults of the run, from which each witness picks its suspects.
     faults: Vec<RecordedFault>,
     /// How many nemesis ops had an effect, by class and name.
     effects: BTreeMap<(String, String), u64>,
@@ -56,12 +58,19 @@ pub struct Findings {
     members_so_far: Members,
     /// The kind of violation that the user's custom checker found. Its proof is the first.
     custom_shape: Option<String>,
+    /// When no node answered; `None` unless this is a real system.
     outages: Option<Vec<Outage>>,
+    /// The nodes that stayed down, and the violations that this alone explains.
     down: DownNodes,
+    /// Why the user's custom checker failed, if it did.
     checker_error: Option<String>,
+    /// Which variant of FIFO and causal order was checked.
     order_form: OrderForm,
+    /// How many messages each group had.
     groups: Vec<GroupCount>,
+    /// The gaps that violate strict FIFO order.
     gaps: Gaps,
+    /// What the demand still waits for, if the history ends in the middle of it.
     owed: Option<Owed>,
 }
 
@@ -91,13 +100,14 @@ impl Findings {
 
     /// The verdict, together with the structured data behind its sentences.
     pub(crate) fn into_typed(mut self, names: &Names) -> TypedVerdict {
+        // Each proof becomes a witness in words, and a list of steps from which diagrams are drawn.
         let mut verdict = self.verdict;
         let mut steps = Vec::new();
         let names = self.members.with_successors(names);
-        for (proof, owner) in self.proofs.into_iter().zip(self.owners) {
+        for (proof, property_index) in self.proofs.into_iter().zip(self.property_indexes) {
             let (mut witness, typed) = proof.into_witness(&self.faults, &self.members, &names);
             witness.shape = self.custom_shape.take().unwrap_or(witness.shape);
-            verdict.properties[owner].witnesses.push(witness);
+            verdict.properties[property_index].witnesses.push(witness);
             steps.push(typed);
         }
         TypedVerdict {
@@ -119,7 +129,7 @@ impl Findings {
 }
 
 /// Replaces the outcome by "nothing to judge" if the system never started or was set up wrongly. A violation stands.
-fn with_set_up(conclusion: Conclusion, ledger: &Ledger) -> Conclusion {
+fn override_if_set_up_failed(conclusion: Conclusion, ledger: &Ledger) -> Conclusion {
     if matches!(conclusion, Conclusion::Violation) {
         return conclusion;
     }
@@ -139,7 +149,12 @@ fn with_set_up(conclusion: Conclusion, ledger: &Ledger) -> Conclusion {
 }
 
 /// The outcome of the run, given the verdicts on all properties and the `reasons` that make it inconclusive anyway.
-fn conclude_run(judge: &Judge, judged: &[Judged], mut reasons: Vec<Reason>, evidence: &Evidence<'_>) -> Conclusion {
+fn conclude_run(
+    judge: &Judge,
+    judged: &[JudgedProperty],
+    mut reasons: Vec<Reason>,
+    evidence: &Evidence<'_>,
+) -> Conclusion {
     // Recovery can only be expected if the system was given time to settle.
     if evidence.end.settle_us.is_some() {
         reasons.extend(judged.iter().find_map(unrecovered));
@@ -147,19 +162,19 @@ fn conclude_run(judge: &Judge, judged: &[Judged], mut reasons: Vec<Reason>, evid
     match conclude(judged, &judge.counts, reasons.clone(), judge.is_temblor_run, evidence) {
         // The harness ended the run, on a busy host or at a limit of its own, so the lack of events proves nothing.
         Conclusion::Nothing(_) if judge.was_ended_by_harness => Conclusion::Inconclusive(reasons),
-        conclusion => with_set_up(conclusion, &judge.ledger),
+        conclusion => override_if_set_up_failed(conclusion, &judge.ledger),
     }
 }
 
 /// Moves all proofs into one list. The second list has the index in `judged` that each came from.
-fn extract_proofs(judged: &mut [Judged]) -> (Vec<Proof>, Vec<usize>) {
+fn extract_proofs(judged: &mut [JudgedProperty]) -> (Vec<Proof>, Vec<usize>) {
     let mut proofs = Vec::new();
-    let mut owners = Vec::new();
+    let mut property_indexes = Vec::new();
     for (index, property) in judged.iter_mut().enumerate() {
         proofs.append(&mut property.proofs);
-        owners.resize(proofs.len(), index);
+        property_indexes.resize(proofs.len(), index);
     }
-    (proofs, owners)
+    (proofs, property_indexes)
 }
 
 impl Judge {
@@ -173,14 +188,15 @@ impl Judge {
         }
     }
 
-    /// Calls `decide` with all that is known at the end of the file.
+    /// Calls `decide` with all that is known at the end of the file. It takes a closure because the evidence borrows
+    /// temporaries.
     pub(super) fn with_evidence<T>(
         &self,
         processes: &[Node],
         names: &Names,
         decide: impl FnOnce(&Evidence<'_>) -> T,
     ) -> T {
-        let end = Ending {
+        let end = HistoryEnd {
             ledger: &self.ledger,
             orders: &self.orders,
             // An empty cache for the analysis of transactions, which the checkers of the isolation levels share.
@@ -190,9 +206,9 @@ impl Judge {
             group: &replicas(&self.ledger.members, processes),
             censuses: &Census::of_roles(&self.ledger, processes),
             last: self.last,
-            close: self.close.as_ref().unwrap_or(&Close::CutShort),
+            close: self.close.as_ref().unwrap_or(&RunEnd::CutShort),
             deliveries: self.counts.deliveries,
-            open_requests: self.counts.invoked.saturating_sub(self.completed),
+            open_requests: self.counts.invoked.saturating_sub(self.completed_requests),
             requests: self.requests,
             availability_ppm: self.availability_ppm,
             promises: &self.promises,
@@ -205,7 +221,7 @@ impl Judge {
 
 /// Collects the finding of every checker, and derives the verdict from them.
 pub(super) fn collect(mut judge: Judge, processes: &[Node], names: &Names) -> Findings {
-    let reasons = reasons(&judge, processes);
+    let reasons = reasons_for_inconclusive(&judge, processes);
     let checkers = judge.checkers.take_all();
     let custom_checker = judge.custom_checker.take();
     let custom_shape = custom_checker.as_ref().and_then(CustomChecker::shape);
@@ -221,7 +237,13 @@ pub(super) fn collect(mut judge: Judge, processes: &[Node], names: &Names) -> Fi
         let mut all = Vec::new();
         if let Some(custom) = custom_checker {
             let name = custom.checker.property.clone();
-            all.push(judged(&name, PropertyKind::Safety, custom.finish(evidence.end), evidence.header, evidence.end));
+            all.push(judge_property(
+                &name,
+                PropertyKind::Safety,
+                custom.finish(evidence.end),
+                evidence.header,
+                evidence.end,
+            ));
         }
         for (checker, state) in CHECKERS.iter().zip(checkers) {
             all.push(group_findings.finish_and_judge(checker, state, evidence));
@@ -232,14 +254,16 @@ pub(super) fn collect(mut judge: Judge, processes: &[Node], names: &Names) -> Fi
         (all, conclusion, owed)
     });
     let (outcome, reasons) = conclusion.into_parts();
+
     let gaps = judged.iter().find(|judged| judged.gaps.count > 0).map(|judged| judged.gaps).unwrap_or_default();
-    // One assumed message stands for a whole gap, so its size is unknown.
+    // If the sends are only inferred from delivered sequence numbers, one assumed message stands for a whole gap, so
+    // the sizes of the gaps are unknown.
     let gaps = if judge.ledger.logs.summary.assumes_numbers { Gaps::default() } else { gaps };
-    let checker_error = judged.iter().find_map(Judged::checker_error);
+    let checker_error = judged.iter().find_map(JudgedProperty::checker_error);
 
     // Classify the system by the isolation levels that held, or else by the kinds of broadcast, if it delivered any.
     let classification = if judge.counts.deliveries == 0 { Vec::new() } else { classification(&judged) };
-    let (proofs, owners) = extract_proofs(&mut judged);
+    let (proofs, property_indexes) = extract_proofs(&mut judged);
     let properties: Vec<_> = judged.into_iter().map(|property| property.verdict).collect();
     let levels = isolation::classification(&properties);
     let classification = if levels.is_empty() { classification } else { levels };
@@ -260,7 +284,7 @@ pub(super) fn collect(mut judge: Judge, processes: &[Node], names: &Names) -> Fi
     let verdict = Verdict { format: FORMAT, system, outcome, classification, properties, counts, statistics };
     let effects = ledger.faults.effects.ops.clone();
     // The search has to go as far as the longest wait of a delivery for its broadcast.
-    let search = CitedOpSearch::of(&proofs, hold_back.longest);
+    let search = CitedOpSearch::of(&proofs, hold_back.longest_wait);
     let faults = ledger.faults.into_all();
     let members = ledger.members;
     let outages = ledger.guarantees.map(|_| ledger.outages.attributed(&faults, names));
@@ -268,7 +292,7 @@ pub(super) fn collect(mut judge: Judge, processes: &[Node], names: &Names) -> Fi
         verdict,
         reasons,
         proofs,
-        owners,
+        property_indexes,
         faults,
         effects,
         search,
@@ -292,7 +316,7 @@ fn replicas(members: &Members, processes: &[Node]) -> Vec<Node> {
 
 /// Makes a run inconclusive if the system did not recover, even if it never promised to: it has not shown what the
 /// faults did to it.
-fn unrecovered(Judged { verdict, proofs, .. }: &Judged) -> Option<Reason> {
+fn unrecovered(JudgedProperty { verdict, proofs, .. }: &JudgedProperty) -> Option<Reason> {
     if verdict.property != recovers::NAME || verdict.standing == Standing::Promised {
         return None;
     }
@@ -301,7 +325,7 @@ fn unrecovered(Judged { verdict, proofs, .. }: &Judged) -> Option<Reason> {
 }
 
 /// A hint to add the closing `drained` line, for a history that temblor did not record itself.
-fn missing_line(judge: &Judge) -> Option<String> {
+fn drained_line_hint(judge: &Judge) -> Option<String> {
     // temblor writes a checksum into the headers of its own histories.
     let is_own = judge.header.as_ref().is_some_and(|header| header.checksum.is_some());
     let line = format!(
@@ -312,10 +336,10 @@ fn missing_line(judge: &Judge) -> Option<String> {
 }
 
 /// The reasons why the run is inconclusive, whatever the checkers found.
-fn reasons(judge: &Judge, processes: &[Node]) -> Vec<Reason> {
+fn reasons_for_inconclusive(judge: &Judge, processes: &[Node]) -> Vec<Reason> {
     let mut reasons = Vec::from_iter(judge.before_return.reason());
     if judge.counts.cut_short {
-        let why = format!("the history is cut short{}", missing_line(judge).unwrap_or_default());
+        let why = format!("the history is cut short{}", drained_line_hint(judge).unwrap_or_default());
         reasons.push(Reason::CutShort { why });
     }
     if let Some(cause) = &judge.interrupted {
@@ -344,8 +368,8 @@ fn reasons(judge: &Judge, processes: &[Node]) -> Vec<Reason> {
     // Enough requests must have been answered, with two exceptions: an election serves no clients, and consensus on a
     // single value refuses all proposals but one.
     let promises = |name: &str| judge.header.as_ref().is_some_and(|header| header.promises.contains_key(name));
-    let refuses = promises("termination") || promises("eventual-leadership") && judge.counts.acknowledged == 0;
-    if judge.is_temblor_run && !refuses {
+    let may_refuse_all = promises("termination") || promises("eventual-leadership") && judge.counts.acknowledged == 0;
+    if judge.is_temblor_run && !may_refuse_all {
         reasons.extend(shortfall(&judge.ledger, judge.header.as_ref()));
     }
     reasons

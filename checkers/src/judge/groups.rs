@@ -23,15 +23,14 @@ use self::projection::Projection;
 pub(super) use self::recording::Recording;
 use self::silences::Silences;
 use super::evidence::Evidence;
-use super::finish::{finding_of, judge_finding};
-use super::outcome::Judged;
+use super::finish::{finish_checker, judge_finding};
+use super::outcome::JudgedProperty;
 use super::{Judge, demands};
 use crate::messaging::{Group, GroupCount, Messaging, Subscriptions};
 use crate::op::{Names, Node, Op};
 use crate::proof::Proof;
 use crate::property::{Finding, Note, Property, Severity};
 use crate::table::Checker;
-use crate::tally::Tally;
 use crate::text::quoted;
 
 /// The findings that don't come from the checkers of the whole history.
@@ -41,6 +40,7 @@ pub(super) struct GroupFindings {
     merged: BTreeMap<&'static str, Merged>,
     /// The findings about fault-free periods, damaged payloads and misrouted messages.
     extra: BTreeMap<&'static str, Finding>,
+    /// How many messages each group had.
     pub counts: Vec<GroupCount>,
 }
 
@@ -74,19 +74,28 @@ impl Judge {
 
     /// Judges each group, once the history has ended.
     pub(super) fn judge_groups(&mut self, processes: &[Node], names: &Names) -> GroupFindings {
+        // Start with the findings that don't depend on groups.
         let extra =
             self.with_evidence(processes, names, |evidence| demands::judge(evidence, self.recording.as_deref()));
         let mut findings = GroupFindings { extra, ..GroupFindings::default() };
-        findings.extra.extend(std::mem::take(&mut self.damaged).finish(names).map(|finding| ("no-creation", finding)));
-        let Some(recording) = self.recording.take().filter(|_| !self.limits.has_overflowed) else { return findings };
-        let messaging = self.ledger.guarantees.as_ref().map(|of| of.messaging.clone()).unwrap_or_default();
+        findings
+            .extra
+            .extend(std::mem::take(&mut self.damaged_deliveries).finish(names).map(|finding| ("no-creation", finding)));
 
+        let Some(recording) = self.recording.take().filter(|_| !self.limits.has_dropped_deliveries) else {
+            return findings;
+        };
+        let messaging =
+            self.ledger.guarantees.as_ref().map(|guarantees| guarantees.messaging.clone()).unwrap_or_default();
+
+        // A node whose filters match no group has nothing to deliver, so its silence is no sign of a problem.
         for (name, filters) in &messaging.subscribes {
             if filters.iter().all(|filter| recording.matching(filter, messaging.wildcards).next().is_none()) {
                 self.ledger.idle_subscribers.extend(names.find(name));
             }
         }
 
+        // Check the deliveries that name another group than their broadcast did.
         let rerouted = recording.rerouted();
         findings.counts = recording.counts();
         if !rerouted.is_empty() {
@@ -95,6 +104,7 @@ impl Judge {
         let filters = SessionFilters::new(&recording, &rerouted, messaging.wildcards);
         let rerouted_to = BTreeSet::from_iter(rerouted.iter().map(|delivery| (delivery.from, delivery.node)));
 
+        // Replay each group to a judge of its own. The messages without a group form one more, which has no name.
         let mut possible_repeats = 0;
         let mut silences = Silences::default();
         let mut ungrouped = Silences::default();
@@ -130,11 +140,11 @@ impl Judge {
 
         // Messages without a group are only for the nodes that subscribe to all. Receiving them excuses no silence in
         // the groups.
-        let in_groups = silences.deafness(names);
+        let deafness_in_groups = silences.deafness(names);
         ungrouped.by_receiver.retain(|node, _| !messaging.subscribes.contains_key(names.name(*node)));
         silences.merge(ungrouped);
-        if let Some(deafness) = in_groups.or_else(|| silences.deafness(names)) {
-            findings.add("fifo-order", Finding::of_safety(Tally::new(), 0).unknown_if_held(Some(deafness)));
+        if let Some(deafness) = deafness_in_groups.or_else(|| silences.deafness(names)) {
+            findings.add("fifo-order", Finding::empty().unknown_if_held(Some(deafness)));
         }
         self.ledger.logs.lost.possible_repeats = possible_repeats;
         findings.with_naming_mistakes(&recording, &messaging, &filters)
@@ -143,12 +153,17 @@ impl Judge {
 
 impl GroupFindings {
     /// Judges a property by its groups, or else by `state`, which has seen the whole history.
-    pub fn finish_and_judge(&mut self, checker: &Checker, state: Box<dyn Property>, evidence: &Evidence<'_>) -> Judged {
+    pub fn finish_and_judge(
+        &mut self,
+        checker: &Checker,
+        state: Box<dyn Property>,
+        evidence: &Evidence<'_>,
+    ) -> JudgedProperty {
         let mut finding = match self.merged.remove(checker.name) {
             Some(Merged { finding, groups_with_notes }) => finding
                 .with_notes([(groups_with_notes > 1)
                     .then(|| format!("other groups with such remarks: {}", groups_with_notes - 1))]),
-            None => finding_of(checker, state, evidence.end),
+            None => finish_checker(checker, state, evidence.end),
         };
 
         // A message that never arrived was overdue too, and must not count twice.
@@ -162,34 +177,39 @@ impl GroupFindings {
 
     /// Adds the signs that the user has named the groups wrongly.
     fn with_naming_mistakes(self, recording: &Recording, messaging: &Messaging, filters: &SessionFilters<'_>) -> Self {
-        let conflict = recording.conflict.map(|index| {
+        let conflicting_broadcast = recording.conflicting_broadcast.map(|index| {
             format!("line {} broadcasts a message to a second group (give each message a unique id)", index + 1)
         });
         let unused = UnusedFilter::find(recording, messaging);
         let has_sessions = messaging.subscriptions == Subscriptions::FromNow;
 
+        // A message in two groups makes every result unknown. A filter that matches nothing only weakens the properties
+        // that require deliveries.
         let each = self.merged.into_iter().map(|(property, Merged { finding, groups_with_notes })| {
-            let mut finding = finding.unknown_if_violated(conflict.clone()).unknown_if_held(conflict.clone());
-            let is_of_sessions = has_sessions && property == "fifo-order";
+            let mut finding = finding
+                .unknown_if_violated(conflicting_broadcast.clone())
+                .unknown_if_held(conflicting_broadcast.clone());
+            let is_session_order = has_sessions && property == "fifo-order";
             if let Some(unused) =
-                unused.as_ref().filter(|_| is_of_sessions || demands::OF_DELIVERIES.contains(&property))
+                unused.as_ref().filter(|_| is_session_order || demands::DELIVERY_PROPERTIES.contains(&property))
             {
                 finding = unused.qualify(finding);
             }
-            if is_of_sessions {
-                finding = finding.unproven_if_held(filters.mistake());
+            if is_session_order {
+                finding = finding.unproven_if_held(filters.describe_mistake());
             }
             (property, Merged { finding, groups_with_notes })
         });
         Self { merged: each.collect(), ..self }
     }
 
+    /// Merges one group's finding into those of the earlier groups.
     fn add(&mut self, property: &'static str, finding: Finding) {
         let groups_with_notes = u64::from(finding.note.is_some() || finding.unproven.is_some());
         let merged = match self.merged.remove(property) {
-            Some(known) => Merged {
-                finding: known.finding.worst(finding),
-                groups_with_notes: known.groups_with_notes + groups_with_notes,
+            Some(earlier) => Merged {
+                finding: earlier.finding.worst(finding),
+                groups_with_notes: earlier.groups_with_notes + groups_with_notes,
             },
             None => Merged { finding, groups_with_notes },
         };

@@ -18,10 +18,11 @@ use crate::ledger::messages::{Id, MessageFlag};
 use crate::op::{Message, Node};
 use crate::property::SpuriousDelivery;
 
-/// How many lines can wait; they take a gigabyte.
+/// How many lines may wait in all queues together. That many take about a gigabyte.
 pub const WAITING_MAX: usize = if cfg!(test) { 100 } else { 1 << 25 };
 
-/// An installed snapshot. It covers the node's deliveries up to a position.
+/// An installed snapshot. It stands for the node's deliveries up to a position, and waits until other nodes have
+/// reported the messages at those positions.
 #[derive(Clone, Copy, Debug)]
 pub struct Snapshot {
     /// The first position that the node had not reported.
@@ -32,13 +33,13 @@ pub struct Snapshot {
     pub hash: Option<u64>,
     /// The line that reports it.
     pub at: Moment,
-    /// For every position before this one, some node has reported a message.
+    /// Where the search for those reports resumes. Some node has reported a message for every earlier position.
     pub first_unchecked: u64,
 }
 
-/// A report of a position that a snapshot of an earlier incarnation covers.
+/// A delivery at a position that the node had skipped by installing a snapshot, and reports after all since a restart.
 #[derive(Clone, Copy, Debug)]
-pub struct Covered {
+pub struct CoveredDelivery {
     /// The position.
     pub position: u64,
     /// The message that the node reports there.
@@ -56,10 +57,11 @@ pub enum WaitingLine {
     Broadcast(Id),
     /// A snapshot that replaces deliveries.
     Snapshot(Box<Snapshot>),
-    /// A delivery that a snapshot already covered.
-    Covered(Box<Covered>),
-    /// The node's reports about its replicated log, up to this count. They wait for the end of the history.
-    Applied(usize),
+    /// A delivery that an earlier snapshot of the node already included.
+    CoveredBySnapshot(Box<CoveredDelivery>),
+    /// The node's reports of applied log entries, up to this index in its list in `ledger.applied`. They become
+    /// deliveries only at the end of the history, when the logs of all nodes can be compared.
+    AppliedEntries(usize),
     /// The node's log may have lost deliveries here. Which ones is only known at the end of the history.
     LostLines,
     /// An incarnation ends.
@@ -71,16 +73,18 @@ pub enum WaitingLine {
 /// One queue per node.
 #[derive(Default)]
 pub struct HoldBack {
+    /// By node index.
     queues: Vec<VecDeque<WaitingLine>>,
+    /// The total length of all queues.
     waiting: usize,
     /// The longest wait of a delivery so far, in lines.
-    pub longest: u64,
+    pub longest_wait: u64,
 }
 
 impl HoldBack {
     /// Whether a line of this node waits, so that its next line must wait too.
     #[inline]
-    pub fn holds(&self, node: Node) -> bool {
+    pub fn has_waiting_lines(&self, node: Node) -> bool {
         self.waiting > 0 && self.queues.get(node.at()).is_some_and(|queue| !queue.is_empty())
     }
 
@@ -93,11 +97,11 @@ impl HoldBack {
         self.queues[node.at()].push_back(line);
     }
 
-    /// Queues a node's reports about its replicated log, up to this count.
+    /// Queues a node's reports of applied entries, of which it has now made `reports`. Consecutive ones share a line.
     pub fn push_applied(&mut self, node: Node, reports: usize) {
         match self.queues.get_mut(node.at()).and_then(VecDeque::back_mut) {
-            Some(WaitingLine::Applied(until)) => *until = reports,
-            _ => self.push(node, WaitingLine::Applied(reports)),
+            Some(WaitingLine::AppliedEntries(until)) => *until = reports,
+            _ => self.push(node, WaitingLine::AppliedEntries(reports)),
         }
     }
 
@@ -109,7 +113,7 @@ impl HoldBack {
     }
 
     /// Adds lines to the front of the queue.
-    pub fn put_first(&mut self, node: Node, lines: Vec<WaitingLine>) {
+    pub fn push_front(&mut self, node: Node, lines: Vec<WaitingLine>) {
         self.waiting += lines.len();
         lines.into_iter().rev().for_each(|line| self.queues[node.at()].push_front(line));
     }
@@ -151,9 +155,11 @@ impl HoldBack {
     }
 }
 
+// These methods move lines between the queues and the checkers. The judge calls `hold_delivery` for a delivery that is
+// early, `release_waiting_for` when a message's position becomes known, and `release_all` at the end.
 impl Judge {
-    /// Holds a delivery back.
-    pub(super) fn hold(&mut self, node: Node, message: Message) {
+    /// Queues a delivery whose broadcast has not reached the checkers yet, or whose node has other waiting lines.
+    pub(super) fn hold_delivery(&mut self, node: Node, message: Message) {
         self.hold_back.push(node, WaitingLine::Delivery(message, self.last));
         if self.hold_back.waiting > WAITING_MAX {
             self.shed_waiting_lines();
@@ -166,89 +172,96 @@ impl Judge {
         // Usually the lines wait for senders that report no broadcasts at all.
         self.ledger.classify_silent_senders();
         self.hold_back.nodes().into_iter().for_each(|node| self.release_node(node));
+
+        // If that freed too little, give up on checking messages.
         if self.hold_back.waiting > WAITING_MAX / 2 {
-            self.hold_back = HoldBack { longest: self.hold_back.longest, ..HoldBack::default() };
-            self.limits.has_overflowed = true;
+            self.hold_back = HoldBack { longest_wait: self.hold_back.longest_wait, ..HoldBack::default() };
+            self.limits.has_dropped_deliveries = true;
         }
     }
 
     /// Releases the lines that waited for a request, a send or a broadcast of this message.
     #[inline]
-    pub(super) fn release(&mut self, message: Message) {
+    pub(super) fn release_waiting_for(&mut self, message: Message) {
         if self.hold_back.waiting > 0 {
-            self.release_waiting(message);
+            self.release_transitively(message);
         }
     }
 
-    fn release_waiting(&mut self, message: Message) {
+    /// Releases the nodes that wait for this message. Their queues may hold broadcasts, which release further nodes.
+    fn release_transitively(&mut self, message: Message) {
         let mut next = Some(message);
-        let mut released = Vec::new();
+        let mut released_broadcasts = Vec::new();
         while let Some(message) = next {
             for node in (0..self.hold_back.queues.len() as u16).map(Node) {
                 if self.hold_back.awaits(node, message) {
-                    self.release_from(node, &mut released);
+                    self.release_ready_lines(node, &mut released_broadcasts);
                 }
             }
-            next = released.pop();
+            next = released_broadcasts.pop();
         }
     }
 
     /// Releases the waiting lines of a node up to the first delivery that must keep waiting.
     /// Adds the released broadcasts to `released`.
-    pub(super) fn release_from(&mut self, node: Node, released: &mut Vec<Message>) {
+    pub(super) fn release_ready_lines(&mut self, node: Node, released_broadcasts: &mut Vec<Message>) {
         while let Some(line) = self.hold_back.first(node) {
-            let id = self.message_of(&line);
+            let id = self.message_id(&line);
             let waits = match line {
                 WaitingLine::Delivery(..) => !id.is_some_and(|id| self.ledger.has_final_position(id)),
                 WaitingLine::Snapshot(_) => !self.is_snapshot_known(node),
-                WaitingLine::Applied(_) | WaitingLine::LostLines => true,
+                WaitingLine::AppliedEntries(_) | WaitingLine::LostLines => true,
                 _ => false,
             };
             if waits {
                 return;
             }
             if let WaitingLine::Broadcast(id) = line {
-                released.push(self.ledger.messages.get(id).number);
+                released_broadcasts.push(self.ledger.messages.get(id).number);
             }
-            self.pass_on(node, line, id);
+            self.handle_first_line(node, line, id);
         }
     }
 
     /// Releases all waiting lines at the end of the file. The judge of a group passes the ledger of the whole history.
     pub(super) fn release_all(&mut self, full_ledger: Option<&Ledger>) {
+        // Resolve all that had to wait for the end: applied entries, senders that report no broadcasts, and lost lines.
         self.compare_applied();
         self.ledger.classify_silent_senders();
         if self.ledger.logs.has_deliveries {
             self.close_logs(full_ledger);
         }
+
+        // Empty the queues in rounds. A delivery now waits only if its broadcast is in a queue too.
         while let Some(first) = self.hold_back.nodes().first().copied() {
-            let mut moved = false;
+            let mut has_progressed = false;
             for node in self.hold_back.nodes() {
                 while let Some(line) = self.hold_back.first(node) {
-                    let id = self.message_of(&line);
+                    let id = self.message_id(&line);
                     if matches!(line, WaitingLine::Delivery(..)) && id.is_some_and(|id| self.is_broadcast_waiting(id)) {
                         break;
                     }
-                    self.pass_on(node, line, id);
-                    moved = true;
+                    self.handle_first_line(node, line, id);
+                    has_progressed = true;
                 }
             }
             // Nodes that wait for each other in a cycle must have reported something false. Release the first of them.
-            if !moved && let Some(line) = self.hold_back.first(first) {
-                let id = self.message_of(&line);
-                self.ledger.circular = true;
-                self.pass_on(first, line, id);
+            if !has_progressed && let Some(line) = self.hold_back.first(first) {
+                let id = self.message_id(&line);
+                self.ledger.has_circular_reports = true;
+                self.handle_first_line(first, line, id);
             }
         }
     }
 
-    /// Whether the broadcast of a message is waiting.
+    /// Whether the broadcast of a message has been read, but is still in a queue.
     fn is_broadcast_waiting(&self, id: Id) -> bool {
         let entry = self.ledger.messages.get(id);
-        entry.is(MessageFlag::Broadcast) && !entry.is(MessageFlag::Judged)
+        entry.is(MessageFlag::Broadcast) && !entry.is(MessageFlag::PositionFinal)
     }
 
-    fn message_of(&mut self, line: &WaitingLine) -> Option<Id> {
+    /// The id of the message that a line delivers or broadcasts, if the ledger knows it.
+    fn message_id(&mut self, line: &WaitingLine) -> Option<Id> {
         match *line {
             WaitingLine::Delivery(message, _) => self.ledger.messages.find(message),
             WaitingLine::Broadcast(id) => Some(id),
@@ -256,21 +269,23 @@ impl Judge {
         }
     }
 
-    /// Removes the first waiting line of a node, and handles it. `id` is that of its message, if known.
-    fn pass_on(&mut self, node: Node, line: WaitingLine, id: Option<Id>) {
+    /// Removes `line` from the front of a node's queue, and processes it. `id` is that of its message, if known.
+    fn handle_first_line(&mut self, node: Node, line: WaitingLine, id: Option<Id>) {
         self.hold_back.pop(node);
         match (line, id) {
             (WaitingLine::Snapshot(snapshot), _) => self.expand_snapshot(node, *snapshot),
-            (WaitingLine::Covered(covered), _) => self.check_covered(node, *covered),
-            (WaitingLine::Applied(_), _) => unreachable!("they have become deliveries"),
+            (WaitingLine::CoveredBySnapshot(covered), _) => self.check_covered_delivery(node, *covered),
+            (WaitingLine::AppliedEntries(_), _) => unreachable!("they have become deliveries"),
             (WaitingLine::LostLines, _) => {}
             (WaitingLine::Exit, _) => self.ledger.finish_incarnation(node),
-            (WaitingLine::Restart, _) => self.restart(node),
-            (WaitingLine::Broadcast(id), _) => self.pass_broadcast(node, id),
+            (WaitingLine::Restart, _) => self.pass_restart_to_checkers(node),
+            (WaitingLine::Broadcast(id), _) => self.pass_broadcast_to_checkers(node, id),
             (WaitingLine::Delivery(_, at), Some(id)) => {
-                self.hold_back.longest = self.hold_back.longest.max(self.last.index.saturating_sub(at.index));
-                self.pass(node, id, at);
+                self.hold_back.longest_wait = self.hold_back.longest_wait.max(self.last.index.saturating_sub(at.index));
+                self.pass_delivery_to_checkers(node, id, at);
             }
+
+            // No broadcast of the message is known. That is spurious, unless its sender is beyond the supported nodes.
             (WaitingLine::Delivery(message, _), None) if self.untracked_messages.contains(&message) => {}
             (WaitingLine::Delivery(message, at), None) => {
                 self.checkers.delivered_spurious(&SpuriousDelivery { node, message, at });

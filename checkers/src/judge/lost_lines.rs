@@ -1,4 +1,4 @@
-//! Decides which events may be among the lines that killed programs had not flushed.
+//! Decides which events may be among the lines that killed programs had not flushed. The results go to `ledger.logs`.
 //!
 //! A `log-cut` op marks a place at which a log may have lost lines. The deliveries after it are held back until the end
 //! of the history. [`Judge::close_logs`] then works out which broadcasts and deliveries the lost lines can hold, so
@@ -38,6 +38,8 @@ impl Judge {
     /// Handles a `log-cut` in the middle of a run. Its `intact` lists the kinds of lines that can't have been lost.
     pub(super) fn record_log_cut(&mut self, node: Node, value: &Value) {
         let intact = Vec::<String>::deserialize(&value["intact"]).unwrap_or_default();
+
+        // `busy` counts the threads that may have handled a message without logging it yet.
         let log = self.ledger.logs.get_mut(node);
         log.last_cut = Some(self.last.index);
         log.busy_threads_at_kill.extend(value["busy"].as_u64().map(|threads| (self.last.index, threads)));
@@ -48,6 +50,7 @@ impl Judge {
             self.report(node, ReportContent::LeaderLogCut);
         }
 
+        // The sender's last broadcasts may be lost, except those that it sends again after its restart.
         if !intact.iter().any(|key| key == BROADCAST) {
             self.ledger.logs.record(node, self.last, EventKind::BroadcastLogCut);
             for distance in Vec::<u32>::deserialize(&value["resent"]).unwrap_or_default() {
@@ -56,6 +59,7 @@ impl Judge {
             self.ledger.record_sender_crash(node);
         }
 
+        // The node's last deliveries may be lost, so its later ones wait until the end shows which.
         if !intact.iter().any(|key| key == DELIVER) {
             self.ledger.logs.get_mut(node).cuts.push(self.last.index);
             self.ledger.logs.record(node, self.last, EventKind::DeliveryLogCut);
@@ -82,12 +86,12 @@ impl Judge {
         }
 
         // The log parser has found messages whose sender or position is unknown.
-        if self.ledger.logs.summary.anonymous {
+        if self.ledger.logs.summary.has_unidentified_messages() {
             self.identify_unlogged(unlogged, full_ledger);
         }
 
-        // Each step below reads what the earlier ones have set: the events, `due`, `backlogs`, `times`, and then
-        // `lost`.
+        // The order matters: sort the events, find the messages that had time to arrive (`due`), then the receivers
+        // that are too far behind, and last what the lost lines can hold.
         self.ledger.logs.close();
         if let Some(full_ledger) = full_ledger {
             return self.close_logs_of_group(full_ledger);
@@ -115,6 +119,8 @@ impl Judge {
         self.ledger.logs.backlogs.absorb(&full_ledger.logs.backlogs);
 
         self.ledger.logs.lost = LostLines::find(&self.ledger, &self.promises_of_each_node());
+
+        // A line can only be lost in this group if it can be lost in the whole history.
         if full_ledger.comparison.is_none() && ids.len() < full_ledger.messages.len() {
             self.ledger.logs.lost.narrow_to(&full_ledger.logs.lost, &ids);
         }
@@ -125,13 +131,18 @@ impl Judge {
         if self.ledger.consumers.groups.is_empty() { self.promises.clone() } else { BTreeMap::new() }
     }
 
-    /// Finds the receivers that lack too many late messages. A run that monitors its logs has a demand instead.
+    /// Finds the receivers that lack more of the messages from after the heal than can be in flight. A run that
+    /// monitors its logs tests this with a demand instead.
     fn find_backlogs(&mut self) {
         if self.ledger.logs.monitor.is_some() {
             return;
         }
-        let must_agree = self.promises.contains_key("agreement") || self.promises.contains_key("uniform-agreement");
-        let find = if must_agree && self.ledger.consumers.groups.is_empty() {
+
+        // Without agreement, or in a consumer group, the receivers share the messages, so their deliveries count
+        // together.
+        let must_all_deliver =
+            self.promises.contains_key("agreement") || self.promises.contains_key("uniform-agreement");
+        let find = if must_all_deliver && self.ledger.consumers.groups.is_empty() {
             Backlogs::of_each_receiver
         } else {
             Backlogs::of_workers
@@ -173,13 +184,13 @@ impl Judge {
         self.ledger.logs.summary.has_invention |= !spurious.is_empty();
     }
 
-    /// Estimates the send times before these unlogged messages have ids. Their deliveries may reveal that a log lags.
+    /// Estimates the send times while these messages have no ids yet. Their deliveries may reveal that a log lags.
     fn send_times_with_unlogged(&self, deliveries: &[(Node, Message, Moment)]) -> Option<SendTimes> {
         let logs = &self.ledger.logs;
         let mut seen = BTreeSet::new();
-        let firsts = deliveries.iter().filter(|(_, message, _)| seen.insert(*message));
-        let unnamed = Vec::from_iter(firsts.map(|(.., at)| *at));
-        (!logs.summary.of_files).then(|| SendTimes::new(logs, self.ledger.messages.len(), &unnamed))
+        let first_deliveries = deliveries.iter().filter(|(_, message, _)| seen.insert(*message));
+        let first_seen = Vec::from_iter(first_deliveries.map(|(.., at)| *at));
+        (!logs.summary.is_from_external_files()).then(|| SendTimes::new(logs, self.ledger.messages.len(), &first_seen))
     }
 
     /// The incarnations whose last `broadcast` lines may be lost.
@@ -217,8 +228,9 @@ impl Judge {
         times: Option<&SendTimes>,
     ) -> bool {
         let logs = &self.ledger.logs;
-        let has_other_holes = !logs.gaps.is_empty() || !logs.summary.unknown_names.is_empty() || logs.summary.truncated;
-        if !logs.declares(BROADCAST) || has_other_holes {
+        let may_lack_other_lines =
+            !logs.gaps.is_empty() || !logs.summary.unknown_names.is_empty() || logs.summary.truncated;
+        if !logs.declares(BROADCAST) || may_lack_other_lines {
             return true;
         }
         let Some(times) = times else { return !senders.is_empty() };
@@ -226,11 +238,12 @@ impl Judge {
         // The final SIGTERM may fall between a send and its line.
         let is_at_end = !logs.summary.settled && seen.time.saturating_add(MARGIN_NS) > self.last.time;
 
-        // Without such a promise, one thread of a sender may stall before it logs, while the others go on.
+        // A sender that logs in order can't have lost this line if it logged a later send before its cut. Without a
+        // promise of order, one of its threads may stall before it logs, while the others go on.
         let logs_in_order = self.promises.contains_key("fifo-order") || self.promises.contains_key("causal-order");
-        let mut begun = senders.iter().filter(|candidate| candidate.start < seen.index);
+        let mut started_senders = senders.iter().filter(|candidate| candidate.start < seen.index);
         is_at_end
-            || begun.any(|candidate| {
+            || started_senders.any(|candidate| {
                 !logs_in_order || !times.has_sent_between(candidate.sender, receiver, seen, candidate.cut)
             })
     }

@@ -19,15 +19,15 @@ use crate::ledger::members::Transition;
 use crate::ledger::nodes::{DiskFault, MAX_NODES, VersionChange};
 use crate::logs;
 use crate::op::{Kind, Names, Node, Op, Other};
-use crate::property::Close;
+use crate::property::RunEnd;
 use crate::text::{quoted, shortened};
 
 impl Judge {
     /// Handles an op of the nemesis.
-    pub(super) fn nemesis(&mut self, op: &Op, other: &Other, names: &Names) {
+    pub(super) fn nemesis_op(&mut self, op: &Op, other: &Other, names: &Names) {
         // A `part` is a piece of a client's reply that is too long for one line.
         if other.f == "part" {
-            return self.part(other);
+            return self.record_reply_part(other);
         }
         if self.ledger.logs.monitor.as_mut().is_some_and(|monitor| monitor.record(op, other)) {
             return;
@@ -38,7 +38,7 @@ impl Judge {
         self.advance_phase(op, other, names);
 
         if let Some(node) = node_in(&other.value["node"], names) {
-            self.fault_of_node(node, op.kind, other);
+            self.record_daemon_kill_or_version(node, op.kind, other);
             // Check how the daemons ended, if the fault sent them SIGTERM.
             self.termination(node, op.kind, other);
         }
@@ -47,7 +47,7 @@ impl Judge {
                 // A new member may reuse a name. The pending kills of its predecessor don't apply to it.
                 self.ledger.faults.forget_kills(name);
             }
-            self.transition(transition);
+            self.record_membership_change(transition);
         }
         self.record_fault_op(op.kind, other, names);
     }
@@ -58,7 +58,7 @@ impl Judge {
         match other.f.as_str() {
             // The programs whose logs are parsed got SIGTERM, or their logs have been read.
             logs::STOP => self.ledger.logs.stopped = Some(op.index),
-            logs::SUMMARY => self.logs_read(value, names),
+            logs::SUMMARY => self.record_log_summary(value, names),
             // The harness or a node had to wait for a processor.
             "late" if self.tracks_service => {
                 let during_ns = value["during_us"].as_u64().unwrap_or(0).saturating_mul(1_000);
@@ -80,7 +80,7 @@ impl Judge {
             // A disk reports that its failed calls have left no file incomplete.
             FILES_INTACT => {
                 if let Some(node) = node_in(&value["node"], names) {
-                    self.recover(node, RecoveryStep::FilesIntact);
+                    self.advance_disk_recovery(node, RecoveryStep::FilesIntact);
                 }
             }
             // The harness has compared the nodes' copies of the data.
@@ -107,17 +107,17 @@ impl Judge {
             ("drained", Kind::Ok) => {
                 // The importer of another tool's history notes here why that may prove less than it seems to.
                 // `unsettled` concerns only liveness, and `guess` is an assumption that the importer had to make.
-                self.limits.doubt = value["doubt"].as_str().map(str::to_owned);
-                self.limits.unsettled = value["unsettled"].as_str().map(str::to_owned);
+                self.limits.import_doubt = value["doubt"].as_str().map(str::to_owned);
+                self.limits.liveness_doubt = value["unsettled"].as_str().map(str::to_owned);
                 self.import_assumption = value["guess"].as_str().map(str::to_owned);
-                self.drained(Close::Drained, value, names);
+                self.drained(RunEnd::Drained, value, names);
             }
             // The harness was late, or a node was still `overloaded` with old requests, so missing events prove
             // nothing.
             ("drained", Kind::Info) => {
                 let late_us = value["late_us"].as_u64().unwrap_or_default();
                 self.ledger.service.overloaded = value["overloaded"].as_str().and_then(|name| names.find(name));
-                self.drained(Close::Late { late_us }, value, names);
+                self.drained(RunEnd::Late { late_us }, value, names);
             }
             ("heal", Kind::Ok | Kind::Info) => self.heal(value, names),
             ("interrupted", _) => self.interruption(value),
@@ -130,7 +130,7 @@ impl Judge {
 
     /// Passes an op to the ledger of faults. If the op ends a fault, starts timing the recovery from it.
     fn record_fault_op(&mut self, kind: Kind, Other { f, value }: &Other, names: &Names) {
-        for change in self.ledger.faults.record_op(kind, &FaultOp::read(f, value), value, self.position(), names) {
+        for change in self.ledger.faults.record_op(kind, &FaultOp::read(f, value), value, self.read_position(), names) {
             let FaultChange::Ended(fault, by) = change else { continue };
             self.ledger.nodes.end_fault(fault.id);
 
@@ -143,12 +143,12 @@ impl Judge {
     }
 
     /// How far the file has been read.
-    pub(super) fn position(&self) -> ReadPosition {
+    pub(super) fn read_position(&self) -> ReadPosition {
         ReadPosition { line: self.last, messages: self.ledger.messages.len() }
     }
 
     /// Records the end of the run, with the harness's last observations of each node.
-    pub(super) fn drained(&mut self, close: Close, value: &Value, names: &Names) {
+    pub(super) fn drained(&mut self, close: RunEnd, value: &Value, names: &Names) {
         for (name, error) in value["errors"].as_object().into_iter().flatten() {
             if let Some((node, error)) = names.find(name).filter(|node| node.at() < MAX_NODES).zip(error.as_str()) {
                 self.ledger.nodes.get_mut(node).error = Some(quoted(error));
@@ -163,8 +163,8 @@ impl Judge {
 
         // How long after the faults replicas still lagged and reads still failed, if that exceeded the time to settle;
         // and which events the nodes were able to report.
-        self.limits.behind_us = value["behind_us"].as_u64();
-        self.limits.unread_us = value["unread_us"].as_u64();
+        self.limits.replica_lag_us = value["behind_us"].as_u64();
+        self.limits.reads_failing_us = value["unread_us"].as_u64();
         self.limits.offered = Vec::deserialize(&value["offered"]).unwrap_or_default();
         for node in nodes_in(&value["senders_only"], names) {
             self.ledger.nodes.get_mut(node).only_sends = true;
@@ -179,7 +179,7 @@ impl Judge {
     }
 
     /// Stores the log parser's summary, which says what was missing or unclear in the programs' logs.
-    fn logs_read(&mut self, value: &Value, names: &Names) {
+    fn record_log_summary(&mut self, value: &Value, names: &Names) {
         if let Ok(summary) = logs::Summary::deserialize(value) {
             if let Some(monitor) = &mut self.ledger.logs.monitor {
                 let named = summary.flushing.iter();
@@ -197,7 +197,7 @@ impl Judge {
             Kind::Invoke => self.begin_restart(node),
             Kind::Ok => {
                 self.ledger.service.unready.remove(&node);
-                self.recover(node, RecoveryStep::Ready);
+                self.advance_disk_recovery(node, RecoveryStep::Ready);
             }
             // The harness could not start it.
             Kind::Fail => drop(self.ledger.service.unready.remove(&node)),
@@ -223,7 +223,7 @@ impl Judge {
             self.ledger.service.planned_faults = count;
         }
         for node in nodes_in(&value["faulty"], names) {
-            self.ledger.nodes.get_mut(node).unhealed = true;
+            self.ledger.nodes.get_mut(node).left_out_by_heal = true;
         }
 
         // Mark this line in each record that distinguishes the events after the heal.
@@ -255,7 +255,7 @@ impl Judge {
     }
 
     /// Records a step of a node's recovery from a fault of its disk, if the system must serve again.
-    pub(super) fn recover(&mut self, node: Node, step: RecoveryStep) {
+    pub(super) fn advance_disk_recovery(&mut self, node: Node, step: RecoveryStep) {
         if self.tracks_service {
             self.ledger.nodes.get_mut(node).recover(step);
         }
@@ -294,7 +294,7 @@ impl Judge {
     }
 
     /// Records the kill of a single daemon, or the version that a node will run after its next start.
-    fn fault_of_node(&mut self, node: Node, kind: Kind, Other { f, value }: &Other) {
+    fn record_daemon_kill_or_version(&mut self, node: Node, kind: Kind, Other { f, value }: &Other) {
         let change = VersionChange::of(f, value);
         match (f.as_str(), kind) {
             // The node stays up, but may lose all that a crash loses, such as its unsent broadcasts
@@ -312,7 +312,7 @@ impl Judge {
     }
 
     /// Updates what a node owes when it leaves or joins the cluster.
-    fn transition(&mut self, transition: Transition) {
+    fn record_membership_change(&mut self, transition: Transition) {
         let ledger = &mut self.ledger;
         match transition {
             Transition::Leaves(node) | Transition::Joins(node) | Transition::Joined(node) if node.at() >= MAX_NODES => {
@@ -332,7 +332,7 @@ impl Judge {
                 ledger.logs.inherit(ledger.members.first(node), node);
             }
             Transition::Joined(node) => {
-                // A node that is spared old messages has to deliver those from now on.
+                // A node that need not deliver old messages has to deliver those from now on.
                 let state = ledger.nodes.get_mut(node);
                 if let Some(first_owed) = &mut state.first_owed_id {
                     *first_owed = ledger.messages.len();
@@ -340,7 +340,7 @@ impl Judge {
 
                 // The node is ready, so whatever happened on the way is no excuse.
                 state.crashes = 0;
-                state.unhealed = false;
+                state.left_out_by_heal = false;
                 ledger.service.unready.remove(&node);
             }
         }

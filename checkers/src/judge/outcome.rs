@@ -10,7 +10,7 @@
 //! 4. No promise to clients was exercised: nothing to judge.
 //! 5. Otherwise the run is OK.
 //!
-//! At the end of a history, `judged` is called for each property, and then `conclude` once.
+//! At the end of a history, [`judge_property`] is called for each property, and then `conclude` once.
 
 mod standing;
 
@@ -22,7 +22,7 @@ use crate::messaging::Gaps;
 use crate::op::Node;
 use crate::proof::Proof;
 use crate::properties::test_commands;
-use crate::property::{Ending, Finding, Note, listed};
+use crate::property::{Finding, HistoryEnd, Note, listed};
 use crate::reason::Reason;
 use crate::spread::{Spread, spread};
 use crate::table::{Feed, PropertyKind, find};
@@ -33,7 +33,7 @@ pub(super) use standing::outside_the_model;
 use standing::standing;
 
 /// The verdict on one property, with the details that the outcome and the classification need.
-pub struct Judged {
+pub struct JudgedProperty {
     /// The verdict, without witnesses.
     pub verdict: PropertyVerdict,
     /// The proofs. Each later becomes a witness.
@@ -44,13 +44,13 @@ pub struct Judged {
     pub of_uncrashed_senders: Judgement,
     /// Whether missing deliveries had to be excused.
     pub has_excused_loss: bool,
-    /// What the violations of strict FIFO order amount to.
+    /// The gaps that violate strict FIFO order.
     pub gaps: Gaps,
     /// Why the property is unknown, if it is.
     pub unknown: UnknownKind,
 }
 
-impl Judged {
+impl JudgedProperty {
     /// The sentence about its checker's error, if that has left a promise unknown.
     pub fn checker_error(&self) -> Option<String> {
         if self.unknown != UnknownKind::CheckerError || self.verdict.standing != Standing::Promised {
@@ -83,7 +83,13 @@ impl Conclusion {
 }
 
 /// Judges one property by the finding of its checker.
-pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&Header>, end: &Ending<'_>) -> Judged {
+pub fn judge_property(
+    name: &str,
+    kind: PropertyKind,
+    finding: Finding,
+    header: Option<&Header>,
+    end: &HistoryEnd<'_>,
+) -> JudgedProperty {
     let promised = end.promises.get(name).copied();
     let never_crashed = |sender: Option<Node>| sender.is_none_or(|node| end.ledger.nodes.get(node).crashes == 0);
     let overall = judgement(&finding, |_| true);
@@ -91,29 +97,30 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
     let mut standing = standing(name, kind, promised, header, end);
 
     // If the promise only covers senders that never crash, only their violations count. If all violations are of
-    // crashed senders, they are shown after all, but the promise is not in force. `counts` is that filter on senders.
+    // crashed senders, they are shown after all, but the promise is not in force.
     let needs_uncrashed_sender = promised == Some(Condition::WhileSenderLives) && standing == Standing::Promised;
     let only_crashed_senders = of_uncrashed_senders == Judgement::Valid && overall == Judgement::Invalid;
-    let counts = |sender| !needs_uncrashed_sender || only_crashed_senders || never_crashed(sender);
-    let judgement = judgement(&finding, counts);
-    let violations = if judgement == Judgement::Invalid { finding.tally.count(counts) } else { 0 };
+    let is_counted = |sender| !needs_uncrashed_sender || only_crashed_senders || never_crashed(sender);
+    let judgement = judgement(&finding, is_counted);
+    let violations = if judgement == Judgement::Invalid { finding.tally.count(is_counted) } else { 0 };
     let Finding { tally, doubt, unknown, exercised, note, unproven, has_excused_loss, gaps } = finding;
     // Keep a few proofs with different causes, each with the sender of its message.
-    let kept = tally.into_causes(counts);
+    let kept_proofs = tally.into_causes(is_counted);
     if needs_uncrashed_sender && only_crashed_senders {
-        standing = Standing::NotInForce(sender_crashed(&kept, end));
+        standing = Standing::NotInForce(sender_crashed(&kept_proofs, end));
     }
 
     // A silent node or stuck stream violates liveness, so it is excused if the faults exceeded the system's model.
     // A proof's `shape` names its kind of violation; `PropertyKind::Both` has safety and liveness violations.
-    let is_silence = !kept.is_empty() && kept.iter().all(|(_, proof)| matches!(proof.shape, "silent" | "stuck"));
+    let is_silence =
+        !kept_proofs.is_empty() && kept_proofs.iter().all(|(_, proof)| matches!(proof.shape, "silent" | "stuck"));
     if kind == PropertyKind::Both && is_silence && standing == Standing::Promised {
         standing = header.and_then(|header| outside_the_model(header, end)).map_or(standing, Standing::NotInForce);
     }
 
     // Choose the explanation that the verdict shows: why the lack of a violation proves nothing (`unknown`), why the
     // violations prove nothing (`doubt`), or the checker's note.
-    let unknown = (judgement == Judgement::Unknown).then(|| with_unmet(unknown.or(doubt), &kept));
+    let unknown = (judgement == Judgement::Unknown).then(|| with_first_violation(unknown.or(doubt), &kept_proofs));
     let unknown_kind = unknown.as_ref().map_or(UnknownKind::Other, |unknown| unknown.kind);
     let mut reason = unknown.map(|unknown| unknown.why);
     // `Excused` names what the checker let pass, and `Undecided` what would stay open without the violations.
@@ -138,16 +145,23 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
         violations,
         witnesses: Vec::new(),
     };
-    let proofs = if judgement == Judgement::Invalid { kept } else { Vec::new() };
+    let proofs = if judgement == Judgement::Invalid { kept_proofs } else { Vec::new() };
     let proofs = proofs.into_iter().map(|(_, proof)| proof).collect();
-    let judged =
-        Judged { verdict, proofs, overall, of_uncrashed_senders, has_excused_loss, gaps, unknown: unknown_kind };
+    let judged = JudgedProperty {
+        verdict,
+        proofs,
+        overall,
+        of_uncrashed_senders,
+        has_excused_loss,
+        gaps,
+        unknown: unknown_kind,
+    };
     if promised == Some(Condition::AsStatistic) { as_statistic(judged, header, end) } else { judged }
 }
 
 /// Judges gossip, which reaches all nodes only with a probability: do more messages miss a node than its fanout
 /// explains?
-fn as_statistic(mut judged: Judged, header: Option<&Header>, end: &Ending<'_>) -> Judged {
+fn as_statistic(mut judged: JudgedProperty, header: Option<&Header>, end: &HistoryEnd<'_>) -> JudgedProperty {
     let spread = match header.and_then(|header| header.fanout) {
         Some(fanout) => spread(end, fanout),
         None => Spread::Unknown("the history does not record the fanout".to_owned()),
@@ -202,14 +216,14 @@ fn as_statistic(mut judged: Judged, header: Option<&Header>, end: &Ending<'_>) -
 /// Decides the outcome of the run. Any of `reasons` makes it inconclusive. A run that temblor made, unlike an imported
 /// history, has to exercise something.
 pub(super) fn conclude(
-    judged: &[Judged],
+    judged: &[JudgedProperty],
     counts: &Counts,
     mut reasons: Vec<Reason>,
     is_temblor_run: bool,
     evidence: &Evidence<'_>,
 ) -> Conclusion {
     let ledger = evidence.end.ledger;
-    if in_force(judged).any(|verdict| verdict.judgement == Judgement::Invalid) {
+    if promises_in_force(judged).any(|verdict| verdict.judgement == Judgement::Invalid) {
         return Conclusion::Violation;
     }
 
@@ -222,9 +236,9 @@ pub(super) fn conclude(
         return Conclusion::Nothing(Reason::NothingHappened { why: why.to_owned() });
     }
 
-    for Judged { verdict, unknown, .. } in judged {
+    for JudgedProperty { verdict, unknown, .. } in judged {
         if verdict.standing == Standing::Promised && verdict.judgement == Judgement::Unknown {
-            reasons.push(reason(verdict, *unknown, counts, ledger));
+            reasons.push(reason_for_unknown(verdict, *unknown, counts, ledger));
         }
     }
     if !reasons.is_empty() {
@@ -236,7 +250,7 @@ pub(super) fn conclude(
     if is_temblor_run
         && counts.deliveries == 0
         && !ledger.executions.has_suite
-        && let Some(names) = untested(in_force(judged))
+        && let Some(names) = untested_promises(promises_in_force(judged))
     {
         return Conclusion::Nothing(Reason::NothingHappened {
             why: format!("nothing happened that could break {names}"),
@@ -246,33 +260,33 @@ pub(super) fn conclude(
 }
 
 /// The verdicts on the promises in force.
-fn in_force(judged: &[Judged]) -> impl Iterator<Item = &PropertyVerdict> {
+fn promises_in_force(judged: &[JudgedProperty]) -> impl Iterator<Item = &PropertyVerdict> {
     judged.iter().map(|judged| &judged.verdict).filter(|verdict| verdict.standing == Standing::Promised)
 }
 
 /// Whether the run shows no activity at all that its promises are about.
-fn has_nothing_happened(judged: &[Judged], counts: &Counts, evidence: &Evidence<'_>) -> bool {
+fn has_nothing_happened(judged: &[JudgedProperty], counts: &Counts, evidence: &Evidence<'_>) -> bool {
     if counts.acknowledged > 0 || counts.deliveries > 0 {
         return false;
     }
     let ledger = evidence.end.ledger;
     let has_started = ledger.service.unstarted.is_none();
-    let feeds = Vec::from_iter(in_force(judged).filter_map(|verdict| feed(&verdict.property)));
+    let feeds = Vec::from_iter(promises_in_force(judged).filter_map(|verdict| feed(&verdict.property)));
 
     // An election is enough for a system that promises nothing about messages, as the lack of `no-creation` shows.
     // Either a promise about elections got its events, or a property of leaders was exercised, promised or not.
-    let promises_messages = in_force(judged).any(|verdict| verdict.property == "no-creation");
+    let promises_messages = promises_in_force(judged).any(|verdict| verdict.property == "no-creation");
     let has_election = feeds.iter().any(|feed| feed.is_of_elections() && evidence.has(*feed))
-        || judged
-            .iter()
-            .any(|Judged { verdict, .. }| verdict.exercised > 0 && feed(&verdict.property) == Some(Feed::Leaders));
+        || judged.iter().any(|JudgedProperty { verdict, .. }| {
+            verdict.exercised > 0 && feed(&verdict.property) == Some(Feed::Leaders)
+        });
     if has_started && has_election && !promises_messages {
         return false;
     }
 
     // The system's own tests and the comparison of replicas judge load whose requests are not in the history. If they
     // are unknown although the system started, the run is inconclusive rather than empty.
-    let has_tests = in_force(judged).any(|verdict| {
+    let has_tests = promises_in_force(judged).any(|verdict| {
         [test_commands::NAME, copies::PROPERTY].contains(&&*verdict.property)
             && (verdict.exercised > 0
                 || has_started && (verdict.judgement == Judgement::Unknown || ledger.executions.has_suite))
@@ -291,7 +305,7 @@ fn has_nothing_happened(judged: &[Judged], counts: &Counts, evidence: &Evidence<
 
 /// Why an unknown property makes the run inconclusive. `Reason::Unknown` may hide a violation, while the others mean
 /// that the run tested too little. Lost replies and deliveries get those only if a fault can explain them.
-fn reason(verdict: &PropertyVerdict, kind: UnknownKind, counts: &Counts, ledger: &Ledger) -> Reason {
+fn reason_for_unknown(verdict: &PropertyVerdict, kind: UnknownKind, counts: &Counts, ledger: &Ledger) -> Reason {
     let property = verdict.property.clone();
     let why = verdict.reason.clone().unwrap_or_default();
     let has_effective_faults = !counts.bites.is_empty();
@@ -310,11 +324,11 @@ fn reason(verdict: &PropertyVerdict, kind: UnknownKind, counts: &Counts, ledger:
 
 /// The promises to clients, if nothing could have broken any of them. That nodes survive and agree on a leader is not
 /// enough.
-fn untested<'a>(counted: impl Iterator<Item = &'a PropertyVerdict>) -> Option<String> {
+fn untested_promises<'a>(counted: impl Iterator<Item = &'a PropertyVerdict>) -> Option<String> {
     let to_clients = |verdict: &&PropertyVerdict| is_of_clients(&verdict.property);
-    let (tested, idle): (Vec<_>, Vec<_>) = counted.filter(to_clients).partition(|verdict| verdict.exercised > 0);
-    (tested.is_empty() && !idle.is_empty())
-        .then(|| listed(idle.iter().map(|verdict| verdict.property.clone()).collect()))
+    let (tested, unexercised): (Vec<_>, Vec<_>) = counted.filter(to_clients).partition(|verdict| verdict.exercised > 0);
+    (tested.is_empty() && !unexercised.is_empty())
+        .then(|| listed(unexercised.iter().map(|verdict| verdict.property.clone()).collect()))
 }
 
 /// Whether a property is about what clients get, rather than about elections or about nodes staying up and answering.
@@ -326,28 +340,29 @@ fn feed(name: &str) -> Option<Feed> {
     find(name).map(|checker| checker.feed)
 }
 
-/// Judges a finding by the violations whose sender `counts`. Its `doubt` makes a violation unknown, and its `unknown`
-/// does so for the lack of one.
-fn judgement(finding: &Finding, counts: impl Fn(Option<Node>) -> bool) -> Judgement {
-    match (finding.tally.count(counts), &finding.doubt, &finding.unknown) {
-        (0, _, None) => Judgement::Valid,
-        (0, _, Some(_)) | (_, Some(_), _) => Judgement::Unknown,
-        (_, None, _) => Judgement::Invalid,
+/// Judges a finding by the violations whose sender `is_counted`.
+fn judgement(finding: &Finding, is_counted: impl Fn(Option<Node>) -> bool) -> Judgement {
+    if finding.tally.count(is_counted) == 0 {
+        if finding.unknown.is_some() { Judgement::Unknown } else { Judgement::Valid }
+    } else if finding.doubt.is_some() {
+        Judgement::Unknown
+    } else {
+        Judgement::Invalid
     }
 }
 
 /// Adds the first violation that is in doubt to the cause of an unknown judgement.
-fn with_unmet(unknown: Option<Unknown>, unmet: &[(Option<Node>, Proof)]) -> Unknown {
+fn with_first_violation(unknown: Option<Unknown>, violations: &[(Option<Node>, Proof)]) -> Unknown {
     let unknown = unknown.expect("a judgement is unknown for a reason");
-    let Some((_, proof)) = unmet.first() else { return unknown };
+    let Some((_, proof)) = violations.first() else { return unknown };
     // The violation may be real, unless it is about a message that the unreported snapshot contained.
     let kind = if unknown.kind == UnknownKind::UnreportedSnapshot { unknown.kind } else { UnknownKind::Other };
     kind.because(format!("{}, and so far {}", unknown.why, proof.sentence))
 }
 
 /// Names the crashed sender of the first violation. It has a sender, or the promise would have stayed in force.
-fn sender_crashed(kept: &[(Option<Node>, Proof)], end: &Ending<'_>) -> String {
-    let (sender, proof) = kept.first().expect("a violation that was counted was kept");
+fn sender_crashed(kept_proofs: &[(Option<Node>, Proof)], end: &HistoryEnd<'_>) -> String {
+    let (sender, proof) = kept_proofs.first().expect("a violation that was counted was kept");
     let sender = end.name(sender.expect("a message of nobody is in force"));
     let messages: Vec<_> = proof.messages.iter().map(|number| format!("m{number}")).collect();
     format!("{sender}, the sender of {}, crashed", listed(messages))

@@ -32,10 +32,14 @@ pub(super) fn promises(header: Option<&Header>, options: &Options) -> Result<BTr
         (None, Some(header)) => [always("survives")].into_iter().chain(header.promises.clone()).collect(),
         (None, None) => ["no-creation", "no-duplication"].map(always).into(),
     };
-    let is_own = |name: &&String| header.and_then(|h| h.checker.as_ref()).is_some_and(|own| own.property == **name);
+
+    // Each needs a built-in checker, except the property of the user's custom checker.
+    let is_custom = |name: &&String| {
+        header.and_then(|header| header.checker.as_ref()).is_some_and(|custom| custom.property == **name)
+    };
     match promises
         .keys()
-        .filter(|name| !is_own(name))
+        .filter(|name| !is_custom(name))
         .find(|name| CHECKERS.iter().all(|checker| checker.name != **name))
     {
         Some(unknown) => Err(JudgeError::UnknownProperty(unknown.clone())),

@@ -1,5 +1,7 @@
-//! Records what reads of a node's whole content need besides their own ops: the broadcasts that they must return, and
-//! the first parts of long replies.
+//! Passes to the ledger two things that it needs to judge reads which return a node's whole content.
+//!
+//! A reply that is too long for one line arrives as several `part` ops before its `ok`. And in Maelstrom's broadcast
+//! workload, a read must return the messages that clients have broadcast before.
 
 use serde_json::Value;
 
@@ -8,10 +10,12 @@ use crate::op::{Kind, Message, Node, Other};
 
 impl Judge {
     /// Records a part of a reply that is too long for one line. The `ok` has the last part.
-    pub(super) fn part(&mut self, other: &Other) {
+    pub(super) fn record_reply_part(&mut self, other: &Other) {
         let list = |name: &str| other.value.get(name).and_then(Value::as_array);
         let client = other.value.get("client").and_then(Value::as_u64).and_then(|client| u32::try_from(client).ok());
         let Some(client) = client else { return };
+
+        // The field that holds the list shows which workload the reply belongs to.
         if let Some(records) = list("ledger") {
             self.ledger.payments.read_part(client, records);
         }

@@ -24,11 +24,11 @@ use crate::property::{Misbehaviour, NodeReport, ReportContent};
 
 impl Judge {
     /// Handles a node's op that the parser has left as JSON.
-    pub(super) fn other(&mut self, node: Node, other: &Other, names: &Names) {
+    pub(super) fn other_node_op(&mut self, node: Node, other: &Other, names: &Names) {
         let text = |key: &str| other.value.get(key).and_then(Value::as_str);
         let what = match other.f.as_str() {
             // The op names an index of a replicated log. Such ops are collected, and compared at the end.
-            f if applied::has_index(f, &other.value) => return self.applied(node, other),
+            f if applied::has_index(f, &other.value) => return self.record_applied(node, other),
             // A program that temblor did not start reports its own start.
             applied::START => return self.program_started(node),
             "process-start" => return self.process_started(node, &other.value),
@@ -46,18 +46,18 @@ impl Judge {
                 self.ledger.logs.gaps.add(node, self.last.index, other.value["anywhere"] == true);
                 return self.ledger.applied.restart(node, self.last);
             }
-            f if logs::is_of_send(f) && self.ledger.logs.are_declared() => return self.send(node, other),
+            f if logs::is_of_send(f) && self.ledger.logs.are_declared() => return self.record_send(node, other),
             logs::CUT | logs::AMBIGUOUS | logs::NEW_SEQUENCE if self.ledger.logs.are_declared() => {
                 return self.log_mark(node, other);
             }
 
             // A snapshot stands for earlier deliveries. It is ignored if messages are checked by topic or session
-            // (`expects_groups`) or no longer at all (`has_overflowed`), or if the node serves no clients.
+            // (`expects_groups`) or no longer at all (`has_dropped_deliveries`), or if the node serves no clients.
             "installed" if self.expects_groups() => None,
-            "installed" if self.ledger.members.serves(node) && !self.limits.has_overflowed => {
+            "installed" if self.ledger.members.serves(node) && !self.limits.has_dropped_deliveries => {
                 let hash = text("hash").and_then(|digits| u64::from_str_radix(digits, 16).ok());
                 if let Some(through) = other.value.get("through").and_then(Value::as_u64) {
-                    self.installed(node, through, hash);
+                    self.record_snapshot(node, through, hash);
                 }
                 None
             }
@@ -66,7 +66,7 @@ impl Judge {
                 self.ledger.payments.charged(self.last, node, &other.value);
                 None
             }
-            DAMAGED => return self.damaged.add(node, self.last, &other.value),
+            DAMAGED => return self.damaged_deliveries.add(node, self.last, &other.value),
             "nonsense" => Some(ReportContent::Nonsense(text("line").unwrap_or_default().to_owned())),
             // A fault has given the node a reason to stop.
             "silent" if self.ledger.may_stop(node) => None,
@@ -79,7 +79,7 @@ impl Judge {
             self.notify_checkers(&NodeReport { node, at: self.last, what, group: election_group(other) });
         }
 
-        // Without a term, a node names its leader as it steps down, or follows itself.
+        // Two ops name a leader without becoming a `Follows` report: a `steps-down`, and a `follows` without a term.
         let term = other.value["term"].as_u64();
         if (other.f == "steps-down" || other.f == "follows" && term.is_none())
             && let Some(leader) = other.value.get("leader")
@@ -91,14 +91,17 @@ impl Judge {
         }
     }
 
+    /// Tells all checkers about an event of a node in the current line.
     pub(super) fn report(&mut self, node: Node, what: ReportContent) {
         self.report_at(node, self.last, what);
     }
 
+    /// Tells all checkers about an event of a node in an earlier line.
     pub(super) fn report_at(&mut self, node: Node, at: Moment, what: ReportContent) {
         self.notify_checkers(&NodeReport { node, at, what, group: None });
     }
 
+    /// Passes a report to the checkers, and only then records it, so that they can compare it with the earlier state.
     fn notify_checkers(&mut self, report: &NodeReport) {
         self.checkers.reported(&self.ledger, report);
         self.ledger.reported.record(&report.what);
@@ -137,7 +140,7 @@ impl Judge {
         // Only the restart of a node's sole daemon counts as recovery from a disk error. Of several, another one may
         // have got the error.
         if value["only"] == true {
-            self.recover(node, RecoveryStep::Started);
+            self.advance_disk_recovery(node, RecoveryStep::Started);
         }
 
         // As with a restart of the whole node, unsent broadcasts may be lost, and entries may be applied again.

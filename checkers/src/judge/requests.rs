@@ -28,7 +28,7 @@ pub(super) struct RequestInfo<'a> {
 impl Judge {
     /// Records a client's op if it is part of an execution, which is no request. Returns whether it is.
     #[inline]
-    pub(super) fn execution(&mut self, op: &Op, client: u32, names: &Names) -> bool {
+    pub(super) fn record_execution(&mut self, op: &Op, client: u32, names: &Names) -> bool {
         let Event::Other(other) = &op.event else { return false };
         // A description's custom requests may have any name and any fields.
         let has_tests = || self.header.iter().any(|header| header.promises.contains_key(test_commands::NAME));
@@ -44,7 +44,7 @@ impl Judge {
     }
 
     /// Passes a client's op to the checkers that want it. Returns whether any does.
-    pub(super) fn wanted_request(&mut self, op: &Op, client: u32, names: &Names) -> bool {
+    pub(super) fn request_for_checkers(&mut self, op: &Op, client: u32, names: &Names) -> bool {
         let Event::Other(other) = &op.event else { return false };
         let f = other.f.as_str();
         let value = &other.value;
@@ -54,32 +54,35 @@ impl Judge {
 
         let only_reads = op.kind == Kind::Invoke && self.checkers.only_reads(f, value);
         let info = RequestInfo { client, node: node_of(value, names), f, only_reads };
-        let request = self.track(op, info);
+        let request = self.track_request(op, info);
         self.checkers.requested(&self.ledger, &request, f, value);
         true
     }
 
     /// Passes a client's op to the ledger, if that records such requests.
-    pub(super) fn recorded_request(&mut self, op: &Op, client: u32, Other { f, value }: &Other, names: &Names) {
+    pub(super) fn request_for_ledger(&mut self, op: &Op, client: u32, Other { f, value }: &Other, names: &Names) {
         let known_type = objects::find(f);
         let node = node_of(value, names);
         match known_type.filter(|known| known.fits(value) && node != Node::UNNAMED) {
             Some(request_type) => {
                 let info = RequestInfo { client, node, f, only_reads: false };
                 let mut request = self.track_as(op, info, request_type.counting, value);
-                // The final reads are over, so nobody owes this write.
+                // The harness is rewriting keys after the final reads. No read will show this write, so it must not
+                // count as acknowledged.
                 if self.ledger.parts.rewrite.is_some() && op.kind == Kind::Ok && matches!(&**f, "send" | "put") {
                     request.kind = Kind::Info;
                 }
                 (request_type.record)(&mut self.ledger, &request, value);
             }
+
+            // The ledger has no record for this request, or it is malformed, so it is at most counted.
             None if known_type.is_none_or(|known| known.counting.by_kind) => self.ledger.requests.count(f, op.kind),
             None => {}
         }
     }
 
     /// Pairs a completion with its invocation, and counts the request.
-    pub(super) fn track(&mut self, op: &Op, info: RequestInfo<'_>) -> RecordedRequest {
+    pub(super) fn track_request(&mut self, op: &Op, info: RequestInfo<'_>) -> RecordedRequest {
         let RequestInfo { client, f, only_reads, .. } = info;
         if op.kind == Kind::Invoke {
             self.ledger.service.asked(client, f, only_reads);
@@ -87,21 +90,28 @@ impl Judge {
         self.track_as(op, info, Counting::FULLY, &Value::Null)
     }
 
+    /// Pairs and counts a request as far as `counting` asks for it.
     fn track_as(&mut self, op: &Op, info: RequestInfo<'_>, counting: Counting, value: &Value) -> RecordedRequest {
-        let (kind, at, RequestInfo { client, node, .. }) = (op.kind, Moment::of(op), info);
-        let request = match counting.is_paired {
-            true => self.ledger.requests.pair(kind, at, client, node),
-            false => RecordedRequest { kind, asked: at, at, client, node, is_after_heal: false },
+        let RequestInfo { client, node, .. } = info;
+        let kind = op.kind;
+        let at = Moment::of(op);
+        let request = if counting.is_paired {
+            self.ledger.requests.pair(kind, at, client, node)
+        } else {
+            RecordedRequest { kind, asked: at, at, client, node, is_after_heal: false }
         };
-        let number = counting.recovery.map(|number| match number {
+
+        // To time the recovery from faults, the invocation and its `ok` need a common id.
+        let recovery_id = counting.recovery.map(|source| match source {
             Number::Line => request.asked.index,
             Number::Field(name) => value[name].as_u64().unwrap_or_default(),
         });
-        match (number, op.kind) {
-            (Some(number), Kind::Invoke) => self.ledger.recovery.asked(number, op.time),
-            (Some(number), Kind::Ok) => self.ledger.recovery.acknowledged(number, op.time),
+        match (recovery_id, op.kind) {
+            (Some(recovery_id), Kind::Invoke) => self.ledger.recovery.asked(recovery_id, op.time),
+            (Some(recovery_id), Kind::Ok) => self.ledger.recovery.acknowledged(recovery_id, op.time),
             _ => {}
         }
+
         if counting.by_kind {
             self.ledger.requests.count(info.f, op.kind);
         }
@@ -119,7 +129,9 @@ impl Judge {
             Kind::Fail => self.counts.failed += 1,
             Kind::Info => {}
         }
-        self.completed += u64::from(kind != Kind::Invoke);
+        if kind != Kind::Invoke {
+            self.completed_requests += 1;
+        }
     }
 }
 

@@ -1,4 +1,6 @@
-//! Handles the ops in which a log shows an attempt to send a message, or its outcome.
+//! Handles the ops in which a log shows an attempt to send a message, or its outcome. They go to `ledger.logs.sends`.
+//!
+//! Unlike a `broadcast` op, such a send has no position in its sender's order, as for a probe.
 
 use super::Judge;
 use crate::ledger::logs::events::EventKind;
@@ -9,7 +11,7 @@ use crate::op::{Node, Other};
 impl Judge {
     /// Records a send, an acknowledgement or a failure. An outcome may come before its send, if the two lines are in
     /// different output streams.
-    pub(super) fn send(&mut self, node: Node, other: &Other) {
+    pub(super) fn record_send(&mut self, node: Node, other: &Other) {
         let Some(message) = other.message() else { return };
         let at = self.last;
         let ledger = &mut self.ledger;
@@ -23,13 +25,15 @@ impl Judge {
                 ledger.logs.record(node, at, EventKind::Send(id));
 
                 // The message will get no position in an order, so its deliveries need not wait for one.
-                ledger.messages.get_mut(id).mark(MessageFlag::Judged);
-                self.release(message);
+                ledger.messages.get_mut(id).mark(MessageFlag::PositionFinal);
+                self.release_waiting_for(message);
             }
             ACKNOWLEDGED => {
                 ledger.messages.get_mut(id).mark(MessageFlag::Acknowledged);
                 ledger.logs.sends.acknowledge(id, at);
             }
+
+            // The system refused the message, or the sender never learned the outcome.
             f => {
                 if f == REFUSED {
                     ledger.messages.get_mut(id).mark(MessageFlag::Refused);

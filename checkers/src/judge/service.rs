@@ -42,18 +42,18 @@ impl Judge {
         let (Process::Client(client), Kind::Fail | Kind::Info) = (op.process, op.kind) else { return };
         // Before errors are quoted, keep one example for each kind of request.
         if self.keeps_errors || self.tracks_service && self.ledger.service.lacks_error(client) {
-            self.error = error();
+            self.next_error = error();
 
             // If faulty nodes return later, a second judge checks the history up to that point, and needs it too.
             if let Some(earlier) = self.before_return.judge() {
-                earlier.error.clone_from(&self.error);
+                earlier.next_error.clone_from(&self.next_error);
             }
         }
     }
 
     /// Records a client's op. `reply` classifies a completion, if `ledger.service` tracks that kind of request.
     pub(super) fn track_service(&mut self, op: &Op, client: u32, reply: Option<Reply>, names: &Names) {
-        let error = self.error.take();
+        let error = self.next_error.take();
         if op.kind == Kind::Invoke {
             self.track_invocation(op, client, names);
         } else {

@@ -10,7 +10,7 @@ use crate::op::Node;
 use crate::text::{excerpt, shortened};
 
 /// How many wrong replies of each kind to keep.
-const KEPT: usize = 10_000;
+const MAX_WRONG_REPLIES: usize = 10_000;
 
 /// When a reply came, and between whom.
 #[derive(Clone, Copy, Debug)]
@@ -59,22 +59,22 @@ pub struct Answers {
     /// The first ids that were generated twice.
     pub repeated_ids: Vec<RepeatedId>,
     /// By client: its open echo request.
-    sent: BTreeMap<u32, (Moment, Value)>,
+    open_echoes: BTreeMap<u32, (Moment, Value)>,
     /// By id: the first reply with it.
-    given: BTreeMap<String, RecordedReply>,
+    first_reply_by_id: BTreeMap<String, RecordedReply>,
 }
 
 impl Answers {
     /// Records a request for an echo.
     pub fn request_echo(&mut self, at: Moment, client: u32, sent: &Value) {
-        self.sent.insert(client, (at, sent.clone()));
+        self.open_echoes.insert(client, (at, sent.clone()));
     }
 
     /// Records the reply to an echo request, and compares the two.
     pub fn receive_echo(&mut self, answer: RecordedReply, received: &Value) {
-        let Some((asked, sent)) = self.sent.remove(&answer.client) else { return };
+        let Some((asked, sent)) = self.open_echoes.remove(&answer.client) else { return };
         self.echoes += 1;
-        if sent != *received && self.wrong_echoes.len() < KEPT {
+        if sent != *received && self.wrong_echoes.len() < MAX_WRONG_REPLIES {
             let sent = excerpt(&sent);
             let received = excerpt(received);
             self.wrong_echoes.push(WrongEcho { asked, sent, answer, received });
@@ -83,19 +83,19 @@ impl Answers {
 
     /// Forgets an echo request that ended without a reply.
     pub fn end_echo(&mut self, client: u32) {
-        self.sent.remove(&client);
+        self.open_echoes.remove(&client);
     }
 
     /// Records a generated id, and checks that it is new.
     pub fn receive_id(&mut self, answer: RecordedReply, id: &Value) {
         self.ids += 1;
         let id = identity(id);
-        match self.given.get(&id) {
-            Some(first) if self.repeated_ids.len() < KEPT => {
+        match self.first_reply_by_id.get(&id) {
+            Some(first) if self.repeated_ids.len() < MAX_WRONG_REPLIES => {
                 self.repeated_ids.push(RepeatedId { id: shortened(&id), first: *first, again: answer });
             }
             Some(_) => {}
-            None => drop(self.given.insert(id, answer)),
+            None => drop(self.first_reply_by_id.insert(id, answer)),
         }
     }
 }

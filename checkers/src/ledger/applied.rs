@@ -20,6 +20,7 @@ use crate::op::{Message, Node};
 /// The reports of all nodes.
 #[derive(Default)]
 pub struct AppliedLogs {
+    /// Each node's reports, in the order of its lines.
     pub nodes: BTreeMap<Node, Vec<ApplyReport>>,
     /// The number of applied entries.
     pub entries: u64,
@@ -47,10 +48,14 @@ pub struct ApplyReport {
     pub at: Moment,
 }
 
+/// What a node reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ApplyKind {
+    /// The node applied an entry.
     Entry(Content),
+    /// The node installed a snapshot that covers the log through this index.
     Snapshot,
+    /// The node only reports the hash of its state at this index.
     State,
     /// An incarnation begins, or lines are missing. This has no index.
     Start,
@@ -70,7 +75,7 @@ pub enum Content {
 impl AppliedLogs {
     /// Records an op for which [`crate::applied::has_index`] holds. Returns how many reports its node has now.
     pub fn record(&mut self, node: Node, f: &str, value: &Value, at: Moment) -> usize {
-        // One pass over the few fields costs less than a hash of each name.
+        // Pick the fields in one pass, which is faster than a lookup for each.
         let [mut message, mut entry, mut state, mut index, mut script] = [&Value::Null; 5];
         for (name, field) in value.as_object().into_iter().flatten() {
             match name.as_str() {
@@ -82,16 +87,19 @@ impl AppliedLogs {
                 _ => {}
             }
         }
+
         let kind = match (f, message.as_u64()) {
             (INSTALLED, _) => ApplyKind::Snapshot,
             (STATE, _) => ApplyKind::State,
             (_, Some(message)) => ApplyKind::Entry(Content::Message(message)),
-            (_, None) => ApplyKind::Entry(self.number(entry).map_or(Content::Nothing, Content::Command)),
+            (_, None) => ApplyKind::Entry(self.intern(entry).map_or(Content::Nothing, Content::Command)),
         };
-        let state = self.number(state);
+
+        let state = self.intern(state);
         self.entries += u64::from(matches!(kind, ApplyKind::Entry(_)));
         self.len += 1;
         self.is_scripted |= *script == true;
+
         let reports = self.nodes.entry(node).or_default();
         reports.push(ApplyReport { kind, index: index.as_u64().unwrap_or(0), state, at });
         reports.len()
@@ -113,7 +121,8 @@ impl AppliedLogs {
         texts
     }
 
-    fn number(&mut self, value: &Value) -> Option<Text> {
+    /// Interns an entry or a hash, so that equal values get the same number. `None` for null.
+    fn intern(&mut self, value: &Value) -> Option<Text> {
         let text = match value {
             Value::Null => return None,
             Value::String(text) => text.clone(),

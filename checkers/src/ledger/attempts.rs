@@ -1,4 +1,6 @@
-//! The requests of a system that must serve again after the heal: where each went, when, and which keys it names.
+//! Describes a client's request for the checks of recovery: to which node it went, when, and which keys it names.
+//!
+//! The judge keeps an [`OpenRequest`] from the invocation on, and turns it into a [`Completion`] with the reply.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -76,20 +78,22 @@ impl OpenRequest {
             Event::Write { node, key: name, .. } | Event::Cas { node, key: name, .. } => {
                 (*node, key(name, Access::Write))
             }
-            Event::Request { node, .. } => (*node, all("broadcast")),
+            Event::Request { node, .. } => (*node, whole_request_type("broadcast")),
             Event::Other(other) => return Some(Self::of_other(sent, other, names, is_custom)),
             _ => return None,
         };
         Some(Self { sent, node, parts, lease: None, is_watch: false })
     }
 
+    /// Parses an invocation whose value the reader has left as JSON.
     fn of_other(sent: Moment, Other { f, value }: &Other, names: &Names, is_custom: bool) -> Self {
-        // The reader's fast path leaves the node of an earlier line in the invocation of a transaction.
+        // The op of a transaction may have a stale `node`, because the reader's fast path reuses it. The judge sets the
+        // real one afterwards.
         let name_of_node = value["node"].as_str().filter(|_| is_custom || f != TXN);
         let node = name_of_node.and_then(|name| names.find(name)).unwrap_or(Node::UNNAMED);
         let mut request = Self { sent, node, parts: Vec::new(), lease: None, is_watch: !is_custom && f == "watch" };
-        request.parts = match (f.as_str(), value.get("key").map(name)) {
-            _ if is_custom => all(f),
+        request.parts = match (f.as_str(), value.get("key").map(key_text)) {
+            _ if is_custom => whole_request_type(f),
             ("read", Some(key)) => vec![(DataItem::Key(key), Access::Read)],
             ("write" | "cas" | "append" | "put", Some(key)) => vec![(DataItem::Key(key), Access::Write)],
             ("send", Some(key)) => vec![(DataItem::Log(key), Access::Write)],
@@ -104,7 +108,7 @@ impl OpenRequest {
             }
             // Other requests with a key may succeed without a change, or need a token, so they prove nothing about it.
             (_, Some(_)) => Vec::new(),
-            (_, None) => all(f),
+            (_, None) => whole_request_type(f),
         };
         request
     }
@@ -121,11 +125,12 @@ impl fmt::Display for DataItem {
     }
 }
 
-fn all(f: &str) -> Vec<(DataItem, Access)> {
+/// For requests without a key: a single item that stands for all requests with this `f`.
+fn whole_request_type(f: &str) -> Vec<(DataItem, Access)> {
     vec![(DataItem::Requests(shortened(f)), Access::Write)]
 }
 
 /// A key as text. A poll names a log by a string, whatever type its key had in a send.
-fn name(key: &Value) -> String {
+fn key_text(key: &Value) -> String {
     key.as_str().map_or_else(|| excerpt(key), shortened)
 }

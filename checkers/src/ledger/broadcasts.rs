@@ -32,6 +32,15 @@ pub struct StreamPosition {
     pub after: u32,
 }
 
+impl StreamPosition {
+    /// How many messages its sender's stream had when this one was sent. If the sender reports its broadcasts, that is
+    /// the message's rank.
+    #[inline]
+    pub fn messages_before(self) -> u32 {
+        self.after
+    }
+}
+
 impl Ledger {
     /// Records that a client asked `node` to broadcast a message.
     pub fn record_request(&mut self, node: Node, message: Message, at: Moment) {
@@ -209,11 +218,11 @@ impl Ledger {
     }
 
     /// Whether a message's position is final, so that its deliveries can be checked: either the checkers have seen the
-    /// report of its broadcast (`Judged`), or none will come.
+    /// report of its broadcast (`PositionFinal`), or none will come.
     #[inline]
     pub fn has_final_position(&self, id: Id) -> bool {
         let entry = self.messages.get(id);
-        entry.is(MessageFlag::Judged) || self.stream(entry.sender).reporting == Reporting::Silent
+        entry.is(MessageFlag::PositionFinal) || self.stream(entry.sender).reporting == Reporting::Silent
     }
 
     /// Whether the sender reported the broadcast of a message, or acknowledged the request and is still bound by that.

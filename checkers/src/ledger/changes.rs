@@ -1,4 +1,8 @@
-//! Records the changes of a store with revisions: which were requested, and at which revisions they appeared.
+//! Records the changes of a store with revisions, such as etcd: which were requested, and at which revisions they
+//! appeared.
+//!
+//! Each put or removal raises the store's revision. So a reply must not show a lower revision than one that was
+//! acknowledged before its request was sent. The checkers of watches judge this record at the end.
 
 use std::collections::BTreeMap;
 
@@ -75,9 +79,13 @@ impl Changes {
             Kind::Fail => attempts.refused = Some(request.at.index),
             Kind::Ok => {}
         }
+
+        // The outcome is definite now.
         if let Ok(at) = attempts.undecided.binary_search(&request.asked.index) {
             attempts.undecided.remove(at);
         }
+
+        // A change must get a new revision, so even one that equals an earlier one is too low.
         let Some(revision) = revision.filter(|_| request.kind == Kind::Ok) else { return };
         self.observe(Change { revision, effect }, request).acknowledged.get_or_insert(request.at.index);
         self.compare(request, revision, u64::le);
@@ -91,11 +99,12 @@ impl Changes {
         self.known.entry(change).or_insert(Observation { at: reply.at, node: reply.node, acknowledged: None })
     }
 
-    /// Compares the revision of a reply with the highest one that was acknowledged before its request.
+    /// Records a [`LowRevision`] if `is_low(revision, highest)` holds for the highest revision that was acknowledged
+    /// before the reply's request.
     pub fn compare(&mut self, reply: &RecordedRequest, revision: u64, is_low: fn(&u64, &u64) -> bool) {
-        let before =
+        let acknowledged_before =
             &self.highest_revisions[..self.highest_revisions.partition_point(|(_, line)| *line < reply.asked.index)];
-        if let Some(&earlier) = before.last().filter(|(highest, _)| is_low(&revision, highest)) {
+        if let Some(&earlier) = acknowledged_before.last().filter(|(highest, _)| is_low(&revision, highest)) {
             self.low.push(LowRevision { line: reply.at.index, node: reply.node, revision, earlier });
         }
     }

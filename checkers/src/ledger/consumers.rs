@@ -1,4 +1,7 @@
-//! Consumer groups: nodes that share their messages, and so count as one receiver.
+//! Consumer groups, as in Kafka: nodes that share their messages, and so count as one receiver.
+//!
+//! The ordinary checkers don't see the deliveries of a member, since it gets only a part of the messages. They are kept
+//! here, and checked for each whole group at the end.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +14,10 @@ use crate::op::{Names, Node};
 #[derive(Default)]
 pub struct Consumers {
     pub groups: Vec<ConsumerGroup>,
-    /// By member: the position of its group.
-    positions: BTreeMap<Node, usize>,
-    /// Whether a receiver must not skip messages. The checkers of a history with sessions allow that in any case.
+    /// By member: the index of its group in `groups`.
+    group_of_member: BTreeMap<Node, usize>,
+    /// Whether a receiver must not skip messages. This is kept here because the checkers are told to allow gaps if the
+    /// history has sessions.
     pub forbids_gaps: bool,
     /// By node: the lines of its `session` ops. `None` unless a receiver may miss messages between its sessions.
     sessions: Option<BTreeMap<Node, Vec<u64>>>,
@@ -26,27 +30,28 @@ pub struct ConsumerGroup {
 }
 
 impl Consumers {
+    /// Creates the groups that the system's description lists.
     pub fn declare(&mut self, messaging: &Messaging, names: &Names) {
         self.sessions = (messaging.subscriptions == Subscriptions::FromNow).then(BTreeMap::new);
         for members in &messaging.consumer_groups {
             let members = Vec::from_iter(members.iter().filter_map(|name| names.find(name)));
-            self.positions.extend(members.iter().map(|member| (*member, self.groups.len())));
+            self.group_of_member.extend(members.iter().map(|member| (*member, self.groups.len())));
             self.groups.push(ConsumerGroup { members, deliveries: Vec::new() });
         }
     }
 
     #[inline]
     pub fn is_member(&self, node: Node) -> bool {
-        !self.positions.is_empty() && self.positions.contains_key(&node)
+        !self.group_of_member.is_empty() && self.group_of_member.contains_key(&node)
     }
 
     /// The nodes that count as one receiver with this one, including itself.
     pub fn peers(&self, node: Node) -> impl Iterator<Item = Node> + Clone {
-        let members = self.positions.get(&node).map(|position| &self.groups[*position].members);
+        let members = self.group_of_member.get(&node).map(|group| &self.groups[*group].members);
         members.into_iter().flatten().copied().chain(members.is_none().then_some(node))
     }
 
-    /// How many receivers these nodes are.
+    /// How many receivers these nodes make up, if each consumer group counts as one.
     pub fn count_receivers(&self, nodes: &[Node]) -> usize {
         let has_node = |group: &&ConsumerGroup| group.members.iter().any(|member| nodes.contains(member));
         nodes.iter().filter(|node| !self.is_member(**node)).count() + self.groups.iter().filter(has_node).count()
@@ -54,9 +59,10 @@ impl Consumers {
 
     /// Records a delivery of a member.
     pub fn record_delivery(&mut self, node: Node, id: Id, at: Moment) {
-        self.groups[self.positions[&node]].deliveries.push((node, id, at));
+        self.groups[self.group_of_member[&node]].deliveries.push((node, id, at));
     }
 
+    /// Records the `session` op with which a node reconnects.
     pub fn record_session(&mut self, node: Node, at: Moment) {
         if let Some(sessions) = &mut self.sessions {
             sessions.entry(node).or_default().push(at.index);

@@ -8,11 +8,12 @@ use crate::op::{Names, Node};
 /// The `f` of the op that lists the nodes which a test has used.
 pub const CONTACT: &str = "contact";
 /// A test that resumes within this time counts as having used its servers throughout, in ns.
-const GAP_NS: u64 = 1_000_000_000;
+const MAX_PAUSE_NS: u64 = 1_000_000_000;
 
 /// All `contact` ops of a history. Histories of older releases have none.
 #[derive(Debug, Default)]
 pub struct Contacts {
+    /// Whether the history has any such op.
     pub are_recorded: bool,
     spans: Vec<Span>,
 }
@@ -20,6 +21,7 @@ pub struct Contacts {
 /// A time in which a test on one machine used some nodes.
 #[derive(Debug)]
 struct Span {
+    /// The node on which the test ran.
     machine: Option<Node>,
     from_ns: u64,
     until_ns: u64,
@@ -52,7 +54,7 @@ impl Contacts {
             .iter()
             .rfind(|span| span.machine == machine)
             .filter(|span| span.nodes.is_some() && nodes.is_some());
-        if let Some(previous) = previous.filter(|previous| from_ns.saturating_sub(previous.until_ns) <= GAP_NS) {
+        if let Some(previous) = previous.filter(|previous| from_ns.saturating_sub(previous.until_ns) <= MAX_PAUSE_NS) {
             from_ns = from_ns.min(previous.until_ns);
         }
         self.spans.push(Span { machine, from_ns, until_ns, nodes });
@@ -65,21 +67,22 @@ impl Contacts {
 
     /// The best evidence that this fault affected a test, if there is any.
     pub fn overlap(&self, fault: &RecordedFault) -> Option<Overlap> {
-        let hits = |used: &[Node]| match (&fault.links[..], fault.node, &fault.nodes[..]) {
+        let hits_any = |used: &[Node]| match (&fault.links[..], fault.node, &fault.nodes[..]) {
+            // A fault that names no link and no node acts on the whole system.
             ([], None, []) => true,
             ([], node, nodes) => node.iter().chain(nodes).any(|node| used.contains(node)),
             (links, ..) => links.iter().any(|(from, to)| used.contains(from) && used.contains(to)),
         };
 
-        let overlaps = |span: &&Span| {
+        let is_during_fault = |span: &&Span| {
             fault.had_effect()
                 && fault.onset_ns() <= span.until_ns
                 && fault.ended.is_none_or(|ended| span.from_ns <= ended.time)
         };
 
-        let overlap = |span: &Span| {
-            span.nodes.as_ref().map_or(Some(Overlap::InTime), |used| hits(used).then_some(Overlap::InUse))
+        let classify = |span: &Span| {
+            span.nodes.as_ref().map_or(Some(Overlap::InTime), |used| hits_any(used).then_some(Overlap::InUse))
         };
-        self.spans.iter().filter(overlaps).filter_map(overlap).max()
+        self.spans.iter().filter(is_during_fault).filter_map(classify).max()
     }
 }

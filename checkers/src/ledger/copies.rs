@@ -1,4 +1,7 @@
 //! Records the copies of the data that nodes have reported, and the rounds in which they were compared.
+//!
+//! The harness asks every node for its copy of each part of the data, in rounds, until they agree. It does so at the
+//! start, which checks the set-up, and at the end, for the property `replicas-agree`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -30,11 +30,11 @@ pub struct Element {
     /// When the element was first known to exist, ns: its first `ok`, or the first read that returned it.
     pub known_ns: u64,
     /// The last read that returned it. Before there is one, the last read before the element was first mentioned.
-    last: u32,
+    last_returned_by: u32,
     /// The read with the latest request that returned it, or 0.
-    present: u32,
+    latest_present: u32,
     /// The read with the latest request that lacked it, as far as known by now, or 0.
-    absent: u32,
+    latest_absent: u32,
     /// The node that acknowledged it, or else the first one that received a request for it.
     pub node: Node,
 }
@@ -79,10 +79,11 @@ pub struct Elements {
     refusals: BTreeMap<Id, (u64, u64)>,
     /// How many adds of an element followed its first.
     further_adds: BTreeMap<Id, u64>,
-    /// When each read was requested, ns. The first entry means "no read".
-    reads: Vec<u64>,
-    /// Reads that were requested later than every read that completed after them, in order.
-    latest: Vec<u32>,
+    /// By the number of a read: when it was requested, ns. Entry 0 is unused, since that number means "no read".
+    read_times_ns: Vec<u64>,
+    /// The reads that were requested later than all reads with a higher number, in order. The first one above any
+    /// number is therefore the latest-requested read above it.
+    undominated_reads: Vec<u32>,
 }
 
 impl Elements {
@@ -98,7 +99,7 @@ impl Elements {
 
     /// Whether any client has read elements.
     pub fn are_read(&self) -> bool {
-        !self.reads.is_empty()
+        !self.read_times_ns.is_empty()
     }
 
     /// The name of an element in a sentence: `m17` for a broadcast message, `17` for an element of a set.
@@ -121,16 +122,17 @@ impl Elements {
             }
             _ => {}
         }
-        self.request(request.kind, id, request.at, request.node);
+        self.record_request(request.kind, id, request.at, request.node);
     }
 
     /// Records a client's broadcast, or its reply.
     pub fn broadcast(&mut self, kind: Kind, message: Message, at: Moment, node: Node) {
         let id = self.values.intern_number(message);
-        self.request(kind, id, at, node);
+        self.record_request(kind, id, at, node);
     }
 
-    fn request(&mut self, kind: Kind, id: Id, Moment { index, time }: Moment, node: Node) {
+    /// Records the invocation or the completion of an add or a broadcast.
+    fn record_request(&mut self, kind: Kind, id: Id, Moment { index, time }: Moment, node: Node) {
         self.ensure_entry(id);
         let element = &mut self.elements[id.at()];
         let is_first = (element.asked, element.acknowledged) == (NEVER, NEVER);
@@ -149,7 +151,7 @@ impl Elements {
         }
     }
 
-    /// The element with this value in a reply; `None` if there are too many that no client added.
+    /// Interns a value that a read has returned. `None` if there are too many that no client added.
     #[inline]
     pub fn read(&mut self, value: &Value) -> Option<Id> {
         if let Some(id) = self.values.find(value) {
@@ -166,42 +168,51 @@ impl Elements {
 
     /// Records the elements of a reply, whose request was sent at `asked_ns`.
     pub fn answered(&mut self, answer: RecordedReply, asked_ns: u64, list: &[Id]) {
-        if self.reads.is_empty() {
-            self.reads.push(0);
+        if self.read_times_ns.is_empty() {
+            self.read_times_ns.push(0);
         }
-        let number = self.reads.len() as u32;
-        self.reads.push(asked_ns);
+        let number = self.read_times_ns.len() as u32;
+        self.read_times_ns.push(asked_ns);
+
         for id in list {
             let element = &mut self.elements[id.at()];
-            if element.last == number {
-                self.repeats(*id, answer);
+            if element.last_returned_by == number {
+                self.record_repetition(*id, answer);
                 continue;
             }
+
             self.seen += 1;
             element.known_ns = element.known_ns.min(answer.at.time);
             element.shown = element.shown.min(answer.at.index);
-            if element.last + 1 < number {
-                let lacked = latest_since(&self.latest, element.last);
-                element.absent = later(&self.reads, element.absent, lacked);
+
+            // All reads since the last one that returned the element have lacked it.
+            if element.last_returned_by + 1 < number {
+                let lacked = latest_requested_after(&self.undominated_reads, element.last_returned_by);
+                element.latest_absent = requested_later(&self.read_times_ns, element.latest_absent, lacked);
             }
-            element.present = later(&self.reads, element.present, number);
-            element.last = number;
+            element.latest_present = requested_later(&self.read_times_ns, element.latest_present, number);
+            element.last_returned_by = number;
             if element.asked == NEVER {
                 self.invented.entry(*id).or_insert(answer);
             }
         }
-        while self.latest.last().is_some_and(|last| self.reads[*last as usize] <= asked_ns) {
-            self.latest.pop();
+
+        while self.undominated_reads.last().is_some_and(|read| self.read_times_ns[*read as usize] <= asked_ns) {
+            self.undominated_reads.pop();
         }
-        self.latest.push(number);
+        self.undominated_reads.push(number);
     }
 
     /// The latest reads with and without an element.
     pub fn latest_reads(&self, id: Id) -> LatestReads {
         let element = self.get(id);
-        let absent = later(&self.reads, element.absent, latest_since(&self.latest, element.last));
-        let time = |read: u32| (read > 0).then(|| self.reads[read as usize]);
-        LatestReads { present_ns: time(element.present), absent_ns: time(absent) }
+        let latest_absent = requested_later(
+            &self.read_times_ns,
+            element.latest_absent,
+            latest_requested_after(&self.undominated_reads, element.last_returned_by),
+        );
+        let time = |read: u32| (read > 0).then(|| self.read_times_ns[read as usize]);
+        LatestReads { present_ns: time(element.latest_present), absent_ns: time(latest_absent) }
     }
 
     /// Every further acknowledgement of an element by another node: element, node and line.
@@ -212,38 +223,42 @@ impl Elements {
     /// The elements whose every add was refused, each with the line of the last refusal.
     pub(crate) fn refused(&self) -> impl Iterator<Item = (Id, u64)> {
         self.refusals.iter().filter_map(|(id, (count, line))| {
-            let are_all = *count > self.further_adds.get(id).copied().unwrap_or(0);
-            (are_all && self.get(*id).acknowledged == NEVER).then_some((*id, *line))
+            let are_all_refused = *count > self.further_adds.get(id).copied().unwrap_or(0);
+            (are_all_refused && self.get(*id).acknowledged == NEVER).then_some((*id, *line))
         })
     }
 
+    /// Adds the state of an element that has just been interned.
     fn ensure_entry(&mut self, id: Id) {
         if id.at() == self.elements.len() {
-            let last = self.reads.len().saturating_sub(1) as u32;
-            let asked = NEVER;
-            let acknowledged = NEVER;
-            let shown = NEVER;
-            let known_ns = u64::MAX;
-            let present = 0;
-            let absent = 0;
-            let node = Node(0);
-            self.elements.push(Element { asked, acknowledged, shown, known_ns, last, present, absent, node });
+            let last_returned_by = self.read_times_ns.len().saturating_sub(1) as u32;
+            self.elements.push(Element {
+                asked: NEVER,
+                acknowledged: NEVER,
+                shown: NEVER,
+                known_ns: u64::MAX,
+                last_returned_by,
+                latest_present: 0,
+                latest_absent: 0,
+                node: Node(0),
+            });
         }
     }
 
+    /// Notes that a reply has an element again. Only the first such reply is counted.
     #[cold]
-    fn repeats(&mut self, id: Id, answer: RecordedReply) {
+    fn record_repetition(&mut self, id: Id, answer: RecordedReply) {
         let repetition = self.repeated.entry(id).or_insert(Repetition { answer, times: 1 });
         repetition.times += u32::from(repetition.answer.at == answer.at);
     }
 }
 
-/// The read with the latest request among those after this one, or 0.
-fn latest_since(latest: &[u32], read: u32) -> u32 {
-    latest.get(latest.partition_point(|other| *other <= read)).copied().unwrap_or(0)
+/// The latest-requested read among those with a higher number than `read`, or 0.
+fn latest_requested_after(undominated_reads: &[u32], read: u32) -> u32 {
+    undominated_reads.get(undominated_reads.partition_point(|other| *other <= read)).copied().unwrap_or(0)
 }
 
 /// The one of two reads that was requested later; 0 means none.
-fn later(reads: &[u64], a: u32, b: u32) -> u32 {
+fn requested_later(reads: &[u64], a: u32, b: u32) -> u32 {
     if b > 0 && (a == 0 || reads[b as usize] >= reads[a as usize]) { b } else { a }
 }

@@ -26,13 +26,13 @@ use crate::text::{quoted, shortened};
 const TEST: &str = "test";
 
 /// How many failures are kept even if they are alike.
-const KEPT: usize = 10;
-/// How many failures are kept in all.
+const MAX_SIMILAR_FAILURES: usize = 10;
+/// How many different failures are kept.
 pub const SHAPES: usize = 200;
 /// How many lines of its output a failure keeps.
-const LINES: usize = 12;
+const MAX_OUTPUT_LINES: usize = 12;
 /// How many lost files a sentence names.
-const LOST_NAMED: usize = 8;
+const MAX_NAMED_FILES: usize = 8;
 /// Errors in a test's own code, which no fault of a server causes.
 const TEST_CODE_ERRORS: [&str; 9] = [
     "NameError: ",
@@ -53,7 +53,7 @@ pub struct Executions {
     open: BTreeMap<u32, (Moment, Option<String>)>,
     /// The latest success of each test, by its name. We keep its beginning, because a fault may have come between its
     /// last request and its end.
-    passed: BTreeMap<String, Moment>,
+    last_success: BTreeMap<String, Moment>,
     /// The first and the last history line of each execution that has ended.
     pub spans: Vec<(u64, u64)>,
     /// Whether any test was meant to run during the faults.
@@ -70,8 +70,9 @@ pub struct Executions {
     pub undecided: Option<String>,
     /// Whether a judging test that is not repeated had no known outcome.
     pub lacks_final: bool,
-    /// The first violations, and the number of all.
+    /// The violations that are kept for witnesses.
     pub failures: Vec<Failure>,
+    /// The number of all violations.
     pub failure_count: u64,
     /// The first mistake in the set-up, in words.
     pub mistake: Option<String>,
@@ -146,7 +147,9 @@ pub struct Failure {
 /// The invocation or completion of an execution.
 struct TestOp<'a> {
     name: &'a str,
+    /// The phase of the run.
     when: &'a str,
+    /// Whether the test has to pass, unlike load.
     judges: bool,
     node: Node,
     kind: Kind,
@@ -169,8 +172,8 @@ impl TestOp<'_> {
 /// The files under `lost` in words, if there are any.
 pub fn lost_files(value: &Value) -> Option<String> {
     let files = value["lost"].as_array().filter(|files| !files.is_empty())?;
-    let named = Vec::from_iter(files.iter().take(LOST_NAMED).filter_map(Value::as_str).map(shortened)).join(", ");
-    Some(match files.len().saturating_sub(LOST_NAMED) {
+    let named = Vec::from_iter(files.iter().take(MAX_NAMED_FILES).filter_map(Value::as_str).map(shortened)).join(", ");
+    Some(match files.len().saturating_sub(MAX_NAMED_FILES) {
         0 => named,
         more => format!("{named} and {more} more"),
     })
@@ -205,15 +208,18 @@ impl Executions {
             self.doubt.get_or_insert_with(|| format!("the test {} {doubt}", shortened(name)));
         }
         self.count_outcome(&op);
-        self.suite_ended +=
-            u64::from(is_suite && when == "during" && !["timeout", ""].contains(&text(value, "status")));
+        let has_ended_by_itself = !["timeout", ""].contains(&text(value, "status"));
+        if is_suite && when == "during" && has_ended_by_itself {
+            self.suite_ended += 1;
+        }
 
         // A script that does not judge is what a person types at a shell, so its failure is ignored.
         let is_load = when != "script" && !op.is_helper();
+        // Load may fail once a fault has begun. The cases of a suite may fail at any time.
+        let is_unexcused = op.counts_under_faults() || !is_disturbed && !is_suite;
         if kind == Kind::Ok {
-            self.passed.insert(name.to_owned(), began);
-        } else if kind == Kind::Fail && (judges || is_load && (op.counts_under_faults() || !is_disturbed && !is_suite))
-        {
+            self.last_success.insert(name.to_owned(), began);
+        } else if kind == Kind::Fail && (judges || is_load && is_unexcused) {
             self.record_failure(&op, began, is_disturbed);
         }
 
@@ -263,22 +269,25 @@ impl Executions {
             began,
             ended: op.at,
             status: text(value, "status").to_owned(),
-            lines: output[output.len().saturating_sub(LINES)..].iter().map(|line| (*line).to_owned()).collect(),
+            lines: output[output.len().saturating_sub(MAX_OUTPUT_LINES)..]
+                .iter()
+                .map(|line| (*line).to_owned())
+                .collect(),
             part: FailedPart::Whole,
-            cause: owned(&value["cause"]),
-            crash: owned(&value["crash"]),
+            cause: owned_text(&value["cause"]),
+            crash: owned_text(&value["crash"]),
             streak: if op.judges { self.streak.clone() } else { None },
-            passed: self.passed.get(op.name).copied(),
+            passed: self.last_success.get(op.name).copied(),
             lost: lost_files(value),
             is_disturbed,
         };
 
         // The control of a suite has shown that its set-up is right.
         if value["suite"] == true {
-            self.add(&failure, value, op.judges);
+            self.add_failed_cases(&failure, value, op.judges);
         } else if is_disturbed || failure.passed.is_some() || op.when == "script" {
             // Every failed case counts if the test judges, or if no fault has begun.
-            self.add(&failure, value, op.judges || !is_disturbed);
+            self.add_failed_cases(&failure, value, op.judges || !is_disturbed);
         } else {
             self.mistake.get_or_insert_with(|| failure.as_mistake(value["cases"][0]["name"].as_str()));
         }
@@ -286,7 +295,7 @@ impl Executions {
 
     /// A load test that never passed and has an error in its own code, and that error.
     pub fn broken_load(&self) -> Option<(&String, &String)> {
-        self.test_code_errors.iter().find(|(name, _)| !self.passed.contains_key(*name))
+        self.test_code_errors.iter().find(|(name, _)| !self.last_success.contains_key(*name))
     }
 
     /// Keeps the errors of load, which may explain a later failure of a judging test.
@@ -305,13 +314,13 @@ impl Executions {
         if self.load_assertion.is_none()
             && let Some(assertion) = cases(value).chain([value]).find(|result| result["kind"] == "assertion")
         {
-            self.load_assertion = owned(&assertion["cause"]);
+            self.load_assertion = owned_text(&assertion["cause"]);
         }
 
         // Only one test's streak is followed at a time, and none in old histories, which record no contacts.
         if self.streak.is_none()
             && self.contacts.are_recorded
-            && let Some(cause) = owned(&value["cause"]).or_else(|| owned(&value["reason"]))
+            && let Some(cause) = owned_text(&value["cause"]).or_else(|| owned_text(&value["reason"]))
         {
             self.streak = Some(FailureStreak { name: name.to_owned(), node, ended: at, cause, count: 0 });
         }
@@ -328,31 +337,31 @@ impl Executions {
     }
 
     /// Adds all failures of an execution, or only those that count under faults.
-    fn add(&mut self, execution: &Failure, value: &Value, all_count: bool) {
-        let counts = |failure: &Value| all_count || failure["counts"] == true;
-        let before = self.failure_count;
+    fn add_failed_cases(&mut self, execution: &Failure, value: &Value, do_all_cases_count: bool) {
+        let counts = |failure: &Value| do_all_cases_count || failure["counts"] == true;
+        let count_before = self.failure_count;
         for case in cases(value).filter(|case| counts(case)) {
-            let Some(name) = owned(&case["name"]) else { continue };
+            let Some(name) = owned_text(&case["name"]) else { continue };
             let part = FailedPart::Case(name, text(case, "message").to_owned());
-            let cause = owned(&case["cause"]);
-            let crash = owned(&case["crash"]);
-            self.keep(Failure { part, cause, crash, lost: lost_files(case), ..execution.clone() });
+            let cause = owned_text(&case["cause"]);
+            let crash = owned_text(&case["crash"]);
+            self.keep_failure(Failure { part, cause, crash, lost: lost_files(case), ..execution.clone() });
         }
 
         // The execution itself is a failure if no case accounts for it.
-        if self.failure_count == before {
-            self.keep(execution.clone());
+        if self.failure_count == count_before {
+            self.keep_failure(execution.clone());
         } else if counts(value) && value["killed"] == true {
-            self.keep(Failure { part: FailedPart::End, ..execution.clone() });
+            self.keep_failure(Failure { part: FailedPart::End, ..execution.clone() });
         }
         if value["more_cases"].as_u64() > Some(0) {
-            self.keep(Failure { part: FailedPart::Rest, ..execution.clone() });
+            self.keep_failure(Failure { part: FailedPart::Rest, ..execution.clone() });
         }
     }
 
     /// Keeps the first few failures, and then each that differs, so that one that the user has declared as expected
     /// hides no other.
-    fn keep(&mut self, mut failure: Failure) {
+    fn keep_failure(&mut self, mut failure: Failure) {
         self.failure_count += 1;
         let is_new = !self.failures.iter().any(|known| known.is_like(&failure));
         // The last failure that fits stands for all that don't.
@@ -360,7 +369,7 @@ impl Executions {
             failure.part = FailedPart::Rest;
         }
 
-        let limit = if is_new { SHAPES } else { KEPT };
+        let limit = if is_new { SHAPES } else { MAX_SIMILAR_FAILURES };
         if self.failures.len() < limit {
             self.failures.push(failure);
         }
@@ -416,6 +425,7 @@ impl Failure {
         self.crash.as_ref().or(self.cause.as_ref()).or(case_message).or(self.lines.last())
     }
 
+    /// Describes a failure before any fault as a mistake in the set-up.
     fn as_mistake(&self, case: Option<&str>) -> String {
         let case = case.map_or(String::new(), |case| format!(" in {case}"));
         let name = shortened(&self.name);
@@ -433,6 +443,6 @@ fn text<'a>(value: &'a Value, key: &str) -> &'a str {
     value[key].as_str().unwrap_or_default()
 }
 
-fn owned(text: &Value) -> Option<String> {
+fn owned_text(text: &Value) -> Option<String> {
     text.as_str().map(str::to_owned)
 }

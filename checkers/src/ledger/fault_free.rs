@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// The longest time that an undisturbed message is assumed to travel, ns.
 pub const HORIZON_NS: u64 = 1_000_000_000;
 /// The initial distance between two marks, ns.
-const STEP_NS: u64 = 50_000_000;
+const MARK_INTERVAL_NS: u64 = 50_000_000;
 /// How many marks to keep. At this number, every second one is dropped.
 const MARKS_MAX: usize = 4_096;
 /// How many simultaneous faults to track. The end of any others is not recorded.
@@ -30,11 +30,13 @@ pub enum Harm {
 
 /// The periods of the faults that disturbed messages, and when messages were first mentioned.
 pub struct FaultFreePeriods {
+    /// Samples that map times to message ids, in order.
     marks: Vec<TimeMark>,
     /// The least distance between two new marks.
-    step_ns: u64,
+    mark_interval_ns: u64,
     /// The next mark is due at this time.
-    due_ns: u64,
+    next_mark_ns: u64,
+    /// All faults and crashes, in the order of their beginnings.
     disturbances: Vec<Disturbance>,
     /// The position in `disturbances` of each fault in force, by its id.
     open: BTreeMap<u64, usize>,
@@ -60,8 +62,8 @@ impl Default for FaultFreePeriods {
     fn default() -> Self {
         FaultFreePeriods {
             marks: vec![TimeMark { time_ns: 0, messages: 0 }],
-            step_ns: STEP_NS,
-            due_ns: STEP_NS,
+            mark_interval_ns: MARK_INTERVAL_NS,
+            next_mark_ns: MARK_INTERVAL_NS,
             disturbances: Vec::new(),
             open: BTreeMap::new(),
         }
@@ -73,8 +75,8 @@ impl FaultFreePeriods {
     /// mentioned.
     #[inline]
     pub fn tick(&mut self, time_ns: u64, messages: usize) {
-        if time_ns >= self.due_ns {
-            self.mark(time_ns, messages);
+        if time_ns >= self.next_mark_ns {
+            self.add_mark(time_ns, messages);
         }
     }
 
@@ -125,7 +127,7 @@ impl FaultFreePeriods {
     }
 
     #[cold]
-    fn mark(&mut self, time_ns: u64, messages: usize) {
+    fn add_mark(&mut self, time_ns: u64, messages: usize) {
         self.marks.push(TimeMark { time_ns, messages });
 
         // Halve the resolution, to bound the memory.
@@ -135,9 +137,9 @@ impl FaultFreePeriods {
                 nth += 1;
                 nth % 2 == 1
             });
-            self.step_ns = self.step_ns.saturating_mul(2);
+            self.mark_interval_ns = self.mark_interval_ns.saturating_mul(2);
         }
-        self.due_ns = time_ns.saturating_add(self.step_ns);
+        self.next_mark_ns = time_ns.saturating_add(self.mark_interval_ns);
     }
 
     /// The periods in which messages do not count: runs of closely following faults, up to the last one that can lose
@@ -156,10 +158,11 @@ impl FaultFreePeriods {
             }
         }
 
-        // A message from up to one horizon earlier may still be travelling. A zone of mere delays excludes nothing.
+        // A message from up to one horizon earlier may still be travelling. A cluster that only delays excludes
+        // nothing.
         clusters
             .iter()
-            .filter_map(|cluster| Some((cluster.from_ns.saturating_sub(HORIZON_NS), cluster.lost_to_ns?)))
+            .filter_map(|cluster| Some((cluster.from_ns.saturating_sub(HORIZON_NS), cluster.lossy_until_ns?)))
             .collect()
     }
 }
@@ -169,12 +172,12 @@ struct FaultCluster {
     from_ns: u64,
     to_ns: u64,
     /// The end of the last fault that can lose messages.
-    lost_to_ns: Option<u64>,
+    lossy_until_ns: Option<u64>,
 }
 
 impl FaultCluster {
     fn new(disturbance: Disturbance) -> FaultCluster {
-        let mut cluster = FaultCluster { from_ns: disturbance.from_ns, to_ns: disturbance.to_ns, lost_to_ns: None };
+        let mut cluster = FaultCluster { from_ns: disturbance.from_ns, to_ns: disturbance.to_ns, lossy_until_ns: None };
         cluster.extend(disturbance);
         cluster
     }
@@ -182,7 +185,7 @@ impl FaultCluster {
     fn extend(&mut self, disturbance: Disturbance) {
         self.to_ns = self.to_ns.max(disturbance.to_ns);
         if disturbance.harm == Harm::Loses {
-            self.lost_to_ns = self.lost_to_ns.max(Some(disturbance.to_ns));
+            self.lossy_until_ns = self.lossy_until_ns.max(Some(disturbance.to_ns));
         }
     }
 }

@@ -22,18 +22,19 @@ use effects::Effects;
 pub use recorded::RecordedFault;
 
 /// How many faults to keep for witnesses, and how many to track at the same time. Any others are only counted.
-const KEPT: usize = 1024;
+const MAX_FAULTS: usize = 1024;
 
 /// Everything that the nemesis did.
 #[derive(Default)]
 pub struct FaultLedger {
+    /// Decides when faults begin and end.
     timeline: FaultTimeline,
     /// The faults in force, by id.
     open: BTreeMap<u64, RecordedFault>,
     /// The first faults that have ended.
     past: Vec<RecordedFault>,
     /// The faults beyond the limit of `past` that affect time. They are all kept, since each may excuse a leader.
-    later_time_faults: Vec<RecordedFault>,
+    overflow_time_faults: Vec<RecordedFault>,
     /// Whether more faults were in force at once than the ledger tracks.
     pub has_dropped: bool,
     /// Counts the faults that had an effect, and keeps the reasons of those that had none.
@@ -45,7 +46,7 @@ pub struct FaultLedger {
     /// The periods in which faults could have lost messages, which statistics leave out.
     pub fault_free: FaultFreePeriods,
     /// Kills without an exit so far, by the node's name.
-    kills: BTreeMap<String, u64>,
+    pending_kills: BTreeMap<String, u64>,
     /// The ids of the faults that hit a single daemon rather than a whole node.
     process_faults: BTreeSet<u64>,
     /// The ids of the faults that change the membership or a node's version.
@@ -112,7 +113,7 @@ impl FaultLedger {
 
     /// All faults so far that suspend a node or make a clock wrong, however many there are.
     pub fn all_that_affect_time(&self) -> impl Iterator<Item = &RecordedFault> {
-        self.all().filter(|fault| fault.affects_time()).chain(&self.later_time_faults)
+        self.all().filter(|fault| fault.affects_time()).chain(&self.overflow_time_faults)
     }
 
     /// All faults in the order of their requests, including those that were never healed.
@@ -125,7 +126,7 @@ impl FaultLedger {
 
     /// Whether a kill explains this exit of a node. Each kill explains one exit.
     pub fn explains_exit(&mut self, node: &str, status: Option<ProcessStatus>) -> bool {
-        let outstanding = self.kills.get_mut(node).filter(|kills| **kills > 0);
+        let outstanding = self.pending_kills.get_mut(node).filter(|kills| **kills > 0);
         match outstanding {
             Some(kills) if status.is_none_or(|status| status == ProcessStatus::KILLED) => {
                 *kills -= 1;
@@ -137,7 +138,7 @@ impl FaultLedger {
 
     /// Forgets the pending kills of a node whose name a new member has taken over.
     pub fn forget_kills(&mut self, node: &str) {
-        self.kills.remove(node);
+        self.pending_kills.remove(node);
     }
 
     /// Records the exit of a node, by a fault or not. The messages that it still had to forward are lost.
@@ -186,15 +187,16 @@ impl FaultLedger {
         changes
     }
 
+    /// Records the `invoke` of a fault. A kill then explains its node's next exit.
     fn count_invocation(&mut self, op: &FaultOp, at: Moment) {
         self.begun += 1;
         for name in [Some(&op.f), op.class.as_ref()].into_iter().flatten() {
-            if self.first_lines.len() < KEPT && !self.first_lines.contains_key(name) {
+            if self.first_lines.len() < MAX_FAULTS && !self.first_lines.contains_key(name) {
                 self.first_lines.insert(name.clone(), at.index);
             }
         }
         if let (FaultKind::Kill, Some(node)) = (op.kind(), &op.node) {
-            *self.kills.entry(node.clone()).or_default() += 1;
+            *self.pending_kills.entry(node.clone()).or_default() += 1;
         }
 
         // An op without an id is not on the timeline, so nothing ends it.
@@ -207,7 +209,7 @@ impl FaultLedger {
     fn cancel_kill(&mut self, op: &FaultOp) {
         if op.kind() == FaultKind::Kill
             && let Some(node) = &op.node
-            && let Some(kills) = self.kills.get_mut(node)
+            && let Some(kills) = self.pending_kills.get_mut(node)
         {
             *kills = kills.saturating_sub(1);
         }
@@ -236,6 +238,7 @@ impl FaultLedger {
         }
     }
 
+    /// Starts tracking a fault that has come into force.
     fn begin(&mut self, fault: RecordedFault, op: &FaultOp) {
         self.fault_free.begins(Some(fault.id), harm(fault.kind), fault.began.time);
         if fault.kind.is_change() {
@@ -245,17 +248,18 @@ impl FaultLedger {
         // The fault of one process excuses lines in the logs of the others, so it is never dropped.
         if fault.process.is_some() {
             self.process_faults.insert(fault.id);
-        } else if self.open.len() >= KEPT {
+        } else if self.open.len() >= MAX_FAULTS {
             self.has_dropped = true;
             return;
         }
 
-        if op.class.as_deref() == Some("clock") && self.clock_faults.len() < KEPT {
+        if op.class.as_deref() == Some("clock") && self.clock_faults.len() < MAX_FAULTS {
             self.clock_faults.entry(shortened(&fault.f)).or_default().insert(fault.id, fault.began);
         }
         self.open.insert(fault.id, fault);
     }
 
+    /// Applies any change on the timeline other than the beginning of a fault.
     fn apply(&mut self, change: &FaultChange, at: ReadPosition) {
         match change {
             FaultChange::Completed(id, effect) => {
@@ -284,6 +288,7 @@ impl FaultLedger {
         }
     }
 
+    /// Removes a fault that had no effect from `clock_faults`.
     fn forget_clock_fault(&mut self, id: u64) {
         // A name without faults must not count towards the bound on names.
         self.clock_faults.retain(|_, faults| {
@@ -292,16 +297,17 @@ impl FaultLedger {
         });
     }
 
+    /// Moves a fault from `open` to `past`.
     fn end(&mut self, id: u64, at: ReadPosition) {
         self.fault_free.ends(id, at.line.time);
         let Some(mut fault) = self.open.remove(&id) else { return };
 
         fault.ended = Some(at.line);
         self.first_undisturbed = at.messages;
-        if self.past.len() < KEPT {
+        if self.past.len() < MAX_FAULTS {
             self.past.push(fault);
         } else if fault.affects_time() {
-            self.later_time_faults.push(fault);
+            self.overflow_time_faults.push(fault);
         }
     }
 }

@@ -101,7 +101,7 @@ impl Ledger {
         if self.logs.has_deliveries { self.logs.declares_at(DELIVER, node) } else { !state.only_sends }
     }
 
-    /// Whether a node has no obligations, because it is [out of action](Self::is_broken) or not a member.
+    /// Whether a node has no obligations, because it is [out of action](Self::is_out_of_action) or not a member.
     pub fn faulty(&self, node: Node) -> bool {
         !self.members.has(node) || self.is_out_of_action(node)
     }
@@ -118,7 +118,7 @@ impl Ledger {
         let state = self.nodes.get(node);
         // Only damaged files and transient disk errors excuse a node from serving.
         let has_disk_fault = state.is_excused();
-        if state.unhealed || has_disk_fault && self.fails_to_serve(node) {
+        if state.left_out_by_heal || has_disk_fault && self.fails_to_serve(node) {
             return true;
         }
 

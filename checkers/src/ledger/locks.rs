@@ -104,7 +104,7 @@ pub struct LockHistory {
     /// Tokens that break fencing.
     pub unfenced: Vec<StaleToken>,
     /// The refusals of tokens within their leases.
-    revoked: Vec<Loss>,
+    refusals_within_lease: Vec<Loss>,
     /// Every grant, in the order of the history.
     grants: Vec<Hold>,
     /// By client: the positions of the grants that it has not released.
@@ -112,13 +112,13 @@ pub struct LockHistory {
     /// The current holders, with the ends of their leases in ns.
     holders: BTreeMap<u32, u64>,
     /// The line that first granted each token, and the client that got it.
-    tokens: BTreeMap<i64, (u64, u32)>,
+    first_grants: BTreeMap<i64, (u64, u32)>,
     /// The tokens that were granted again, and so identify no holder.
     reused: BTreeSet<i64>,
     /// By token: the clients that were retired while they renewed it.
     retired: BTreeMap<i64, BTreeSet<u32>>,
     /// The highest granted token, and the line that granted it.
-    highest: Option<(i64, u64)>,
+    highest_token: Option<(i64, u64)>,
     /// By client: its open request.
     open: BTreeMap<u32, PendingRequest>,
 }
@@ -129,7 +129,7 @@ struct PendingRequest {
     /// Whether another client held the lock since the request.
     is_contested: bool,
     /// The highest token that had been granted before the request.
-    highest: Option<(i64, u64)>,
+    highest_token: Option<(i64, u64)>,
 }
 
 /// All locks of a history.
@@ -149,7 +149,7 @@ pub struct Locks {
 impl Locks {
     /// Records a client's request for a lock, or its reply.
     pub fn acquire(&mut self, request: &RecordedRequest, value: &Value) {
-        let lock = lock(&mut self.locks, value);
+        let lock = lock_named_in(&mut self.locks, value);
         let RecordedRequest { at, client, node, .. } = *request;
         let line = at.index;
         lock.holders.retain(|_, until_ns| *until_ns > at.time);
@@ -167,7 +167,7 @@ impl Locks {
 
         let token = token_in(value);
         if let Some(token) = token {
-            if lock.highest.is_some() {
+            if lock.highest_token.is_some() {
                 self.fenced += 1;
             }
             lock.grant_token(token, request, open);
@@ -187,12 +187,12 @@ impl Locks {
             token,
             is_taken_over: false,
         });
-        lock.hold(client, at, until_ns);
+        lock.add_holder(client, at, until_ns);
     }
 
     /// Records a client's release of a lock, or its reply.
     pub fn release(&mut self, request: &RecordedRequest, value: &Value) {
-        let lock = lock(&mut self.locks, value);
+        let lock = lock_named_in(&mut self.locks, value);
         if request.kind == Kind::Invoke {
             // The release also counts for the retired clients with this token. If tokens repeat, there may be several.
             let retired = token_in(value).and_then(|token| lock.retired.remove(&token));
@@ -211,7 +211,7 @@ impl Locks {
     /// Records a client's renewal of its lease, or its reply.
     pub fn renew(&mut self, request: &RecordedRequest, value: &Value) {
         self.check_lease(request, value, &[NO_SUCH_KEY, MISMATCH]);
-        let lock = lock(&mut self.locks, value);
+        let lock = lock_named_in(&mut self.locks, value);
         if lock.check_fencing(request, value) {
             self.fenced += 1;
         }
@@ -234,7 +234,7 @@ impl Locks {
         if hold.until_ns < until_ns {
             hold.until_ns = until_ns;
             hold.renewed = Some(request.at.index);
-            lock.hold(holder, request.at, until_ns);
+            lock.add_holder(holder, request.at, until_ns);
         }
     }
 
@@ -266,7 +266,7 @@ impl Locks {
         if hold.token == token_in(value) && request.at.time < lease_end_ns {
             self.presented += 1;
             if is_refused {
-                lock.revoked.push(Loss { hold, at: request.at, node: request.node, is_refusal: true });
+                lock.refusals_within_lease.push(Loss { hold, at: request.at, node: request.node, is_refusal: true });
             }
         }
     }
@@ -275,7 +275,7 @@ impl Locks {
 impl LockHistory {
     /// Each reply that shows a lock lost within its lease.
     pub fn losses(&self) -> Vec<Loss> {
-        let mut losses = self.revoked.clone();
+        let mut losses = self.refusals_within_lease.clone();
         for Clash { first, second } in self.clashes() {
             let (_, lease_end_ns) = first.lease;
             if second.since_ns < lease_end_ns {
@@ -306,7 +306,7 @@ impl LockHistory {
         if let Some(token) = token_in(value)
             && !self.reused.contains(&token)
             && let Some(retired) = self.retired.get(&token)
-            && let Some((_, owner)) = self.tokens.get(&token)
+            && let Some((_, owner)) = self.first_grants.get(&token)
             && retired.contains(owner)
         {
             return *owner;
@@ -318,20 +318,20 @@ impl LockHistory {
     fn grant_token(&mut self, token: i64, reply: &RecordedRequest, open: PendingRequest) {
         let line = reply.at.index;
         let node = reply.node;
-        let (first_line, _) = *self.tokens.entry(token).or_insert((line, reply.client));
+        let (first_line, _) = *self.first_grants.entry(token).or_insert((line, reply.client));
         let is_reused = first_line != line;
         if is_reused {
             self.reused.insert(token);
         }
 
-        if let Some(newer) = open.highest.filter(|(highest, _)| *highest >= token) {
+        if let Some(newer) = open.highest_token.filter(|(highest_token, _)| *highest_token >= token) {
             self.unfenced.push(StaleToken { line, node, token, newer, misuse: Misuse::NotHigher });
         } else if is_reused {
             self.unfenced.push(StaleToken { line, node, token, newer: (token, first_line), misuse: Misuse::Shared });
         }
 
-        if self.highest.is_none_or(|(highest, _)| highest < token) {
-            self.highest = Some((token, line));
+        if self.highest_token.is_none_or(|(highest_token, _)| highest_token < token) {
+            self.highest_token = Some((token, line));
         }
     }
 
@@ -342,8 +342,8 @@ impl LockHistory {
             return false;
         }
 
-        let highest = self.open.remove(&request.client).and_then(|open| open.highest);
-        let Some((token, newer)) = token_in(value).zip(highest) else { return false };
+        let highest_token = self.open.remove(&request.client).and_then(|open| open.highest_token);
+        let Some((token, newer)) = token_in(value).zip(highest_token) else { return false };
         let is_stale = token < newer.0;
         if is_stale && request.kind == Kind::Ok {
             self.unfenced.push(StaleToken {
@@ -357,18 +357,20 @@ impl LockHistory {
         is_stale && request.kind != Kind::Info
     }
 
+    /// Records the invocation of a client's request.
     fn open_request(&mut self, client: u32) {
         let open = self.new_request(client);
         self.open.insert(client, open);
     }
 
+    /// What a request that this client sends now has to remember for judging its reply.
     fn new_request(&self, client: u32) -> PendingRequest {
         let is_contested = self.holders.keys().any(|holder| *holder != client);
-        PendingRequest { is_contested, highest: self.highest }
+        PendingRequest { is_contested, highest_token: self.highest_token }
     }
 
     /// Makes a client a current holder, unless its lease has expired already. All other open requests become contested.
-    fn hold(&mut self, holder: u32, reply: Moment, until_ns: u64) {
+    fn add_holder(&mut self, holder: u32, reply: Moment, until_ns: u64) {
         if until_ns > reply.time {
             self.holders.insert(holder, until_ns);
             for (client, open) in &mut self.open {
@@ -392,7 +394,7 @@ fn lease_end_ns(request: &RecordedRequest, value: &Value) -> u64 {
 }
 
 /// The lock that a request names.
-fn lock<'a>(locks: &'a mut BTreeMap<String, LockHistory>, value: &Value) -> &'a mut LockHistory {
+fn lock_named_in<'a>(locks: &'a mut BTreeMap<String, LockHistory>, value: &Value) -> &'a mut LockHistory {
     let key = value.get("key").unwrap_or(&Value::Null).to_string();
     locks.entry(key).or_default()
 }

@@ -180,7 +180,7 @@ impl Logs {
     /// Estimates when each of the first `messages` messages was sent. `None` for log files from outside a run: their
     /// lines have no arrival times.
     pub fn send_times(&self, messages: usize) -> Option<SendTimes> {
-        if self.summary.of_files {
+        if self.summary.is_from_external_files() {
             return None;
         }
         Some(self.times.clone().unwrap_or_else(|| SendTimes::new(self, messages, &[])))

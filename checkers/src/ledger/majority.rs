@@ -14,7 +14,7 @@ use crate::guarantees::PartialFailure;
 use crate::op::Node;
 
 /// How many stalls to keep.
-const KEPT: usize = 1_000;
+const MAX_STALLS: usize = 1_000;
 
 /// The healthy majorities of a history.
 #[derive(Debug, Default)]
@@ -23,6 +23,7 @@ pub struct Majorities {
     pub stalls: Vec<Stall>,
     /// How many majorities lasted for longer than the bound after their first request.
     pub exercised: u64,
+    /// The majority that exists now, if any.
     current: Option<Period>,
 }
 
@@ -63,7 +64,7 @@ struct Period {
     partly_failed: Vec<Node>,
     first_request: Option<Moment>,
     /// The first request since the last answer.
-    since: Option<Moment>,
+    waiting_since: Option<Moment>,
     /// By node: the latest evidence that it did not serve.
     unserved: BTreeMap<Node, Unserved>,
 }
@@ -109,7 +110,7 @@ impl Majorities {
                 serving,
                 partly_failed,
                 first_request: None,
-                since: None,
+                waiting_since: None,
                 unserved: BTreeMap::new(),
             });
         }
@@ -117,9 +118,9 @@ impl Majorities {
 
     /// Records the invocation of a request, which begins a wait unless one is under way.
     pub fn sent(&mut self, request: &OpenRequest) {
-        if let Some(period) = self.current.as_mut().filter(|period| period.counts(request)) {
+        if let Some(period) = self.current.as_mut().filter(|period| period.is_tested_by(request)) {
             period.first_request.get_or_insert(request.sent);
-            period.since.get_or_insert(request.sent);
+            period.waiting_since.get_or_insert(request.sent);
             if !period.serving.contains(&request.node) {
                 period.serving.push(request.node);
             }
@@ -129,7 +130,7 @@ impl Majorities {
     /// Records the completion of a request.
     pub fn completed(&mut self, completion: &Completion, open: &OpenRequests, bound_ns: u64) {
         let Completion { request, at, is_answer, .. } = completion;
-        let Some(period) = self.current.as_mut().filter(|period| period.counts(request)) else { return };
+        let Some(period) = self.current.as_mut().filter(|period| period.is_tested_by(request)) else { return };
         let overdue = Unserved::overdue(request, bound_ns);
         if !is_answer {
             // A late failure, such as a timeout, also counts for at most half the bound after the request.
@@ -148,7 +149,7 @@ impl Majorities {
     /// Ends the clients' wait for an answer, and records a stall if it provably exceeded the bound.
     fn end_wait(&mut self, until: Moment, open: &OpenRequests, bound_ns: u64) {
         let Some(period) = &mut self.current else { return };
-        if let Some(since) = period.since.filter(|since| until.time - since.time > bound_ns) {
+        if let Some(since) = period.waiting_since.filter(|since| until.time - since.time > bound_ns) {
             for request in open.values() {
                 let overdue = Unserved::overdue(request, bound_ns);
                 if overdue.at_ns <= until.time {
@@ -156,13 +157,13 @@ impl Majorities {
                 }
             }
             if let Some(lines) = period.stall_proof(since, bound_ns)
-                && self.stalls.len() < KEPT
+                && self.stalls.len() < MAX_STALLS
             {
                 self.stalls.push(Stall { nodes: period.nodes.clone(), since, until, lines });
             }
         }
 
-        period.since = None;
+        period.waiting_since = None;
         period.unserved.clear();
     }
 }
@@ -170,13 +171,13 @@ impl Majorities {
 impl Period {
     /// Whether a request tests this majority. One that only polls an open watch does not, because the adapter answers
     /// it without asking the node.
-    fn counts(&self, request: &OpenRequest) -> bool {
+    fn is_tested_by(&self, request: &OpenRequest) -> bool {
         !request.is_watch && (self.serving.contains(&request.node) || self.partly_failed.contains(&request.node))
     }
 
     /// Keeps the latest evidence for the request's node, if the request was sent during the current wait.
     fn record_unserved(&mut self, request: &OpenRequest, evidence: Unserved) {
-        if self.counts(request) && self.since.is_some_and(|since| request.sent.index >= since.index) {
+        if self.is_tested_by(request) && self.waiting_since.is_some_and(|since| request.sent.index >= since.index) {
             let latest = self.unserved.entry(request.node).or_insert(evidence);
             *latest = evidence.max(*latest);
         }

@@ -30,8 +30,8 @@ pub enum MessageFlag {
     Acknowledged = 4,
     /// The request was refused.
     Refused = 8,
-    /// The reported broadcast has been passed to the checkers, which waits for the sender's earlier events.
-    Judged = 16,
+    /// The message's deliveries need not be held back: the checkers have seen its broadcast, or it gets no position.
+    PositionFinal = 16,
     /// The sender's last incarnation broadcast the message again.
     Resent = 32,
     /// Clients requested the broadcast more than once.

@@ -118,7 +118,7 @@ pub struct NodeState {
     /// Why the node is down now, if it is.
     pub down: Option<ExitCause>,
     /// Whether the heal left the node out, so that it stays down or cut off.
-    pub unhealed: bool,
+    pub left_out_by_heal: bool,
     /// The latest fault that made the disk report an error, or damaged a file. The node may exit until it has
     /// recovered.
     pub disk_fault: Option<DiskFault>,
@@ -200,7 +200,7 @@ impl NodeState {
 
     /// A bit mask of the messages that the node need not deliver, because they precede its join. Bit `i` stands for the
     /// id `64 * word + i`.
-    pub fn spared(&self, word: usize) -> u64 {
+    pub fn not_owed_mask(&self, word: usize) -> u64 {
         let first_owed = self.first_owed_id.unwrap_or(0);
         match first_owed.saturating_sub(64 * word) {
             count @ ..64 => (1 << count) - 1,

@@ -24,7 +24,8 @@ pub struct RequestType {
 
 type Record = fn(&mut Ledger, &RecordedRequest, &Value);
 
-/// The keys of which a value needs one. In a foreign history without a header, the name of a request may mean anything.
+/// Which keys an op's value must have to be a request of this type. The name alone is not enough: in a foreign history
+/// without a header, it may mean anything.
 #[derive(Clone, Copy)]
 pub enum Needs {
     /// The value needs no key.
@@ -40,10 +41,13 @@ pub enum Needs {
 
 /// Requests whose success does not show that the system has recovered from a fault.
 const UNTIMED: Counting = Counting { recovery: None, ..Counting::FULLY };
+/// Requests whose ops carry a `number`, which identifies them, so that they need no pairing.
 const NUMBERED: Counting = Counting { is_paired: false, recovery: Some(Number::Field("number")), ..Counting::FULLY };
-const OF_CHARGES: Counting = Counting { by_kind: false, recovery: Some(Number::Field("charge")), ..NUMBERED };
+/// Payments, which the field `charge` identifies.
+const CHARGES: Counting = Counting { by_kind: false, recovery: Some(Number::Field("charge")), ..NUMBERED };
 /// Reads of a node's whole content, which the verdict does not count as requests.
 const FULL_READ: Counting = Counting { in_verdict: false, ..UNTIMED };
+/// The read of the payment service's list of charges, which counts in no statistic.
 const AUDIT: Counting = Counting { is_paired: false, by_kind: false, ..FULL_READ };
 
 const REQUEST_TYPES: &[RequestType] = &[
@@ -68,8 +72,8 @@ const REQUEST_TYPES: &[RequestType] = &[
     untimed("remove", Needs::OneOfOrCustom(&["key"]), |ledger, request, value| ledger.watches.change(request, value)),
     untimed("list", Needs::OneOfOrCustom(&["node"]), |ledger, request, value| ledger.watches.list(request, value)),
     untimed("watch", Needs::OneOfOrCustom(&["from"]), |ledger, request, value| ledger.watches.watch(request, value)),
-    RequestType { f: "charge", needs: Needs::Nothing, counting: OF_CHARGES, record: charge },
-    RequestType { f: "ledger", needs: Needs::Nothing, counting: AUDIT, record: charges },
+    RequestType { f: "charge", needs: Needs::Nothing, counting: CHARGES, record: charge },
+    RequestType { f: "ledger", needs: Needs::Nothing, counting: AUDIT, record: read_charges },
     RequestType { f: "echo", needs: Needs::Nothing, counting: NUMBERED, record: echo },
     RequestType { f: "generate", needs: Needs::Nothing, counting: NUMBERED, record: generate },
 ];
@@ -95,6 +99,7 @@ const fn untimed(f: &'static str, needs: Needs, record: Record) -> RequestType {
     RequestType { f, needs, counting: UNTIMED, record }
 }
 
+/// Records a read of a node's whole content, which may be a set, broadcast messages or a counter.
 fn read(ledger: &mut Ledger, request: &RecordedRequest, value: &Value) {
     // If reads are not judged, broadcasts were not recorded for them either.
     if ledger.judges_reads || value.get("messages").is_none() {
@@ -103,6 +108,7 @@ fn read(ledger: &mut Ledger, request: &RecordedRequest, value: &Value) {
     }
 }
 
+/// Records an add to a set or to a counter.
 fn add(ledger: &mut Ledger, request: &RecordedRequest, value: &Value) {
     match value.get("element") {
         Some(element) => ledger.reads.elements.add(request, element),
@@ -110,11 +116,13 @@ fn add(ledger: &mut Ledger, request: &RecordedRequest, value: &Value) {
     }
 }
 
+/// Records a read of the value that a lock guards.
 fn load(ledger: &mut Ledger, request: &RecordedRequest, value: &Value) {
     ledger.locks.access(request, value);
     ledger.resources.load(request, value);
 }
 
+/// Records a write of the value that a lock guards.
 fn store(ledger: &mut Ledger, request: &RecordedRequest, value: &Value) {
     ledger.locks.access(request, value);
     ledger.resources.store(request, value);
@@ -124,7 +132,7 @@ fn charge(ledger: &mut Ledger, &RecordedRequest { kind, at, client, node, .. }: 
     ledger.payments.request(kind, at, Author::Client(client, node), value, ledger.faults.fault_state());
 }
 
-fn charges(ledger: &mut Ledger, &RecordedRequest { kind, at, client, node, .. }: &RecordedRequest, value: &Value) {
+fn read_charges(ledger: &mut Ledger, &RecordedRequest { kind, at, client, node, .. }: &RecordedRequest, value: &Value) {
     let records = value["ledger"].as_array().map_or(&[][..], Vec::as_slice);
     match kind {
         Kind::Invoke => ledger.payments.request_charges(at, client),

@@ -19,7 +19,7 @@ pub struct Parts {
     pub has_dropped: bool,
     /// The state of each key, lock and log.
     pub all: BTreeMap<DataItem, DataItemState>,
-    /// The first success of a request from after the heal, ns.
+    /// When the first request from after the heal succeeded, ns.
     pub back_ns: Option<u64>,
     /// The line after the final reads, from which on keys are written again.
     pub rewrite: Option<Moment>,
@@ -69,27 +69,32 @@ impl Parts {
     /// Records the completion of a request.
     pub fn completed(&mut self, completion: &Completion, healed: Option<Moment>) {
         let Completion { request, at, kind, .. } = completion;
+        // From here on, `healed` is only set if the request was sent after the heal.
         let healed = healed.filter(|healed| request.sent.index > healed.index);
         if healed.is_some() && completion.is_success {
             self.back_ns.get_or_insert(at.time);
         }
-        for (part, access) in &request.parts {
-            // A transfer may find its account empty, and a request of a description may mean anything.
-            let is_served = completion.is_success || completion.is_answer && matches!(part, DataItem::Requests(_));
-            let Some(state) = self.state(part) else { continue };
+
+        for (item, access) in &request.parts {
+            // For requests without a key, a refusal because of the data is service too: a transfer may find its account
+            // empty, and a user-defined request may mean anything.
+            let is_served = completion.is_success || completion.is_answer && matches!(item, DataItem::Requests(_));
+            let Some(state) = self.state_of(item) else { continue };
             let lease_ns = request.lease.as_ref().map_or(0, |(_, lease_ns)| *lease_ns);
-            // A new leader may begin every lease again.
+            // A lock is owed only once its leases are over, and a new leader may have restarted them at the heal.
             let owed_ns = healed.map(|healed| state.leased_until_ns.max(healed.time.saturating_add(lease_ns)));
             let outcomes = &mut state.accesses[*access as usize];
             match (owed_ns, is_served) {
                 (None, true) => outcomes.last_success = Some(*at),
                 (None, false) => {}
                 (Some(_), true) => outcomes.is_back = true,
-                (Some(owed_ns), false) => outcomes.fail(completion, owed_ns),
+                (Some(owed_ns), false) => outcomes.record_failure(completion, owed_ns),
             }
         }
+
+        // Unless the request has definitely failed, it may hold the lock for another lease.
         if let Some((lock, lease_ns)) = request.lease.as_ref().filter(|_| *kind != Kind::Fail)
-            && let Some(state) = self.state(lock)
+            && let Some(state) = self.state_of(lock)
         {
             state.leased_until_ns = state.leased_until_ns.max(at.time.saturating_add(*lease_ns));
             // A request from before the heal may have got the lock, which explains why the later ones were refused.
@@ -97,11 +102,12 @@ impl Parts {
         }
     }
 
-    fn state(&mut self, part: &DataItem) -> Option<&mut DataItemState> {
-        if !self.all.contains_key(part) && self.all.len() < PARTS_MAX {
-            self.all.insert(part.clone(), DataItemState::default());
+    /// The state of an item, which is created on first use; `None` beyond the limit.
+    fn state_of(&mut self, item: &DataItem) -> Option<&mut DataItemState> {
+        if !self.all.contains_key(item) && self.all.len() < PARTS_MAX {
+            self.all.insert(item.clone(), DataItemState::default());
         }
-        let state = self.all.get_mut(part);
+        let state = self.all.get_mut(item);
         self.has_dropped |= state.is_none();
         state
     }
@@ -120,7 +126,8 @@ impl DataItemState {
 }
 
 impl AccessOutcomes {
-    fn fail(&mut self, Completion { request, at, error, .. }: &Completion, owed_ns: u64) {
+    /// Records a failure after the heal. It only counts if the request was sent from `owed_ns` on.
+    fn record_failure(&mut self, Completion { request, at, error, .. }: &Completion, owed_ns: u64) {
         self.was_tried = true;
         if request.sent.time < owed_ns {
             return;
@@ -137,8 +144,11 @@ impl AccessOutcomes {
         failures.last = (*at, error.clone());
         failures.count += 1;
         failures.nodes.insert(request.node);
-        let is_new = |error: &String| failures.errors.len() < ERRORS_MAX && !failures.errors.contains(error);
-        let new = error.clone().filter(is_new);
-        failures.errors.extend(new);
+        if let Some(error) = error
+            && failures.errors.len() < ERRORS_MAX
+            && !failures.errors.contains(error)
+        {
+            failures.errors.push(error.clone());
+        }
     }
 }

@@ -12,7 +12,7 @@ use super::faults::{FaultState, Moment};
 use crate::op::{Kind, Node};
 
 /// How many lines of one account to keep for witnesses.
-const KEPT: usize = 8;
+const MAX_LINES: usize = 8;
 
 /// A purchase: a card, and an amount in pence.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -102,7 +102,7 @@ pub struct PaymentLedger {
     /// By client: the first parts of the list that it is reading.
     parts: BTreeMap<u32, Vec<Purchase>>,
     /// Charges acknowledged since the first request for the list, with their lines.
-    late: Vec<(Purchase, u64)>,
+    late_acknowledgements: Vec<(Purchase, u64)>,
 }
 
 impl Account {
@@ -111,8 +111,8 @@ impl Account {
         self.asked.saturating_sub(self.failed)
     }
 
-    fn note(&mut self, line: PurchaseLine) {
-        if self.lines.len() < KEPT {
+    fn keep_line(&mut self, line: PurchaseLine) {
+        if self.lines.len() < MAX_LINES {
             self.lines.push(line);
         }
     }
@@ -123,13 +123,15 @@ impl PaymentLedger {
     pub fn request(&mut self, kind: Kind, at: Moment, who: Author, value: &Value, fault_state: FaultState) {
         let Some((purchase, number)) = purchase(value).zip(value.get("charge").and_then(Value::as_u64)) else { return };
         if kind == Kind::Ok && (self.reading.is_some() || !self.open_reads.is_empty()) {
-            self.late.push((purchase.clone(), at.index));
+            self.late_acknowledgements.push((purchase.clone(), at.index));
         }
+
         let account = self.accounts.entry(purchase).or_default();
         if account.asked == 0 {
             account.faults_before = fault_state.begun;
         }
         account.disturbed |= fault_state.in_force || fault_state.begun > account.faults_before;
+
         let what = match kind {
             Kind::Invoke => {
                 account.asked += 1;
@@ -146,7 +148,7 @@ impl PaymentLedger {
             }
             Kind::Info => LineKind::Unsure(number),
         };
-        account.note(PurchaseLine { at, who, what });
+        account.keep_line(PurchaseLine { at, who, what });
     }
 
     /// Records a server's report of a charge. A repeated report after a restart is not a second charge.
@@ -155,9 +157,10 @@ impl PaymentLedger {
         let position = value.get("pos").and_then(Value::as_u64).unwrap_or_default();
         let key = value.get("key").and_then(Value::as_str).map(str::to_owned);
         let account = self.accounts.entry(purchase).or_default();
-        let known = |line: &PurchaseLine| matches!(line.what, LineKind::Charged(known, _) if known == position);
-        if !account.lines.iter().any(known) {
-            account.note(PurchaseLine { at, who: Author::Server(server), what: LineKind::Charged(position, key) });
+        let is_same_charge =
+            |line: &PurchaseLine| matches!(line.what, LineKind::Charged(known, _) if known == position);
+        if !account.lines.iter().any(is_same_charge) {
+            account.keep_line(PurchaseLine { at, who: Author::Server(server), what: LineKind::Charged(position, key) });
         }
     }
 
@@ -173,13 +176,19 @@ impl PaymentLedger {
 
     /// Records the reply with the list of charges. Only the last read counts.
     pub fn read(&mut self, reading: Reading, records: &[Value]) {
-        self.accounts.values_mut().for_each(|account| (account.charged, account.late) = (0, 0));
+        for account in self.accounts.values_mut() {
+            account.charged = 0;
+            account.late = 0;
+        }
+
+        // The list need not contain the charges that were acknowledged after it was requested.
         let asked = self.open_reads.remove(&reading.client).unwrap_or(reading.at.index);
-        for (purchase, _) in self.late.iter().filter(|(_, at)| *at > asked) {
+        for (purchase, _) in self.late_acknowledgements.iter().filter(|(_, at)| *at > asked) {
             self.accounts.entry(purchase.clone()).or_default().late += 1;
         }
-        let before = self.parts.remove(&reading.client).unwrap_or_default();
-        for purchase in before.into_iter().chain(records.iter().filter_map(purchase)) {
+
+        let earlier_parts = self.parts.remove(&reading.client).unwrap_or_default();
+        for purchase in earlier_parts.into_iter().chain(records.iter().filter_map(purchase)) {
             self.accounts.entry(purchase).or_default().charged += 1;
         }
         self.reading = Some(reading);

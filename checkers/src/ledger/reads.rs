@@ -16,7 +16,7 @@ use crate::op::{Kind, Node};
 use crate::text::excerpt;
 
 /// The largest integer that is exact in every JSON reader.
-const EXACT: f64 = (1_u64 << 53) as f64;
+const MAX_EXACT_INTEGER: f64 = (1_u64 << 53) as f64;
 
 /// The content of a node, as a client read it.
 #[derive(Clone, Debug)]
@@ -92,13 +92,13 @@ impl Reads {
 
     /// Records a client's read, or its reply.
     pub fn record(&mut self, request: &RecordedRequest, value: &Value) {
-        let before = self.parts.remove(&request.client);
+        let earlier_parts = self.parts.remove(&request.client);
         let asked = request.asked.index;
         match request.kind {
             Kind::Invoke => {}
             Kind::Ok => {
                 let answer = RecordedReply { at: request.at, client: request.client, node: request.node };
-                let found = self.found(value, before.unwrap_or_default());
+                let found = self.parse_reply(value, earlier_parts.unwrap_or_default());
                 if let ReadValue::Elements(list) = &found {
                     self.elements.answered(answer, request.asked.time, list);
                 }
@@ -117,15 +117,16 @@ impl Reads {
         }
     }
 
-    fn found(&mut self, value: &Value, mut before: Vec<Id>) -> ReadValue {
+    /// Parses a reply, which has a list under `messages` or `value`, or else a counter's sum.
+    fn parse_reply(&mut self, value: &Value, mut earlier_parts: Vec<Id>) -> ReadValue {
         self.elements.is_set |= value.get("value").is_some();
         let value = value.get("messages").or_else(|| value.get("value"));
         match value {
             Some(Value::Array(list)) => {
-                before.extend(list.iter().filter_map(|value| self.elements.read(value)));
-                ReadValue::Elements(before)
+                earlier_parts.extend(list.iter().filter_map(|value| self.elements.read(value)));
+                ReadValue::Elements(earlier_parts)
             }
-            None => ReadValue::Elements(before),
+            None => ReadValue::Elements(earlier_parts),
             Some(value) => as_integer(value).map_or_else(|| ReadValue::Other(excerpt(value)), ReadValue::Number),
         }
     }
@@ -133,6 +134,6 @@ impl Reads {
 
 /// The value as an integer, even if it is written like `3.0`.
 pub fn as_integer(value: &Value) -> Option<i64> {
-    let written_otherwise = || value.as_f64().filter(|number| number.fract() == 0.0 && number.abs() < EXACT);
-    value.as_i64().or_else(|| written_otherwise().map(|number| number as i64))
+    let as_float = || value.as_f64().filter(|number| number.fract() == 0.0 && number.abs() < MAX_EXACT_INTEGER);
+    value.as_i64().or_else(|| as_float().map(|number| number as i64))
 }

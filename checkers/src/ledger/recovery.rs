@@ -12,30 +12,34 @@ use crate::verdict::Recoveries;
 /// How many requests to track at a time. New ones replace the oldest.
 const TRACKED_MAX: usize = 64;
 /// How many recovery times of one kind to keep for the median.
-const KEPT: usize = 10_000;
+const MAX_DURATIONS: usize = 10_000;
 
 /// Faults that wait for recovery, and the recovery times of all others.
 #[derive(Debug, Default)]
 pub struct Recovery {
     /// Waiting faults: name, and end in ns.
     waiting: Vec<(String, u64)>,
+    /// The latest requests that were sent while a fault was waiting.
     tracked: VecDeque<TrackedRequest>,
     /// Recovery times by the fault's name, ns.
-    took: BTreeMap<String, Vec<u64>>,
+    durations_ns: BTreeMap<String, Vec<u64>>,
 }
 
 /// A request from after some fault.
 #[derive(Debug)]
 struct TrackedRequest {
+    /// The number that identifies the request.
     message: Message,
+    /// When the request was sent, ns.
     asked: u64,
+    /// For a broadcast: the nodes that have delivered it.
     delivered: Vec<Node>,
 }
 
 impl Recovery {
     /// Records the end of a fault.
-    pub fn fault_ended(&mut self, fault: &str, now: u64) {
-        self.waiting.push((fault.to_owned(), now));
+    pub fn fault_ended(&mut self, fault: &str, now_ns: u64) {
+        self.waiting.push((fault.to_owned(), now_ns));
     }
 
     /// Whether no fault waits for recovery.
@@ -44,46 +48,47 @@ impl Recovery {
         self.waiting.is_empty()
     }
 
-    /// Records a client's request, which is identified by its message, its charge or its line.
-    pub fn asked(&mut self, message: Message, now: u64) {
+    /// Records a client's request. `message` identifies it: a broadcast's message, a charge's number, or else its line.
+    pub fn asked(&mut self, message: Message, now_ns: u64) {
         if self.is_idle() {
             return;
         }
         if self.tracked.len() == TRACKED_MAX {
             self.tracked.pop_front();
         }
-        self.tracked.push_back(TrackedRequest { message, asked: now, delivered: Vec::new() });
+        self.tracked.push_back(TrackedRequest { message, asked: now_ns, delivered: Vec::new() });
     }
 
     /// Records a delivery of this message; `up` lists the running nodes.
-    pub fn delivered(&mut self, message: Message, node: Node, now: u64, mut up: impl Iterator<Item = Node>) {
+    pub fn delivered(&mut self, message: Message, node: Node, now_ns: u64, mut up: impl Iterator<Item = Node>) {
         let Some(tracked) = self.tracked.iter_mut().find(|tracked| tracked.message == message) else { return };
         if !tracked.delivered.contains(&node) {
             tracked.delivered.push(node);
         }
         if up.all(|node| tracked.delivered.contains(&node)) {
             let asked = tracked.asked;
-            self.done(asked, now);
+            self.record_completion(asked, now_ns);
         }
     }
 
     /// Records the acknowledgement of the request with this number.
-    pub fn acknowledged(&mut self, charge: Message, now: u64) {
-        if let Some(asked) = self.tracked.iter().find(|tracked| tracked.message == charge).map(|f| f.asked) {
-            self.done(asked, now);
+    pub fn acknowledged(&mut self, message: Message, now_ns: u64) {
+        if let Some(asked) = self.tracked.iter().find(|tracked| tracked.message == message).map(|tracked| tracked.asked)
+        {
+            self.record_completion(asked, now_ns);
         }
     }
 
     /// Records that a request from this time has completed everywhere. All faults that ended before it count as
     /// recovered.
-    fn done(&mut self, asked: u64, now: u64) {
-        let (over, waiting) = std::mem::take(&mut self.waiting).into_iter().partition(|(_, since)| *since <= asked);
+    fn record_completion(&mut self, asked: u64, now_ns: u64) {
+        let (recovered, waiting): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut self.waiting).into_iter().partition(|(_, ended_ns)| *ended_ns <= asked);
         self.waiting = waiting;
-        let over: Vec<(String, u64)> = over;
-        for (fault, since) in over {
-            let took = self.took.entry(fault).or_default();
-            if took.len() < KEPT {
-                took.push(now.saturating_sub(since));
+        for (fault, ended_ns) in recovered {
+            let durations_ns = self.durations_ns.entry(fault).or_default();
+            if durations_ns.len() < MAX_DURATIONS {
+                durations_ns.push(now_ns.saturating_sub(ended_ns));
             }
         }
         if self.is_idle() {
@@ -94,16 +99,19 @@ impl Recovery {
     /// By fault: how many recovered, and how long that took.
     pub fn into_recoveries(self) -> BTreeMap<String, Recoveries> {
         let mut all: BTreeMap<String, Recoveries> = BTreeMap::new();
-        for (fault, mut took) in self.took {
-            took.sort_unstable();
-            let median = took[took.len() / 2];
-            let longest = took[took.len() - 1];
+        for (fault, mut durations_ns) in self.durations_ns {
+            durations_ns.sort_unstable();
+            let median = durations_ns[durations_ns.len() / 2];
+            let longest = durations_ns[durations_ns.len() - 1];
             let of_fault = all.entry(fault).or_default();
-            of_fault.seen = took.len() as u64;
+            of_fault.seen = durations_ns.len() as u64;
             of_fault.median_us = median / 1_000;
             of_fault.longest_us = longest / 1_000;
         }
-        self.waiting.into_iter().for_each(|(fault, _)| all.entry(fault).or_default().unseen += 1);
+        // The history ended before it showed a recovery from these.
+        for (fault, _) in self.waiting {
+            all.entry(fault).or_default().unseen += 1;
+        }
         all
     }
 }
@@ -113,8 +121,8 @@ mod tests {
     use super::Recovery;
     use crate::op::Node;
 
-    fn deliver(recovery: &mut Recovery, message: u64, node: u16, now: u64, up: &[u16]) {
-        recovery.delivered(message, Node(node), now, up.iter().map(|node| Node(*node)));
+    fn deliver(recovery: &mut Recovery, message: u64, node: u16, now_ns: u64, up: &[u16]) {
+        recovery.delivered(message, Node(node), now_ns, up.iter().map(|node| Node(*node)));
     }
 
     #[test]

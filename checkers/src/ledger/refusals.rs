@@ -9,25 +9,25 @@ use crate::op::Node;
 
 #[derive(Debug, Default)]
 pub struct Refusals {
-    /// The first error of each kind of request, in quotes, by the kind's position.
+    /// By kind of request, as in [`Reply::kind`]: its first error, in quotes.
     errors: BTreeMap<usize, String>,
     /// The nodes that gave no answer to a request of each kind.
-    refusing: BTreeMap<usize, Vec<Node>>,
+    refusing_nodes: BTreeMap<usize, Vec<Node>>,
     /// The nodes at which a write succeeded.
-    writing: Bits,
+    writing_nodes: Bits,
 }
 
 impl Refusals {
     /// Records the end of a request to this node.
     pub fn record(&mut self, reply: Reply, node: Node, error: Option<&str>) {
         if reply.is_success && reply.is_write {
-            self.writing.insert(node.at());
+            self.writing_nodes.insert(node.at());
         }
         if reply.is_answer {
             return;
         }
 
-        let nodes = self.refusing.entry(reply.kind).or_default();
+        let nodes = self.refusing_nodes.entry(reply.kind).or_default();
         if !nodes.contains(&node) {
             nodes.push(node);
         }
@@ -43,6 +43,8 @@ impl Refusals {
 
     /// Whether only nodes that accepted no write at all have refused this kind, as followers do.
     pub fn are_only_at_non_writers(&self, kind: usize) -> bool {
-        self.refusing.get(&kind).is_some_and(|nodes| !nodes.iter().any(|node| self.writing.contains(node.at())))
+        self.refusing_nodes
+            .get(&kind)
+            .is_some_and(|nodes| !nodes.iter().any(|node| self.writing_nodes.contains(node.at())))
     }
 }

@@ -75,8 +75,8 @@ pub struct RegisterHistory {
     pub key: u64,
     /// The operations, in the order of their calls.
     pub requests: Vec<RegisterRequest>,
-    /// How many calls and returns there were.
-    positions: u32,
+    /// The position that the next call or return gets.
+    next_position: u32,
 }
 
 /// All registers.
@@ -84,15 +84,17 @@ pub struct RegisterHistory {
 pub struct RegisterLedger {
     /// The registers, in the order of first mention.
     pub all: Vec<RegisterHistory>,
-    /// What a refusal reveals.
+    /// Whether a refused compare-and-set reveals something about the register's value.
     pub refusals: Refusals,
     /// The initial value of each register.
     pub initially: Option<u64>,
+    /// By key: the index of its register in `all`.
     by_key: BTreeMap<u64, usize>,
     /// By client: the register and position of its open operation.
     open: BTreeMap<u32, (usize, usize)>,
+    /// The values that are no small numbers. The first has the number [`FIRST_INTERNED`].
     interned: Vec<Value>,
-    by_text: BTreeMap<String, u64>,
+    numbers_by_text: BTreeMap<String, u64>,
 }
 
 impl RegisterLedger {
@@ -111,14 +113,15 @@ impl RegisterLedger {
             }
             _ => {}
         }
+
         let interned = &mut self.interned;
-        *self.by_text.entry(identity(value)).or_insert_with(|| {
+        *self.numbers_by_text.entry(identity(value)).or_insert_with(|| {
             interned.push(value.clone());
             FIRST_INTERNED + interned.len() as u64 - 1
         })
     }
 
-    /// How many compare-and-sets there were, if none got a reply.
+    /// How many compare-and-sets there were, if none of them got a reply; otherwise 0.
     pub fn unanswered_cas(&self) -> usize {
         let requests = || self.all.iter().flat_map(|register| &register.requests);
         let is_reply = |request: &RegisterRequest| match request.access {
@@ -148,19 +151,29 @@ impl RegisterLedger {
             all.push(RegisterHistory { key, ..RegisterHistory::default() });
             all.len() - 1
         });
-        let RegisterHistory { requests, positions, .. } = &mut self.all[register];
+        let RegisterHistory { requests, next_position, .. } = &mut self.all[register];
         self.open.insert(client, (register, requests.len()));
-        requests.push(RegisterRequest { access, call: *positions, end: NEVER, client, node, asked: at, answered: at });
-        *positions += 1;
+        requests.push(RegisterRequest {
+            access,
+            call: *next_position,
+            end: NEVER,
+            client,
+            node,
+            asked: at,
+            answered: at,
+        });
+        *next_position += 1;
     }
 
     /// Records the completion of a client's operation, and returns its invocation. A reply without a request is
     /// ignored.
     pub fn ended(&mut self, at: Moment, client: u32, kind: Kind, answer: Access) -> Option<Moment> {
         let (register, request) = self.open.remove(&client)?;
-        let RegisterHistory { requests, positions, .. } = &mut self.all[register];
+        let RegisterHistory { requests, next_position, .. } = &mut self.all[register];
         let request = &mut requests[request];
         request.answered = at;
+
+        // Combine the request and its reply into what is now known to have happened.
         request.access = match (kind, request.access, answer) {
             (Kind::Ok, Access::Read(_), Access::Read(_)) => answer,
             (Kind::Ok, Access::Read(_), _) => Access::Nothing,
@@ -175,10 +188,11 @@ impl RegisterLedger {
                 Access::Refused(value)
             }
             (Kind::Fail, ..) => Access::Nothing,
+            // The outcome is unknown, so the operation never returns.
             (Kind::Info | Kind::Invoke, ..) => return Some(request.asked),
         };
-        request.end = *positions;
-        *positions += 1;
+        request.end = *next_position;
+        *next_position += 1;
         Some(request.asked)
     }
 }

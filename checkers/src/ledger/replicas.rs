@@ -23,6 +23,7 @@ pub struct ReplicaHistory {
 #[derive(Debug, Default)]
 pub struct Replicas {
     replicas: Vec<ReplicaHistory>,
+    /// Stands in for a node that has reported nothing.
     empty: ReplicaHistory,
 }
 
@@ -41,14 +42,17 @@ impl Replicas {
     pub fn record(&mut self, node: Node, what: &ReportContent) {
         let replica = self.get_mut(node);
         match *what {
-            ReportContent::Leads(term) => (replica.term, replica.leads) = (Some(term), Some(term)),
-            ReportContent::Follows(term, _) => replica.now_in(term, replica.leads.filter(|leads| *leads > term)),
+            ReportContent::Leads(term) => replica.enter_term(term, Some(term)),
+            // Following ends a claim to that term or an earlier one. Merely entering a term ends only earlier claims.
+            ReportContent::Follows(term, _) => replica.enter_term(term, replica.leads.filter(|leads| *leads > term)),
             ReportContent::StepsDown(term) => {
                 replica.leads.take_if(|leads| term.is_none_or(|term| *leads <= term));
             }
+
+            // The daemon that led has ended.
             ReportContent::LeaderLogCut => replica.leads = None,
             ReportContent::Term(term) => {
-                replica.now_in(term, replica.leads.filter(|leads| *leads >= term));
+                replica.enter_term(term, replica.leads.filter(|leads| *leads >= term));
                 replica.highest = replica.highest.max(Some(term));
             }
             ReportContent::Voted(term, _) => replica.highest = replica.highest.max(Some(term)),
@@ -79,7 +83,8 @@ impl Replicas {
 }
 
 impl ReplicaHistory {
-    fn now_in(&mut self, term: u64, leads: Option<u64>) {
+    /// Sets the node's current term, and the term that it still leads.
+    fn enter_term(&mut self, term: u64, leads: Option<u64>) {
         self.term = Some(term);
         self.leads = leads;
     }

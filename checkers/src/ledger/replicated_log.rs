@@ -36,6 +36,7 @@ pub struct ReplicatedLog {
     entries: Vec<(u64, u64)>,
     /// The last index; `None` after a restart until the node reports it.
     end: Option<u64>,
+    /// All removals so far, from which earlier versions of the log are restored.
     truncations: Vec<Truncation>,
 }
 
@@ -63,23 +64,25 @@ impl ReplicatedLog {
     /// The entry at an index, if known.
     pub fn entry(&self, index: u64) -> Option<Entry> {
         self.end?;
-        self.known(index)
+        self.known_entry(index)
     }
 
     /// The known entries in a range, if the end of the log is known.
     pub fn entries(&self, indices: RangeInclusive<u64>) -> impl Iterator<Item = Entry> + '_ {
         let first = self.first.max(*indices.start());
         let last = self.end.map_or(0, |end| end.min(*indices.end()));
-        (first..=last).map_while(|index| self.known(index))
+        (first..=last).map_while(|index| self.known_entry(index))
     }
 
     /// Appends an entry, which is now the last one.
     pub fn append(&mut self, entry: Entry) {
-        let is_known = self.known(entry.index) == Some(entry);
+        let is_known = self.known_entry(entry.index) == Some(entry);
         if self.end.is_none() && !is_known {
             // The entries before it may differ from those that an earlier incarnation reported.
             self.remove_from(self.first);
         }
+
+        // If the entry does not continue the known ones, they are dropped, since `entries` can't have a gap.
         self.remove_from(entry.index);
         if entry.index.checked_sub(self.first) != Some(self.entries.len() as u64) {
             self.remove_from(self.first);
@@ -91,6 +94,7 @@ impl ReplicatedLog {
 
     /// Removes all entries from this index on.
     pub fn truncate(&mut self, from: u64) {
+        // After a restart, the remaining entries may differ from the reported ones too.
         self.remove_from(if self.end.is_none() { self.first } else { from });
         let before = from.saturating_sub(1);
         self.end = Some(self.end.map_or(before, |end| end.min(before)));
@@ -99,9 +103,9 @@ impl ReplicatedLog {
     /// Replaces the entries up to this one by a snapshot. If the log has this entry, the later entries stay; otherwise
     /// the whole log is replaced.
     pub fn snapshot(&mut self, entry: Entry) {
-        let known = self.known(entry.index);
-        let is_within_what_is_unknown = known.is_none() && self.end >= Some(entry.index);
-        if is_within_what_is_unknown || known == Some(entry) {
+        let known = self.known_entry(entry.index);
+        let covers_only_unknown_entries = known.is_none() && self.end >= Some(entry.index);
+        if covers_only_unknown_entries || known == Some(entry) {
             return;
         }
         self.remove_from(self.first.min(entry.index));
@@ -123,28 +127,36 @@ impl ReplicatedLog {
     /// The entry at an index in this version, if known.
     pub fn entry_in(&self, version: LogVersion, index: u64) -> Option<Entry> {
         version.end.filter(|end| index <= *end)?;
+
+        // If the index has been removed since, the first such removal has kept the entry.
         let later = self.truncations[version.truncations..].iter().find(|truncation| truncation.from <= index);
-        later.map_or_else(|| self.known(index), |truncation| nth(truncation.first, &truncation.entries, index))
+        later.map_or_else(
+            || self.known_entry(index),
+            |truncation| entry_at(truncation.first, &truncation.entries, index),
+        )
     }
 
-    fn known(&self, index: u64) -> Option<Entry> {
-        nth(self.first, &self.entries, index)
+    /// The entry at an index as it was last reported, even if a restart has made that uncertain.
+    fn known_entry(&self, index: u64) -> Option<Entry> {
+        entry_at(self.first, &self.entries, index)
     }
 
     /// Moves all entries from this index on to the record of removed entries.
     fn remove_from(&mut self, from: u64) {
         let known = self.entries.len();
-        let stay = usize::try_from(from.saturating_sub(self.first)).map_or(known, |stay| stay.min(known));
+        let kept_count =
+            usize::try_from(from.saturating_sub(self.first)).map_or(known, |kept_count| kept_count.min(known));
         // Unknown entries are removed too: they may become known later, but were not known then. If the end is unknown,
         // anything may be there.
-        if stay < known || from < self.first || self.end.is_none_or(|end| end >= from) {
-            let entries = self.entries.split_off(stay);
+        if kept_count < known || from < self.first || self.end.is_none_or(|end| end >= from) {
+            let entries = self.entries.split_off(kept_count);
             self.truncations.push(Truncation { from, first: from.max(self.first), entries });
         }
     }
 }
 
-fn nth(first: u64, entries: &[(u64, u64)], index: u64) -> Option<Entry> {
+/// Looks up an index among terms and hashes that begin at the index `first`.
+fn entry_at(first: u64, entries: &[(u64, u64)], index: u64) -> Option<Entry> {
     let at = usize::try_from(index.checked_sub(first)?).ok()?;
     entries.get(at).map(|&(term, hash)| Entry { index, term, hash })
 }

@@ -7,7 +7,8 @@ pub struct Reply {
     pub is_answer: bool,
     /// Whether the request succeeded. A read that finds no such key counts as a success.
     pub is_success: bool,
+    /// Whether the request may change something.
     pub is_write: bool,
-    /// The position of the request's kind.
+    /// The index of the request's kind in the table of `ledger::service`.
     pub kind: usize,
 }

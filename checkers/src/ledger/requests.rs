@@ -10,7 +10,7 @@ use crate::op::{Kind, Node};
 pub const NEVER: u64 = u64::MAX;
 
 /// How many kinds of requests to count.
-const KINDS: usize = 64;
+const MAX_KINDS: usize = 64;
 
 /// One op of a client's request: its invocation or its completion.
 #[derive(Clone, Copy, Debug)]
@@ -83,7 +83,7 @@ impl RequestLedger {
         if let Some(known) = self.counts.get_mut(f) {
             known.asked += count.asked;
             known.ok += count.ok;
-        } else if self.counts.len() < KINDS {
+        } else if self.counts.len() < MAX_KINDS {
             self.counts.insert(f.to_owned(), count);
         }
     }

@@ -10,8 +10,8 @@ use super::reply::Reply;
 use crate::linearizability::hashing::NumberMap;
 use crate::op::{ERROR_CODE, Event, Kind, Names, Node, Op};
 
-/// The kinds of requests that every history may have. The first [`READS`] of them change nothing.
-const KINDS: [&str; 24] = [
+/// The kinds of requests that every history may have. The first [`READ_ONLY_KINDS`] of them change nothing.
+const BUILTIN_KINDS: [&str; 24] = [
     "read",
     "poll",
     "list_committed_offsets",
@@ -37,7 +37,7 @@ const KINDS: [&str; 24] = [
     "echo",
     "generate",
 ];
-const READS: usize = 6;
+const READ_ONLY_KINDS: usize = 6;
 /// How many kinds of requests to distinguish.
 const KINDS_MAX: usize = 256;
 
@@ -65,7 +65,8 @@ pub struct RequestKind {
     pub only_reads: bool,
 }
 
-/// The replies to each kind in each [`Period`]: first [`KINDS`], then the kinds that checkers want, as they occur.
+/// The replies to each kind in each [`Period`]: first [`BUILTIN_KINDS`], then the kinds that checkers want, as they
+/// occur.
 #[derive(Debug)]
 struct RepliesByKind(Vec<(RequestKind, [Replies; 3])>);
 
@@ -81,7 +82,7 @@ pub enum Period {
     Healed,
 }
 
-/// The service that clients got in a whole history.
+/// The service that clients got in a whole history, and the harness's observations that may excuse a lack of it.
 #[derive(Debug, Default)]
 pub struct Service {
     /// The line of the heal.
@@ -123,9 +124,10 @@ pub struct Service {
     pub reader_changes: u64,
     /// The nodes that got a read after the heal, and whether they served any.
     pub read_after_heal: BTreeMap<Node, bool>,
+    /// Which nodes refused which requests before the heal.
     pub refusals: Refusals,
     kinds: RepliesByKind,
-    now: Period,
+    current_period: Period,
     /// By client: the kind of its open request, and when it was sent.
     open: NumberMap<(usize, Period)>,
 }
@@ -159,15 +161,15 @@ impl Service {
 
     /// Records that a fault has begun.
     pub fn disturbed(&mut self) {
-        if self.now == Period::FaultFree {
-            self.now = Period::Faulty;
+        if self.current_period == Period::FaultFree {
+            self.current_period = Period::Faulty;
         }
     }
 
     /// Records a heal.
     pub fn heal(&mut self, at: Moment) {
         self.healed.get_or_insert(at);
-        self.now = Period::Healed;
+        self.current_period = Period::Healed;
         if self.returned.is_some() {
             self.returned = Some(at);
         }
@@ -178,25 +180,27 @@ impl Service {
         self.returned.or(self.healed)
     }
 
-    /// Records the invocation of a request whose kind is not one of [`KINDS`].
+    /// Records the invocation of a request whose kind is not one of [`BUILTIN_KINDS`].
     pub fn asked(&mut self, client: u32, f: &str, only_reads: bool) {
-        if KINDS.contains(&f) && !self.has_custom_requests {
+        if BUILTIN_KINDS.contains(&f) && !self.has_custom_requests {
             return;
         }
         let kinds = &mut self.kinds.0;
-        let known = kinds[KINDS.len()..].iter().position(|(kind, _)| kind.f == f && kind.only_reads == only_reads);
+        let known =
+            kinds[BUILTIN_KINDS.len()..].iter().position(|(kind, _)| kind.f == f && kind.only_reads == only_reads);
         // Kinds beyond the limit count as the last one.
-        let known = known.map(|at| KINDS.len() + at).or((kinds.len() == KINDS_MAX).then_some(KINDS_MAX - 1));
+        let known = known.map(|at| BUILTIN_KINDS.len() + at).or((kinds.len() == KINDS_MAX).then_some(KINDS_MAX - 1));
         let kind = known.unwrap_or_else(|| {
             kinds.push((RequestKind { f: f.to_owned(), only_reads }, Default::default()));
             kinds.len() - 1
         });
-        self.open(client, kind);
+        self.record_invocation(client, kind);
     }
 
-    fn open(&mut self, client: u32, kind: usize) {
-        self.kinds.0[kind].1[self.now as usize].asked += 1;
-        self.open.insert(client, (kind, self.now));
+    /// Counts a request of the kind with this index, and keeps it until it completes.
+    fn record_invocation(&mut self, client: u32, kind: usize) {
+        self.kinds.0[kind].1[self.current_period as usize].asked += 1;
+        self.open.insert(client, (kind, self.current_period));
     }
 
     /// For how long the harness or a node was late between these two times, in ns.
@@ -209,37 +213,63 @@ impl Service {
     pub fn record(&mut self, op: &Op, client: u32, names: &Names) -> Option<Reply> {
         if op.kind == Kind::Invoke {
             if let Some(kind) = kind_of(&op.event).filter(|_| !self.has_custom_requests) {
-                self.open(client, kind);
+                self.record_invocation(client, kind);
             }
             return None;
         }
         let (kind, period) = self.open.remove(&client)?;
-        let is_about_data = || if kind < KINDS.len() { is_about_data(&op.event) } else { has_code_of_data(&op.event) };
+        let is_builtin = kind < BUILTIN_KINDS.len();
+        let is_about_data = || if is_builtin { is_about_data(&op.event) } else { has_data_error_code(&op.event) };
         let is_answer = op.kind == Kind::Ok || op.kind == Kind::Fail && is_about_data();
-        let is_success = op.kind == Kind::Ok || is_answer && kind < READS;
+        // A read that is refused because its key is absent has still found out something.
+        let is_success = op.kind == Kind::Ok || is_answer && kind < READ_ONLY_KINDS;
+
         let (RequestKind { only_reads, .. }, periods) = &mut self.kinds.0[kind];
+        let is_write = !*only_reads;
         let replies = &mut periods[period as usize];
         replies.answered += u64::from(is_answer);
         replies.succeeded += u64::from(is_success);
-        match (period, only_reads.then(|| reader(&op.event, names)).flatten()) {
-            (Period::FaultFree, Some(node)) if is_success => drop(self.read_before_faults.insert(node)),
-            (Period::Faulty, Some(node)) if is_success => drop(self.read_under_faults.insert(node)),
-            (Period::Healed, Some(node)) => {
+
+        if !is_write && let Some(node) = node_of_read(&op.event, names) {
+            self.record_read(node, period, is_success);
+        }
+        if is_success {
+            self.track_unread_registers(&op.event, period);
+        } else if period == Period::Healed {
+            let at = Moment::of(op);
+            let (_, last_failure) = self.failures.get_or_insert((at, at));
+            *last_failure = at;
+        }
+        Some(Reply { is_answer, is_success, is_write, kind })
+    }
+
+    /// Records which nodes serve reads in each period.
+    #[inline]
+    fn record_read(&mut self, node: Node, period: Period, is_success: bool) {
+        match period {
+            Period::FaultFree if is_success => drop(self.read_before_faults.insert(node)),
+            Period::Faulty if is_success => drop(self.read_under_faults.insert(node)),
+            Period::Healed => {
                 *self.read_after_heal.entry(node).or_default() |= is_success;
-                self.reader_changes +=
-                    u64::from(is_success && self.last_reader.replace(node).is_some_and(|last| last != node));
+                if is_success && self.last_reader.replace(node).is_some_and(|last| last != node) {
+                    self.reader_changes += 1;
+                }
             }
             _ => {}
         }
-        match (period == Period::Healed, is_success, &op.event) {
-            (true, false, _) => self.failures.get_or_insert((Moment::of(op), Moment::of(op))).1 = Moment::of(op),
-            (true, true, Event::Read { key, .. }) => drop(self.unread.remove(key)),
-            (false, true, Event::Write { key, .. } | Event::Cas { key, .. }) if self.healed.is_none() => {
+    }
+
+    /// Updates `unread` with a successful request: a write before the heal adds its register, and a read after it
+    /// removes that again.
+    #[inline]
+    fn track_unread_registers(&mut self, event: &Event, period: Period) {
+        match event {
+            Event::Read { key, .. } if period == Period::Healed => drop(self.unread.remove(key)),
+            Event::Write { key, .. } | Event::Cas { key, .. } if period != Period::Healed && self.healed.is_none() => {
                 self.unread.insert(*key);
             }
             _ => {}
         }
-        Some(Reply { is_answer, is_success, is_write: !*only_reads, kind })
     }
 }
 
@@ -276,7 +306,7 @@ impl ByKind {
 
     /// The name of a kind for a sentence. Requests with the same `f` may read or write, as transactions do.
     pub fn name(&self, kind: &RequestKind) -> String {
-        let is_mixed = self.iter().any(|(other, of)| other.f == kind.f && other != kind && of.asked > 0);
+        let is_mixed = self.iter().any(|(other, replies)| other.f == kind.f && other != kind && replies.asked > 0);
         match (is_mixed, kind.only_reads) {
             (false, _) => format!("`{}`", kind.f),
             (true, true) => format!("read-only `{}`", kind.f),
@@ -301,11 +331,12 @@ impl Replies {
 
 impl Default for RepliesByKind {
     fn default() -> Self {
-        let kind = |(at, f): (usize, &str)| RequestKind { f: f.to_owned(), only_reads: at < READS };
-        Self(KINDS.into_iter().enumerate().map(|named| (kind(named), Default::default())).collect())
+        let kind = |(at, f): (usize, &str)| RequestKind { f: f.to_owned(), only_reads: at < READ_ONLY_KINDS };
+        Self(BUILTIN_KINDS.into_iter().enumerate().map(|named| (kind(named), Default::default())).collect())
     }
 }
 
+/// The index of a request's kind in [`BUILTIN_KINDS`].
 fn kind_of(event: &Event) -> Option<usize> {
     let name = match event {
         Event::Request { .. } => "broadcast",
@@ -315,11 +346,11 @@ fn kind_of(event: &Event) -> Option<usize> {
         Event::Other(other) => &other.f,
         _ => return None,
     };
-    KINDS.iter().position(|kind| *kind == name)
+    BUILTIN_KINDS.iter().position(|kind| *kind == name)
 }
 
 /// The node of a read that has ended.
-fn reader(event: &Event, names: &Names) -> Option<Node> {
+fn node_of_read(event: &Event, names: &Names) -> Option<Node> {
     match event {
         Event::Read { node, .. } | Event::Unavailable { node } => Some(*node),
         Event::Other(other) => names.find(other.value["node"].as_str()?),
@@ -328,7 +359,7 @@ fn reader(event: &Event, names: &Names) -> Option<Node> {
 }
 
 /// Whether a refusal has the code of an absent or existing key, a failed precondition or a conflict.
-fn has_code_of_data(event: &Event) -> bool {
+fn has_data_error_code(event: &Event) -> bool {
     matches!(event, Event::Other(other) if matches!(other.value[ERROR_CODE].as_u64(), Some(20..=22 | 30)))
 }
 
@@ -336,7 +367,7 @@ fn has_code_of_data(event: &Event) -> bool {
 fn is_about_data(event: &Event) -> bool {
     match event {
         Event::Read { .. } | Event::Write { .. } | Event::Cas { .. } => true,
-        _ if has_code_of_data(event) => true,
+        _ if has_data_error_code(event) => true,
         Event::Other(other) => match other.value.get(ERROR_CODE).and_then(Value::as_u64) {
             // The protocol has no code of its own for a lock that is held.
             Some(11) => other.f == "acquire",

@@ -1,5 +1,8 @@
 //! Records who led when, who did a leader's work, and who followed whom. The times are those at which the lines
 //! arrived.
+//!
+//! The judge passes each report of a node to [`Ledger::record_tenure`]. The checkers of leadership compare the
+//! resulting periods at the end. A `group` names a consensus group, if the system has several.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -13,6 +16,7 @@ use crate::op::Node;
 
 #[derive(Default)]
 pub struct Tenures {
+    /// The tenures, in the order of their beginnings.
     pub all: Vec<Tenure>,
     pub work_periods: Vec<WorkPeriod>,
     pub followings: Vec<Following>,
@@ -43,6 +47,7 @@ pub struct Tenure {
 pub struct WorkPeriod {
     pub node: Node,
     pub group: Option<String>,
+    /// The lines that report a piece of that work.
     pub works: Vec<Moment>,
     /// Whether this period ended only because the node claimed to lead again after a silence, without stepping down.
     pub is_end_assumed: bool,
@@ -59,7 +64,7 @@ pub struct Following {
     pub ended: Option<Moment>,
 }
 
-/// Positions in the lists of [`Tenures`].
+/// What one node is doing in one group, as indexes into the lists of [`Tenures`].
 #[derive(Default)]
 struct OpenPeriods {
     tenure: Option<usize>,
@@ -78,8 +83,8 @@ impl Ledger {
         let NodeReport { node, at, .. } = *report;
         self.tenures.has_step_down |= matches!(report.what, ReportContent::StepsDown(_));
         // If nodes don't report that they step down, a claim after a long silence may be a new election.
-        let shows_ends = self.tenures.has_step_down || self.logs.declares_at("steps-down", node);
-        let silence_ns = if shows_ends { u64::MAX } else { self.leader_overlap_ns() };
+        let reports_step_downs = self.tenures.has_step_down || self.logs.declares_at("steps-down", node);
+        let max_silence_ns = if reports_step_downs { u64::MAX } else { self.leader_overlap_ns() };
         let last_term = self.last_term_ended(report);
         let tenures = &mut self.tenures;
         if let Some(position) = tenures.restarting.remove(&node) {
@@ -90,9 +95,9 @@ impl Ledger {
             tenures.end_term(report, last_term);
         }
         match report.what {
-            ReportContent::Leads(term) => tenures.claim(report, Some(term), silence_ns),
-            ReportContent::Claims { term } => tenures.claim(report, term, silence_ns),
-            ReportContent::Works => tenures.work(report),
+            ReportContent::Leads(term) => tenures.record_claim(report, Some(term), max_silence_ns),
+            ReportContent::Claims { term } => tenures.record_claim(report, term, max_silence_ns),
+            ReportContent::Works => tenures.record_work(report),
             ReportContent::Follows(term, leader) => {
                 let group = report.group.clone();
                 tenures.follow(Following {
@@ -159,12 +164,14 @@ impl Tenures {
         }
     }
 
+    /// Records that a daemon has exited while its node runs on. It counts as starting until the node's next report.
     fn await_restart(&mut self, node: Node, at: Moment) {
         self.restarting.insert(node, self.restarts.len());
         self.restarts.push(at.time..u64::MAX);
     }
 
-    fn claim(&mut self, report: &NodeReport, term: Option<u64>, silence_ns: u64) {
+    /// Records a claim to lead, which begins a tenure or continues the open one.
+    fn record_claim(&mut self, report: &NodeReport, term: Option<u64>, max_silence_ns: u64) {
         let NodeReport { node, at, .. } = *report;
         let open = self.open.entry(node).or_default().entry(report.group.clone()).or_default();
         if let Some(position) = open.following.take() {
@@ -190,10 +197,11 @@ impl Tenures {
             });
         };
 
+        // The node claims again. After a long silence, or in another term, its further work belongs to a new election.
         let tenure = &mut self.all[position];
         if let Some(work_period) = open.work_period.map(|position| &mut self.work_periods[position]) {
             let last_sign_ns = work_period.works.last().map_or(0, |work| work.time).max(tenure.last_claim.time);
-            work_period.is_end_assumed = term.is_none() && last_sign_ns.saturating_add(silence_ns) < at.time;
+            work_period.is_end_assumed = term.is_none() && last_sign_ns.saturating_add(max_silence_ns) < at.time;
             if work_period.is_end_assumed || tenure.term != term {
                 open.work_period = None;
             }
@@ -202,7 +210,8 @@ impl Tenures {
         tenure.last_claim = at;
     }
 
-    fn work(&mut self, report: &NodeReport) {
+    /// Records a piece of a leader's work, in the node's open period or a new one.
+    fn record_work(&mut self, report: &NodeReport) {
         let node = report.node;
         let open = self.open.entry(node).or_default().entry(report.group.clone()).or_default();
         let position = *open.work_period.get_or_insert(self.work_periods.len());
@@ -227,7 +236,8 @@ impl Tenures {
             self.all[position].ended = Some(report.at);
         }
 
-        // A node may log that it steps down after it has named its new leader.
+        // Only a later term ends a following. Stepping down doesn't, since a node may log that after naming its new
+        // leader.
         let enters_term = matches!(report.what, ReportContent::Term(_) | ReportContent::Voted(..));
         let is_outdated = |following: &Following| enters_term && following.term.is_some_and(|term| term <= last_term);
         if let Some(position) = open.following.take_if(|position| is_outdated(&self.followings[*position])) {

@@ -174,7 +174,7 @@ pub struct TopicHistory {
     /// The highest offset that a poll returned, and the first line that has it.
     pub polled_to: Option<(i64, u64)>,
     /// The highest offset that a client committed.
-    highest: Option<i64>,
+    highest_committed: Option<i64>,
     /// By client and node: the offset of its last acknowledged send, and that line.
     last_sends: BTreeMap<(u32, Node), (i64, u64)>,
     pub(crate) reversals: Vec<Reversal>,
@@ -299,7 +299,7 @@ impl Topics {
         for (key, offset) in offsets {
             let topic = topic(&mut self.topics, key);
             match (request.kind, as_integer(offset)) {
-                (Kind::Invoke, offset) => topic.highest = topic.highest.max(offset),
+                (Kind::Invoke, offset) => topic.highest_committed = topic.highest_committed.max(offset),
                 (Kind::Ok, Some(offset)) => {
                     let commits = topic.commits.entry(request.node).or_default();
                     if commits.last().is_none_or(|last| last.offset < offset) {
@@ -326,7 +326,7 @@ impl Topics {
             let Some(listed) = as_integer(offset) else { continue };
             self.listed += 1;
             let topic = topic(&mut self.topics, key);
-            let highest = topic.highest;
+            let highest = topic.highest_committed;
             if listed > highest.map_or(0, |highest| highest.saturating_add(1)) {
                 topic.ahead.push(Ahead { line: request.at.index, node: request.node, listed, highest });
             }
@@ -387,7 +387,7 @@ impl TopicHistory {
 
     /// Records that a send was acknowledged with this offset. An entry keeps its first acknowledgement.
     fn acknowledge(&mut self, reply: &RecordedRequest, offset: i64, message: Id) {
-        self.observe(offset, message, reply.at.index, reply.node);
+        self.record_at_offset(offset, message, reply.at.index, reply.node);
         if let Some(entry) = self.entries.get_mut(&offset)
             && entry.message == message
             && entry.acknowledged == NEVER
@@ -423,7 +423,7 @@ impl TopicHistory {
     fn record_polled_message(&mut self, reply: &RecordedRequest, offset: i64, message: Id) {
         let line = reply.at.index;
         let node = reply.node;
-        self.observe(offset, message, line, node);
+        self.record_at_offset(offset, message, line, node);
         if let Some(entry) = self.entries.get_mut(&offset).filter(|entry| entry.message == message) {
             entry.is_polled = true;
         }
@@ -440,7 +440,7 @@ impl TopicHistory {
     }
 
     /// Records that a line shows a message at an offset. The first message keeps the offset; any other is a conflict.
-    fn observe(&mut self, offset: i64, message: Id, line: u64, node: Node) {
+    fn record_at_offset(&mut self, offset: i64, message: Id, line: u64, node: Node) {
         let node_bit = 1 << node.at().min(63);
         let mut is_new_offset = false;
         let entry = self.entries.entry(offset).or_insert_with(|| {

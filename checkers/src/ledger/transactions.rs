@@ -117,23 +117,23 @@ impl History {
     }
 
     /// Records an invocation or a completion, with its micro-operations if the line has any.
-    pub fn record(&mut self, request: &RecordedRequest, line: Option<&MicroOps>) {
+    pub fn record(&mut self, request: &RecordedRequest, reported_ops: Option<&MicroOps>) {
         if request.kind == Kind::Invoke {
-            self.invoke(request, line);
+            self.invoke(request, reported_ops);
             return;
         }
 
         let open = self.open.remove(&request.client);
-        self.complete(request, open.as_ref(), line);
+        self.complete(request, open.as_ref(), reported_ops);
         if let Some(buffer) = open.and_then(|open| open.ops) {
             self.spare_buffers.push(buffer);
         }
     }
 
-    fn invoke(&mut self, request: &RecordedRequest, line: Option<&MicroOps>) {
-        let ops = line.map(|line| {
+    fn invoke(&mut self, request: &RecordedRequest, reported_ops: Option<&MicroOps>) {
+        let ops = reported_ops.map(|reported_ops| {
             let mut ops = self.spare_buffers.pop().unwrap_or_default();
-            ops.clone_from(&line.ops);
+            ops.clone_from(&reported_ops.ops);
             ops
         });
         let sent_after = self.transactions.len() as u32;
@@ -146,12 +146,17 @@ impl History {
         }
     }
 
-    fn complete(&mut self, request: &RecordedRequest, open: Option<&PendingTransaction>, line: Option<&MicroOps>) {
+    fn complete(
+        &mut self,
+        request: &RecordedRequest,
+        open: Option<&PendingTransaction>,
+        reported_ops: Option<&MicroOps>,
+    ) {
         let sent_after = open.map_or(NONE, |open| open.sent_after);
         let asked = open.and_then(|open| open.ops.as_deref());
 
         // Reads are trusted only in an `ok` whose micro-operations match those of the request.
-        let outcome = match (request.kind, line) {
+        let outcome = match (request.kind, reported_ops) {
             (Kind::Ok, Some(reply)) if asked.is_none_or(|asked| reply.answer(asked)) => {
                 self.push_transaction(request, Kind::Ok, sent_after);
                 for (key, action) in &reply.ops {
@@ -165,7 +170,12 @@ impl History {
             }
             (outcome, _) => outcome,
         };
-        self.push_writes_only(request, outcome, sent_after, asked.or(line.map(|line| &line.ops[..])));
+        self.push_writes_only(
+            request,
+            outcome,
+            sent_after,
+            asked.or(reported_ops.map(|reported_ops| &reported_ops.ops[..])),
+        );
     }
 
     /// Notes a line whose transaction can't be understood.
@@ -259,9 +269,9 @@ impl History {
             Action::Read(value) => Access::Read(*value),
             Action::ReadList(first, end) => {
                 let list = &elements[*first as usize..*end as usize];
-                let shared = list.len().min(key.longest.len());
-                if list[..shared] == key.longest[..shared] {
-                    key.longest.extend(&list[shared..]);
+                let common_length = list.len().min(key.longest.len());
+                if list[..common_length] == key.longest[..common_length] {
+                    key.longest.extend(&list[common_length..]);
                     Access::Prefix(list.len() as u32)
                 } else {
                     self.divergent.push(list.to_vec());

@@ -11,7 +11,7 @@ use crate::op::Node;
 use crate::text::shortened;
 
 /// Integers below this stand for themselves. All other values are numbered from here on.
-const TEXTS: u64 = 1 << 63;
+const FIRST_TEXT_NUMBER: u64 = 1 << 63;
 
 /// A value as JSON, with the keys of objects in order, so that equal values have equal texts.
 pub fn identity(value: &Value) -> String {
@@ -25,8 +25,11 @@ pub fn identity(value: &Value) -> String {
 
 /// All values so far.
 pub struct Values {
+    /// Maps a value's number to its id. This reuses the table of messages for its fast lookup, and ignores senders.
     numbers: Messages,
+    /// The values that are no small integers, shortened. The first has the number [`FIRST_TEXT_NUMBER`].
     texts: Vec<String>,
+    /// The number of each of those, by its whole JSON.
     by_text: BTreeMap<String, u64>,
 }
 
@@ -40,7 +43,7 @@ impl Values {
     /// The id of a value, if it is known.
     #[inline]
     pub fn find(&mut self, value: &Value) -> Option<Id> {
-        let number = match value.as_u64().filter(|number| *number < TEXTS) {
+        let number = match value.as_u64().filter(|number| *number < FIRST_TEXT_NUMBER) {
             Some(number) => number,
             None => *self.by_text.get(&identity(value))?,
         };
@@ -49,11 +52,11 @@ impl Values {
 
     /// The id of a value. A new value gets the next free one.
     pub fn intern(&mut self, value: &Value) -> Id {
-        match value.as_u64().filter(|number| *number < TEXTS) {
+        match value.as_u64().filter(|number| *number < FIRST_TEXT_NUMBER) {
             Some(number) => self.intern_number(number),
             None => {
                 let text = identity(value);
-                let next = TEXTS + self.texts.len() as u64;
+                let next = FIRST_TEXT_NUMBER + self.texts.len() as u64;
                 let number = *self.by_text.entry(text).or_insert_with_key(|text| {
                     self.texts.push(shortened(text));
                     next
@@ -70,14 +73,14 @@ impl Values {
 
     /// The value as a number, if it is one.
     pub fn number(&self, id: Id) -> Option<u64> {
-        Some(self.numbers.get(id).number).filter(|number| *number < TEXTS)
+        Some(self.numbers.get(id).number).filter(|number| *number < FIRST_TEXT_NUMBER)
     }
 
     /// A value as JSON, shortened for a sentence.
     pub fn text(&self, id: Id) -> String {
         match self.numbers.get(id).number {
-            number if number < TEXTS => number.to_string(),
-            text => self.texts[(text - TEXTS) as usize].clone(),
+            number if number < FIRST_TEXT_NUMBER => number.to_string(),
+            text => self.texts[(text - FIRST_TEXT_NUMBER) as usize].clone(),
         }
     }
 }

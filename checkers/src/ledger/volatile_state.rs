@@ -32,7 +32,7 @@ impl VolatileState {
 
     /// Whether a node has restarted between its broadcast of a message and this line.
     pub fn has_forgotten_send(&self, sender: Node, id: Id, line: u64) -> bool {
-        self.restarts_of(sender).any(|(at, known)| id.at() < *known && at.index < line)
+        self.restarts_of(sender).any(|(at, message_count)| id.at() < *message_count && at.index < line)
     }
 
     fn restarts_of(&self, node: Node) -> impl Iterator<Item = &(Moment, usize)> {
@@ -46,20 +46,22 @@ impl Ledger {
         let Some(volatile_state) = &mut self.volatile_state else { return };
         volatile_state.restarts.entry(node).or_default().push((at, self.messages.len()));
 
-        // A log marks where its node's broadcasts begin a new order.
-        let has_broadcast = self.end_of_stream(node).after > self.end_of_stream(node).first;
+        // The node's new broadcasts are not ordered after its old ones. If they are parsed from a log, the parser marks
+        // that place instead.
+        let next = self.end_of_stream(node);
+        let has_broadcast = next.messages_before() > next.first;
         if has_broadcast && !self.logs.declares_at(BROADCAST, node) {
             self.begin_sequence(node, at);
         }
     }
 
-    /// Whether a node's delivery of a message still binds the others at this line.
+    /// Whether a node's delivery of a message still obliges the others to deliver it too, at this line.
     pub fn binds_others(&self, node: Node, id: Id, line: u64) -> bool {
         self.volatile_state.as_ref().is_none_or(|volatile_state| volatile_state.has(node, id, line))
     }
 
-    /// Whether a message has died with its sender by this line. A pure publisher's message can't, since the system has
-    /// it.
+    /// Whether a message has died with its sender by this line. That can't happen to a node that only publishes, since
+    /// it has handed the message to others.
     pub fn is_forgotten(&self, id: Id, line: u64) -> bool {
         let sender = self.messages.get(id).sender;
         self.volatile_state.as_ref().is_some_and(|volatile_state| {

@@ -91,7 +91,7 @@ pub struct Watches {
 impl Watches {
     /// Records a client's `put` or `remove`, or its reply.
     pub fn change(&mut self, request: &RecordedRequest, value: &Value) {
-        let effect = self.effect(&value["key"], &value["value"]);
+        let effect = self.intern_effect(&value["key"], &value["value"]);
         let revision = value["revision"].as_u64();
 
         // Every `ok` needs a revision, except that of a `remove` which found no key.
@@ -147,8 +147,8 @@ impl Watches {
             return Some(());
         }
 
-        let events = self.items(reply.client, &value["changes"]["events"])?;
-        let changes: Vec<Change> = events.iter().map(|event| self.event(event)).collect::<Option<_>>()?;
+        let events = self.join_parts(reply.client, &value["changes"]["events"])?;
+        let changes: Vec<Change> = events.iter().map(|event| self.parse_event(event)).collect::<Option<_>>()?;
         let mut watcher = Watcher { replied, next: Some(from), ..old };
         if let Some(last) = changes.iter().map(|change| change.revision).max() {
             watcher.next = Some(from.max(last.saturating_add(1)));
@@ -177,7 +177,7 @@ impl Watches {
 
     /// Records a listing. Returns `None` if it is malformed.
     fn record_listing(&mut self, reply: &RecordedRequest, listing: &Value) -> Option<()> {
-        let items = self.items(reply.client, &listing["entries"])?;
+        let items = self.join_parts(reply.client, &listing["entries"])?;
         let revision = listing["revision"].as_u64()?;
         let entries = items
             .iter()
@@ -191,19 +191,19 @@ impl Watches {
     }
 
     /// Reassembles a list that the history has split over several lines, given its last part.
-    fn items(&mut self, client: u32, last: &Value) -> Option<Vec<Value>> {
+    fn join_parts(&mut self, client: u32, last: &Value) -> Option<Vec<Value>> {
         let mut items = self.parts.remove(&client).unwrap_or_default();
         items.extend_from_slice(last.as_array()?);
         Some(items)
     }
 
     /// Parses `[revision, key, value]`.
-    fn event(&mut self, event: &Value) -> Option<Change> {
-        Some(Change { revision: event.get(0)?.as_u64()?, effect: self.effect(event.get(1)?, event.get(2)?) })
+    fn parse_event(&mut self, event: &Value) -> Option<Change> {
+        Some(Change { revision: event.get(0)?.as_u64()?, effect: self.intern_effect(event.get(1)?, event.get(2)?) })
     }
 
     /// Interns a key and its new value. Null means that the key is removed.
-    fn effect(&mut self, key: &Value, value: &Value) -> Effect {
+    fn intern_effect(&mut self, key: &Value, value: &Value) -> Effect {
         (self.values.intern(key), (!value.is_null()).then(|| self.values.intern(value)))
     }
 }

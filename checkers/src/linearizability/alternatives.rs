@@ -24,38 +24,44 @@ pub fn alternatives(operations: &[TimedOperation], wrong: &TimedOperation) -> Op
     let mut trials = Trials { operations, call: wrong.call, budget: BUDGET };
     // The operation keeps its effect, whatever it observes. Bisect for the longest part of the history that has an
     // order then.
-    let unconditional = wrong.action.makes().map(Action::Write);
-    let mut ends =
-        Vec::from_iter(operations.iter().map(|operation| operation.end).filter(|end| (wrong.end..NEVER).contains(end)));
+    let effect_only = wrong.action.makes().map(Action::Write);
+    let mut ends = Vec::from_iter(
+        operations
+            .iter()
+            .map(|operation| operation.end)
+            .filter(|last_valid_return| (wrong.end..NEVER).contains(last_valid_return)),
+    );
     ends.sort_unstable();
-    let mut valid = 0;
-    let mut invalid = ends.len();
-    let mut tried = invalid.checked_sub(1)?;
-    while valid < invalid {
-        if trials.has_order(unconditional, ends[tried])? {
-            valid = tried + 1
+    let mut low = 0;
+    let mut high = ends.len();
+    let mut tried = high.checked_sub(1)?;
+    while low < high {
+        if trials.has_order(effect_only, ends[tried])? {
+            low = tried + 1
         } else {
-            invalid = tried
+            high = tried
         }
-        tried = usize::midpoint(valid, invalid);
+        tried = usize::midpoint(low, high);
     }
-    let end = ends[valid.checked_sub(1)?];
+    let last_valid_return = ends[low.checked_sub(1)?];
 
+    // Try each candidate as the value that the operation observes.
     let mut values = Vec::new();
     for value in candidates(operations, wrong) {
-        if trials.has_order(Some(observing(value)), end)? {
+        if trials.has_order(Some(observing(value)), last_valid_return)? {
             values.push(value);
         }
     }
     Some(values)
 }
 
-/// The values that had been written, and not certainly replaced.
+/// The values that may have been written by the time `wrong` returned, and had not certainly been replaced when it
+/// began.
 fn candidates(operations: &[TimedOperation], wrong: &TimedOperation) -> BTreeSet<u32> {
     let changes = || operations.iter().filter(|operation| !operation.action.is_read() && operation.call != wrong.call);
     let latest_call = changes().filter(|operation| operation.end < wrong.call).map(|operation| operation.call).max();
-    let standing = changes().filter(|operation| operation.call < wrong.end && Some(operation.end) > latest_call);
-    standing.filter_map(|operation| operation.action.makes()).chain(latest_call.is_none().then_some(0)).collect()
+    let unreplaced = changes().filter(|operation| operation.call < wrong.end && Some(operation.end) > latest_call);
+    unreplaced.filter_map(|operation| operation.action.makes()).chain(latest_call.is_none().then_some(0)).collect()
 }
 
 /// Searches variations of a history, with one operation replaced, within a shared budget.

@@ -19,21 +19,22 @@ pub enum ObjectState {
 /// Whether there is an order of all completed operations, with any of the others, in which every reply is right. `None`
 /// if that takes too long.
 pub fn has_order(object: &Object, operations: &[TimedOperation]) -> Option<bool> {
-    let mut enumeration = Enumeration { object, probed: None, states: Vec::new(), steps: STEPS_MAX };
+    let mut enumeration = Enumeration { object, probed: None, states: Vec::new(), remaining_steps: STEPS_MAX };
     let found = enumeration.can_complete(&mut operations.to_vec(), &object.initially(), None);
-    (found || enumeration.steps > 0).then_some(found)
+    (found || enumeration.remaining_steps > 0).then_some(found)
 }
 
 /// All possible contents of the object at the moment an operation took effect, given all orders of the others. `None`
 /// if that takes too long.
 pub fn possible(object: &Object, operations: &[TimedOperation], call: u32) -> Option<Vec<ObjectState>> {
-    let mut enumeration = Enumeration { object, probed: Some(call), states: Vec::new(), steps: STEPS_MAX };
+    let mut enumeration = Enumeration { object, probed: Some(call), states: Vec::new(), remaining_steps: STEPS_MAX };
     enumeration.can_complete(&mut operations.to_vec(), &object.initially(), None);
     enumeration.states.sort();
-    (enumeration.steps > 0).then_some(enumeration.states)
+    (enumeration.remaining_steps > 0).then_some(enumeration.states)
 }
 
 impl Object {
+    /// The content before any operation.
     fn initially(&self) -> ObjectState {
         match self {
             Object::Register => ObjectState::Value(0),
@@ -41,6 +42,7 @@ impl Object {
         }
     }
 
+    /// The value or text that an action refers to by this number.
     fn operand(&self, number: u32) -> ObjectState {
         match self {
             Object::Register => ObjectState::Value(number),
@@ -49,13 +51,14 @@ impl Object {
     }
 }
 
+/// A depth-first enumeration of the orders of some operations.
 struct Enumeration<'a> {
     object: &'a Object,
     /// The call of the operation whose possible contents we want.
     probed: Option<u32>,
     /// The contents in the orders found so far.
     states: Vec<ObjectState>,
-    steps: u64,
+    remaining_steps: u64,
 }
 
 impl Enumeration<'_> {
@@ -67,6 +70,7 @@ impl Enumeration<'_> {
         state: &ObjectState,
         probed_state: Option<&ObjectState>,
     ) -> bool {
+        // The order is complete once only operations that never returned are left.
         let returning = remaining.iter().map(|operation| operation.end).filter(|end| *end != NEVER).min();
         let Some(first_end) = returning else {
             if let Some(probed_state) = probed_state.filter(|probed_state| !self.states.contains(probed_state)) {
@@ -75,18 +79,20 @@ impl Enumeration<'_> {
             return self.probed.is_none();
         };
 
-        self.steps = self.steps.saturating_sub(remaining.len() as u64);
-        for at in 0..remaining.len() {
+        self.remaining_steps = self.remaining_steps.saturating_sub(remaining.len() as u64);
+        for index in 0..remaining.len() {
             // An operation can't come before one that returned before its call.
-            if remaining[at].call > first_end || self.steps == 0 {
+            if remaining[index].call > first_end || self.remaining_steps == 0 {
                 continue;
             }
-            let is_probed = self.probed == Some(remaining[at].call);
-            let after = if is_probed { Some(state.clone()) } else { self.apply(state, remaining[at].action) };
+
+            // The probed operation fits anywhere and changes nothing. It only records the content at its place.
+            let is_probed = self.probed == Some(remaining[index].call);
+            let after = if is_probed { Some(state.clone()) } else { self.apply(state, remaining[index].action) };
             let Some(after) = after else { continue };
-            let operation = remaining.remove(at);
+            let operation = remaining.remove(index);
             let can_complete = self.can_complete(remaining, &after, if is_probed { Some(state) } else { probed_state });
-            remaining.insert(at, operation);
+            remaining.insert(index, operation);
             if can_complete {
                 return true;
             }
@@ -94,6 +100,7 @@ impl Enumeration<'_> {
         false
     }
 
+    /// The content after an action; `None` if the action's reply is impossible in `state`.
     fn apply(&self, state: &ObjectState, action: Action) -> Option<ObjectState> {
         let operand = |number| self.object.operand(number);
         match action {

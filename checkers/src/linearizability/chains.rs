@@ -12,7 +12,11 @@ use super::states::UNOBSERVED;
 /// Whether there is an order; `None` if some value may have been written twice, or a compare-and-set was refused.
 pub fn has_order(operations: &[TimedOperation]) -> Option<bool> {
     let mut values = Values::of(operations)?;
-    Some(values.are_written(operations) && values.are_replaced_once(operations) && values.chains_fit(operations))
+    Some(
+        values.are_seen_values_written(operations)
+            && values.are_replaced_once(operations)
+            && values.chains_fit(operations),
+    )
 }
 
 /// The position at which the initial value was written. This module shifts all other positions by 1.
@@ -26,9 +30,10 @@ struct ValueUses {
     /// The operation that wrote the value.
     writer: u32,
     /// The compare-and-set that replaced the value.
-    next: u32,
+    replaced_by: u32,
     /// Whether an operation has observed the value.
     is_seen: bool,
+    /// The times of the reads that returned the value.
     reads: Span,
 }
 
@@ -39,6 +44,7 @@ struct Span {
     last_call: u32,
 }
 
+/// The span of no operations.
 const EMPTY: Span = Span { first_end: NEVER, last_call: BEGINNING };
 
 impl Span {
@@ -59,16 +65,18 @@ impl Span {
     }
 }
 
+/// By value: what was done with it. Value 0 is the initial one.
 struct Values(Vec<ValueUses>);
 
 impl Values {
+    /// Collects the uses of each value; `None` if the history is not of the kind that this module decides.
     fn of(operations: &[TimedOperation]) -> Option<Values> {
-        let unknown = ValueUses { writer: NO_OPERATION, next: NO_OPERATION, is_seen: false, reads: EMPTY };
-        let operands = |operation: &TimedOperation| operation.action.makes().max(operation.action.needs());
-        let last = operations.iter().filter_map(operands).filter(|value| *value != UNOBSERVED).max();
-        let mut values = vec![unknown; last.unwrap_or(0) as usize + 1];
+        let unused = ValueUses { writer: NO_OPERATION, replaced_by: NO_OPERATION, is_seen: false, reads: EMPTY };
+        let highest_operand = |operation: &TimedOperation| operation.action.makes().max(operation.action.needs());
+        let highest_value = operations.iter().filter_map(highest_operand).filter(|value| *value != UNOBSERVED).max();
+        let mut values = vec![unused; highest_value.unwrap_or(0) as usize + 1];
 
-        for (at, operation) in operations.iter().enumerate() {
+        for (index, operation) in operations.iter().enumerate() {
             let action = operation.action;
             if action.is_read() {
                 if operation.returned() {
@@ -79,9 +87,9 @@ impl Values {
                 continue;
             }
 
-            let made = action.makes().filter(|value| *value != 0 && *value != UNOBSERVED)?;
-            let value = values.get_mut(made as usize).filter(|value| value.writer == NO_OPERATION)?;
-            value.writer = at as u32;
+            let written = action.makes().filter(|value| *value != 0 && *value != UNOBSERVED)?;
+            let value = values.get_mut(written as usize).filter(|value| value.writer == NO_OPERATION)?;
+            value.writer = index as u32;
             if let Action::Cas(from, _) = action {
                 values.get_mut(from as usize)?.is_seen |= operation.returned();
             }
@@ -91,7 +99,7 @@ impl Values {
 
     /// Whether each value that was seen was written. A compare-and-set that never returned saw what it expected, if
     /// what it wrote was seen.
-    fn are_written(&mut self, operations: &[TimedOperation]) -> bool {
+    fn are_seen_values_written(&mut self, operations: &[TimedOperation]) -> bool {
         let mut seen: Vec<usize> = (1..self.0.len()).filter(|value| self.0[*value].is_seen).collect();
         while let Some(value) = seen.pop() {
             let Some(writer) = operations.get(self.0[value].writer as usize) else { return false };
@@ -111,7 +119,7 @@ impl Values {
             let ValueUses { writer, is_seen, .. } = self.0[value];
             match operations.get(writer as usize) {
                 Some(TimedOperation { action: Action::Cas(from, _), end, .. }) if is_seen || *end != NEVER => {
-                    std::mem::replace(&mut self.0[*from as usize].next, writer) == NO_OPERATION
+                    std::mem::replace(&mut self.0[*from as usize].replaced_by, writer) == NO_OPERATION
                 }
                 _ => true,
             }
@@ -121,35 +129,37 @@ impl Values {
     /// Whether each chain is consistent, and the chains can be put in an order.
     fn chains_fit(&self, operations: &[TimedOperation]) -> bool {
         let mut chains = Vec::with_capacity(operations.len());
-        let mut replaced = 0;
+        let mut chained_replacements = 0;
         for (value, ValueUses { writer, is_seen, .. }) in self.0.iter().enumerate() {
-            let first = match operations.get(*writer as usize) {
+            // A chain begins with the initial value, or with a plain write that must have taken effect.
+            let first_span = match operations.get(*writer as usize) {
                 None if value == 0 => Span { first_end: BEGINNING, last_call: BEGINNING },
                 Some(write) if matches!(write.action, Action::Write(_)) && (*is_seen || write.returned()) => {
                     Span::of(write)
                 }
                 _ => continue,
             };
-            let Some((chain, length)) = self.chain(value, first, operations) else { return false };
-            replaced += length;
+            let Some((chain, length)) = self.chain(value, first_span, operations) else { return false };
+            chained_replacements += length;
             chains.push(chain);
         }
         // Values that replace each other in a circle are in no chain.
-        replaced == self.0.iter().filter(|value| value.next != NO_OPERATION).count() && can_be_ordered(&chains)
+        chained_replacements == self.0.iter().filter(|value| value.replaced_by != NO_OPERATION).count()
+            && can_be_ordered(&chains)
     }
 
     /// The chain that begins with this value, and how many others follow in it; `None` if it contradicts itself.
     fn chain(&self, mut value: usize, mut chain: Span, operations: &[TimedOperation]) -> Option<(Span, usize)> {
         for length in 0.. {
-            let ValueUses { next, reads, .. } = self.0[value];
+            let ValueUses { replaced_by, reads, .. } = self.0[value];
             if !chain.append(reads) {
                 return None;
             }
-            let Some(next) = operations.get(next as usize) else { return Some((chain, length)) };
-            if !chain.append(Span::of(next)) {
+            let Some(cas) = operations.get(replaced_by as usize) else { return Some((chain, length)) };
+            if !chain.append(Span::of(cas)) {
                 return None;
             }
-            value = next.action.makes()? as usize;
+            value = cas.action.makes()? as usize;
         }
         None
     }
@@ -159,15 +169,18 @@ impl Values {
 fn can_be_ordered(chains: &[Span]) -> bool {
     let last = chains.iter().map(|chain| chain.last_call).max().unwrap_or(BEGINNING) as usize;
     // By position: the last call in any chain that had a return by then.
-    let mut reach = vec![BEGINNING; last + 1];
+    let mut latest_call_by = vec![BEGINNING; last + 1];
     for chain in chains.iter().filter(|chain| chain.first_end as usize <= last) {
-        reach[chain.first_end as usize] = chain.last_call;
+        latest_call_by[chain.first_end as usize] = chain.last_call;
     }
-    for position in 1..reach.len() {
-        reach[position] = reach[position].max(reach[position - 1]);
+    for position in 1..latest_call_by.len() {
+        latest_call_by[position] = latest_call_by[position].max(latest_call_by[position - 1]);
     }
+
+    // A chain is in conflict if another one had a return before both its first return and its last call, and still had
+    // a call after that first return.
     chains.iter().all(|chain| match chain.first_end.min(chain.last_call) {
         BEGINNING => true,
-        position => reach[position as usize - 1] <= chain.first_end,
+        position => latest_call_by[position as usize - 1] <= chain.first_end,
     })
 }

@@ -14,18 +14,20 @@ use super::operation::{Action, TimedOperation};
 
 /// The operations of a register with its clusters merged, in the order of their calls. Each keeps a position of the
 /// original.
-pub(super) fn merged(operations: &[TimedOperation]) -> Vec<TimedOperation> {
+pub(super) fn merge_clusters(operations: &[TimedOperation]) -> Vec<TimedOperation> {
     let mut writes: BTreeMap<u32, TimedOperation> = BTreeMap::new();
-    // Values that are there at first, written twice, or compared.
-    let mut shared = BTreeSet::from([0]);
+    // A value can't be merged if it is the initial one, is written twice, or occurs in a compare-and-set.
+    let mut unmergeable = BTreeSet::from([0]);
     for operation in operations {
         match operation.action {
-            Action::Write(value) if writes.contains_key(&value) => shared.extend([value]),
+            Action::Write(value) if writes.contains_key(&value) => unmergeable.extend([value]),
             Action::Write(value) => writes.extend([(value, *operation)]),
-            Action::Cas(from, to) => shared.extend([from, to]),
+            Action::Cas(from, to) => unmergeable.extend([from, to]),
             Action::Read(_) | Action::Differs(_) | Action::Append(_) => {}
         }
     }
+
+    // Narrow each write to the time that it has in common with the reads of its value.
     for read in operations.iter().filter(|operation| operation.returned()) {
         if let Action::Read(value) = read.action
             && let Some(write) = writes.get_mut(&value)
@@ -35,7 +37,8 @@ pub(super) fn merged(operations: &[TimedOperation]) -> Vec<TimedOperation> {
         }
     }
 
-    writes.retain(|value, write| write.call < write.end && !shared.contains(value));
+    // If no common time is left, the operations are no cluster.
+    writes.retain(|value, write| write.call < write.end && !unmergeable.contains(value));
     let is_merged =
         |action| matches!(action, Action::Read(value) | Action::Write(value) if writes.contains_key(&value));
     let mut merged = Vec::from_iter(operations.iter().copied().filter(|operation| !is_merged(operation.action)));
@@ -44,7 +47,7 @@ pub(super) fn merged(operations: &[TimedOperation]) -> Vec<TimedOperation> {
     merged
 }
 
-/// Whether merging can't lose the only order.
+/// Whether the merged history has an order whenever the original has one. Only a refused compare-and-set breaks that.
 pub(super) fn is_exact(operations: &[TimedOperation]) -> bool {
     !operations.iter().any(|operation| matches!(operation.action, Action::Differs(_)))
 }
@@ -80,7 +83,7 @@ mod tests {
             let mut operations = Vec::from_iter(timed);
             renumber(&mut operations);
             let before = has_order(&Object::Register, &operations).unwrap();
-            let after = search(&Object::Register, &merged(&operations), 1_000_000).0 == SearchResult::Order;
+            let after = search(&Object::Register, &merge_clusters(&operations), 1_000_000).0 == SearchResult::Order;
             prop_assert!(before == after || before && !is_exact(&operations));
         }
     }

@@ -1,4 +1,6 @@
-//! The unit of the search: one possible course of events so far.
+//! The unit of the linearizability search: one possible course of events so far.
+//!
+//! An operation is open between its call and its return. `S` is a set of the slots that open operations occupy.
 //!
 //! Given the same state, one [`Configuration`] dominates another if it has no more required operations, no fewer
 //! available ones, and has used no more of the operations that never returned.
@@ -65,7 +67,7 @@ impl UsedUnanswered {
         self.0.clear();
     }
 
-    /// Whether `other` used all of these too.
+    /// Whether `other` used all of these too, at least as often. Both lists are sorted, so one pass is enough.
     pub fn is_within(&self, other: &UsedUnanswered) -> bool {
         let mut others = other.0.iter();
         self.0.len() <= other.0.len() && self.0.iter().all(|effect| others.any(|other| other == effect))

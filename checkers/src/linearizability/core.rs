@@ -28,6 +28,7 @@ pub fn core(object: &Object, operations: &[TimedOperation]) -> (Object, Vec<Time
     let mut trials = Trials { object: object.clone(), budget: TOTAL_BUDGET };
     let mut core = trials.shortest_prefix(operations);
     loop {
+        // Remove and weaken operations until neither makes progress.
         let before = core.len();
         core = trials.remove_operations(core);
         if core.len() == before && !trials.weaken(&mut core) {
@@ -43,6 +44,7 @@ struct Trials {
 }
 
 impl Trials {
+    /// Whether a search proves, within the budget of one trial, that these operations have no valid order.
     fn has_no_order(&mut self, operations: &[TimedOperation]) -> bool {
         let mut operations = operations.to_vec();
         renumber(&mut operations);
@@ -74,28 +76,28 @@ impl Trials {
 
     /// Removes as many operations as possible: first many at a time, then single ones.
     fn remove_operations(&mut self, mut core: Vec<TimedOperation>) -> Vec<TimedOperation> {
-        let mut size = core.len().div_ceil(2);
-        while size > 0 {
-            let mut at = 0;
-            while at < core.len() && self.can_try(&core) {
-                let range = at..(at + size).min(core.len());
-                let without = match &self.object {
-                    Object::Register => Some((Object::Register, without(&core, range))),
+        let mut chunk_size = core.len().div_ceil(2);
+        while chunk_size > 0 {
+            let mut start = 0;
+            while start < core.len() && self.can_try(&core) {
+                let range = start..(start + chunk_size).min(core.len());
+                let reduced = match &self.object {
+                    Object::Register => Some((Object::Register, without_changes_and_observers(&core, range))),
                     Object::Text(_) => texts::without(&self.object, &core, range),
                 };
-                let Some((object, smaller)) = without else {
-                    at += size;
+                let Some((object, smaller)) = reduced else {
+                    start += chunk_size;
                     continue;
                 };
-                let before = std::mem::replace(&mut self.object, object);
+                let previous_object = std::mem::replace(&mut self.object, object);
                 if self.has_no_order(&smaller) {
                     core = smaller;
                 } else {
-                    self.object = before;
-                    at += size;
+                    self.object = previous_object;
+                    start += chunk_size;
                 }
             }
-            size /= 2;
+            chunk_size /= 2;
         }
         core
     }
@@ -108,7 +110,9 @@ impl Trials {
             if !self.can_try(core) {
                 return false;
             }
-            let is_unobserved = without(core, at..at + 1).len() + 1 == core.len();
+
+            // A plain read is allowed only if removing the compare-and-set would take no other operation with it.
+            let is_unobserved = without_changes_and_observers(core, at..at + 1).len() + 1 == core.len();
             let read = (is_unobserved && operation.returned()).then_some(Action::Read(from));
             for action in read.into_iter().chain([Action::Write(to)]) {
                 core[at].action = action;
@@ -151,7 +155,7 @@ impl Window {
 }
 
 /// The operations on a register without `range`, and without all that may have seen their changes.
-fn without(operations: &[TimedOperation], range: std::ops::Range<usize>) -> Vec<TimedOperation> {
+fn without_changes_and_observers(operations: &[TimedOperation], range: std::ops::Range<usize>) -> Vec<TimedOperation> {
     let mut removed = operations[range.clone()].to_vec();
     let mut remaining = [&operations[..range.start], &operations[range.end..]].concat();
     loop {
@@ -162,28 +166,30 @@ fn without(operations: &[TimedOperation], range: std::ops::Range<usize>) -> Vec<
             overwritten_by[at] = overwritten_by[at + 1].min(if is_change { operation.end } else { NEVER });
         }
 
-        let operands = |operation: &TimedOperation| operation.action.makes().max(operation.action.needs());
-        let count = operations.iter().filter_map(operands).max().map_or(0, |highest| highest as usize + 1);
-        let mut windows = vec![EMPTY_WINDOW; count];
-        let mut any = EMPTY_WINDOW;
+        // By value: when a removed change may have left it visible. `any_window` covers all values.
+        let highest_operand = |operation: &TimedOperation| operation.action.makes().max(operation.action.needs());
+        let value_count = operations.iter().filter_map(highest_operand).max().map_or(0, |highest| highest as usize + 1);
+        let mut windows = vec![EMPTY_WINDOW; value_count];
+        let mut any_window = EMPTY_WINDOW;
         for change in removed.iter().filter(|operation| !operation.action.is_read()) {
             let later = remaining.partition_point(|operation| operation.call <= change.end);
             let window = Window { from: change.call, until: overwritten_by[later] };
-            any.widen(window);
+            any_window.widen(window);
             if let Some(value) = change.action.makes() {
                 windows[value as usize].widen(window);
             }
         }
 
+        // Remove the operations that may have seen a removed change. If that removes further changes, repeat.
         let may_have_seen = |operation: &TimedOperation| match operation.action {
-            Action::Differs(_) => any.overlaps(operation),
+            Action::Differs(_) => any_window.overlaps(operation),
             action => action.needs().is_some_and(|value| windows[value as usize].overlaps(operation)),
         };
-        let (seen, unseen): (Vec<_>, Vec<_>) = remaining.into_iter().partition(may_have_seen);
-        remaining = unseen;
-        if seen.iter().all(|operation| operation.action.is_read()) {
+        let (observers, others): (Vec<_>, Vec<_>) = remaining.into_iter().partition(may_have_seen);
+        remaining = others;
+        if observers.iter().all(|operation| operation.action.is_read()) {
             return remaining;
         }
-        removed.extend(seen);
+        removed.extend(observers);
     }
 }

@@ -13,9 +13,11 @@ use super::states::{Outlook, States, UNOBSERVED};
 
 /// The states of a text.
 pub struct Prefixes<'a> {
+    /// The text of each operand.
     texts: &'a [Vec<u8>],
     /// The texts that are read, sorted, each with the last return of an operation that read it.
     reads: Vec<(&'a [u8], u32)>,
+    /// By state number: its prefix.
     states: Vec<Prefix>,
     /// States by the first of their reads and their length.
     state_numbers: BTreeMap<(u32, u32), u32>,
@@ -40,12 +42,16 @@ impl<'a> Prefixes<'a> {
             _ => None,
         };
         let mut reads: Vec<_> = operations.iter().filter_map(read).collect();
+
+        // Keep each text once, with its latest return.
         reads.sort_unstable_by(|a, b| a.0.cmp(b.0).then(b.1.cmp(&a.1)));
         reads.dedup_by_key(|(text, _)| *text);
 
         let mut prefixes =
             Prefixes { texts, reads, states: Vec::new(), state_numbers: BTreeMap::new(), appended: BTreeMap::new() };
-        let empty = prefixes.state(0, prefixes.reads.len() as u32, 0);
+        let empty = prefixes.intern_state(0, prefixes.reads.len() as u32, 0);
+
+        // The state of a whole text is what appending it to the empty one gives.
         let mut state = |text: u32| prefixes.after_append(empty, &texts[text as usize]);
         let translated = operations.iter().map(|operation| {
             let action = match operation.action {
@@ -59,8 +65,8 @@ impl<'a> Prefixes<'a> {
         (prefixes, translated)
     }
 
-    /// The state for this prefix.
-    fn state(&mut self, first: u32, end: u32, length: u32) -> u32 {
+    /// The state for the prefix of this `length` that the reads `first..end` share. It is numbered on first use.
+    fn intern_state(&mut self, first: u32, end: u32, length: u32) -> u32 {
         if first >= end && length > 0 {
             return UNOBSERVED;
         }
@@ -81,14 +87,16 @@ impl<'a> Prefixes<'a> {
             return UNOBSERVED;
         }
         let Prefix { first, end, length, .. } = self.states[state as usize];
+
+        // Of the reads that have the old prefix, find those that continue with `text`. They are neighbours.
         let candidates = &self.reads[first as usize..end as usize];
-        let order = |read: &(&[u8], u32)| -> Ordering {
+        let compare_continuation = |read: &(&[u8], u32)| -> Ordering {
             let rest = &read.0[length as usize..];
             rest[..rest.len().min(text.len())].cmp(text)
         };
-        let from = first + candidates.partition_point(|read| order(read).is_lt()) as u32;
-        let to = first + candidates.partition_point(|read| order(read).is_le()) as u32;
-        self.state(from, to, length + text.len() as u32)
+        let from = first + candidates.partition_point(|read| compare_continuation(read).is_lt()) as u32;
+        let to = first + candidates.partition_point(|read| compare_continuation(read).is_le()) as u32;
+        self.intern_state(from, to, length + text.len() as u32)
     }
 }
 

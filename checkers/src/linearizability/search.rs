@@ -95,16 +95,18 @@ pub struct Search<'a, T, S> {
     operations: &'a [TimedOperation],
     mode: SearchMode,
     /// How often a beam search has gone back from the position where it is stuck.
-    tries: u32,
+    backtracks: u32,
     /// The remaining budget, in comparisons of configurations or steps that take as long.
     budget: u64,
     /// The position of the current event in the order of calls and returns.
     now: u32,
     /// By slot: the open operation and its effect.
-    open: Vec<OpenOperation>,
+    open_operations: Vec<OpenOperation>,
     /// The open operations that are possible in every state: writes and appends.
-    unconditional: S,
+    open_writes: S,
+    /// The operations that were called and will never return.
     unanswered: UnansweredOperations,
+    /// The configurations that are possible after the last return.
     configurations: Vec<Configuration<S>>,
     /// The work list for the current return.
     work_list: Vec<WorkItem<S>>,
@@ -116,11 +118,12 @@ pub struct Search<'a, T, S> {
     may_have_reused_unanswered: bool,
 }
 
-/// The search at an earlier moment, and the event that came next.
+/// The fields of a [`Search`] at an earlier moment, to which a beam search can go back.
 struct Checkpoint<S> {
+    /// The position of the event that comes next.
     next: usize,
-    open: Vec<OpenOperation>,
-    unconditional: S,
+    open_operations: Vec<OpenOperation>,
+    open_writes: S,
     unanswered: UnansweredOperations,
     configurations: Vec<Configuration<S>>,
     has_dropped: bool,
@@ -140,18 +143,18 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
     pub fn new(states: T, operations: &'a [TimedOperation], mode: SearchMode, budget: u64) -> Self {
         // Begin with the initial content (state 0), before the first event (position 0).
         let state = states.merge_if_unobserved(0, 0);
-        let none = S::default();
+        let no_slots = S::default();
         let used = UsedUnanswered::default();
-        let first = Configuration { state, required: none.clone(), available: none.clone(), used };
+        let first = Configuration { state, required: no_slots.clone(), available: no_slots.clone(), used };
         Search {
             states,
             operations,
             mode,
-            tries: 0,
+            backtracks: 0,
             budget,
             now: 0,
-            open: Vec::new(),
-            unconditional: none,
+            open_operations: Vec::new(),
+            open_writes: no_slots,
             unanswered: UnansweredOperations::default(),
             configurations: vec![first],
             work_list: Vec::new(),
@@ -166,10 +169,13 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
     pub fn run(mut self, events: &[u32]) -> (SearchResult, u64) {
         let mut checkpoints: Vec<Checkpoint<S>> = Vec::new();
         let mut next = 0;
+
+        // The furthest position at which a beam search has run out of configurations.
         let mut stuck_at = 0;
         while let Some(&event) = events.get(next) {
+            // Once past the position where it was stuck, the beam narrows again.
             if next > stuck_at {
-                self.tries = 0;
+                self.backtracks = 0;
             }
             if self.mode == SearchMode::Beam
                 && checkpoints.last().is_none_or(|checkpoint| checkpoint.next + CHECKPOINT_INTERVAL <= next)
@@ -190,12 +196,15 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
             }
 
             self.handle_return(operation);
+
             if self.budget == 0 {
                 return (SearchResult::Unknown, 0);
             }
             if !self.configurations.is_empty() {
                 continue;
             }
+
+            // No configuration is left. That is a proof, unless the beam has dropped some.
             if !self.has_dropped {
                 return (SearchResult::Nothing(self.now), self.budget);
             }
@@ -203,10 +212,10 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
             // A beam search is stuck. Go back twice as far as last time. From the fourth try on, give up instead of
             // repeating the whole search from its start.
             stuck_at = stuck_at.max(next - 1);
-            checkpoints.truncate(checkpoints.len().saturating_sub((1 << self.tries) - 1).max(1));
-            self.tries += 1;
+            checkpoints.truncate(checkpoints.len().saturating_sub((1 << self.backtracks) - 1).max(1));
+            self.backtracks += 1;
             match checkpoints.last() {
-                Some(checkpoint) if checkpoints.len() > 1 || self.tries < 4 => next = self.restore(checkpoint),
+                Some(checkpoint) if checkpoints.len() > 1 || self.backtracks < 4 => next = self.restore(checkpoint),
                 _ => return (SearchResult::Unknown, self.budget),
             }
         }
@@ -218,8 +227,8 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
     fn checkpoint(&self, next: usize) -> Checkpoint<S> {
         Checkpoint {
             next,
-            open: self.open.clone(),
-            unconditional: self.unconditional.clone(),
+            open_operations: self.open_operations.clone(),
+            open_writes: self.open_writes.clone(),
             unanswered: self.unanswered.clone(),
             configurations: self.configurations.clone(),
             has_dropped: self.has_dropped,
@@ -228,22 +237,22 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
 
     /// Goes back to a checkpoint, and returns the position of its next event.
     fn restore(&mut self, checkpoint: &Checkpoint<S>) -> usize {
-        self.open.clone_from(&checkpoint.open);
-        self.unconditional.clone_from(&checkpoint.unconditional);
+        self.open_operations.clone_from(&checkpoint.open_operations);
+        self.open_writes.clone_from(&checkpoint.open_writes);
         self.unanswered.clone_from(&checkpoint.unanswered);
         self.configurations.clone_from(&checkpoint.configurations);
         self.has_dropped = checkpoint.has_dropped;
         checkpoint.next
     }
 
-    /// How many configurations to keep.
-    fn width(&self) -> usize {
-        if self.mode == SearchMode::Beam { BEAM_WIDTH << (2 * self.tries) } else { usize::MAX }
+    /// How many configurations to keep: four times as many after each backtrack, and all outside a beam search.
+    fn beam_width(&self) -> usize {
+        if self.mode == SearchMode::Beam { BEAM_WIDTH << (2 * self.backtracks) } else { usize::MAX }
     }
 
-    /// Makes the operation with index `at` available to all configurations.
-    fn handle_call(&mut self, at: u32) {
-        let operation = self.operations[at as usize];
+    /// Makes the operation with this index available to all configurations.
+    fn handle_call(&mut self, index: u32) {
+        let operation = self.operations[index as usize];
         let action = operation.action;
         // An unanswered operation needs no slot, and an unanswered read says nothing at all.
         if !operation.returned() {
@@ -254,13 +263,14 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
             return;
         }
 
-        let slot = self.open.iter().position(|open| *open == FREE_SLOT).unwrap_or(self.open.len());
-        if slot == self.open.len() {
-            self.open.push(FREE_SLOT);
+        let slot =
+            self.open_operations.iter().position(|open| *open == FREE_SLOT).unwrap_or(self.open_operations.len());
+        if slot == self.open_operations.len() {
+            self.open_operations.push(FREE_SLOT);
         }
-        self.open[slot] = OpenOperation { index: at, action };
+        self.open_operations[slot] = OpenOperation { index: index, action };
         if matches!(action, Action::Write(_) | Action::Append(_)) {
-            self.unconditional.insert(slot);
+            self.open_writes.insert(slot);
         }
 
         // Rule "No-op": where the operation changes nothing, it takes effect at once.
@@ -286,7 +296,8 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
 
     /// Replaces the configurations with those in which a returning operation has taken effect.
     fn handle_return(&mut self, operation: u32) {
-        let slot = self.open.iter().position(|open| open.index == operation).expect("what returns was called");
+        let slot =
+            self.open_operations.iter().position(|open| open.index == operation).expect("what returns was called");
 
         // Nothing changes if the operation has already taken effect in every configuration.
         if !self
@@ -294,7 +305,7 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
             .iter()
             .any(|configuration| configuration.required.has(slot) || configuration.available.has(slot))
         {
-            self.close(slot);
+            self.free_slot(slot);
             return;
         }
 
@@ -303,15 +314,15 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
         self.explore(slot);
 
         // Free the slot, and forget the unanswered operations that every remaining configuration has used.
-        self.close(slot);
-        self.retire_used();
+        self.free_slot(slot);
+        self.retire_used_unanswered();
     }
 
     /// Distributes the configurations at the return of the operation in `slot`. Those in which it can still take effect
     /// go on the work list. Those in which it need not are kept, unless its value is still needed and can't come back.
     fn seed_work_list(&mut self, slot: usize) {
         // The value that the operation leaves behind, if it is a write or a compare-and-set.
-        let made = self.open[slot].action.makes();
+        let written_value = self.open_operations[slot].action.makes();
         self.work_list.clear();
         match self.visited.capacity() {
             0..LARGE_TABLE => self.visited.clear(),
@@ -321,48 +332,48 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
         for configuration in std::mem::take(&mut self.configurations) {
             let is_required = configuration.required.has(slot);
             // It is too late if the operation must see another value, which nothing can write before this return.
-            if is_required && self.is_too_late(slot, &configuration) {
+            if is_required && self.cannot_find_needed_value(slot, &configuration) {
                 continue;
             }
             if is_required || configuration.available.has(slot) {
                 self.work_list.push(WorkItem { configuration: configuration.clone(), is_unseen: false });
             }
             if !is_required {
-                let done = configuration.without(slot);
-                if !made.is_some_and(|value| self.is_out_of_reach(value, &done)) {
-                    // `keep` adds it to `configurations`, subject to rule "Dominance".
-                    self.keep(done);
+                let finished = configuration.without(slot);
+                if !written_value.is_some_and(|value| self.is_needed_but_unreachable(value, &finished)) {
+                    // `keep_unless_dominated` adds it to `configurations`, subject to rule "Dominance".
+                    self.keep_unless_dominated(finished);
                 }
             }
         }
     }
 
     /// Takes steps from the work list until it, the width or the budget is exhausted. Open operations are tried first.
-    /// `try_open` and `try_unanswered` add a result to `configurations` if the operation in `slot` has taken effect in
-    /// it, and to `work_list` if the search must go on from it.
+    /// `step_open_operations` and `step_unanswered_operations` add a result to `configurations` if the operation in
+    /// `slot` has taken effect in it, and to `work_list` if the search must go on from it.
     fn explore(&mut self, slot: usize) {
         // How many entries of the work list have been tried with open operations, and how many with unanswered ones.
-        let mut open = 0;
-        let mut unanswered = 0;
+        let mut tried_open = 0;
+        let mut tried_unanswered = 0;
         while self.budget > 0 {
-            if self.configurations.len() >= self.width() {
+            if self.configurations.len() >= self.beam_width() {
                 self.has_dropped = true;
                 break;
             }
 
-            if open < self.work_list.len() {
-                let from = self.work_list[open].clone();
-                open += 1;
-                self.try_open(&from, slot);
-            } else if unanswered < self.work_list.len() && !self.unanswered.is_empty() {
+            if tried_open < self.work_list.len() {
+                let from = self.work_list[tried_open].clone();
+                tried_open += 1;
+                self.step_open_operations(&from, slot);
+            } else if tried_unanswered < self.work_list.len() && !self.unanswered.is_empty() {
                 // The narrowest beam uses unanswered operations only if nothing else has led on.
-                if self.width() == BEAM_WIDTH && !self.configurations.is_empty() {
+                if self.beam_width() == BEAM_WIDTH && !self.configurations.is_empty() {
                     self.has_dropped = true;
                     break;
                 }
-                let from = self.work_list[unanswered].clone();
-                unanswered += 1;
-                self.try_unanswered(&from, slot);
+                let from = self.work_list[tried_unanswered].clone();
+                tried_unanswered += 1;
+                self.step_unanswered_operations(&from, slot);
             } else {
                 break;
             }
@@ -370,26 +381,28 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
     }
 
     /// Frees a slot for another operation.
-    fn close(&mut self, slot: usize) {
-        self.open[slot] = FREE_SLOT;
-        self.unconditional.remove(slot);
+    fn free_slot(&mut self, slot: usize) {
+        self.open_operations[slot] = FREE_SLOT;
+        self.open_writes.remove(slot);
     }
 
     /// Merges the states of values that no operation will read any more.
     fn merge_unobserved_states(&mut self) {
-        let Self { configurations, states, open, now, .. } = self;
+        let Self { configurations, states, open_operations, now, .. } = self;
         for configuration in configurations {
             let state = states.merge_if_unobserved(configuration.state, *now);
             if state != configuration.state {
                 configuration.state = state;
-                configuration.required.retain(|slot| !changes_nothing(states, state, open[slot].action, *now));
+                configuration
+                    .required
+                    .retain(|slot| !changes_nothing(states, state, open_operations[slot].action, *now));
             }
         }
     }
 
     /// Pays for comparisons of configurations. The more operations are open, the more each costs.
     fn spend(&mut self, comparisons: usize) {
-        self.budget = self.budget.saturating_sub((comparisons * (1 + self.open.len() / 64)) as u64);
+        self.budget = self.budget.saturating_sub((comparisons * (1 + self.open_operations.len() / 64)) as u64);
     }
 }
 

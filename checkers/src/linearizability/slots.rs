@@ -15,7 +15,7 @@ pub trait Slots: Clone + Default + Eq + Hash {
     /// Removes all slots of another set.
     fn subtract(&mut self, other: &Self);
     /// Whether every slot is in at least one of the two other sets.
-    fn is_within(&self, other: &Self, or: &Self) -> bool;
+    fn is_within(&self, other: &Self, third: &Self) -> bool;
     /// The slots, in rising order.
     fn iter(&self) -> impl Iterator<Item = usize>;
     /// Keeps the slots for which `keeps` returns true. Returns whether any was removed.
@@ -53,8 +53,8 @@ impl Slots for u64 {
     }
 
     #[inline]
-    fn is_within(&self, other: &Self, or: &Self) -> bool {
-        self & !other & !or == 0
+    fn is_within(&self, other: &Self, third: &Self) -> bool {
+        self & !other & !third == 0
     }
 
     #[inline]
@@ -79,10 +79,12 @@ impl Slots for u64 {
 pub struct WideSlots(Vec<u64>);
 
 impl WideSlots {
+    /// The word with this index; 0 beyond the last.
     fn word(&self, at: usize) -> u64 {
         self.0.get(at).copied().unwrap_or(0)
     }
 
+    /// Removes the zero words at the end.
     fn trim(&mut self) {
         while self.0.last() == Some(&0) {
             self.0.pop();
@@ -114,8 +116,8 @@ impl Slots for WideSlots {
         self.trim();
     }
 
-    fn is_within(&self, other: &Self, or: &Self) -> bool {
-        self.0.iter().enumerate().all(|(at, word)| word.is_within(&other.word(at), &or.word(at)))
+    fn is_within(&self, other: &Self, third: &Self) -> bool {
+        self.0.iter().enumerate().all(|(at, word)| word.is_within(&other.word(at), &third.word(at)))
     }
 
     fn iter(&self) -> impl Iterator<Item = usize> {

@@ -35,104 +35,124 @@ pub struct Outlook {
 pub struct RegisterStates {
     /// By value: until when an operation may read it.
     seen_until: Vec<u32>,
-    /// By value: its outlook between each two calls of operations that write it. `next_written_at` is the second one.
+    /// The outlooks of all values, grouped by value. A value has one for the time up to each call of a write of it, and
+    /// one for the time after the last.
     outlooks: Vec<Outlook>,
-    /// By value: where its outlooks begin, and which was asked for last.
-    begins: Vec<u32>,
-    latest: Vec<u32>,
+    /// By value: the index of its first entry in `outlooks`.
+    first_outlook: Vec<u32>,
+    /// By value: the index of the outlook that was asked for last. The next one is usually near it.
+    outlook_cursor: Vec<u32>,
+    /// Whether a refused compare-and-set found "any value but this".
     has_refused_cas: bool,
 }
 
 impl RegisterStates {
     /// The states for these operations.
     pub fn of(operations: &[TimedOperation]) -> RegisterStates {
-        let operands = |operation: &TimedOperation| match operation.action {
+        let highest_operand = |operation: &TimedOperation| match operation.action {
             Action::Cas(from, to) => from.max(to),
             Action::Read(value) | Action::Differs(value) | Action::Write(value) | Action::Append(value) => value,
         };
-        let count =
-            operations.iter().map(operands).filter(|value| *value != UNOBSERVED).max().unwrap_or(0) as usize + 1;
+        let value_count =
+            operations.iter().map(highest_operand).filter(|value| *value != UNOBSERVED).max().unwrap_or(0) as usize + 1;
 
         // Each value gets one outlook for each of its writes, and one for the time after the last.
-        let mut begins = vec![1; count + 1];
-        let mut outlooks = Vec::new();
+        let mut first_outlook = vec![1; value_count + 1];
+
         let written = |operation: &TimedOperation| operation.action.makes().filter(|value| *value != UNOBSERVED);
-        operations.iter().filter_map(written).for_each(|value| begins[value as usize] += 1);
+        for value in operations.iter().filter_map(written) {
+            first_outlook[value as usize] += 1;
+        }
+
+        // Turn these counts into the index at which each value begins.
         let mut sum = 0;
-        for begin in &mut begins {
+        for begin in &mut first_outlook {
             sum += std::mem::replace(begin, sum);
         }
-        outlooks.resize(sum as usize, Outlook { last_needed_at: 0, next_written_at: NEVER });
+        let mut outlooks = vec![Outlook { last_needed_at: 0, next_written_at: NEVER }; sum as usize];
 
-        let mut latest = begins[..count].to_vec();
+        // Each outlook ends at the call of the next write of its value.
+        let mut outlook_cursor = first_outlook[..value_count].to_vec();
         for operation in operations {
             if let Some(value) = written(operation) {
-                let at = &mut latest[value as usize];
-                outlooks[*at as usize].next_written_at = operation.call;
-                *at += 1;
+                let cursor = &mut outlook_cursor[value as usize];
+                outlooks[*cursor as usize].next_written_at = operation.call;
+                *cursor += 1;
             }
         }
-        latest.copy_from_slice(&begins[..count]);
+        outlook_cursor.copy_from_slice(&first_outlook[..value_count]);
 
-        // Record until when each value is needed.
-        let mut values =
-            RegisterStates { seen_until: vec![0; count], outlooks, begins, latest, has_refused_cas: false };
-        for TimedOperation { action, call, end } in operations {
-            if *end != NEVER {
-                if let Action::Differs(value) = action {
-                    values.has_refused_cas = true;
-                    raise(&mut values.seen_until[*value as usize], *end);
-                }
-                if let Some(value) = action.needs() {
-                    raise(&mut values.seen_until[value as usize], *end);
-                    let outlook = values.find(value, *call);
-                    if *end < outlook.next_written_at {
-                        outlook.last_needed_at = *call;
-                    }
-                }
-            }
+        let mut states = RegisterStates {
+            seen_until: vec![0; value_count],
+            outlooks,
+            first_outlook,
+            outlook_cursor,
+            has_refused_cas: false,
+        };
+        for operation in operations.iter().filter(|operation| operation.returned()) {
+            states.record_need(operation);
         }
-        values.extend_for_unanswered_cas(operations);
-        values
+        states.extend_for_unanswered_cas(operations);
+        states
     }
 
-    /// The outlook of a value.
+    /// Records that the value which a returned operation observed matters until that return.
     #[inline]
-    fn find(&mut self, value: u32, now: u32) -> &mut Outlook {
-        let at = &mut self.latest[value as usize];
-        while self.outlooks[*at as usize].next_written_at <= now {
-            *at += 1;
+    fn record_need(&mut self, &TimedOperation { action, call, end }: &TimedOperation) {
+        if let Action::Differs(value) = action {
+            self.has_refused_cas = true;
+            raise(&mut self.seen_until[value as usize], end);
         }
-        while *at > self.begins[value as usize] && self.outlooks[*at as usize - 1].next_written_at > now {
-            *at -= 1;
+
+        if let Some(value) = action.needs() {
+            raise(&mut self.seen_until[value as usize], end);
+            let outlook = self.outlook_at(value, call);
+            if end < outlook.next_written_at {
+                outlook.last_needed_at = call;
+            }
         }
-        &mut self.outlooks[*at as usize]
+    }
+
+    /// The outlook of a value at the position `now`.
+    #[inline]
+    fn outlook_at(&mut self, value: u32, now: u32) -> &mut Outlook {
+        let cursor = &mut self.outlook_cursor[value as usize];
+        while self.outlooks[*cursor as usize].next_written_at <= now {
+            *cursor += 1;
+        }
+        while *cursor > self.first_outlook[value as usize] && self.outlooks[*cursor as usize - 1].next_written_at > now
+        {
+            *cursor -= 1;
+        }
+        &mut self.outlooks[*cursor as usize]
     }
 
     /// An unanswered compare-and-set needs its expected value for as long as its new value matters.
     fn extend_for_unanswered_cas(&mut self, operations: &[TimedOperation]) {
+        // Collect the changes as `(new value, expected value)`.
         let unanswered = operations.iter().filter(|operation| !operation.returned());
-        let mut steps: Vec<(u32, u32)> = unanswered
+        let mut changes: Vec<(u32, u32)> = unanswered
             .filter_map(|operation| match operation.action {
                 Action::Cas(from, to) => Some((to, from)),
                 _ => None,
             })
             .collect();
-        steps.sort_unstable();
-        steps.dedup();
-        let mut by_end: Vec<u32> = steps.iter().map(|(to, _)| *to).collect();
-        by_end.dedup();
+        changes.sort_unstable();
+        changes.dedup();
+        let mut new_values: Vec<u32> = changes.iter().map(|(to, _)| *to).collect();
+        new_values.dedup();
         // Start with the value that matters longest, so that none is raised twice.
-        by_end.sort_by_key(|value| std::cmp::Reverse(self.seen_until[*value as usize]));
-        for value in by_end {
+        new_values.sort_by_key(|value| std::cmp::Reverse(self.seen_until[*value as usize]));
+        for value in new_values {
+            // Follow the changes backwards, and let each expected value matter as long as this one.
             let until = self.seen_until[value as usize];
-            let mut reached = vec![value];
-            while let Some(to) = reached.pop() {
-                let first = steps.partition_point(|(value, _)| *value < to);
-                for (_, from) in steps[first..].iter().take_while(|(value, _)| *value == to) {
+            let mut to_visit = vec![value];
+            while let Some(to) = to_visit.pop() {
+                let first = changes.partition_point(|(value, _)| *value < to);
+                for (_, from) in changes[first..].iter().take_while(|(value, _)| *value == to) {
                     if self.seen_until[*from as usize] < until {
                         self.seen_until[*from as usize] = until;
-                        reached.push(*from);
+                        to_visit.push(*from);
                     }
                 }
             }
@@ -167,6 +187,10 @@ impl States for RegisterStates {
 
     #[inline]
     fn outlook(&mut self, state: u32, now: u32) -> Outlook {
-        if state == UNOBSERVED { Outlook { last_needed_at: 0, next_written_at: 0 } } else { *self.find(state, now) }
+        if state == UNOBSERVED {
+            Outlook { last_needed_at: 0, next_written_at: 0 }
+        } else {
+            *self.outlook_at(state, now)
+        }
     }
 }

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use super::operation::{Action, Object, TimedOperation};
 
-/// The history without these operations; `None` if that removes nothing.
+/// The history without the operations in `range`, and the object with any new texts; `None` if the object is no text.
 pub fn without(
     object: &Object,
     operations: &[TimedOperation],
@@ -22,25 +22,28 @@ pub fn without(
         Action::Write(number) | Action::Append(number) => Some(text(number)).filter(|text| !text.is_empty()),
         _ => None,
     };
-    let staying: BTreeSet<&[u8]> = remaining.iter().filter_map(written).collect();
+    let texts_still_written: BTreeSet<&[u8]> = remaining.iter().filter_map(written).collect();
     let delimiter = delimiter(operations.iter().filter_map(written));
 
-    let mut elements = BTreeSet::new();
-    let mut others = BTreeSet::new();
+    // A removed append that is a unique element is cut out of the reads. For any other change, the reads that contain
+    // its text are removed too.
+    let mut removed_elements = BTreeSet::new();
+    let mut removed_texts = BTreeSet::new();
     for operation in &operations[range] {
         match operation.action {
             // Every read contains the empty text: the earlier content may show again.
-            Action::Write(number) => drop(others.insert(text(number))),
+            Action::Write(number) => drop(removed_texts.insert(text(number))),
             Action::Append(number) if text(number).is_empty() => {}
-            Action::Append(number) if delimiter.is_some() && !staying.contains(text(number)) => {
-                elements.insert(text(number));
+            Action::Append(number) if delimiter.is_some() && !texts_still_written.contains(text(number)) => {
+                removed_elements.insert(text(number));
             }
-            Action::Append(number) => drop(others.insert(text(number))),
+            Action::Append(number) => drop(removed_texts.insert(text(number))),
             _ => {}
         }
     }
-    elements.retain(|element| !others.contains(element));
+    removed_elements.retain(|element| !removed_texts.contains(element));
 
+    // A read that gets shorter needs a new entry in the list of texts.
     let mut texts = texts.clone();
     let mut smaller = Vec::with_capacity(remaining.len());
     for operation in remaining {
@@ -49,11 +52,11 @@ pub fn without(
             continue;
         };
         let read = text(number);
-        if others.iter().any(|other| memchr::memmem::find(read, other).is_some()) {
+        if removed_texts.iter().any(|other| memchr::memmem::find(read, other).is_some()) {
             continue;
         }
         let shortened =
-            delimiter.map_or_else(|| read.to_vec(), |delimiter| without_elements(read, delimiter, &elements));
+            delimiter.map_or_else(|| read.to_vec(), |delimiter| without_elements(read, delimiter, &removed_elements));
         if shortened.len() == read.len() {
             smaller.push(operation);
         } else {

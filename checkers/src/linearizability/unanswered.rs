@@ -11,6 +11,7 @@ pub struct UnansweredOperations {
     effects: Vec<Effect>,
 }
 
+/// An action, and how many unanswered operations have it.
 #[derive(Clone)]
 struct Effect {
     action: Action,
@@ -56,35 +57,37 @@ impl UnansweredOperations {
     /// the new numbers of the old effects, if anything changed.
     pub fn compact(&mut self, states: &impl States, now: u32) -> Option<Vec<Option<u32>>> {
         let is_unobserved = |value: u32| states.merge_if_unobserved(value, now) == UNOBSERVED;
-        let is_obsolete = |effect: &Effect| match effect.action {
+        let concerns_unobserved_value = |effect: &Effect| match effect.action {
             Action::Write(value) => value != UNOBSERVED && is_unobserved(value),
             Action::Cas(from, _) => is_unobserved(from),
             _ => false,
         };
-        let is_obsolete = |effect: &Effect| effect.count == 0 || is_obsolete(effect);
+        let is_obsolete = |effect: &Effect| effect.count == 0 || concerns_unobserved_value(effect);
         if !self.effects.iter().any(is_obsolete) {
             return None;
         }
 
-        let mut numbers = Vec::with_capacity(self.effects.len());
+        // Rebuild the list. A compare-and-set from an unobserved value is dropped, and all writes of such values become
+        // one effect.
+        let mut new_numbers = Vec::with_capacity(self.effects.len());
         for effect in std::mem::take(&mut self.effects) {
             let action = match effect.action {
                 action if effect.count == 0 || matches!(action, Action::Cas(..)) && is_obsolete(&effect) => {
-                    numbers.push(None);
+                    new_numbers.push(None);
                     continue;
                 }
                 Action::Write(_) if is_obsolete(&effect) => Action::Write(UNOBSERVED),
                 other => other,
             };
-            let at = self.effects.iter().position(|other| other.action == action);
-            let at = at.unwrap_or_else(|| {
+            let number = self.effects.iter().position(|other| other.action == action);
+            let number = number.unwrap_or_else(|| {
                 self.effects.push(Effect { action, count: 0 });
                 self.effects.len() - 1
             });
-            self.effects[at].count += effect.count;
-            numbers.push(Some(at as u32));
+            self.effects[number].count += effect.count;
+            new_numbers.push(Some(number as u32));
         }
-        Some(numbers)
+        Some(new_numbers)
     }
 
     /// Removes one operation with this effect, because every configuration has used it.

@@ -50,33 +50,40 @@ impl Wildcards {
         }
     }
 
-    /// Whether a filter has a character that is a wildcard elsewhere, but plain text in this dialect.
+    /// Whether a filter seems to be written for another broker: it has a character that is a wildcard elsewhere, but
+    /// plain text in this dialect.
     pub(crate) fn is_foreign(self, filter: &str) -> bool {
-        let Some((one, many)) = self.symbols() else {
+        let Some((single_wildcard, multi_wildcard)) = self.symbols() else {
             return filter.strip_suffix('*').unwrap_or(filter).contains(WILDCARDS);
         };
         let mut levels = filter.split(self.separator());
-        let last = levels.next_back().filter(|level| *level != many);
-        let is_wildcard = |level: &str| level == one || self == Self::Amqp && level == many;
+        let last = levels.next_back().filter(|level| *level != multi_wildcard);
+        let is_wildcard = |level: &str| level == single_wildcard || self == Self::Amqp && level == multi_wildcard;
         levels.chain(last).any(|level| level.contains(WILDCARDS) && !is_wildcard(level))
     }
 
+    /// Matches the levels of a filter against those of a group, by dynamic programming.
     fn matches_levels<'a>(self, filter: impl Iterator<Item = &'a str>, group: &[&str]) -> bool {
-        let Some((one, many)) = self.symbols() else { return false };
+        let Some((single_wildcard, multi_wildcard)) = self.symbols() else { return false };
         let mut filter = filter.peekable();
 
         // By number of levels: whether the filter so far matches that many levels of the group.
         let mut matched = vec![false; group.len() + 1];
         matched[0] = true;
         while let Some(level) = filter.next() {
-            let is_many = level == many && (self == Self::Amqp || filter.peek().is_none());
-            if !is_many || self == Self::Nats {
+            let is_multi = level == multi_wildcard && (self == Self::Amqp || filter.peek().is_none());
+
+            // Consume one level of the group. NATS's `>` needs at least one, while `#` may match none.
+            if !is_multi || self == Self::Nats {
                 for count in (0..group.len()).rev() {
-                    matched[count + 1] = matched[count] && (is_many || level == one || level == group[count]);
+                    matched[count + 1] =
+                        matched[count] && (is_multi || level == single_wildcard || level == group[count]);
                 }
                 matched[0] = false;
             }
-            if is_many && let Some(first) = matched.iter().position(|is_matched| *is_matched) {
+
+            // Consume any number of further levels.
+            if is_multi && let Some(first) = matched.iter().position(|is_matched| *is_matched) {
                 matched[first..].fill(true);
             }
         }

@@ -24,22 +24,29 @@ pub struct Sequence<'a> {
 /// An edge of a cycle: this node delivered the first message before the second.
 pub type Edge = (Id, Id, Node);
 
-/// A shortest cycle at the point where merging stops; `None` if the sequences can be merged. All positions of messages
-/// are below `messages`.
+/// A shortest cycle at the point where merging stops; `None` if the sequences can be merged. All message ids are below
+/// `messages`.
 pub fn find_cycle(sequences: &[Sequence<'_>], messages: usize) -> Option<Vec<Edge>> {
-    let firsts = merged(sequences, messages);
-    let left: Vec<(usize, Id)> =
-        firsts.iter().enumerate().filter_map(|(at, first)| Some((at, sequences[at].get(*first)?))).collect();
-    let blockers = blockers(sequences, &firsts, &left);
-    let cycles = left.iter().filter_map(|(start, _)| shortest_cycle(*start, &blockers));
+    // The head of a sequence is its first message that could not be merged.
+    let merged_lengths = merge(sequences, messages);
+    let head_of = |index: usize| sequences[index].get(merged_lengths[index]);
+    let heads: Vec<(usize, Id)> = (0..sequences.len()).filter_map(|index| Some((index, head_of(index)?))).collect();
+
+    // Find a cycle of sequences in which each one's head is blocked by the next.
+    let blockers = blockers(sequences, &merged_lengths, &heads);
+    let cycles = heads.iter().filter_map(|(start, _)| shortest_cycle(*start, &blockers));
     let shortest = cycles.min_by_key(Vec::len)?;
-    let first = |at: usize| sequences[at].get(firsts[at]).expect("a sequence of a circle is not at its end");
+
+    // Turn it into a cycle of messages: the blocker has its own head before the blocked one's.
+    let head = |index: usize| head_of(index).expect("a sequence of a circle is not at its end");
     let next = shortest.iter().skip(1).chain(shortest.first());
-    // The first message of each sequence comes after the first message of the next one.
-    let mut arcs: Vec<Edge> =
-        shortest.iter().zip(next).map(|(at, next)| (first(*next), first(*at), sequences[*next].node)).collect();
-    arcs.reverse();
-    Some(arcs)
+    let mut edges: Vec<Edge> = shortest
+        .iter()
+        .zip(next)
+        .map(|(blocked, blocker)| (head(*blocker), head(*blocked), sequences[*blocker].node))
+        .collect();
+    edges.reverse();
+    Some(edges)
 }
 
 impl Sequence<'_> {
@@ -56,43 +63,45 @@ impl Sequence<'_> {
 }
 
 /// Merges as far as possible. Returns how many messages of each sequence were merged.
-fn merged(sequences: &[Sequence<'_>], messages: usize) -> Vec<usize> {
+fn merge(sequences: &[Sequence<'_>], messages: usize) -> Vec<usize> {
     // In how many sequences a message is not first yet.
-    let mut waits: Vec<u16> = vec![0; messages];
+    let mut blocking_counts: Vec<u16> = vec![0; messages];
     for sequence in sequences {
-        (0..sequence.len()).filter_map(|at| sequence.get(at)).for_each(|id| waits[id.at()] += 1);
+        (0..sequence.len()).filter_map(|at| sequence.get(at)).for_each(|id| blocking_counts[id.at()] += 1);
     }
-    let mut firsts = vec![0; sequences.len()];
-    let mut free = Vec::new();
-    let mut comes_first = |id: Id, free: &mut Vec<Id>| {
-        waits[id.at()] -= 1;
-        if waits[id.at()] == 0 {
-            free.push(id);
+    let mut merged_lengths = vec![0; sequences.len()];
+    let mut mergeable = Vec::new();
+    let mut becomes_head = |id: Id, mergeable: &mut Vec<Id>| {
+        blocking_counts[id.at()] -= 1;
+        if blocking_counts[id.at()] == 0 {
+            mergeable.push(id);
         }
     };
-    sequences.iter().filter_map(|sequence| sequence.get(0)).for_each(|id| comes_first(id, &mut free));
-    while let Some(id) = free.pop() {
-        for (sequence, first) in sequences.iter().zip(&mut firsts) {
+    sequences.iter().filter_map(|sequence| sequence.get(0)).for_each(|id| becomes_head(id, &mut mergeable));
+
+    while let Some(id) = mergeable.pop() {
+        for (sequence, first) in sequences.iter().zip(&mut merged_lengths) {
             if sequence.get(*first) == Some(id) {
                 *first += 1;
                 if let Some(next) = sequence.get(*first) {
-                    comes_first(next, &mut free);
+                    becomes_head(next, &mut mergeable);
                 }
             }
         }
     }
-    firsts
+    merged_lengths
 }
 
-/// For each sequence: the sequences in which its first message comes after another one.
-fn blockers(sequences: &[Sequence<'_>], firsts: &[usize], left: &[(usize, Id)]) -> Vec<Vec<usize>> {
-    let mut of: BTreeMap<Id, Vec<usize>> = BTreeMap::new();
-    left.iter().for_each(|(at, first)| of.entry(*first).or_default().push(*at));
+/// For each sequence: the sequences that block its head, because they have that message after their own head.
+fn blockers(sequences: &[Sequence<'_>], merged_lengths: &[usize], heads: &[(usize, Id)]) -> Vec<Vec<usize>> {
+    let mut sequences_by_head: BTreeMap<Id, Vec<usize>> = BTreeMap::new();
+    heads.iter().for_each(|(at, first)| sequences_by_head.entry(*first).or_default().push(*at));
+
     let mut blockers = vec![Vec::new(); sequences.len()];
-    for (at, _) in left {
+    for (at, _) in heads {
         let sequence = &sequences[*at];
-        for id in (firsts[*at] + 1..sequence.len()).filter_map(|place| sequence.get(place)) {
-            of.get(&id).into_iter().flatten().for_each(|blocked| blockers[*blocked].push(*at));
+        for id in (merged_lengths[*at] + 1..sequence.len()).filter_map(|place| sequence.get(place)) {
+            sequences_by_head.get(&id).into_iter().flatten().for_each(|blocked| blockers[*blocked].push(*at));
         }
     }
     blockers
@@ -110,6 +119,8 @@ fn shortest_cycle(start: usize, next: &[Vec<usize>]) -> Option<Vec<usize>> {
             });
         }
     }
+
+    // Follow the predecessors back to the start.
     let mut path = vec![*predecessors.get(&start)?];
     while path.last() != Some(&start) {
         path.push(predecessors[path.last().expect("it has one place at least")]);

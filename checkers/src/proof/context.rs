@@ -11,7 +11,7 @@ use crate::text::shortened;
 use crate::verdict::Step;
 
 /// How many faults a witness shows, besides one change of members or versions.
-const SHOWN: usize = 2;
+const MAX_FAULTS: usize = 2;
 
 /// The steps to add to a witness, in order: the faults at its nodes between its first step and its last, and the change
 /// of members or versions that most likely matters.
@@ -29,7 +29,7 @@ pub(super) fn steps(
     let mut shown = scope.likely_faults(faults);
     shown.extend(scope.likely_change(faults));
     shown.sort_by_key(|fault| fault.began.index);
-    shown.into_iter().map(|fault| fault.step(names)).collect()
+    shown.into_iter().map(|fault| fault.to_step(names)).collect()
 }
 
 /// The nodes and the part of the history that a witness is about.
@@ -44,7 +44,7 @@ struct Scope<'a> {
 }
 
 impl Scope<'_> {
-    /// The [`SHOWN`] most relevant faults in force during the witness, other than changes.
+    /// The [`MAX_FAULTS`] most relevant faults in force during the witness, other than changes.
     fn likely_faults<'f>(&self, faults: &'f [RecordedFault]) -> Vec<&'f RecordedFault> {
         let in_force = faults.iter().filter(|fault| self.overlaps(fault));
         let mut shown = Vec::from_iter(in_force.filter(|fault| !fault.kind.is_change() && self.is_relevant(fault)));
@@ -52,31 +52,31 @@ impl Scope<'_> {
         // If some roles serve no clients, such as the storage behind a gateway, most faults are relevant. Prefer those
         // in force at a step, then those among such backends, which keep the data.
         if self.members.roles.iter().any(|role| !role.serves) {
-            shown.sort_by_key(|fault| (!self.is_at_step(fault), !fault.concerns(|node| !self.members.serves(node))));
+            shown.sort_by_key(|fault| (!self.is_at_step(fault), !fault.hit_any(|node| !self.members.serves(node))));
         }
 
         // A call that was hit during a step comes before everything else.
         shown.sort_by_key(|fault| !(fault.hit.is_some() && self.is_at_step(fault)));
-        shown.truncate(SHOWN);
+        shown.truncate(MAX_FAULTS);
         shown
     }
 
     /// The most relevant change: preferably at a node of the witness, and preferably during it. Earlier changes count
     /// too, because a node keeps its new disk or version.
     fn likely_change<'f>(&self, faults: &'f [RecordedFault]) -> Option<&'f RecordedFault> {
-        let mut anywhere = faults.iter().filter(|fault| fault.began.index <= self.last && fault.kind.is_change());
-        let mut at_named = anywhere.clone().filter(|fault| fault.concerns(|node| self.names(node)));
+        let mut changes = faults.iter().filter(|fault| fault.began.index <= self.last && fault.kind.is_change());
+        let mut at_witness_nodes = changes.clone().filter(|fault| fault.hit_any(|node| self.mentions(node)));
 
-        at_named
+        at_witness_nodes
             .clone()
             .find(|fault| self.overlaps(fault))
-            .or_else(|| at_named.next_back())
-            .or_else(|| anywhere.clone().find(|fault| self.overlaps(fault)))
-            .or_else(|| anywhere.next_back())
+            .or_else(|| at_witness_nodes.next_back())
+            .or_else(|| changes.clone().find(|fault| self.overlaps(fault)))
+            .or_else(|| changes.next_back())
     }
 
     /// Whether the witness names this node, or another that had the same name before or after a replacement.
-    fn names(&self, node: Node) -> bool {
+    fn mentions(&self, node: Node) -> bool {
         self.nodes.iter().any(|named| self.members.first(*named) == self.members.first(node))
     }
 
@@ -93,27 +93,30 @@ impl Scope<'_> {
         }
 
         // No witness names the nodes that serve no clients, but any of them may be the cause.
-        fault.concerns(|node| self.names(node) || !self.members.serves(node))
+        fault.hit_any(|node| self.mentions(node) || !self.members.serves(node))
             && (fault.kind != FaultKind::Call || fault.may_have_harmed())
     }
 
     /// Whether a fault was in force at a step, or between consecutive steps of one process, which are usually a request
     /// and its reply.
     fn is_at_step(&self, fault: &RecordedFault) -> bool {
-        self.steps.iter().any(|step| fault.meets(step, step))
-            || self.steps.windows(2).any(|pair| pair[0].process == pair[1].process && fault.meets(&pair[0], &pair[1]))
+        self.steps.iter().any(|step| fault.was_active_between(step, step))
+            || self
+                .steps
+                .windows(2)
+                .any(|pair| pair[0].process == pair[1].process && fault.was_active_between(&pair[0], &pair[1]))
     }
 }
 
 impl RecordedFault {
     /// Whether the fault hit one of these nodes, or a link between two of them.
-    fn concerns(&self, is_selected: impl Fn(Node) -> bool) -> bool {
+    fn hit_any(&self, is_selected: impl Fn(Node) -> bool) -> bool {
         let hit = self.node.iter().chain(&self.nodes).any(|node| is_selected(*node));
         hit || self.links.iter().any(|(from, to)| is_selected(*from) && is_selected(*to))
     }
 
     /// Whether the fault was in force, or hit its call, at some time between two steps.
-    fn meets(&self, from: &Step, to: &Step) -> bool {
+    fn was_active_between(&self, from: &Step, to: &Step) -> bool {
         if let Some(hit) = &self.hit {
             return (from.time..=to.time).contains(&hit.at_ns);
         }
@@ -121,7 +124,7 @@ impl RecordedFault {
     }
 
     /// What a change of members or versions does to its node.
-    fn effect(&self) -> &'static str {
+    fn describe_change(&self) -> &'static str {
         match self.f.as_str() {
             "leave" => "it leaves here, and its disk is erased",
             "join" => "it joins here, with an empty disk",
@@ -132,7 +135,7 @@ impl RecordedFault {
     }
 
     /// The start of the fault as a step of a witness: what it targets, and its effect or duration.
-    fn step(&self, names: &Names) -> Step {
+    fn to_step(&self, names: &Names) -> Step {
         let what = match (self.node, self.links.as_slice()) {
             (Some(node), _) => match (&self.process, &self.action) {
                 (Some(process), _) => {
@@ -149,7 +152,7 @@ impl RecordedFault {
         };
 
         let fact = match self.ended {
-            _ if self.kind.is_change() => self.effect().to_owned(),
+            _ if self.kind.is_change() => self.describe_change().to_owned(),
             _ if self.f == "shutdown" => "it shuts down here".to_owned(),
             // Give the end, because the power failure may have waited for a write.
             Some(ended) if self.f == "power-failure" => format!("the power is out by {} ms", ended.time / 1_000_000),

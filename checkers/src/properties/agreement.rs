@@ -23,8 +23,8 @@ use crate::ledger::messages::Id;
 use crate::op::{Message, Node};
 use crate::options::FifoGaps;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding, Property, listed};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Property, listed};
+use crate::tally::{Tally, ViolationKind};
 
 /// Whose deliveries every correct node has to match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +48,7 @@ struct Agreement {
 struct FirstMissing {
     /// How many messages of the sender precede this one.
     predecessors: u32,
+    /// The number by which the history names the message.
     number: Message,
 }
 
@@ -66,6 +67,7 @@ struct Missing {
     id: Id,
     /// A node that lacks the message, preferably one without an earlier violation.
     node: Node,
+    /// The earlier violation that explains the loss at `node`, if any.
     cause: Option<Cause>,
 }
 
@@ -83,16 +85,16 @@ enum Cause {
 }
 
 /// The correct receivers, and all other nodes.
-struct Nodes {
+struct NodeSets {
     correct: Vec<Node>,
     others: Vec<Node>,
     /// How many receivers the correct nodes are, if a consumer group counts as one.
-    receivers: usize,
+    receiver_count: usize,
 }
 
 impl Property for Agreement {
-    fn finish(mut self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let nodes = Nodes::new(end);
+    fn finish(mut self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
+        let nodes = NodeSets::new(end);
         let words = end.ledger.messages.len().div_ceil(64);
         let mut absences = Absences::default();
         let mut exercised = 0;
@@ -100,9 +102,9 @@ impl Property for Agreement {
         // Find the messages that all correct nodes owe and some lack.
         let mut missing_by_word = Vec::new();
         for word in 0..words {
-            let owed = self.owed(word, &nodes, end);
+            let owed = self.owed_messages(word, &nodes, end);
             // A message tests the property only if a fault could have lost it, and it had time to arrive.
-            let tested = owed & self.at_risk(word, &nodes, end) & !in_flight(word, end);
+            let tested = owed & self.messages_at_risk(word, &nodes, end) & !in_flight(word, end);
             exercised += u64::from(tested.count_ones());
 
             let mut missing = 0;
@@ -128,20 +130,21 @@ impl Property for Agreement {
     }
 }
 
-impl Nodes {
-    fn new(end: &Ending<'_>) -> Nodes {
+impl NodeSets {
+    fn new(end: &HistoryEnd<'_>) -> NodeSets {
         let correct = end.correct_receivers();
         let all = end.ledger.nodes.iter().map(|(node, _)| node);
         let others = all.filter(|node| correct.binary_search(node).is_err()).collect();
-        Nodes { receivers: end.ledger.consumers.count_receivers(&correct), correct, others }
+        NodeSets { receiver_count: end.ledger.consumers.count_receivers(&correct), correct, others }
     }
 }
 
 impl Agreement {
     /// The messages of a word that every correct node must deliver.
-    fn owed(&self, word: usize, nodes: &Nodes, end: &Ending<'_>) -> u64 {
+    fn owed_messages(&self, word: usize, nodes: &NodeSets, end: &HistoryEnd<'_>) -> u64 {
         let by_correct = delivered_by(&nodes.correct, word, end);
         match self.scope {
+            // If restarts wipe a node's state, a delivery obliges the others only if its node has kept it.
             Scope::CorrectNodes if end.ledger.volatile_state.is_some() => {
                 let is_kept = |id: Id| nodes.correct.iter().any(|node| end.ledger.binds_others(*node, id, u64::MAX));
                 ones(by_correct)
@@ -155,9 +158,9 @@ impl Agreement {
 
     /// The messages of a word that a fault could have lost: for agreement, those that met a fault; for uniform
     /// agreement, those that a faulty node delivered.
-    fn at_risk(&self, word: usize, nodes: &Nodes, end: &Ending<'_>) -> u64 {
+    fn messages_at_risk(&self, word: usize, nodes: &NodeSets, end: &HistoryEnd<'_>) -> u64 {
         match self.scope {
-            Scope::CorrectNodes if nodes.receivers < 2 => 0,
+            Scope::CorrectNodes if nodes.receiver_count < 2 => 0,
             Scope::CorrectNodes => end.ledger.disturbed.word(word),
             Scope::AllNodes => delivered_by(&nodes.others, word, end),
         }
@@ -165,13 +168,14 @@ impl Agreement {
 
     /// If strict FIFO order is promised: records the nodes for which this is the earliest missing message of its
     /// sender.
-    fn record_first_missing(&mut self, id: Id, nodes: &Nodes, end: &Ending<'_>) {
+    fn record_first_missing(&mut self, id: Id, nodes: &NodeSets, end: &HistoryEnd<'_>) {
         if !end.promises.contains_key("fifo-order") || end.fifo_gaps == FifoGaps::Allowed {
             return;
         }
         let Some(position) = end.ledger.position(id) else { return };
 
-        // `place.after` counts the sender's earlier messages, and `place.first` those of its earlier incarnations.
+        // `position.after` counts the sender's earlier messages, and `position.first` those of its earlier
+        // incarnations.
         let candidate = FirstMissing { predecessors: position.after, number: end.ledger.messages.get(id).number };
         for node in nodes_lacking(id, nodes, end) {
             let first = self.first_missing.entry((node, position.sender, position.first)).or_insert(candidate);
@@ -180,7 +184,7 @@ impl Agreement {
     }
 
     /// Adds the violation for a message that some correct node lacks.
-    fn report(&self, tally: &mut Tally<Missing>, id: Id, nodes: &Nodes, end: &Ending<'_>) {
+    fn report(&self, tally: &mut Tally<Missing>, id: Id, nodes: &NodeSets, end: &HistoryEnd<'_>) {
         // Prefer to blame a node at which no earlier violation explains the loss.
         let mut causes = nodes_lacking(id, nodes, end).map(|node| (node, self.cause(id, node, end)));
         let first = causes.next().expect("an unmet message is lacking somewhere");
@@ -190,13 +194,13 @@ impl Agreement {
         };
 
         let cause = cause.or_else(|| self.implied_by_agreement(id, nodes, end));
-        let rank = if cause.is_some() { Rank::Consequence } else { Rank::First };
+        let rank = if cause.is_some() { ViolationKind::Consequence } else { ViolationKind::Independent };
         let sender = end.ledger.messages.get(id).sender;
         tally.add(Some(sender), rank, id.at() as u64, || Missing { id, node, cause });
     }
 
     /// The earlier violation that explains why `node` lacks a message, if any.
-    fn cause(&self, id: Id, node: Node, end: &Ending<'_>) -> Option<Cause> {
+    fn cause(&self, id: Id, node: Node, end: &HistoryEnd<'_>) -> Option<Cause> {
         let unprovoked_exits = end.ledger.nodes.get(node).unprovoked_exits;
         if unprovoked_exits > 0 {
             return Some(Cause::Exited);
@@ -222,7 +226,7 @@ impl Agreement {
     }
 
     /// The cause, if this message already violates agreement, and therefore uniform agreement too.
-    fn implied_by_agreement(&self, id: Id, nodes: &Nodes, end: &Ending<'_>) -> Option<Cause> {
+    fn implied_by_agreement(&self, id: Id, nodes: &NodeSets, end: &HistoryEnd<'_>) -> Option<Cause> {
         let is_implied = self.scope == Scope::AllNodes
             && nodes.correct.iter().any(|node| end.ledger.nodes.get(*node).has_ever_delivered(id));
         is_implied.then_some(Cause::Agreement)
@@ -230,7 +234,7 @@ impl Agreement {
 }
 
 /// The correct nodes that lack a message.
-fn nodes_lacking<'a>(id: Id, nodes: &'a Nodes, end: &'a Ending<'_>) -> impl Iterator<Item = Node> + 'a {
+fn nodes_lacking<'a>(id: Id, nodes: &'a NodeSets, end: &'a HistoryEnd<'_>) -> impl Iterator<Item = Node> + 'a {
     let word = id.at() / 64;
     let bit = 1 << (id.at() % 64);
     nodes
@@ -241,15 +245,15 @@ fn nodes_lacking<'a>(id: Id, nodes: &'a Nodes, end: &'a Ending<'_>) -> impl Iter
 }
 
 /// The subset of a word's `messages` that a node provably never delivered. Unproven cases are counted in `absences`.
-fn provably_missing(node: Node, word: usize, messages: u64, absences: &mut Absences, end: &Ending<'_>) -> u64 {
-    let state = end.ledger.nodes.get(node);
+fn provably_missing(node: Node, word: usize, messages: u64, absences: &mut Absences, end: &HistoryEnd<'_>) -> u64 {
+    let node_state = end.ledger.nodes.get(node);
     let delivered = end.ledger.consumers.peers(node).fold(0, |any, peer| any | end.ledger.nodes.get(peer).word(word));
-    let sent_before_joining = state.spared(word);
+    let sent_before_joining = node_state.not_owed_mask(word);
     end.ledger.proven_absent(node, word, messages & !(delivered | sent_before_joining), absences)
 }
 
 /// The messages of a word that may still have been on their way when the run ended.
-fn in_flight(word: usize, end: &Ending<'_>) -> u64 {
+fn in_flight(word: usize, end: &HistoryEnd<'_>) -> u64 {
     let all_had_time_to_arrive = end.ledger.logs.due.is_none();
     if all_had_time_to_arrive {
         return 0;
@@ -259,12 +263,12 @@ fn in_flight(word: usize, end: &Ending<'_>) -> u64 {
 }
 
 /// The messages of a word that any of these nodes delivered.
-fn delivered_by(nodes: &[Node], word: usize, end: &Ending<'_>) -> u64 {
+fn delivered_by(nodes: &[Node], word: usize, end: &HistoryEnd<'_>) -> u64 {
     nodes.iter().fold(0, |any, node| any | end.ledger.nodes.get(*node).word(word))
 }
 
 /// The messages of a word whose acknowledgement promises their delivery.
-fn acknowledged(word: usize, end: &Ending<'_>) -> u64 {
+fn acknowledged(word: usize, end: &HistoryEnd<'_>) -> u64 {
     let messages = &end.ledger.messages;
     let ids = 64 * word..messages.len().min(64 * word + 64);
     ids.filter(|at| end.is_acknowledged_for_ever(Id(*at as u32))).fold(0, |bits, at| bits | 1 << (at % 64))
@@ -272,7 +276,7 @@ fn acknowledged(word: usize, end: &Ending<'_>) -> u64 {
 
 impl Missing {
     /// Builds the witness of the missing message.
-    fn into_proof(self, nodes: &Nodes, end: &Ending<'_>) -> Proof {
+    fn into_proof(self, nodes: &NodeSets, end: &HistoryEnd<'_>) -> Proof {
         let entry = end.ledger.messages.get(self.id);
         let message = end.message(self.id);
         let deliverers = nodes
@@ -280,14 +284,16 @@ impl Missing {
             .iter()
             .chain(&nodes.others)
             .filter(|node| end.ledger.nodes.get(**node).has_ever_delivered(self.id));
+
+        // Prefer a deliverer whose delivery obliges the others.
         let deliverer = deliverers.copied().min_by_key(|node| !end.ledger.binds_others(*node, self.id, u64::MAX));
 
         // The blamed node is named first.
         let others = nodes_lacking(self.id, nodes, end).filter(|node| *node != self.node);
         let lacking: Vec<Node> = [self.node].into_iter().chain(others).collect();
         let names = listed(lacking.iter().map(|node| end.distinct_name(*node)).collect());
-        let except = end.except_in_conflict(&lacking, self.id);
-        let (obligation, obligation_point) = describe_obligation(self.id, deliverer, end);
+        let conflict_caveat = end.except_in_conflict(&lacking, self.id);
+        let (obligation, obligation_op) = describe_obligation(self.id, deliverer, end);
 
         let name = end.name(self.node);
         let consequence_of = self.cause.map(|cause| match cause {
@@ -298,10 +304,10 @@ impl Missing {
         });
 
         Proof {
-            sentence: format!("{obligation}, but {names} never did{except}"),
+            sentence: format!("{obligation}, but {names} never did{conflict_caveat}"),
             cited_ops: vec![
                 CitedOp::find(OpRef::Broadcast(entry.number), format!("{message} begins here")),
-                obligation_point,
+                obligation_op,
                 end.cite_end(format!("{names} never delivered {message}")).about(end.listed_nodes(lacking.clone())),
             ],
             nodes: lacking.into_iter().chain([entry.sender]).chain(deliverer).collect(),
@@ -314,7 +320,7 @@ impl Missing {
 
 /// Why all correct nodes owe a message, as a clause and an op of the witness: a node delivered it, or else it was
 /// acknowledged.
-fn describe_obligation(id: Id, deliverer: Option<Node>, end: &Ending<'_>) -> (String, CitedOp) {
+fn describe_obligation(id: Id, deliverer: Option<Node>, end: &HistoryEnd<'_>) -> (String, CitedOp) {
     let number = end.ledger.messages.get(id).number;
     let message = end.message(id);
     let Some(node) = deliverer else {

@@ -15,9 +15,9 @@ use crate::ledger::applied::comparison::{Anomaly, AnomalyKind, Comparison};
 use crate::ledger::applied::{ApplyKind, ApplyReport, Content};
 use crate::op::{Message, Node};
 use crate::proof::{CitedOp, Proof};
-use crate::property::{Ending, Finding};
+use crate::property::{Finding, HistoryEnd};
 use crate::steps::Action;
-use crate::tally::{Rank, Tally};
+use crate::tally::{Tally, ViolationKind};
 use crate::text::{quoted, shortened};
 
 /// The properties that indexes decide alone, without senders.
@@ -38,16 +38,15 @@ pub const PROPERTIES: [&str; 7] = [
 
 /// Describes the reports about a replicated log, for a witness.
 struct Explainer<'a> {
-    end: &'a Ending<'a>,
+    end: &'a HistoryEnd<'a>,
     /// The commands and state hashes that reports refer to by number.
     texts: Vec<&'a str>,
 }
 
 impl Comparison {
     /// The finding for a property. `by_message_ids` is what its checker found without indexes.
-    pub fn finding(&self, property: &str, by_message_ids: Finding, end: &Ending<'_>) -> Finding {
-        // `count` takes a filter on senders, so this counts all violations.
-        let has_violation = by_message_ids.tally.count(|_| true) > 0;
+    pub fn finding(&self, property: &str, by_message_ids: Finding, end: &HistoryEnd<'_>) -> Finding {
+        let has_violation = by_message_ids.tally.total() > 0;
         // `applied.entries` counts only the deliveries that came with an index.
         let has_unindexed_deliveries = end.deliveries > end.ledger.applied.entries;
 
@@ -56,10 +55,7 @@ impl Comparison {
             "validity" | "no-creation" | "fifo-order" | "causal-order"
                 if !has_unindexed_deliveries && self.lacks_message_ids() =>
             {
-                Finding {
-                    unknown: Some("no entry has the id of a message".into()),
-                    ..Finding::of_safety(Tally::new(), 0)
-                }
+                Finding { unknown: Some("no entry has the id of a message".into()), ..Finding::empty() }
             }
             // The members of a consumer group each have only some indexes.
             "agreement" | "uniform-agreement" if !end.ledger.consumers.groups.is_empty() => {
@@ -97,22 +93,22 @@ impl Comparison {
 
     /// The line of the history in which a batch's last entry was applied.
     fn last_line_of(&self, batch: &Batch) -> u64 {
-        // A position past the end selects the last entry. `at.index` is a line, unlike `step.index`, a log index.
+        // A position past the end selects the last entry. `at.index` is a line of the history, not a log index.
         self.batches.report(batch, usize::MAX).report.at.index
     }
 
     /// The finding for one of [`PROPERTIES`], from the anomalies that violate it.
-    fn safety(&self, property: &str, end: &Ending<'_>) -> Finding {
+    fn safety(&self, property: &str, end: &HistoryEnd<'_>) -> Finding {
         let mut tally = Tally::new();
         let mut diverged = BTreeSet::new();
         for (order, anomaly) in (0..).zip(&self.anomalies).filter(|(_, anomaly)| anomaly.violates(property, end)) {
             let nodes = [anomaly.other.node, anomaly.wrong.node];
-            // Once replicas differ, all their later hashes do.
+            // Once two replicas differ, all their later state hashes do too, so only the first counts.
             if matches!(anomaly.kind, AnomalyKind::State) && nodes.iter().any(|node| diverged.contains(node)) {
                 continue;
             }
             diverged.extend(nodes);
-            tally.add(None, Rank::First, order, || anomaly);
+            tally.add(None, ViolationKind::Independent, order, || anomaly);
         }
 
         // One node's entries suffice to test the two properties named here. The others take a comparison between nodes.
@@ -148,16 +144,17 @@ impl Comparison {
 
     /// Agreement by indexes, which also covers entries without a sender or a unique id. With `only_correct`, an entry
     /// is owed only if a correct node applied it; otherwise this is uniform agreement.
-    fn agreement(&self, only_correct: bool, by_message_ids: Finding, end: &Ending<'_>) -> Finding {
+    fn agreement(&self, only_correct: bool, by_message_ids: Finding, end: &HistoryEnd<'_>) -> Finding {
         let ledger = end.ledger;
 
         // Entries applied after the faults were healed may still be on their way, unless the user says that the system
         // has settled. If there are no earlier entries, the late ones are checked, but prove no violation.
-        let heal = if ledger.logs.summary.settled { None } else { ledger.applied.heal };
-        let is_in_time = |batch: &Batch| heal.is_none_or(|heal| self.last_line_of(batch) < heal);
-        let has_early_entries = self.batches.all.iter().any(is_in_time);
-        let is_owed =
-            |batch: &Batch| (!only_correct || !ledger.faulty(batch.node)) && (is_in_time(batch) || !has_early_entries);
+        let heal_line = if ledger.logs.summary.settled { None } else { ledger.applied.heal };
+        let is_before_heal = |batch: &Batch| heal_line.is_none_or(|heal_line| self.last_line_of(batch) < heal_line);
+        let has_early_entries = self.batches.all.iter().any(is_before_heal);
+        let is_owed = |batch: &Batch| {
+            (!only_correct || !ledger.faulty(batch.node)) && (is_before_heal(batch) || !has_early_entries)
+        };
 
         let explainer = Explainer::new(end);
         let mut tally = Tally::new();
@@ -182,12 +179,12 @@ impl Comparison {
                     proof.sentence
                 ));
             } else {
-                tally.add(None, Rank::First, entry.report.index, || proof);
+                tally.add(None, ViolationKind::Independent, entry.report.index, || proof);
             }
         }
 
         // Finding nothing here must not turn a doubtful violation by message ids into an OK.
-        if tally.count(|_| true) == 0 && by_message_ids.doubt.is_some() && by_message_ids.tally.count(|_| true) > 0 {
+        if tally.total() == 0 && by_message_ids.doubt.is_some() && by_message_ids.tally.total() > 0 {
             return by_message_ids;
         }
         let finding = end.finding_of_liveness(tally, by_message_ids.exercised.max(self.compared));
@@ -199,9 +196,9 @@ impl Comparison {
 
 impl Anomaly {
     /// Whether this anomaly violates one of [`PROPERTIES`].
-    fn violates(&self, property: &str, end: &Ending<'_>) -> bool {
-        let is_of_one_node = self.other.node == self.wrong.node;
-        let are_correct = !end.ledger.faulty(self.other.node) && !end.ledger.faulty(self.wrong.node);
+    fn violates(&self, property: &str, end: &HistoryEnd<'_>) -> bool {
+        let is_same_node = self.other.node == self.wrong.node;
+        let are_both_correct = !end.ledger.faulty(self.other.node) && !end.ledger.faulty(self.wrong.node);
 
         // The first arm that matches decides. `Repeated` is one index applied twice without a restart, which a skipped
         // line may explain. `Duplicate` is one message id twice in the log.
@@ -214,15 +211,15 @@ impl Anomaly {
             (AnomalyKind::Gap(_) | AnomalyKind::ShortBatch, _) if has_skipped_lines(end) => false,
             (AnomalyKind::Gap(_), _) => ["gap-free-order", "stable-log"].contains(&property),
             // A `Fork` is two different entries at one index. A log is stable as long as no node contradicts itself.
-            (AnomalyKind::Fork | AnomalyKind::ShortBatch, "stable-log") => is_of_one_node,
-            (_, "total-order") => are_correct,
+            (AnomalyKind::Fork | AnomalyKind::ShortBatch, "stable-log") => is_same_node,
+            (_, "total-order") => are_both_correct,
             _ => true,
         }
     }
 }
 
 impl<'a> Explainer<'a> {
-    fn new(end: &'a Ending<'a>) -> Self {
+    fn new(end: &'a HistoryEnd<'a>) -> Self {
         Self { end, texts: end.ledger.applied.texts() }
     }
 
@@ -246,7 +243,8 @@ impl<'a> Explainer<'a> {
                 .insert(1, self.cited_op(NodeApplyReport { node: wrong.node, report }, "its last step before the gap"));
         }
 
-        let mut messages: Vec<Message> = [other, wrong].iter().filter_map(|report| message(&report.report)).collect();
+        let mut messages: Vec<Message> =
+            [other, wrong].iter().filter_map(|report| message_of(&report.report)).collect();
         messages.dedup();
         Proof {
             sentence: self.sentence(anomaly),
@@ -258,7 +256,9 @@ impl<'a> Explainer<'a> {
         }
     }
 
+    /// States an anomaly in one sentence.
     fn sentence(&self, &Anomaly { kind, other, wrong }: &Anomaly) -> String {
+        // `first` and `second` name the nodes of `other` and `wrong`, and `index` is the log index of `wrong`.
         let [first, second] = [other, wrong].map(|report| self.end.name(report.node));
         let [first_entry, second_entry] = [other, wrong].map(|report| self.content(&report.report));
         let [first_index, index] = [other, wrong].map(|report| report.report.index);
@@ -305,33 +305,35 @@ impl<'a> Explainer<'a> {
     fn behind_proof(&self, node: Node, entry: NodeApplyReport) -> Proof {
         let name = self.end.name(node);
         let applied = format!("{} at index {}", self.content(&entry.report), entry.report.index);
-        let last = self.end.cite_end(format!("{name} has neither applied it nor got it in a snapshot"));
+        let end_op = self.end.cite_end(format!("{name} has neither applied it nor got it in a snapshot"));
         Proof {
             sentence: format!("{} applied {applied}, but {name} never did", self.end.name(entry.node)),
             cited_ops: vec![
                 self.cited_op(entry, "every correct node must apply it too"),
-                last.about(self.end.listed_nodes([node])),
+                end_op.about(self.end.listed_nodes([node])),
             ],
             nodes: vec![node, entry.node],
-            messages: message(&entry.report).into_iter().collect(),
+            messages: message_of(&entry.report).into_iter().collect(),
             shape: "behind",
             consequence_of: None,
         }
     }
 
+    /// Describes a report as an op of a witness, with the `fact` that it proves.
     fn cited_op(&self, NodeApplyReport { node, report }: NodeApplyReport, fact: &str) -> CitedOp {
-        let what = match report.kind {
+        let action = match report.kind {
             ApplyKind::Snapshot => format!("installs a snapshot through index {}", report.index),
             ApplyKind::State => format!("has the state {} at index {}", self.state(&report), report.index),
             _ => format!("applies {} at index {}", self.content(&report), report.index),
         };
-        let cited_op = CitedOp::known(report.at, self.end.name(node), what, fact);
-        match message(&report) {
+        let cited_op = CitedOp::known(report.at, self.end.name(node), action, fact);
+        match message_of(&report) {
             Some(message) => cited_op.doing(Action::Delivers(message)),
             None => cited_op,
         }
     }
 
+    /// The entry that a report applies, in words.
     fn content(&self, report: &ApplyReport) -> String {
         match report.kind {
             ApplyKind::Entry(Content::Message(message)) => format!("m{message}"),
@@ -340,22 +342,24 @@ impl<'a> Explainer<'a> {
         }
     }
 
+    /// The state hash of a report, shortened; empty if it has none.
     fn state(&self, report: &ApplyReport) -> String {
         report.state.map(|text| shortened(self.texts[text as usize])).unwrap_or_default()
     }
 }
 
-fn message(report: &ApplyReport) -> Option<Message> {
+/// The broadcast message that a report applies, if it names one.
+fn message_of(report: &ApplyReport) -> Option<Message> {
     if let ApplyKind::Entry(Content::Message(message)) = report.kind { Some(message) } else { None }
 }
 
 /// The line of a node's last report, not counting its starts.
-fn last_report_line(node: Node, end: &Ending<'_>) -> Option<u64> {
-    let steps = end.ledger.applied.nodes.get(&node)?;
-    steps.iter().rfind(|report| report.kind != ApplyKind::Start).map(|report| report.at.index)
+fn last_report_line(node: Node, end: &HistoryEnd<'_>) -> Option<u64> {
+    let reports = end.ledger.applied.nodes.get(&node)?;
+    reports.iter().rfind(|report| report.kind != ApplyKind::Start).map(|report| report.at.index)
 }
 
 /// Whether lines about applied entries had to be skipped when the text logs were read.
-fn has_skipped_lines(end: &Ending<'_>) -> bool {
+fn has_skipped_lines(end: &HistoryEnd<'_>) -> bool {
     end.ledger.logs.skipped("deliver").is_some()
 }

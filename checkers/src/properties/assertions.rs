@@ -11,12 +11,14 @@ use crate::ledger::executions::SHAPES;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
 use crate::proof::{CitedOp, Proof};
-use crate::property::{Ending, Finding, NodeReport, Note, Property, ReportContent};
+use crate::property::{Finding, HistoryEnd, NodeReport, Note, Property, ReportContent};
 use crate::steps::Details;
-use crate::tally::{KEPT, Rank, Tally};
+use crate::tally::{KEPT, Tally, ViolationKind};
 use crate::text::{interned, quoted, shortened};
 
+/// Checks the assertions that a system reports through the SDK.
 struct Assertions {
+    /// The failures, each with its node, its moment and the SDK's report.
     tally: Tally<(Node, Moment, Value)>,
     /// The messages of the assertions that could have failed.
     checked: BTreeSet<String>,
@@ -52,11 +54,12 @@ impl Property for Assertions {
             self.tally.count_more(None, 1);
         } else if has_failed {
             self.witnesses += 1;
-            self.tally.add(None, Rank::First, report.at.index, || (report.node, report.at, value.clone()));
+            self.tally
+                .add(None, ViolationKind::Independent, report.at.index, || (report.node, report.at, value.clone()));
         }
     }
 
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let unknown = match end.ledger.executions.unread_assertions {
             0 => (self.witnesses > SHAPES).then(|| format!("more than {SHAPES} assertions failed")),
             unread => Some(format!("{unread} of the lines that the SDK wrote could not be read")),
@@ -69,11 +72,12 @@ impl Property for Assertions {
     }
 }
 
-fn proof(node: Node, at: Moment, value: &Value, end: &Ending<'_>) -> Proof {
+/// Builds the witness of a failed assertion. `value` is the SDK's report.
+fn proof(node: Node, at: Moment, value: &Value, end: &HistoryEnd<'_>) -> Proof {
     let text = |key: &str| value[key].as_str().unwrap_or_default();
     let name = end.name(node);
     let message = quoted(text("message"));
-    let what = match text("kind") {
+    let failure = match text("kind") {
         "always" => format!("found {message} to be false"),
         _ => format!("reached {message}, which must be unreachable"),
     };
@@ -81,7 +85,7 @@ fn proof(node: Node, at: Moment, value: &Value, end: &Ending<'_>) -> Proof {
     let location =
         Some(text("place")).filter(|location| !location.is_empty()).map(|location| format!(" at {location}"));
     let details = Some(value["details"].to_string()).filter(|details| !["null", "{}"].contains(&details.as_str()));
-    let brief = details.as_ref().map(|details| match details.char_indices().nth(200) {
+    let details_excerpt = details.as_ref().map(|details| match details.char_indices().nth(200) {
         Some((end, _)) => format!("; details: {}...", &details[..end]),
         None => format!("; details: {details}"),
     });
@@ -91,7 +95,7 @@ fn proof(node: Node, at: Moment, value: &Value, end: &Ending<'_>) -> Proof {
     let location = location.unwrap_or_default();
     let details = Details { is_unreachable: text("kind") != "always", ..Details::default() };
     Proof {
-        sentence: format!("{process} on {name} {what}{location}{}", brief.unwrap_or_default()),
+        sentence: format!("{process} on {name} {failure}{location}{}", details_excerpt.unwrap_or_default()),
         cited_ops: vec![
             CitedOp::known(at, name, format!("fails an assertion in {process}"), fact).with_details(details),
         ],

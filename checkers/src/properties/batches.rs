@@ -21,14 +21,14 @@ use crate::ledger::Ledger;
 use crate::ledger::requests::RecordedRequest;
 use crate::op::Kind;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding, Property};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Property};
+use crate::tally::{Tally, ViolationKind};
 use crate::text::{excerpt, shortened};
 use crate::unknown::Unknown;
 
 /// The property to check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Promise {
+enum BatchProperty {
     Survive,
     Atomic,
     DeletesStay,
@@ -36,7 +36,7 @@ enum Promise {
 
 /// A checker of one of the three properties, with the requests so far.
 struct Batches {
-    promise: Promise,
+    property: BatchProperty,
     /// The batches that did not fail, by the line of their invocation.
     batches: BTreeMap<u64, Batch>,
     /// The batches that write each key.
@@ -46,6 +46,7 @@ struct Batches {
     unreadable: Option<String>,
 }
 
+/// A batch that took effect, or may have.
 struct Batch {
     /// The new value of each key; null for a delete.
     writes: BTreeMap<String, Value>,
@@ -54,6 +55,7 @@ struct Batch {
     is_acknowledged: bool,
 }
 
+/// A successful scan, with the value of each key that it found.
 struct Scan {
     request: RecordedRequest,
     entries: BTreeMap<String, Value>,
@@ -80,17 +82,17 @@ enum WrongKeyKind<'a> {
 
 /// A checker of `batches-survive`.
 pub fn batches_survive() -> Box<dyn Property> {
-    Batches::checker(Promise::Survive)
+    Batches::checker(BatchProperty::Survive)
 }
 
 /// A checker of `batches-atomic`.
 pub fn batches_atomic() -> Box<dyn Property> {
-    Batches::checker(Promise::Atomic)
+    Batches::checker(BatchProperty::Atomic)
 }
 
 /// A checker of `deletes-stay`.
 pub fn deletes_stay() -> Box<dyn Property> {
-    Batches::checker(Promise::DeletesStay)
+    Batches::checker(BatchProperty::DeletesStay)
 }
 
 impl Property for Batches {
@@ -109,11 +111,12 @@ impl Property for Batches {
         }
     }
 
-    fn finish(mut self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(mut self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         if let Some(why) = self.unreadable.take() {
-            return Finding::of_safety(Tally::new(), 0).unknown_if_held(Some(Unknown::checker_error(why)));
+            return Finding::empty().unknown_if_held(Some(Unknown::checker_error(why)));
         }
 
+        // Index the batches by key.
         for (line, batch) in &self.batches {
             for key in batch.writes.keys() {
                 self.writers.entry(key.clone()).or_default().push(*line);
@@ -121,17 +124,19 @@ impl Property for Batches {
         }
 
         let mut tally = Tally::new();
-        let mut tested = BTreeSet::new();
+        let mut tested_batches = BTreeSet::new();
         let scans = std::mem::take(&mut self.scans);
-        for (at, scan) in scans.iter().enumerate() {
+        for (scan_index, scan) in scans.iter().enumerate() {
             let visible_batches = self.visible_batches(scan);
-            let previous = scans[..at].iter().rfind(|other| other.request.at.index < scan.request.asked.index);
+            let previous = scans[..scan_index].iter().rfind(|other| other.request.at.index < scan.request.asked.index);
             for wrong_key in self.wrong_keys(scan, previous, &visible_batches) {
-                if self.broken_promise(&wrong_key) == self.promise {
-                    tally.add(None, Rank::First, scan.request.at.index, || self.proof(scan, &wrong_key, end));
+                if self.violated_property(&wrong_key) == self.property {
+                    tally.add(None, ViolationKind::Independent, scan.request.at.index, || {
+                        self.proof(scan, &wrong_key, end)
+                    });
                 }
             }
-            tested.extend(self.tested_by(scan, &visible_batches));
+            tested_batches.extend(self.tested_by(scan, &visible_batches));
 
             // The batches that this scan shows are certain for later scans.
             for line in visible_batches.into_values() {
@@ -139,14 +144,14 @@ impl Property for Batches {
                 *certain_at = Some(certain_at.unwrap_or(u64::MAX).min(scan.request.at.index));
             }
         }
-        Finding::of_safety(tally, tested.len() as u64)
+        Finding::of_safety(tally, tested_batches.len() as u64)
     }
 }
 
 impl Batches {
-    fn checker(promise: Promise) -> Box<dyn Property> {
+    fn checker(property: BatchProperty) -> Box<dyn Property> {
         Box::new(Self {
-            promise,
+            property,
             batches: BTreeMap::new(),
             writers: BTreeMap::new(),
             scans: Vec::new(),
@@ -187,7 +192,7 @@ impl Batches {
     }
 
     /// The batches that write a key, and began before the end of a scan; the latest first.
-    fn writers<'a>(&'a self, key: &str, scan: &Scan) -> impl Iterator<Item = (u64, &'a Batch)> + use<'a> {
+    fn writers_before<'a>(&'a self, key: &str, scan: &Scan) -> impl Iterator<Item = (u64, &'a Batch)> + use<'a> {
         let all = self.writers.get(key).map_or(&[][..], Vec::as_slice);
         all[..all.partition_point(|line| *line < scan.request.at.index)]
             .iter()
@@ -199,7 +204,7 @@ impl Batches {
     /// after it.
     fn explanations<'a>(&'a self, key: &'a str, scan: &'a Scan, after: Option<u64>) -> impl Iterator<Item = u64> {
         let observed = scan.entries.get(key).unwrap_or(&Value::Null);
-        self.writers(key, scan)
+        self.writers_before(key, scan)
             .filter(move |(_, batch)| {
                 batch.writes[key] == *observed && !after.is_some_and(|line| batch.is_certain_by(line))
             })
@@ -220,7 +225,7 @@ impl Batches {
 
     /// The latest batch of a key that was certain before a scan began.
     fn latest_certain(&self, key: &str, scan: &Scan) -> Option<u64> {
-        self.writers(key, scan).find(|(_, batch)| batch.is_certain_for(scan)).map(|(line, _)| line)
+        self.writers_before(key, scan).find(|(_, batch)| batch.is_certain_for(scan)).map(|(line, _)| line)
     }
 
     /// For each key, the batch that the scan shows there, if only one can have left it so.
@@ -235,7 +240,9 @@ impl Batches {
         // lost.
         let puts = BTreeSet::from_iter(visible_batches.values().copied());
         for key in self.writers.keys().filter(|key| !scan.entries.contains_key(*key)) {
-            let put = self.writers(key, scan).find(|(line, batch)| puts.contains(line) && !batch.writes[key].is_null());
+            let put = self
+                .writers_before(key, scan)
+                .find(|(line, batch)| puts.contains(line) && !batch.writes[key].is_null());
             if let Some((put, _)) = put
                 && let Some(delete) = self.sole_explanation(key, scan, Some(put))
             {
@@ -312,17 +319,17 @@ impl Batches {
     }
 
     /// The property that a wrong key violates.
-    fn broken_promise(&self, wrong_key: &WrongKey<'_>) -> Promise {
+    fn violated_property(&self, wrong_key: &WrongKey<'_>) -> BatchProperty {
         match wrong_key.kind {
-            WrongKeyKind::Invented => Promise::Survive,
-            WrongKeyKind::Partial { .. } => Promise::Atomic,
+            WrongKeyKind::Invented => BatchProperty::Survive,
+            WrongKeyKind::Partial { .. } => BatchProperty::Atomic,
             WrongKeyKind::Lost { batch } | WrongKeyKind::Reverted { batch, .. } => {
-                if self.deletes(batch, wrong_key.key) { Promise::DeletesStay } else { Promise::Survive }
+                if self.deletes(batch, wrong_key.key) { BatchProperty::DeletesStay } else { BatchProperty::Survive }
             }
         }
     }
 
-    /// The batches with which a scan could have broken this promise.
+    /// The batches with which a scan could have violated this checker's property.
     fn tested_by(&self, scan: &Scan, visible_batches: &BTreeMap<String, u64>) -> Vec<u64> {
         let certain = self.writers.keys().filter_map(|key| Some((key, self.latest_certain(key, scan)?)));
         // A delete tests nothing unless an earlier batch put the key.
@@ -330,32 +337,34 @@ impl Batches {
             self.writers[key].iter().any(|earlier| *earlier < line && !self.deletes(*earlier, key))
         };
 
-        match self.promise {
-            Promise::Survive => certain.filter(|(key, line)| !self.deletes(*line, key)).map(|(_, line)| line).collect(),
-            Promise::DeletesStay => certain
+        match self.property {
+            BatchProperty::Survive => {
+                certain.filter(|(key, line)| !self.deletes(*line, key)).map(|(_, line)| line).collect()
+            }
+            BatchProperty::DeletesStay => certain
                 .filter(|(key, line)| self.deletes(*line, key) && was_put(key, *line))
                 .map(|(_, line)| line)
                 .collect(),
-            Promise::Atomic => {
+            BatchProperty::Atomic => {
                 visible_batches.values().copied().filter(|line| self.batches[line].writes.len() > 1).collect()
             }
         }
     }
 
     /// Builds the witness of a wrong key.
-    fn proof(&self, scan: &Scan, wrong_key: &WrongKey<'_>, end: &Ending<'_>) -> Proof {
+    fn proof(&self, scan: &Scan, wrong_key: &WrongKey<'_>, end: &HistoryEnd<'_>) -> Proof {
         let key = wrong_key.key;
         let mut cited_ops = Vec::new();
-        let (shape, wrong) = match wrong_key.kind {
+        let (shape, explanation) = match wrong_key.kind {
             WrongKeyKind::Invented => ("invented", "which no batch wrote there".to_owned()),
             WrongKeyKind::Partial { batch, shown_key } => {
-                cited_ops = self.points_of_lacked_write(scan, wrong_key, batch);
-                let did = self.batches[&batch].describe(key);
-                ("partial", format!("but {}, and the same batch {did}", scan.describe(shown_key)))
+                cited_ops = self.cite_lacked_write(scan, wrong_key, batch);
+                let write = self.batches[&batch].describe(key);
+                ("partial", format!("but {}, and the same batch {write}", scan.describe(shown_key)))
             }
             WrongKeyKind::Lost { batch } | WrongKeyKind::Reverted { batch, .. } => {
-                cited_ops = self.points_of_lacked_write(scan, wrong_key, batch);
-                let shape = if self.promise == Promise::DeletesStay { "resurrected" } else { "lost" };
+                cited_ops = self.cite_lacked_write(scan, wrong_key, batch);
+                let shape = if self.property == BatchProperty::DeletesStay { "resurrected" } else { "lost" };
                 let though = if scan.entries.contains_key(key) { "though a later" } else { "though a" };
                 (shape, format!("{though} batch {}", self.batches[&batch].describe(key)))
             }
@@ -363,13 +372,13 @@ impl Batches {
 
         let observed = scan.describe(key);
         cited_ops.push(CitedOp::find(OpRef::Line(scan.request.at.index), format!("it {observed}")));
-        let sentence = format!("a scan of {} {observed}, {wrong}", end.name(scan.request.node));
+        let sentence = format!("a scan of {} {observed}, {explanation}", end.name(scan.request.node));
         Proof { sentence, cited_ops, nodes: vec![scan.request.node], messages: Vec::new(), shape, consequence_of: None }
     }
 
     /// Shows the older write that a scan returned, the write of the batch in `line` that it lacks, and the evidence
     /// that this batch took effect.
-    fn points_of_lacked_write(&self, scan: &Scan, wrong_key: &WrongKey<'_>, line: u64) -> Vec<CitedOp> {
+    fn cite_lacked_write(&self, scan: &Scan, wrong_key: &WrongKey<'_>, line: u64) -> Vec<CitedOp> {
         let batch = &self.batches[&line];
         let name = shortened(wrong_key.key);
 

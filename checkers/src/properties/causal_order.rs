@@ -19,7 +19,7 @@ mod graph;
 mod witness;
 
 use super::fifo_order::unordered;
-use crate::flight::Flight;
+use crate::flight::InFlightTable;
 use crate::header::Crashes;
 use crate::ledger::bits::Bits;
 use crate::ledger::faults::Moment;
@@ -30,8 +30,8 @@ use crate::ledger::streams::Reporting;
 use crate::ledger::{Ledger, StreamPosition};
 use crate::op::Node;
 use crate::options::FifoGaps;
-use crate::property::{Delivery, Ending, Finding, Property};
-use crate::tally::{Rank, Tally};
+use crate::property::{Delivery, Finding, HistoryEnd, Property};
+use crate::tally::{Tally, ViolationKind};
 use graph::{Causes, Graph};
 
 /// Checks causal order.
@@ -41,22 +41,22 @@ struct CausalOrder {
     /// The state of each node, by its index.
     nodes: Vec<NodeProgress>,
     /// The vector clock of each message in flight. `add` creates it as zeros, and the last node's `delivered` frees it.
-    clocks: Flight,
+    clocks: InFlightTable,
     /// Messages whose sender had delivered another sender's message since its last broadcast. These test more than FIFO
     /// order.
-    with_foreign_cause: Bits,
+    with_cross_sender_cause: Bits,
     /// The missing causes of the current delivery: sender and first rank.
     missing_causes: Vec<(Node, u32)>,
-    /// The violations, by sender and in the order of the history. Their `Rank` (new, or a consequence) is unrelated to
+    /// The violations, by sender and in the order of the history. Their `ViolationKind` (new, or a consequence) is unrelated to
     /// a message's rank.
     tally: Tally<Inversion>,
     /// How many deliveries put the property to the test: a fault could have reordered a message in
-    /// `with_foreign_cause`.
+    /// `with_cross_sender_cause`.
     exercised: u64,
     /// Whether a node joined unexpectedly and a delivery found its clock freed. That makes the result unknown.
     freed_clock_too_soon: bool,
     /// How many deliveries lack a cause that may be among the missing lines of their log. They make the result unknown.
-    skips_at_holes: u64,
+    causes_in_log_gaps: u64,
     /// All broadcasts and deliveries, in case [`graph`] needs them; `None` once vector clocks are known to suffice.
     trace: Option<graph::Trace>,
 }
@@ -71,12 +71,13 @@ struct NodeProgress {
     /// By sender, for the weak form: the most that a delivery at this node has required.
     watermarks: Vec<Watermark>,
     /// By sender: the rank of the missing message that was reported last.
-    reported: Vec<Option<u32>>,
+    last_reported_missing: Vec<Option<u32>>,
     /// Whether the node delivered another sender's message since its last broadcast.
-    has_foreign_delivery: bool,
+    has_delivered_from_others: bool,
 }
 
-/// How many messages of one sender should have preceded a delivery. Any of them is late from then on.
+/// The most messages of one sender that any delivery at a node has depended on. If the node delivers one of them
+/// afterwards, it comes after its effect.
 #[derive(Clone, Copy, Default)]
 struct Watermark {
     required: u32,
@@ -94,7 +95,7 @@ struct Inversion {
     is_consequence: bool,
     /// Whether the witness may say that the effect's sender had itself delivered the cause. Only the graph can rule
     /// that out, so the checks in this file always allow it.
-    may_be_direct: bool,
+    may_have_delivered_cause: bool,
 }
 
 /// A checker of causal order: weak if `gaps` are allowed, otherwise strict.
@@ -102,13 +103,13 @@ pub fn causal_order(gaps: FifoGaps) -> Box<dyn Property> {
     Box::new(CausalOrder {
         gaps,
         nodes: Vec::new(),
-        clocks: Flight::default(),
-        with_foreign_cause: Bits::default(),
+        clocks: InFlightTable::default(),
+        with_cross_sender_cause: Bits::default(),
         missing_causes: Vec::new(),
         tally: Tally::new(),
         exercised: 0,
         freed_clock_too_soon: false,
-        skips_at_holes: 0,
+        causes_in_log_gaps: 0,
         trace: Some(Default::default()),
     })
 }
@@ -141,17 +142,17 @@ impl Property for CausalOrder {
 
         // The node's causal past becomes the vector clock of the message.
         self.clocks.add(ledger, id, node);
-        let state = state_of(&mut self.nodes, node);
-        state.widen(node.at() + 1);
-        self.clocks.widen(state.past.len());
+        let progress = progress_of(&mut self.nodes, node);
+        progress.widen(node.at() + 1);
+        self.clocks.widen(progress.past.len());
         if let Some(clock) = self.clocks.get_mut(id) {
-            clock[..state.past.len()].copy_from_slice(&state.past);
+            clock[..progress.past.len()].copy_from_slice(&progress.past);
             // The node's own earlier messages are causes, whether it delivered them or not.
             clock[node.at()] = position.after;
         }
 
-        if std::mem::take(&mut state.has_foreign_delivery) {
-            self.with_foreign_cause.insert(id.at());
+        if std::mem::take(&mut progress.has_delivered_from_others) {
+            self.with_cross_sender_cause.insert(id.at());
         }
     }
 
@@ -167,20 +168,20 @@ impl Property for CausalOrder {
             trace.delivered(delivery);
         }
 
-        // Only first deliveries count, and only of messages from a sender's first incarnation. A position's incarnation
-        // grows only when the sender's order starts over, as after a restart in crash mode `stop`.
+        // Only first deliveries count, and only of messages from a sender's first incarnation. (`position.incarnation`
+        // grows only when the sender's order starts over, as after a restart in crash mode `stop`.)
         let Some(position) = delivery.position else { return };
         if delivery.is_repeat || position.incarnation > 0 {
             return;
         }
 
         // A delivery is `contested` if a fault gave its message a chance to overtake another.
-        if delivery.contested && self.with_foreign_cause.contains(delivery.id.at()) {
+        if delivery.contested && self.with_cross_sender_cause.contains(delivery.id.at()) {
             self.exercised += 1;
         }
 
         let width = self.clocks.width().max(position.sender.at() + 1);
-        state_of(&mut self.nodes, delivery.node).widen(width);
+        progress_of(&mut self.nodes, delivery.node).widen(width);
 
         // A clock is freed once all known nodes have delivered its message, too soon for an unannounced node.
         self.freed_clock_too_soon |= ledger.joined_unannounced
@@ -192,12 +193,12 @@ impl Property for CausalOrder {
         self.clocks.delivered(ledger, delivery.id);
     }
 
-    fn finish(mut self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(mut self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let ledger = end.ledger;
         // Reports are circular if two nodes each delivered the other's message before it was broadcast.
-        let mut is_circular = ledger.circular;
+        let mut is_circular = ledger.has_circular_reports;
         // Counts the causes that a killed node lacks, and that are unlikely to be among its lost log lines.
-        let mut implausible = 0;
+        let mut implausible_losses = 0;
 
         // Where vector clocks fall short, the graph's result replaces theirs.
         if let Some(trace) = &self.trace
@@ -217,10 +218,10 @@ impl Property for CausalOrder {
             let graph = full_graph
                 .or_else(|| Graph::new(trace, ledger, Causes::OfSender))
                 .expect("a sender's order has no circle");
-            let outcome = graph.judge(self.gaps);
+            let outcome = graph.check(self.gaps);
             self.tally = outcome.tally;
             self.exercised = outcome.exercised;
-            implausible = outcome.implausible;
+            implausible_losses = outcome.implausible;
             self.freed_clock_too_soon = false;
         }
 
@@ -232,13 +233,13 @@ impl Property for CausalOrder {
             self.freed_clock_too_soon.then_some(UNANNOUNCED)
         };
         let unknown =
-            unknown.map(str::to_owned).or(log_holes::unproven(self.skips_at_holes, "the causes of deliveries"));
+            unknown.map(str::to_owned).or(log_holes::unproven(self.causes_in_log_gaps, "the causes of deliveries"));
 
         let tally = self.tally.map(|inversion| inversion.into_proof(end));
         // The two notes count the requests and the deliveries whose order could not be checked.
         Finding::of_safety(tally, self.exercised)
             .unknown_if_held(unknown)
-            .unknown_if_held(ledger.logs.implausible(implausible))
+            .unknown_if_held(ledger.logs.implausible(implausible_losses))
             .with_notes([unordered(ledger), ledger.logs.sends.unordered(), ledger.logs.left_out()])
     }
 }
@@ -249,7 +250,7 @@ fn clocks_are_insufficient(ledger: &Ledger) -> bool {
     let logs_broadcasts_and_deliveries_apart = logs.summary.separate_streams;
     let has_sender_that_starts_over = logs.has_sequences();
     let has_messages_without_place = logs.delivery_only_messages > 0 || logs.sends.has_unordered();
-    let logs_show_causal_cycle = ledger.circular && logs.has_deliveries;
+    let logs_show_causal_cycle = ledger.has_circular_reports && logs.has_deliveries;
     let may_have_lost_deliveries = !logs.lost.is_empty();
     if logs_broadcasts_and_deliveries_apart
         || has_sender_that_starts_over
@@ -273,8 +274,8 @@ fn has_lost_memory(ledger: &Ledger, node: Node) -> bool {
     ledger.crashes == Crashes::Stop && ledger.nodes.get(node).is_later_incarnation
 }
 
-/// The view of a node, created on first use.
-fn state_of(nodes: &mut Vec<NodeProgress>, node: Node) -> &mut NodeProgress {
+/// The progress of a node, created on first use.
+fn progress_of(nodes: &mut Vec<NodeProgress>, node: Node) -> &mut NodeProgress {
     if node.at() >= nodes.len() {
         nodes.resize_with(node.at() + 1, NodeProgress::default);
     }
@@ -284,11 +285,12 @@ fn state_of(nodes: &mut Vec<NodeProgress>, node: Node) -> &mut NodeProgress {
 /// Returns the index of a sender and, for each sender from there on, how many of its messages must precede `id`.
 /// Without a vector clock we only know this for the message's own sender.
 #[inline]
-fn required_counts<'a>(clocks: &'a Flight, id: Id, position: &'a StreamPosition) -> (usize, &'a [u32]) {
+fn required_counts<'a>(clocks: &'a InFlightTable, id: Id, position: &'a StreamPosition) -> (usize, &'a [u32]) {
     clocks.get(id).map_or((position.sender.at(), std::slice::from_ref(&position.after)), |clock| (0, clock))
 }
 
-/// Whether no number in `required_counts` exceeds its counterpart. Compares all of them, so that the loop vectorizes.
+/// Whether no required count exceeds the delivered prefix of its sender. Compares all of them, so that the loop
+/// vectorizes.
 #[inline]
 fn is_covered(required_counts: &[u32], delivered_prefix: &[u32]) -> bool {
     required_counts
@@ -305,7 +307,7 @@ impl NodeProgress {
             self.past.resize(width, 0);
             self.delivered_prefix.resize(width, 0);
             self.watermarks.resize(width, Watermark::default());
-            self.reported.resize(width, None);
+            self.last_reported_missing.resize(width, None);
         }
     }
 
@@ -316,8 +318,9 @@ impl NodeProgress {
 
         // A message that was reported missing stays so until `extend_past` counts its delivery. That happens only if
         // its sender reports broadcasts, so for other senders we ask the ledger again.
-        let reported = self.reported[sender.at()] == Some(*delivered_prefix) && stream.reporting == Reporting::Reports;
-        while *delivered_prefix < needed && !reported && ledger.nodes.has(node, stream.at(*delivered_prefix)) {
+        let is_known_missing = self.last_reported_missing[sender.at()] == Some(*delivered_prefix)
+            && stream.reporting == Reporting::Reports;
+        while *delivered_prefix < needed && !is_known_missing && ledger.nodes.has(node, stream.at(*delivered_prefix)) {
             *delivered_prefix += 1;
         }
         (*delivered_prefix < needed).then_some(*delivered_prefix)
@@ -331,9 +334,9 @@ impl CausalOrder {
         match self.gaps {
             // The node joined without a past, or its log lacks lines, so a missing cause proves nothing.
             FifoGaps::Forbidden if delivery.is_partial => {
-                let follows_hole = ledger.logs.gaps.segment(delivery.node, delivery.at.index) > 0;
-                if follows_hole && self.lacks_causes(ledger, delivery, position) {
-                    self.skips_at_holes += 1;
+                let follows_log_gap = ledger.logs.gaps.segment(delivery.node, delivery.at.index) > 0;
+                if follows_log_gap && self.lacks_causes(ledger, delivery, position) {
+                    self.causes_in_log_gaps += 1;
                 }
                 self.check_weak(ledger, delivery, position);
                 false
@@ -364,17 +367,17 @@ impl CausalOrder {
     /// Whether a node lacks causes of the message that it delivers. If so, they are in `missing_causes`.
     #[inline]
     fn lacks_causes(&mut self, ledger: &Ledger, delivery: &Delivery, position: StreamPosition) -> bool {
-        let (first, required_counts) = required_counts(&self.clocks, delivery.id, &position);
-        let state = &mut self.nodes[delivery.node.at()];
-        if is_covered(required_counts, &state.delivered_prefix[first..]) {
+        let (first_sender, required_counts) = required_counts(&self.clocks, delivery.id, &position);
+        let progress = &mut self.nodes[delivery.node.at()];
+        if is_covered(required_counts, &progress.delivered_prefix[first_sender..]) {
             return false;
         }
 
         // `delivered_prefix` may lag behind the deliveries, so consult the ledger before calling a cause missing.
         self.missing_causes.clear();
-        for (sender, needed) in (first as u16..).map(Node).zip(required_counts.iter().copied()) {
-            if state.delivered_prefix[sender.at()] < needed
-                && let Some(rank) = state.first_missing(ledger, delivery.node, sender, needed)
+        for (sender, needed) in (first_sender as u16..).map(Node).zip(required_counts.iter().copied()) {
+            if progress.delivered_prefix[sender.at()] < needed
+                && let Some(rank) = progress.first_missing(ledger, delivery.node, sender, needed)
             {
                 self.missing_causes.push((sender, rank));
             }
@@ -385,49 +388,52 @@ impl CausalOrder {
     /// Reports one of the causes in `missing_causes`. The violation is only a consequence if all were reported before.
     fn report_missing_cause(&mut self, ledger: &Ledger, delivery: &Delivery) {
         let sender = ledger.messages.get(delivery.id).sender;
-        let state = &mut self.nodes[delivery.node.at()];
+        let progress = &mut self.nodes[delivery.node.at()];
 
         // A missing message of the sender itself makes the shortest proof. We can't tell here which others the sender
         // had delivered by then, because lines of different nodes race.
-        let unreported = self.missing_causes.iter().filter(|(origin, rank)| state.reported[origin.at()] != Some(*rank));
+        let unreported = self
+            .missing_causes
+            .iter()
+            .filter(|(origin, rank)| progress.last_reported_missing[origin.at()] != Some(*rank));
         let new_cause = unreported.min_by_key(|(origin, _)| *origin != sender).copied();
         let (cause_sender, cause_rank) = new_cause.unwrap_or(self.missing_causes[0]);
 
         for (origin, rank) in &self.missing_causes {
-            state.reported[origin.at()] = Some(*rank);
+            progress.last_reported_missing[origin.at()] = Some(*rank);
         }
 
         let is_consequence = new_cause.is_none();
-        let kind = if is_consequence { Rank::Consequence } else { Rank::First };
+        let kind = if is_consequence { ViolationKind::Consequence } else { ViolationKind::Independent };
         self.tally.add(Some(sender), kind, delivery.at.index, || Inversion {
             node: delivery.node,
             effect: (delivery.id, Some(delivery.at)),
             cause: (ledger.stream(cause_sender).at(cause_rank), None),
             is_consequence,
-            may_be_direct: true,
+            may_have_delivered_cause: true,
         });
     }
 
     /// The weak form: reports a message that is delivered after one of its effects. Missing messages are allowed.
     fn check_weak(&mut self, ledger: &Ledger, delivery: &Delivery, position: StreamPosition) {
-        let state = &mut self.nodes[delivery.node.at()];
+        let progress = &mut self.nodes[delivery.node.at()];
         let rank = ledger.rank(delivery.id);
-        let watermark = state.watermarks[position.sender.at()];
+        let watermark = progress.watermarks[position.sender.at()];
         if let Some(effect) = watermark.set_by
             && rank.is_some_and(|rank| rank < watermark.required)
         {
-            self.tally.add(Some(position.sender), Rank::First, delivery.at.index, || Inversion {
+            self.tally.add(Some(position.sender), ViolationKind::Independent, delivery.at.index, || Inversion {
                 node: delivery.node,
                 effect: (effect, None),
                 cause: (delivery.id, Some(delivery.at)),
                 is_consequence: false,
-                may_be_direct: true,
+                may_have_delivered_cause: true,
             });
         }
 
         // From now on, any cause of this message is late.
-        let (first, required_counts) = required_counts(&self.clocks, delivery.id, &position);
-        for (watermark, &needed) in state.watermarks[first..].iter_mut().zip(required_counts) {
+        let (first_sender, required_counts) = required_counts(&self.clocks, delivery.id, &position);
+        for (watermark, &needed) in progress.watermarks[first_sender..].iter_mut().zip(required_counts) {
             if needed > watermark.required {
                 *watermark = Watermark { required: needed, set_by: Some(delivery.id) };
             }
@@ -437,24 +443,25 @@ impl CausalOrder {
     /// Adds a delivered message and its causes to the past of the node's next broadcast.
     #[inline]
     fn extend_past(&mut self, ledger: &Ledger, delivery: &Delivery, position: StreamPosition, has_all_causes: bool) {
-        let state = &mut self.nodes[delivery.node.at()];
+        let progress = &mut self.nodes[delivery.node.at()];
         let sender = position.sender.at();
 
         // Causes that the node has delivered are in its past already.
         if !has_all_causes {
             let clock = self.clocks.get(delivery.id).unwrap_or(&[]);
-            for (past, needed) in state.past.iter_mut().zip(clock) {
+            for (past, needed) in progress.past.iter_mut().zip(clock) {
                 *past = (*past).max(*needed);
             }
         }
 
-        // `place.after` is the message's own rank only if its sender reports its broadcasts.
+        // `position.after` counts the messages that precede this one. That is its own rank only if its sender reports
+        // its broadcasts.
         if ledger.stream(position.sender).reporting == Reporting::Reports {
-            if state.delivered_prefix[sender] == position.after {
-                state.delivered_prefix[sender] += 1;
+            if progress.delivered_prefix[sender] == position.after {
+                progress.delivered_prefix[sender] += 1;
             }
-            state.past[sender] = state.past[sender].max(position.after + 1);
+            progress.past[sender] = progress.past[sender].max(position.after + 1);
         }
-        state.has_foreign_delivery |= position.sender != delivery.node;
+        progress.has_delivered_from_others |= position.sender != delivery.node;
     }
 }

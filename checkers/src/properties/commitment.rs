@@ -15,14 +15,15 @@ use crate::ledger::replicas::ReplicaHistory;
 use crate::ledger::replicated_log::Entry;
 use crate::op::Node;
 use crate::proof::{CitedOp, Proof};
-use crate::property::{Ending, Finding, NodeReport, Property, ReportContent};
+use crate::property::{Finding, HistoryEnd, NodeReport, Property, ReportContent};
 use crate::steps::Subject;
-use crate::tally::{Rank, Tally};
+use crate::tally::{Tally, ViolationKind};
 
 /// Checks commit order.
 struct CommitOrder {
     tally: Tally<CommitViolation>,
-    reports: u64,
+    /// How many commit indexes were reported.
+    commit_reports: u64,
 }
 
 /// A violation of commit order.
@@ -33,13 +34,14 @@ struct CommitViolation {
     /// The witness's sentence, without the node's name at its start.
     sentence: String,
     /// What the offending op does, without the node's name at its start.
-    step: String,
+    action: String,
+    /// The entries and terms that the witness is about.
     subjects: Vec<Subject>,
 }
 
 /// A checker of commit order.
 pub fn commit_order() -> Box<dyn Property> {
-    Box::new(CommitOrder { tally: Tally::new(), reports: 0 })
+    Box::new(CommitOrder { tally: Tally::new(), commit_reports: 0 })
 }
 
 impl Property for CommitOrder {
@@ -47,7 +49,7 @@ impl Property for CommitOrder {
         let replica = ledger.replicas.get(report.node);
         let violation = match report.what {
             ReportContent::Committed(index) => {
-                self.reports += 1;
+                self.commit_reports += 1;
                 check_commit_index(replica, index)
             }
             ReportContent::Truncated(from) if from <= replica.committed => {
@@ -69,22 +71,22 @@ impl Property for CommitOrder {
             _ => None,
         };
 
-        if let Some((shape, sentence, step)) = violation {
+        if let Some((shape, sentence, action)) = violation {
             let NodeReport { node, at, .. } = *report;
             let subjects = subjects(&report.what, replica);
-            self.tally.add(None, Rank::First, at.index, || CommitViolation {
+            self.tally.add(None, ViolationKind::Independent, at.index, || CommitViolation {
                 node,
                 at,
                 shape,
                 sentence,
-                step,
+                action,
                 subjects,
             });
         }
     }
 
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        Finding::of_safety(self.tally.map(|violation| commit_order_proof(violation, end)), self.reports)
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
+        Finding::of_safety(self.tally.map(|violation| commit_order_proof(violation, end)), self.commit_reports)
     }
 }
 
@@ -101,22 +103,22 @@ fn subjects(report: &ReportContent, replica: &ReplicaHistory) -> Vec<Subject> {
 
 /// Whether a new last entry replaces committed entries.
 fn loses_committed(replica: &ReplicaHistory, entry: Entry) -> bool {
-    let is_other = || replica.log.entry(entry.index).is_some_and(|existing| existing != entry);
-    entry.index < replica.committed || entry.index == replica.committed && is_other()
+    let differs_from_existing = || replica.log.entry(entry.index).is_some_and(|existing| existing != entry);
+    entry.index < replica.committed || entry.index == replica.committed && differs_from_existing()
 }
 
-/// What is wrong with a commit index, if anything.
+/// What is wrong with a commit index, if anything: the `shape`, `sentence` and `action` of a [`CommitViolation`].
 fn check_commit_index(replica: &ReplicaHistory, index: u64) -> Option<(&'static str, String, String)> {
-    let step = format!("reports entries up to {index} as committed");
+    let action = format!("reports entries up to {index} as committed");
     if index < replica.committed {
         let sentence = format!("moved its commit index back from {} to {index}", replica.committed);
-        return Some(("commit-falls", sentence, step));
+        return Some(("commit-falls", sentence, action));
     }
     let end = replica.log.end().filter(|end| *end < index)?;
-    Some(("commit-past-the-log", format!("committed entries up to {index}, but its log ends at {end}"), step))
+    Some(("commit-past-the-log", format!("committed entries up to {index}, but its log ends at {end}"), action))
 }
 
-fn commit_order_proof(violation: CommitViolation, end: &Ending<'_>) -> Proof {
+fn commit_order_proof(violation: CommitViolation, end: &HistoryEnd<'_>) -> Proof {
     let name = end.name(violation.node);
     Proof {
         sentence: format!("{name} {}", violation.sentence),
@@ -124,7 +126,7 @@ fn commit_order_proof(violation: CommitViolation, end: &Ending<'_>) -> Proof {
             CitedOp::known(
                 violation.at,
                 name,
-                violation.step,
+                violation.action,
                 "the commit index must never fall or pass the end of the log",
             )
             .about(violation.subjects),
@@ -149,6 +151,7 @@ struct StateMachineSafety {
 /// A node's report of a committed prefix.
 #[derive(Clone, Copy)]
 struct CommitReport {
+    /// The hash of the log up to the committed entry.
     hash: u64,
     node: Node,
     at: Moment,
@@ -168,15 +171,18 @@ impl Property for StateMachineSafety {
         }
     }
 
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let mut tally = Tally::new();
+
+        // Hashes cover the whole prefix, so every conflict after the first is a consequence of it.
         let first_conflict = self.conflicting.keys().next().copied();
         for (index, conflicting) in &self.conflicting {
-            let rank = if first_conflict == Some(*index) { Rank::First } else { Rank::Consequence };
-            let earlier = first_conflict.filter(|first| first != index);
+            let rank =
+                if first_conflict == Some(*index) { ViolationKind::Independent } else { ViolationKind::Consequence };
+            let earlier_conflict = first_conflict.filter(|first| first != index);
             for other in conflicting {
                 tally.add(None, rank, *index, || {
-                    conflict_proof(*index, [self.first_reports[index], *other], earlier, end)
+                    conflict_proof(*index, [self.first_reports[index], *other], earlier_conflict, end)
                 });
             }
         }
@@ -185,6 +191,7 @@ impl Property for StateMachineSafety {
 }
 
 impl StateMachineSafety {
+    /// Compares a committed entry with the first one that was committed at its index.
     fn record_commit(&mut self, index: u64, commit: CommitReport) {
         let first = *self.first_reports.entry(index).or_insert(commit);
         if first.node != commit.node {
@@ -200,19 +207,20 @@ impl StateMachineSafety {
     }
 }
 
-fn conflict_proof(index: u64, commits: [CommitReport; 2], earlier: Option<u64>, end: &Ending<'_>) -> Proof {
+/// Builds the witness of two different commits at `index`. `earlier` is a lower index with a conflict.
+fn conflict_proof(index: u64, commits: [CommitReport; 2], earlier: Option<u64>, end: &HistoryEnd<'_>) -> Proof {
     let [first, second] = commits.map(|commit| end.name(commit.node));
     let sentence = match first == second {
         true => format!("{first} committed two different logs up to entry {index}"),
         false => format!("{first} and {second} committed different logs up to entry {index}"),
     };
-    let step = |commit: CommitReport, fact: &str| {
+    let cite = |commit: CommitReport, fact: &str| {
         let what = format!("commits entries up to {index}, hash {:016x}", commit.hash);
         CitedOp::known(commit.at, end.name(commit.node), what, fact).about([Subject::Entry(index)])
     };
     Proof {
         sentence,
-        cited_ops: vec![step(commits[0], "committed for good"), step(commits[1], "a different log is committed")],
+        cited_ops: vec![cite(commits[0], "committed for good"), cite(commits[1], "a different log is committed")],
         nodes: vec![commits[1].node, commits[0].node],
         messages: Vec::new(),
         shape: "commits-differ",

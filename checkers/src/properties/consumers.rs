@@ -16,7 +16,7 @@ use crate::ledger::messages::Id;
 use crate::logs::Flushing;
 use crate::op::{Message, Node};
 use crate::proof::CitedOp;
-use crate::property::{Ending, Finding, listed};
+use crate::property::{Finding, HistoryEnd, listed};
 
 pub use skips::GAPS_HINT;
 
@@ -45,11 +45,12 @@ enum Item {
 }
 
 /// Whether FIFO order is judged by offsets, because no sender's order is known.
-pub fn judges_offsets(end: &Ending<'_>) -> bool {
+pub fn judges_offsets(end: &HistoryEnd<'_>) -> bool {
     end.promises.contains_key(FIFO_ORDER) && has_only_offsets(end)
 }
 
-fn has_only_offsets(end: &Ending<'_>) -> bool {
+/// Whether every delivery has an offset, and no message has a known sender.
+fn has_only_offsets(end: &HistoryEnd<'_>) -> bool {
     let ledger = end.ledger;
     ledger.comparison.is_some()
         && ledger.messages.len() <= ledger.logs.delivery_only_messages
@@ -58,39 +59,40 @@ fn has_only_offsets(end: &Ending<'_>) -> bool {
 
 /// Adds what consumer groups and offsets show about a property. The property's own checker gets no delivery of a
 /// member.
-pub fn extend(property: &str, finding: Finding, end: &Ending<'_>) -> Finding {
+pub fn extend(property: &str, finding: Finding, end: &HistoryEnd<'_>) -> Finding {
     let ledger = end.ledger;
     let groups = ledger.consumers.groups.iter();
     match property {
         FIFO_ORDER if judges_offsets(end) => {
             let standalone = ledger.applied.nodes.keys().filter(|node| !ledger.consumers.is_member(**node));
             let all = groups.map(|group| group.members.clone()).chain(standalone.map(|node| vec![*node]));
-            let receivers = Vec::from_iter(all.map(|members| Receiver::of_offsets(members, ledger)));
+            let receivers = Vec::from_iter(all.map(|members| Receiver::from_offsets(members, ledger)));
 
             let stride = skips::offset_stride(&receivers);
             let findings = receivers
                 .iter()
-                .map(|receiver| swaps::judge(receiver, end).worst(skips::of_offsets(receiver, stride, end)));
+                .map(|receiver| swaps::check(receiver, end).worst(skips::check_offsets(receiver, stride, end)));
             findings.reduce(Finding::worst).unwrap_or(finding)
         }
         FIFO_ORDER => groups.fold(finding, |finding, group| {
             let receiver = Receiver::new(group.members.clone(), &group.deliveries);
-            finding.worst(swaps::judge(&receiver, end)).worst(skips::of_messages(&receiver, end))
+            finding.worst(swaps::check(&receiver, end)).worst(skips::check_messages(&receiver, end))
         }),
         "no-duplication" => groups.fold(finding.unproven_if_held(assumed_replay(end)), |finding, group| {
             let members = group.members.clone();
             let receiver = match has_only_offsets(end) {
-                true => Receiver::of_offsets(members, ledger),
+                true => Receiver::from_offsets(members, ledger),
                 false => Receiver::new(members, &group.deliveries),
             };
-            finding.worst(duplicates::judge(&receiver, end))
+            finding.worst(duplicates::check(&receiver, end))
         }),
         _ => finding,
     }
 }
 
-/// Why repeated offsets at a node by itself may be duplicates. A replica that replays its log looks the same.
-fn assumed_replay(end: &Ending<'_>) -> Option<String> {
+/// The reason to doubt `no-duplication`, if a node outside any consumer group went back to an earlier offset. That may
+/// be a duplicate, but a replica that replays its log looks the same.
+fn assumed_replay(end: &HistoryEnd<'_>) -> Option<String> {
     let batches = &end.ledger.comparison.as_ref()?.batches;
     let has_replay =
         batches.assumed_restarts > 0 && batches.entries.iter().all(|entry| entry.content == Content::Nothing);
@@ -104,10 +106,12 @@ impl Receiver {
         Self::sorted(members, deliveries.collect())
     }
 
-    fn of_offsets(members: Vec<Node>, ledger: &Ledger) -> Self {
+    /// A receiver whose deliveries are the offsets that its members applied.
+    fn from_offsets(members: Vec<Node>, ledger: &Ledger) -> Self {
         let mut deliveries = Vec::new();
         for &node in &members {
-            let entries = steps_of(node, ledger).iter().filter(|report| matches!(report.kind, ApplyKind::Entry(_)));
+            let entries =
+                apply_reports(node, ledger).iter().filter(|report| matches!(report.kind, ApplyKind::Entry(_)));
             deliveries.extend(entries.map(|report| MemberDelivery {
                 node,
                 item: Item::Offset(report.index),
@@ -122,23 +126,25 @@ impl Receiver {
         Self { members, deliveries }
     }
 
-    /// The first offset of logs that may begin in the middle. Lower ones may be repeats, unless a node jumps from those
-    /// past it.
+    /// The lowest offset with which a member's log begins, if the logs may start in the middle of a run. Lower offsets
+    /// may then repeat deliveries from before the logs. Returns `None` if a member jumps from a lower offset past this
+    /// one, which shows that the lower one was no repeat.
     fn first_offset_of_partial_log(&self, ledger: &Ledger) -> Option<Item> {
         if !ledger.logs.summary.of_files && !ledger.consumers.has_sessions() {
             return None;
         }
-        let of_node = |node: Node| {
+        let items_of = |node: Node| {
             self.deliveries.iter().filter(move |delivery| delivery.node == node).map(|delivery| delivery.item)
         };
-        let first = self.members.iter().filter_map(|node| of_node(*node).next()).min()?;
+        let first = self.members.iter().filter_map(|node| items_of(*node).next()).min()?;
 
-        let mut steps = self.members.iter().flat_map(|node| of_node(*node).zip(of_node(*node).skip(1)));
-        (matches!(first, Item::Offset(_)) && !steps.any(|(from, to)| from < first && first < to)).then_some(first)
+        let mut successive_pairs = self.members.iter().flat_map(|node| items_of(*node).zip(items_of(*node).skip(1)));
+        (matches!(first, Item::Offset(_)) && !successive_pairs.any(|(from, to)| from < first && first < to))
+            .then_some(first)
     }
 
     /// `none of a and b delivered`, or `never` for a node by itself.
-    fn never_delivered_phrase(&self, end: &Ending<'_>) -> String {
+    fn never_delivered_phrase(&self, end: &HistoryEnd<'_>) -> String {
         match self.members[..] {
             [_] => "never".to_owned(),
             _ => format!(
@@ -149,23 +155,27 @@ impl Receiver {
     }
 
     /// Whether lost lines may hold `count` deliveries between `earlier` and `later`; [`Absence::Proven`] if they can't.
-    fn lost_between(&self, earlier: MemberDelivery, later: MemberDelivery, count: u64, ledger: &Ledger) -> Absence {
+    fn absence_between(&self, earlier: MemberDelivery, later: MemberDelivery, count: u64, ledger: &Ledger) -> Absence {
         let logs = &ledger.logs;
         let absences = self.members.iter().map(|&node| {
             // The lines of different files have no order.
             let from = if logs.summary.of_files && earlier.node != node { 0 } else { earlier.at.index };
             let until = if logs.summary.of_files && later.node != node { u64::MAX } else { later.at.index };
+
+            // Lines are known to be missing from this member's log.
             if logs.gaps.segment(node, from) != logs.gaps.segment(node, until) || logs.gaps.is_anywhere(node) {
                 return Absence::InGap;
             }
 
+            // Otherwise only a kill or an unflushed end can hide deliveries. If each line is flushed, a kill hides at
+            // most one for each busy thread.
             let Some(log) = logs.get(node) else { return Absence::Proven };
-            let cuts = Vec::from_iter(log.cuts.iter().filter(|line| (from..until).contains(line)));
-            let lacks_end = log.is_unflushed && later.node != node;
+            let kill_lines = Vec::from_iter(log.cuts.iter().filter(|line| (from..until).contains(line)));
+            let may_lack_last_lines = log.is_unflushed && later.node != node;
             let being_processed: u64 =
-                cuts.iter().map(|line| log.busy_threads_at_kill.get(line).copied().unwrap_or(count)).sum();
+                kill_lines.iter().map(|line| log.busy_threads_at_kill.get(line).copied().unwrap_or(count)).sum();
             match ledger.flushing(node) {
-                _ if cuts.is_empty() && !lacks_end => Absence::Proven,
+                _ if kill_lines.is_empty() && !may_lack_last_lines => Absence::Proven,
                 Some(Flushing::Declared) if being_processed < count => Absence::Proven,
                 Some(Flushing::Undeclared) if being_processed < count => Absence::Implausible,
                 Some(Flushing::Buffered) => Absence::Buffered,
@@ -176,13 +186,14 @@ impl Receiver {
     }
 }
 
-fn steps_of(node: Node, ledger: &Ledger) -> &[ApplyReport] {
+/// A node's reports of applied entries, snapshots and states, in the order of the history.
+fn apply_reports(node: Node, ledger: &Ledger) -> &[ApplyReport] {
     ledger.applied.nodes.get(&node).map_or(&[], Vec::as_slice)
 }
 
 impl Item {
     /// `m7` or `offset 7`.
-    fn name(self, end: &Ending<'_>) -> String {
+    fn name(self, end: &HistoryEnd<'_>) -> String {
         match self {
             Self::Message(id) => end.message(id),
             Self::Offset(offset) => format!("offset {offset}"),
@@ -200,7 +211,7 @@ impl Item {
 
 impl MemberDelivery {
     /// This delivery as an op of a witness.
-    fn cited_op(&self, fact: impl Into<String>, end: &Ending<'_>) -> CitedOp {
+    fn cited_op(&self, fact: impl Into<String>, end: &HistoryEnd<'_>) -> CitedOp {
         let name = end.name(self.node);
         match self.item.number(end.ledger) {
             Some(number) => CitedOp::delivery(self.at, name, number, fact),

@@ -7,8 +7,8 @@
 use crate::ledger::counters::{Add, Sum};
 use crate::ledger::requests::NEVER;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding, Property};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Property};
+use crate::tally::{Tally, ViolationKind};
 
 /// The name of the property.
 pub const NAME: &str = "counter-bounds";
@@ -31,7 +31,7 @@ pub fn counter_bounds() -> Box<dyn Property> {
 }
 
 impl Property for CounterBounds {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let counters = &end.ledger.counters;
         let mut tally = Tally::new();
         if !end.promises.contains_key(NAME) {
@@ -49,12 +49,11 @@ impl Property for CounterBounds {
             let lowest = certain.positive + possible.negative;
             let highest = possible.positive + certain.negative;
             if !(lowest..=highest).contains(&i128::from(read.sum)) {
-                tally.add(None, Rank::First, read.answer.at.index, || proof(read, lowest, highest, end));
+                tally.add(None, ViolationKind::Independent, read.answer.at.index, || proof(read, lowest, highest, end));
             }
         }
 
-        // The bounds leave out fractional adds. After one, neither an OK (`unknown_if_held`) nor a violation (`unknown_if_violated`) is
-        // certain.
+        // The bounds leave out fractional adds. After one, neither an OK nor a violation is certain.
         let fractional_add =
             counters.non_integer.as_ref().map(|delta| format!("a client added {delta}, which is not a whole number"));
         let unread = counters.reads.is_empty().then(|| "no client read the counter".to_owned());
@@ -91,11 +90,11 @@ impl RunningTotals {
 }
 
 /// Builds the witness of a read outside `lowest..=highest`.
-fn proof(read: &Sum, lowest: i128, highest: i128, end: &Ending<'_>) -> Proof {
+fn proof(read: &Sum, lowest: i128, highest: i128, end: &HistoryEnd<'_>) -> Proof {
     let client = format!("client {}", read.answer.client);
     let node = end.name(read.answer.node);
-    let is_low = i128::from(read.sum) < lowest;
-    let (bound, shape) = if is_low {
+    let is_too_low = i128::from(read.sum) < lowest;
+    let (bound, shape) = if is_too_low {
         (format!("at least {lowest}"), "sum-too-low")
     } else {
         (format!("at most {highest}"), "sum-too-high")

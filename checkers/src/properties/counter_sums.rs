@@ -14,9 +14,9 @@ use crate::ledger::counters::Add;
 use crate::ledger::reads::{Read, ReadValue};
 use crate::ledger::requests::NEVER;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding, Note, Property};
+use crate::property::{Finding, HistoryEnd, Note, Property};
 use crate::sums::Sums;
-use crate::tally::{Rank, Tally};
+use crate::tally::{Tally, ViolationKind};
 use crate::unknown::UnknownKind;
 
 use super::reads::{client, missing_final_read};
@@ -51,7 +51,7 @@ pub fn counter_sums() -> Box<dyn Property> {
 }
 
 impl Property for CounterSums {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let counters = &end.ledger.counters;
         let mut tally = Tally::new();
 
@@ -61,6 +61,8 @@ impl Property for CounterSums {
         }
 
         let correct = end.correct();
+
+        // A node's last answered read is not final if a later read of that node got no reply.
         let final_reads =
             correct.iter().filter_map(|node| end.ledger.reads.last.get(node)).filter(|read| !read.is_overtaken);
         let mut subset_sums = SubsetSumCache::new();
@@ -71,7 +73,7 @@ impl Property for CounterSums {
             let line = read.answer.at.index;
             let ReadValue::Number(number) = read.found else {
                 exercised += 1;
-                tally.add(None, Rank::First, line, || not_a_number_proof(read, end));
+                tally.add(None, ViolationKind::Independent, line, || not_a_number_proof(read, end));
                 continue;
             };
 
@@ -80,7 +82,9 @@ impl Property for CounterSums {
             let optional_sums = subset_sums.get(&expected.optional);
             let excess = i128::from(number) - expected.sum;
             if !optional_sums.has(excess) {
-                tally.add(None, Rank::First, line, || wrong_sum_proof(read, &expected, optional_sums.ends(), end));
+                tally.add(None, ViolationKind::Independent, line, || {
+                    wrong_sum_proof(read, &expected, optional_sums.ends(), end)
+                });
             }
 
             // Optional adds can hide a loss, so a read may prove only some of the required ones.
@@ -129,7 +133,7 @@ impl SubsetSumCache {
 
 impl ExpectedSum {
     /// Sorts the adds that began before the reply to `read` into required and optional ones.
-    fn at(read: &Read, end: &Ending<'_>) -> Self {
+    fn at(read: &Read, end: &HistoryEnd<'_>) -> Self {
         let mut expected = Self { sum: 0, required: BTreeMap::new(), optional: BTreeMap::new() };
         for add in end.ledger.counters.adds.iter().filter(|add| add.asked < read.answer.at.index && add.delta != 0) {
             if is_required(add, read, end) {
@@ -151,11 +155,18 @@ impl ExpectedSum {
     }
 }
 
-fn is_required(add: &Add, read: &Read, end: &Ending<'_>) -> bool {
-    add.acknowledged != NEVER && add.acknowledged < read.asked && end.binds(add.node)
+/// Whether `read` must include `add`: it was acknowledged before the read, by a node whose acknowledgements count.
+fn is_required(add: &Add, read: &Read, end: &HistoryEnd<'_>) -> bool {
+    add.acknowledged != NEVER && add.acknowledged < read.asked && end.acknowledgements_count(add.node)
 }
 
-fn wrong_sum_proof(read: &Read, expected: &ExpectedSum, (least, greatest): (i128, i128), end: &Ending<'_>) -> Proof {
+/// Builds the witness of a wrong sum. The optional adds can change the sum by `least` to `greatest`.
+fn wrong_sum_proof(
+    read: &Read,
+    expected: &ExpectedSum,
+    (least, greatest): (i128, i128),
+    end: &HistoryEnd<'_>,
+) -> Proof {
     let ReadValue::Number(number) = read.found else { return not_a_number_proof(read, end) };
     let node = end.name(read.answer.node);
     let sum = expected.sum;
@@ -164,6 +175,7 @@ fn wrong_sum_proof(read: &Read, expected: &ExpectedSum, (least, greatest): (i128
         _ => format!("the acknowledged adds make {sum}, and adds without a reply change that by {least} to {greatest}"),
     };
 
+    // Cite an add that would explain the difference by being lost or counted twice, if there is one.
     let missing = sum - i128::from(number);
     let explains = |add: &&Add| is_required(add, read, end) && [missing, -missing].contains(&i128::from(add.delta));
     let mut cited_ops = Vec::new();
@@ -189,7 +201,7 @@ fn wrong_sum_proof(read: &Read, expected: &ExpectedSum, (least, greatest): (i128
     }
 }
 
-fn not_a_number_proof(read: &Read, end: &Ending<'_>) -> Proof {
+fn not_a_number_proof(read: &Read, end: &HistoryEnd<'_>) -> Proof {
     let sentence = format!("the final read of {} is not a whole number", end.name(read.answer.node));
     let cited_ops = vec![cited_op(read, "a counter must return its sum".to_owned(), end)];
     Proof {
@@ -202,7 +214,7 @@ fn not_a_number_proof(read: &Read, end: &Ending<'_>) -> Proof {
     }
 }
 
-fn cited_op(read: &Read, fact: String, end: &Ending<'_>) -> CitedOp {
+fn cited_op(read: &Read, fact: String, end: &HistoryEnd<'_>) -> CitedOp {
     let found = match &read.found {
         ReadValue::Number(number) => number.to_string(),
         ReadValue::Other(other) => other.clone(),

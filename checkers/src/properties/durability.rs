@@ -16,18 +16,19 @@ use crate::ledger::messages::Id;
 use crate::ledger::topics::{FinalPoll, TopicHistory};
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Close, Ending, Finding, Property, RecordedRequest, listed};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Property, RecordedRequest, RunEnd, listed};
+use crate::tally::{Tally, ViolationKind};
 
 /// The name of the property.
 pub const NAME: &str = "acknowledged-survives";
 /// The time to settle for a history that records none: twice the default for a real system.
 const SETTLE_US: u64 = 30_000_000;
-/// A write is long gone after this many times the sum of the time to settle and the delay on a busy machine.
+/// A write counts as lost once it has been absent for this many times the time to settle plus the host's delay.
 const LONG_GONE_FACTOR: u64 = 2;
 /// The most final reads in a witness.
 const WITNESS_READS_MAX: usize = 3;
 
+/// Checks `acknowledged-survives`. The ledger records sets, logs and transactions, so only a queue is recorded here.
 #[derive(Default)]
 struct Durability {
     queue: queue::QueueHistory,
@@ -49,7 +50,7 @@ struct AbsentWrite {
     /// The node that acknowledged it.
     acknowledged_by: Node,
     /// When the last read that returned the write began.
-    seen_ns: Option<u64>,
+    last_read_ns: Option<u64>,
     /// The final reads of correct nodes that began after the acknowledgement.
     reads: Vec<FinalRead>,
 }
@@ -68,15 +69,15 @@ pub fn acknowledged_survives() -> Box<dyn Property> {
 
 /// Strengthens another checker's finding about lost writes. On a busy machine its violations are in doubt, so they are
 /// replaced by the writes that have been gone too long for any delay, if there are such writes.
-pub(super) fn despite_lateness(finding: Finding, object: Object, end: &Ending<'_>) -> Finding {
-    if !matches!(end.close, Close::Late { .. }) {
+pub(super) fn despite_lateness(finding: Finding, object: Object, end: &HistoryEnd<'_>) -> Finding {
+    if !matches!(end.close, RunEnd::Late { .. }) {
         return finding;
     }
 
     // `binds` says whether a node's acknowledgements still count at the end; those of a faulty node may not.
     let (_, mut lost) = absent(object, end);
-    lost.retain(|write| end.binds(write.acknowledged_by) && write.is_long_gone(end));
-    if lost.is_empty() { finding } else { Finding::of_safety(tally(&lost, end), finding.exercised) }
+    lost.retain(|write| end.acknowledgements_count(write.acknowledged_by) && write.is_long_gone(end));
+    if lost.is_empty() { finding } else { Finding::of_safety(tally_losses(&lost, end), finding.exercised) }
 }
 
 impl Property for Durability {
@@ -88,7 +89,7 @@ impl Property for Durability {
         self.queue.add(request, f, value);
     }
 
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         // The requests in the history decide which check applies. A topic is one Kafka-style log.
         let has_set_or_log = end.ledger.topics.acknowledged_sends > 0 || end.ledger.reads.elements.are_read();
         if self.queue.has_enqueues() && !has_set_or_log {
@@ -98,41 +99,44 @@ impl Property for Durability {
         // Only judge what is promised: the broadcast algorithms of the lectures may lose a crashed sender's messages.
         if !end.promises.contains_key(NAME) {
             let unknown = has_set_or_log.then(|| "this system does not promise it".to_owned());
-            return Finding::of_safety(Tally::new(), 0).unknown_if_held(unknown);
+            return Finding::empty().unknown_if_held(unknown);
         }
         if !has_set_or_log && !end.ledger.transactions.transactions.is_empty() {
             return transactions::losses(end);
         }
 
-        let mixed = self.queue.has_enqueues().then(|| "the history has both a queue and a set or a log".to_owned());
-        check_sets_and_logs(end).unknown_if_held(mixed)
+        let mixed_workloads =
+            self.queue.has_enqueues().then(|| "the history has both a queue and a set or a log".to_owned());
+        check_sets_and_logs(end).unknown_if_held(mixed_workloads)
     }
 }
 
 /// Checks the writes to sets and logs. An absent write that is not provably lost makes the result unknown.
-fn check_sets_and_logs(end: &Ending<'_>) -> Finding {
-    let (elements, absent_from_sets) = absent_elements(end);
-    let (messages, absent_from_logs) = absent_messages(end);
+fn check_sets_and_logs(end: &HistoryEnd<'_>) -> Finding {
+    let (element_count, absent_from_sets) = absent_elements(end);
+    let (message_count, absent_from_logs) = absent_messages(end);
 
-    let correct = end.correct().len();
+    let correct_count = end.correct().len();
     let has_too_many_faulty = end.has_too_many_faulty();
     let (lost, undecided): (Vec<_>, Vec<_>) = absent_from_sets.into_iter().chain(absent_from_logs).partition(|write| {
-        let is_absent_everywhere = *end.close == Close::Drained && correct > 0 && write.reads.len() == correct;
+        let is_absent_everywhere =
+            *end.close == RunEnd::Drained && correct_count > 0 && write.reads.len() == correct_count;
         !has_too_many_faulty && (is_absent_everywhere || write.is_long_gone(end))
     });
 
     let why = match end.close {
         _ if has_too_many_faulty => "more nodes are down than the model allows",
-        Close::Drained => "not every node answered",
-        Close::Late { .. } => "the host was busy",
-        Close::CutShort => "the history is cut short",
+        RunEnd::Drained => "not every node answered",
+        RunEnd::Late { .. } => "the host was busy",
+        RunEnd::CutShort => "the history is cut short",
     };
     let unknown = undecided.first().map(|write| format!("no final read returns {}, but {why}", write.name));
-    Finding::of_safety(tally(&lost, end), elements + messages - undecided.len() as u64).unknown_if_held(unknown)
+    Finding::of_safety(tally_losses(&lost, end), element_count + message_count - undecided.len() as u64)
+        .unknown_if_held(unknown)
 }
 
 /// The number of acknowledged writes, and those that are absent.
-fn absent(object: Object, end: &Ending<'_>) -> (u64, Vec<AbsentWrite>) {
+fn absent(object: Object, end: &HistoryEnd<'_>) -> (u64, Vec<AbsentWrite>) {
     match object {
         Object::Set => absent_elements(end),
         Object::Log => absent_messages(end),
@@ -140,32 +144,31 @@ fn absent(object: Object, end: &Ending<'_>) -> (u64, Vec<AbsentWrite>) {
 }
 
 /// The number of acknowledged elements of the set, and those that no correct node's final read returns.
-fn absent_elements(end: &Ending<'_>) -> (u64, Vec<AbsentWrite>) {
+fn absent_elements(end: &HistoryEnd<'_>) -> (u64, Vec<AbsentWrite>) {
     let reads = &end.ledger.reads;
     let correct = end.correct();
 
     // A node's last answered read is not final if a later read of that node got no reply.
-    let finals = correct.iter().filter_map(|node| reads.last.get(node)).filter(|read| !read.is_overtaken);
-    let finals: Vec<_> = finals.map(|read| (read, read.found.elements())).collect();
+    let final_reads = correct.iter().filter_map(|node| reads.last.get(node)).filter(|read| !read.is_overtaken);
+    let final_reads: Vec<_> = final_reads.map(|read| (read, read.found.elements())).collect();
 
     let mut count = 0;
     let mut absent = Vec::new();
     for (id, element) in reads.elements.iter().filter(|(_, element)| element.acknowledged <= end.last.index) {
         count += 1;
-        if finals.iter().any(|(_, elements)| elements.contains(id.at())) {
+        if final_reads.iter().any(|(_, elements)| elements.contains(id.at())) {
             continue;
         }
 
-        let later = finals.iter().filter(|(read, _)| read.asked > element.acknowledged).map(|(read, _)| FinalRead {
-            node: read.answer.node,
-            line: read.answer.at.index,
-            asked_ns: read.asked_ns,
-        });
+        let later = final_reads
+            .iter()
+            .filter(|(read, _)| read.asked > element.acknowledged)
+            .map(|(read, _)| FinalRead { node: read.answer.node, line: read.answer.at.index, asked_ns: read.asked_ns });
         absent.push(AbsentWrite {
             name: reads.elements.name(id),
             acknowledged: element.acknowledged,
             acknowledged_by: element.node,
-            seen_ns: reads.elements.latest_reads(id).present_ns,
+            last_read_ns: reads.elements.latest_reads(id).present_ns,
             reads: later.collect(),
         });
     }
@@ -173,7 +176,7 @@ fn absent_elements(end: &Ending<'_>) -> (u64, Vec<AbsentWrite>) {
 }
 
 /// The number of acknowledged messages of all logs, and those that no correct node's final poll returns.
-fn absent_messages(end: &Ending<'_>) -> (u64, Vec<AbsentWrite>) {
+fn absent_messages(end: &HistoryEnd<'_>) -> (u64, Vec<AbsentWrite>) {
     let topics = &end.ledger.topics;
     let correct = end.correct();
 
@@ -184,7 +187,7 @@ fn absent_messages(end: &Ending<'_>) -> (u64, Vec<AbsentWrite>) {
             let Some((acknowledged, acknowledged_by, offset)) = message.acknowledged else { continue };
             count += 1;
             let polls = correct.iter().filter_map(|node| last_poll(topic, *node, offset));
-            if polls.clone().any(|poll| returns(poll, *id)) {
+            if polls.clone().any(|poll| poll_returns(poll, *id)) {
                 continue;
             }
 
@@ -195,7 +198,7 @@ fn absent_messages(end: &Ending<'_>) -> (u64, Vec<AbsentWrite>) {
                 name,
                 acknowledged,
                 acknowledged_by,
-                seen_ns: message.polled_ns,
+                last_read_ns: message.polled_ns,
                 reads: reads.collect(),
             });
         }
@@ -210,37 +213,37 @@ fn last_poll(topic: &TopicHistory, node: Node, offset: i64) -> Option<&FinalPoll
     })
 }
 
-fn returns(poll: &FinalPoll, message: Id) -> bool {
+fn poll_returns(poll: &FinalPoll, message: Id) -> bool {
     poll.messages.binary_search(&message).is_ok()
 }
 
-fn tally(lost: &[AbsentWrite], end: &Ending<'_>) -> Tally<Proof> {
+fn tally_losses(lost: &[AbsentWrite], end: &HistoryEnd<'_>) -> Tally<Proof> {
     let mut tally = Tally::new();
     for write in lost {
-        tally.add(Some(write.acknowledged_by), Rank::First, write.acknowledged, || write.proof(end));
+        tally.add(Some(write.acknowledged_by), ViolationKind::Independent, write.acknowledged, || write.proof(end));
     }
     tally
 }
 
 impl AbsentWrite {
     /// Whether a client once read this write, and it has since been absent for longer than any delay explains.
-    fn is_long_gone(&self, end: &Ending<'_>) -> bool {
+    fn is_long_gone(&self, end: &HistoryEnd<'_>) -> bool {
         let late_us = match end.close {
-            Close::Drained => 0,
-            Close::Late { late_us } => *late_us,
-            Close::CutShort => return false,
+            RunEnd::Drained => 0,
+            RunEnd::Late { late_us } => *late_us,
+            RunEnd::CutShort => return false,
         };
         let allowed_us = end.settle_us.unwrap_or(SETTLE_US).saturating_add(late_us).saturating_mul(LONG_GONE_FACTOR);
 
         // The absence counts from the heal or the last read of the write, whichever is later, to the first final read.
-        let Some(seen_ns) = self.seen_ns else { return false };
+        let Some(last_read_ns) = self.last_read_ns else { return false };
         let Some(healed) = end.ledger.service.healed else { return false };
         let Some(until_ns) = self.reads.iter().map(|read| read.asked_ns).min() else { return false };
-        until_ns.saturating_sub(seen_ns.max(healed.time)) / 1_000 > allowed_us
+        until_ns.saturating_sub(last_read_ns.max(healed.time)) / 1_000 > allowed_us
     }
 
     /// Explains the loss with the acknowledgement and the final reads that lack the write.
-    fn proof(&self, end: &Ending<'_>) -> Proof {
+    fn proof(&self, end: &HistoryEnd<'_>) -> Proof {
         let name = &self.name;
         let acknowledged_by = end.name(self.acknowledged_by);
 

@@ -15,15 +15,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::fault_free_periods::{FaultFreePeriod, fault_free_periods, unwritten_claims};
+use super::fault_free_periods::{FaultFreePeriod, fault_free_periods, unflushed_claims_doubt};
 use super::final_leader::{ROLE_IN_MISSING_LINES, UNFLUSHED_LOG, shows_final_leaders};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
 use crate::proof::{CitedOp, Proof};
-use crate::property::{Ending, Finding, NodeReport, Property, ReportContent, listed};
+use crate::property::{Finding, HistoryEnd, NodeReport, Property, ReportContent, listed};
 use crate::steps::Subject;
-use crate::tally::{Rank, Tally};
+use crate::tally::{Tally, ViolationKind};
 
 /// The name of the property.
 const NAME: &str = "eventual-leadership";
@@ -32,17 +32,17 @@ const NAME: &str = "eventual-leadership";
 #[derive(Default)]
 struct EventualLeadership {
     /// The last `Leads` claim, for the witness.
-    claim: Option<TermReport>,
+    last_claim: Option<TermReport>,
     /// The highest term that any node entered.
-    term: Option<TermReport>,
+    highest_term: Option<TermReport>,
     /// The nodes whose current incarnation has claimed to lead a group, or a term that it did not name.
     claimants: BTreeSet<(Node, Option<String>)>,
     /// Whether a node stepped down after the final SIGTERM, which may have been its reason.
-    has_resigned: bool,
+    stepped_down_after_sigterm: bool,
     /// The nodes that led when they got the final SIGTERM.
-    led_until_stop: BTreeSet<Node>,
+    leaders_at_sigterm: BTreeSet<Node>,
     /// By node: the latest line in which it ceased to lead.
-    resignations: BTreeMap<Node, u64>,
+    step_down_lines: BTreeMap<Node, u64>,
     /// By node: the line of its latest claim.
     claim_lines: BTreeMap<Node, u64>,
     /// The roles whose nodes have claimed to lead.
@@ -74,6 +74,7 @@ impl Property for EventualLeadership {
         let follows_itself =
             matches!(report.what, ReportContent::Follows(_, leader) if leader == ledger.members.first(node));
 
+        // A node ceases to lead if it steps down, follows a leader, or enters a later term than the one it led.
         let may_end_claim = match report.what {
             ReportContent::StepsDown(_) | ReportContent::Follows(..) => true,
             ReportContent::Term(term) => ledger.replicas.get(node).leads.is_some_and(|led| led < term),
@@ -82,22 +83,24 @@ impl Property for EventualLeadership {
 
         // This must come first, while a node that steps down is still among the claimants.
         if may_end_claim && self.leads(ledger, node) {
-            self.resignations.insert(node, at.index);
+            self.step_down_lines.insert(node, at.index);
         }
+
+        // A leader that steps down after the final SIGTERM still counts as having led until the end.
         if let Some(sigterm_line) = ledger.logs.stopped
             && may_end_claim
             && self.leads(ledger, node)
         {
-            self.has_resigned |= !follows_itself;
+            self.stepped_down_after_sigterm |= !follows_itself;
             if self.claim_lines.get(&node).is_some_and(|line| *line < sigterm_line) {
-                self.led_until_stop.insert(node);
+                self.leaders_at_sigterm.insert(node);
             }
         }
 
         match report.what {
-            ReportContent::Leads(term) => self.claim = Some(TermReport { term, node, at }),
-            ReportContent::Term(term) if self.term.is_none_or(|highest| highest.term < term) => {
-                self.term = Some(TermReport { term, node, at });
+            ReportContent::Leads(term) => self.last_claim = Some(TermReport { term, node, at }),
+            ReportContent::Term(term) if self.highest_term.is_none_or(|highest| highest.term < term) => {
+                self.highest_term = Some(TermReport { term, node, at });
             }
             ReportContent::Claims { .. } => {
                 self.claimants.insert((node, report.group.clone()));
@@ -112,7 +115,7 @@ impl Property for EventualLeadership {
         }
     }
 
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let mut tally = Tally::new();
         if !end.promises.contains_key(NAME) && !shows_final_leaders(end.ledger) {
             let unknown = Some("this system does not promise to elect leaders".to_owned());
@@ -132,9 +135,9 @@ impl Property for EventualLeadership {
 
         // `finding_of_liveness` makes violations inconclusive if the host was busy or the history is cut short.
         let finding = end.finding_of_liveness(tally, correct.len() as u64);
-        let finding = finding.unproven_if_held(self.buffered_leader(&correct, end));
-        let finding = self.add_doubts(finding, &correct, end.ledger);
-        if finding.tally.count(|_| true) == 0 { self.check_fault_free_periods(finding, end) } else { finding }
+        let finding = finding.unproven_if_held(self.buffered_leader_doubt(&correct, end));
+        let finding = self.doubt_incomplete_logs(finding, &correct, end.ledger);
+        if finding.tally.total() == 0 { self.check_fault_free_periods(finding, end) } else { finding }
     }
 }
 
@@ -146,41 +149,43 @@ impl EventualLeadership {
     }
 
     /// Whether a node was still leading when the demand began, or led later. The run may then end between two leaders.
-    fn led_in_demand(&self, ledger: &Ledger, node: Node) -> bool {
+    fn led_during_demand(&self, ledger: &Ledger, node: Node) -> bool {
         let demand = ledger.logs.monitor.as_ref().and_then(|monitor| monitor.demand);
-        let (Some(demand), Some(&line)) = (demand, self.resignations.get(&node)) else { return false };
+        let (Some(demand), Some(&line)) = (demand, self.step_down_lines.get(&node)) else { return false };
         demand.began.index < line && (ledger.is_buffered(node) || ledger.logs.stopped.is_none_or(|stop| line < stop))
     }
 
     /// Why the correct nodes may have had a leader in the end, although their buffered logs don't show one in time.
-    fn buffered_leader(&self, correct: &[Node], end: &Ending<'_>) -> Option<String> {
+    fn buffered_leader_doubt(&self, correct: &[Node], end: &HistoryEnd<'_>) -> Option<String> {
         let ledger = end.ledger;
-        // A demand waits for lines that may still come.
+        // A demand that never ended has waited for any buffered lines, so buffering is no excuse.
         if ledger.logs.monitor.as_ref()?.demand.is_some_and(|demand| demand.ended.is_none()) {
             return None;
         }
-        if let Some(why) = unwritten_claims(correct, end.last.index, end) {
+        if let Some(why) = unflushed_claims_doubt(correct, end.last.index, end) {
             return Some(why);
         }
 
         // A line that was buffered may be much older than its position in the history.
-        let node = correct.iter().find(|node| ledger.is_buffered(**node) && self.led_in_demand(ledger, **node))?;
+        let node = correct.iter().find(|node| ledger.is_buffered(**node) && self.led_during_demand(ledger, **node))?;
         let has_leader = correct.iter().any(|node| self.leads(ledger, *node));
         (!has_leader).then(|| format!("{} buffers its log, so nothing shows when it ceased to lead", end.name(*node)))
     }
 
     /// Adds a violation if there are candidates and none of them led in the end.
-    fn require_leader(&self, candidates: &[Node], tally: &mut Tally<Proof>, end: &Ending<'_>) {
+    fn require_leader(&self, candidates: &[Node], tally: &mut Tally<Proof>, end: &HistoryEnd<'_>) {
         let has_leader = candidates.iter().any(|node| {
-            self.leads(end.ledger, *node) || self.led_until_stop.contains(node) || self.led_in_demand(end.ledger, *node)
+            self.leads(end.ledger, *node)
+                || self.leaders_at_sigterm.contains(node)
+                || self.led_during_demand(end.ledger, *node)
         });
-        if !candidates.is_empty() && !has_leader && self.buffered_leader(candidates, end).is_none() {
-            tally.add(None, Rank::First, end.last.index, || leaderless_proof(self, candidates, end));
+        if !candidates.is_empty() && !has_leader && self.buffered_leader_doubt(candidates, end).is_none() {
+            tally.add(None, ViolationKind::Independent, end.last.index, || leaderless_proof(self, candidates, end));
         }
     }
 
     /// Checks the first fault-free period in which a role had no leader once it had settled, if there is one.
-    fn check_fault_free_periods(&self, mut finding: Finding, end: &Ending<'_>) -> Finding {
+    fn check_fault_free_periods(&self, mut finding: Finding, end: &HistoryEnd<'_>) -> Finding {
         let ledger = end.ledger;
         for period in fault_free_periods(ledger) {
             for role in &self.electing_roles {
@@ -190,8 +195,10 @@ impl EventualLeadership {
                     continue;
                 }
 
+                // This proves nothing if the period was short, a node was restarting, or a buffered log may hide the
+                // leader.
                 let proof = leaderless_period_proof(&nodes, &period, end);
-                if !period.is_long
+                if !period.lasted_twice_settle
                     || ledger.tenures.has_restart_at(period.times.start)
                     || nodes.iter().any(|node| ledger.is_buffered(*node))
                 {
@@ -200,7 +207,7 @@ impl EventualLeadership {
                     finding = finding.unknown_if_held(Some(format!("{}, but {why}", proof.sentence)));
                 } else {
                     let mut tally = Tally::new();
-                    tally.add(None, Rank::First, period.last_line.index, || proof);
+                    tally.add(None, ViolationKind::Independent, period.last_line.index, || proof);
                     return end.finding_of_liveness(tally, nodes.len() as u64);
                 }
             }
@@ -209,17 +216,17 @@ impl EventualLeadership {
     }
 
     /// Makes a violation inconclusive if the logs may not show the last leader.
-    fn add_doubts(&self, mut finding: Finding, correct: &[Node], ledger: &Ledger) -> Finding {
+    fn doubt_incomplete_logs(&self, mut finding: Finding, correct: &[Node], ledger: &Ledger) -> Finding {
         // Missing lines may hide that a node began or ceased to lead. Unless another node leads, even an OK is unknown.
-        let (hidden, shown): (Vec<Node>, Vec<Node>) =
+        let (with_missing_lines, with_full_logs): (Vec<Node>, Vec<Node>) =
             correct.iter().partition(|node| ledger.logs.gaps.hides_role(**node));
-        if !hidden.is_empty() && !shown.iter().any(|node| self.leads(ledger, *node)) {
+        if !with_missing_lines.is_empty() && !with_full_logs.iter().any(|node| self.leads(ledger, *node)) {
             finding = finding
                 .unknown_if_held(Some(ROLE_IN_MISSING_LINES.to_owned()))
                 .unknown_if_violated(Some(ROLE_IN_MISSING_LINES));
         }
 
-        if self.has_resigned {
+        if self.stepped_down_after_sigterm {
             return finding.unknown_if_violated(Some("the last leader may have stepped down because it was stopped"));
         }
         let is_unflushed = correct.iter().any(|node| ledger.logs.get(*node).is_some_and(|log| log.is_unflushed));
@@ -236,15 +243,15 @@ fn is_leaderless(nodes: &[Node], period: &FaultFreePeriod, ledger: &Ledger) -> b
 }
 
 /// Explains that none of the `correct` nodes leads.
-fn leaderless_proof(checker: &EventualLeadership, correct: &[Node], end: &Ending<'_>) -> Proof {
+fn leaderless_proof(checker: &EventualLeadership, correct: &[Node], end: &HistoryEnd<'_>) -> Proof {
     let names = listed(correct.iter().map(|node| end.name(*node).to_owned()).collect());
     let are = if correct.len() == 1 { "is" } else { "are" };
 
     // Show the last leader, and the last election if it came later.
     let last_leader =
-        checker.claim.map(|claim| claim.cited_op("leads", "the last leader, but it no longer leads", end));
-    let later = checker.term.filter(|term| checker.claim.is_none_or(|claim| claim.term < term.term));
-    let last_election = later.map(|term| term.cited_op("is in", "the last election, which nobody won", end));
+        checker.last_claim.map(|claim| claim.cited_op("leads", "the last leader, but it no longer leads", end));
+    let later_term = checker.highest_term.filter(|term| checker.last_claim.is_none_or(|claim| claim.term < term.term));
+    let last_election = later_term.map(|term| term.cited_op("is in", "the last election, which nobody won", end));
 
     let role = end.ledger.members.roles.get(end.ledger.members.role(correct[0])).and_then(|role| role.name.as_ref());
     let sentence = match role {
@@ -257,10 +264,10 @@ fn leaderless_proof(checker: &EventualLeadership, correct: &[Node], end: &Ending
         _ => format!("no node leads any more, though {names} {are} up"),
     };
 
-    let last = end.cite_end("no node that is up leads".to_owned()).about(end.listed_nodes(correct.iter().copied()));
+    let end_op = end.cite_end("no node that is up leads".to_owned()).about(end.listed_nodes(correct.iter().copied()));
     Proof {
         sentence,
-        cited_ops: last_leader.into_iter().chain(last_election).chain([last]).collect(),
+        cited_ops: last_leader.into_iter().chain(last_election).chain([end_op]).collect(),
         nodes: correct.to_vec(),
         messages: Vec::new(),
         shape: "leaderless",
@@ -269,7 +276,7 @@ fn leaderless_proof(checker: &EventualLeadership, correct: &[Node], end: &Ending
 }
 
 /// Explains that none of these nodes led in a fault-free period.
-fn leaderless_period_proof(nodes: &[Node], period: &FaultFreePeriod, end: &Ending<'_>) -> Proof {
+fn leaderless_period_proof(nodes: &[Node], period: &FaultFreePeriod, end: &HistoryEnd<'_>) -> Proof {
     let names = listed(nodes.iter().map(|node| end.name(*node).to_owned()).collect());
     let what = "ends a stretch without faults".to_owned();
     Proof {
@@ -284,7 +291,7 @@ fn leaderless_period_proof(nodes: &[Node], period: &FaultFreePeriod, end: &Endin
 
 impl TermReport {
     /// This report as an op of a witness.
-    fn cited_op(self, verb: &str, fact: &str, end: &Ending<'_>) -> CitedOp {
+    fn cited_op(self, verb: &str, fact: &str, end: &HistoryEnd<'_>) -> CitedOp {
         CitedOp::known(self.at, end.name(self.node), format!("{verb} term {}", self.term), fact)
             .about([Subject::Term(self.term)])
     }

@@ -5,22 +5,23 @@ use std::ops::Range;
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
-use crate::property::Ending;
+use crate::property::HistoryEnd;
 use crate::text::seconds;
 
-/// A period without faults. `times` is the part of it in which the system has promised to work, after the time to
-/// settle.
+/// A period without faults.
 pub(super) struct FaultFreePeriod {
+    /// The part of the period in which the system has promised to work, in ns. It begins after the time to settle.
     pub times: Range<u64>,
+    /// The line of the history that ends the period.
     pub last_line: Moment,
-    /// Whether the period lasted for another `settle`, so that what is still missing is a violation.
-    pub is_long: bool,
+    /// Whether the period lasted at least twice the time to settle. Only then is a missing leader a violation.
+    pub lasted_twice_settle: bool,
     /// A phrase for a witness: `in 8.0 s without faults`.
     pub description: String,
 }
 
-/// Why the logs don't show who led after this line, if one of these nodes can lead and has lost buffered lines since.
-pub(super) fn unwritten_claims(nodes: &[Node], line: u64, end: &Ending<'_>) -> Option<String> {
+/// A reason to doubt who led after `line`: one of these nodes can lead, buffers its log, and may have lost lines since.
+pub(super) fn unflushed_claims_doubt(nodes: &[Node], line: u64, end: &HistoryEnd<'_>) -> Option<String> {
     let ledger = end.ledger;
     let node = nodes.iter().copied().find(|&node| {
         ledger.is_buffered(node) && ledger.logs.declares_at("leader", node) && ledger.may_lack_lines_after(node, line)
@@ -41,7 +42,7 @@ pub(super) fn fault_free_periods(ledger: &Ledger) -> Vec<FaultFreePeriod> {
         periods.push(FaultFreePeriod {
             times: settled_ns..last_line.time,
             last_line,
-            is_long: settled_ns.saturating_add(monitor.settle_ns) <= last_line.time,
+            lasted_twice_settle: settled_ns.saturating_add(monitor.settle_ns) <= last_line.time,
             description: format!("in {} without faults", seconds(last_line.time.saturating_sub(from_ns))),
         });
     }
@@ -50,10 +51,10 @@ pub(super) fn fault_free_periods(ledger: &Ledger) -> Vec<FaultFreePeriod> {
 
 impl FaultFreePeriod {
     /// Why the logs of these nodes don't prove who led in this period, if they don't.
-    pub fn doubt(&self, nodes: &[Node], end: &Ending<'_>) -> Option<&'static str> {
+    pub fn doubt(&self, nodes: &[Node], end: &HistoryEnd<'_>) -> Option<&'static str> {
         let ledger = end.ledger;
-        let mut late = ledger.service.late.iter();
-        if late.any(|&(from_ns, to_ns)| from_ns < self.times.end && self.times.start < to_ns) {
+        let mut busy_host_periods = ledger.service.late.iter();
+        if busy_host_periods.any(|&(from_ns, to_ns)| from_ns < self.times.end && self.times.start < to_ns) {
             Some("the host was busy")
         } else if nodes.iter().any(|node| ledger.may_lack_lines_after(*node, self.last_line.index)) {
             Some("a log may lack lines (if they are written at once, set `flushed = true`)")

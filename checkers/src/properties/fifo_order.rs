@@ -17,7 +17,8 @@
 //! - In crash mode `stop` a restarted node misses earlier messages, so its later incarnations are checked by the weak
 //!   form. The broadcasts of each incarnation of a sender form an order of their own.
 //! - The unacknowledged broadcasts just before a crash may never have left the sender, so messages after the crash
-//!   don't require them. Each such unsent tail ([`Stream::unsent_tail`]) ends an epoch of the stream ([`Stream::epoch`]).
+//!   don't require them. Each such unsent tail ([`Stream::unsent_tail`]) ends an epoch of the stream
+//!   ([`Stream::epoch`]).
 //! - A message that may be among a node's lost lines counts as delivered.
 //! - A log may also have holes, where lines are missing for other reasons. The strict form then applies only within
 //!   each segment between two holes.
@@ -41,8 +42,8 @@ use crate::ledger::{Ledger, StreamPosition};
 use crate::messaging::Gaps;
 use crate::op::Node;
 use crate::options::FifoGaps;
-use crate::property::{Delivery, Ending, Finding, Property};
-use crate::tally::{Rank as ViolationKind, Tally};
+use crate::property::{Delivery, Finding, HistoryEnd, Property};
+use crate::tally::{Tally, ViolationKind};
 use unplaced::Overtakers;
 use witness::Inversion;
 
@@ -54,6 +55,7 @@ struct FifoOrder {
     cursors: PerStream<Cursor>,
     /// For the weak form: each node's furthest delivery from each stream.
     watermarks: PerStream<Watermark>,
+    /// The deliveries of failed or retried sends that came ahead of an earlier message.
     overtakers: Overtakers,
     /// The violations so far: all are counted, and the first few are kept.
     tally: Tally<Inversion>,
@@ -63,11 +65,12 @@ struct FifoOrder {
     plausibly_lost: u64,
     /// How many skipped messages may be among lost lines, but only in an unlikely way, such as a broker that
     /// redelivered just some of the lost ones. They make the result unknown.
-    implausible: u64,
+    implausibly_lost: u64,
     /// For the strict form: the segment of the node's log that has its latest delivery.
     segments: PerStream<u64>,
-    /// How often a predecessor is missing whose delivery may be in a hole. That makes the result unknown.
-    skips_at_holes: u64,
+    /// How often a predecessor is missing whose delivery may be in a hole of the node's log. That makes the result
+    /// unknown.
+    skips_at_missing_lines: u64,
     /// The ranks that a node has newly skipped at each gap, with that node and the sender.
     skipped: Vec<(Node, Node, Range<u32>)>,
 }
@@ -82,9 +85,9 @@ pub fn fifo_order(gaps: FifoGaps) -> Box<dyn Property> {
         tally: Tally::new(),
         exercised: 0,
         plausibly_lost: 0,
-        implausible: 0,
+        implausibly_lost: 0,
         segments: PerStream::default(),
-        skips_at_holes: 0,
+        skips_at_missing_lines: 0,
         skipped: Vec::new(),
     })
 }
@@ -92,30 +95,31 @@ pub fn fifo_order(gaps: FifoGaps) -> Box<dyn Property> {
 /// One value per node, incarnation of a sender and [epoch](crate::ledger::streams::Stream::epoch).
 #[derive(Default)]
 struct PerStream<C> {
-    /// By node, then by sender, for the first incarnation of each sender.
-    first: Vec<Vec<C>>,
-    /// By node, then by sender, incarnation and epoch, for the later ones.
-    later: BTreeMap<Node, BTreeMap<(Node, u8, usize), C>>,
+    /// By node, then by sender: the value for the sender's first incarnation and epoch. Most runs need no other, so
+    /// this is a plain table.
+    first_epochs: Vec<Vec<C>>,
+    /// By node, then by sender, incarnation and epoch: all other values.
+    later_epochs: BTreeMap<Node, BTreeMap<(Node, u8, usize), C>>,
 }
 
 /// The deliveries of one node from one incarnation of a sender.
 #[derive(Clone, Copy, Default)]
 struct Cursor {
-    /// All messages of lower ranks have been delivered.
+    /// The first rank that the node may lack. It has delivered all lower ones.
     next: u32,
-    /// A delivery has required all messages of lower ranks.
+    /// The highest number of predecessors that any delivery so far has required.
     required: u32,
 }
 
 /// The furthest delivery of one node in one stream. Any message that should precede it is late from then on.
 #[derive(Clone, Copy, Default)]
 struct Watermark {
-    /// The delivery required all messages of lower ranks.
+    /// The number of predecessors that the delivery required.
     required: u32,
     /// The delivered message and its line in the history.
     set_by: Option<(Id, Moment)>,
     /// Whether a violation already names the delivery.
-    blamed: bool,
+    is_blamed: bool,
 }
 
 impl Property for FifoOrder {
@@ -131,7 +135,7 @@ impl Property for FifoOrder {
         }
         let Some(position) = delivery.position else { return self.overtakers.record(ledger, delivery) };
         if let Some(inversion) = self.overtakers.inversion(delivery) {
-            self.tally.add(Some(position.sender), ViolationKind::First, delivery.at.index, || inversion);
+            self.tally.add(Some(position.sender), ViolationKind::Independent, delivery.at.index, || inversion);
         }
 
         // A delivery is `contested` if a fault gave its message a chance to overtake another. The weak form can only
@@ -148,7 +152,7 @@ impl Property for FifoOrder {
         if is_weak {
             self.check_weak(ledger, delivery, position);
         } else if delivery.follows_kill && segment_of(ledger, delivery) > 0 {
-            self.check_after_kill_and_hole(ledger, delivery, position);
+            self.check_after_kill_and_missing_lines(ledger, delivery, position);
         } else if delivery.is_partial {
             self.check_within_segment(ledger, delivery, position);
         } else {
@@ -161,17 +165,17 @@ impl Property for FifoOrder {
         self.watermarks.forget(node);
     }
 
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let explained_note = (self.plausibly_lost > 0)
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
+        let lost_lines_note = (self.plausibly_lost > 0)
             .then(|| format!("gaps that the lost end of a log can explain: {}", self.plausibly_lost));
         let tally = self.tally.map(|inversion| inversion.into_proof(end));
-        // Each call gives the reason for an unknown result if its count is above 0.
-        let unknown = log_holes::unproven(self.skips_at_holes, "skipped deliveries")
-            .or(end.ledger.logs.implausible(self.implausible));
+        // The result is unknown if missing or lost log lines excused a skip that they may not explain.
+        let unknown = log_holes::unproven(self.skips_at_missing_lines, "skipped deliveries")
+            .or(end.ledger.logs.implausible(self.implausibly_lost));
 
         let finding =
             Finding { gaps: count_gaps(&self.skipped, end.ledger), ..Finding::of_safety(tally, self.exercised) };
-        finding.unknown_if_held(unknown).unproven_if_held(explained_note).with_notes([
+        finding.unknown_if_held(unknown).unproven_if_held(lost_lines_note).with_notes([
             unordered(end.ledger),
             end.ledger.logs.sends.unordered(),
             // A note on the deliveries that no order property compares.
@@ -246,23 +250,24 @@ impl FifoOrder {
             self.inherit_cursor(ledger, delivery.node, position, epoch);
         }
 
-        // Advance the cursor over the predecessors that the node has. It reaches `place.after` if none is missing.
+        // Advance the cursor over the predecessors that the node has. It reaches `position.after` if none is missing.
         let mut cursor = self.cursors.get_mut(delivery.node, position, epoch);
-        let required = cursor.required;
+        let previously_required = cursor.required;
         let mut next = cursor.next.max(position.first);
         if next < position.after {
             next = self.first_missing(ledger, delivery, stream, next..position.after);
             cursor = self.cursors.get_mut(delivery.node, position, epoch);
         }
-        *cursor = Cursor { next, required: required.max(position.after) };
+        *cursor = Cursor { next, required: previously_required.max(position.after) };
         if next == position.after && stream.reporting == Reporting::Reports {
-            // If the sender reports its broadcasts, `place.after` is the rank of this message, so pass that too.
+            // If the sender reports its broadcasts, `position.after` is the rank of this message, so pass that too.
             cursor.next += 1;
         }
 
         if next < position.after {
             // Only a message that no earlier delivery required makes this a new violation.
-            let newly_skipped = self.first_missing(ledger, delivery, stream, required.max(next)..position.after);
+            let newly_skipped =
+                self.first_missing(ledger, delivery, stream, previously_required.max(next)..position.after);
             if newly_skipped < position.after {
                 self.skipped.push((delivery.node, position.sender, newly_skipped..position.after));
             }
@@ -275,8 +280,8 @@ impl FifoOrder {
         }
 
         // A delivery further along the stream, or from a later epoch, may have skipped this very message.
-        if position.after < required || stream.unsent_tail(epoch).is_some() {
-            self.turn_gap_into_swap(delivery, position.sender);
+        if position.after < previously_required || stream.unsent_tail(epoch).is_some() {
+            self.record_late_delivery(delivery, position.sender);
         }
     }
 
@@ -288,10 +293,12 @@ impl FifoOrder {
         }
 
         let previous = *self.cursors.get_mut(node, position, epoch - 1);
-        let open =
+        let unsent_tail_ranks =
             ledger.stream(position.sender).unsent_tail(epoch - 1).expect("an open end closes each earlier epoch");
-        *self.cursors.get_mut(node, position, epoch) =
-            Cursor { next: previous.next.min(open.start), required: previous.required.min(open.start) };
+        *self.cursors.get_mut(node, position, epoch) = Cursor {
+            next: previous.next.min(unsent_tail_ranks.start),
+            required: previous.required.min(unsent_tail_ranks.start),
+        };
     }
 
     /// The first of `ranks` that the delivering node lacks, or `ranks.end` if it has them all. The unsent tails of
@@ -302,8 +309,8 @@ impl FifoOrder {
         let mut rank = stream.skip_unsent(ranks.start, epoch);
         while rank < ranks.end {
             let id = stream.at(rank);
-            let counts_as_delivered =
-                ledger.nodes.has(delivery.node, id) || (delivery.follows_kill && self.is_excused(ledger, delivery, id));
+            let counts_as_delivered = ledger.nodes.has(delivery.node, id)
+                || (delivery.follows_kill && self.excuse_if_in_lost_lines(ledger, delivery, id));
             if !counts_as_delivered {
                 break;
             }
@@ -314,13 +321,13 @@ impl FifoOrder {
 
     /// Whether the delivery of `id` may be among lines that a kill lost before `delivery`. If so, counts the excuse.
     #[cold]
-    fn is_excused(&mut self, ledger: &Ledger, delivery: &Delivery, id: Id) -> bool {
+    fn excuse_if_in_lost_lines(&mut self, ledger: &Ledger, delivery: &Delivery, id: Id) -> bool {
         match ledger.logs.lost.excuse(delivery.node, id).filter(|excuse| excuse.line < delivery.at.index) {
             Some(excuse) if excuse.is_plausible => self.plausibly_lost += 1,
             // The node logs the message later, perhaps as a redelivery. That is not counted here, because it already
             // makes every order property unknown.
             Some(excuse) if excuse.is_logged_later => {}
-            Some(_) => self.implausible += 1,
+            Some(_) => self.implausibly_lost += 1,
             None => return false,
         }
         true
@@ -328,12 +335,12 @@ impl FifoOrder {
 
     /// Checks a delivery that follows both a kill and a hole in the log. Either may hide a predecessor, so a missing
     /// one only makes the result unknown, and the weak form applies.
-    fn check_after_kill_and_hole(&mut self, ledger: &Ledger, delivery: &Delivery, position: StreamPosition) {
+    fn check_after_kill_and_missing_lines(&mut self, ledger: &Ledger, delivery: &Delivery, position: StreamPosition) {
         let stream = ledger.stream(position.sender);
         // Look only at the nearest predecessor that is not in an unsent tail.
         let predecessor = stream.nearest_predecessor(position.first..position.after);
         if predecessor.is_some_and(|rank| !ledger.nodes.has(delivery.node, stream.at(rank))) {
-            self.skips_at_holes += 1;
+            self.skips_at_missing_lines += 1;
         }
 
         self.check_weak(ledger, delivery, position);
@@ -350,7 +357,7 @@ impl FifoOrder {
             // The deliveries that seem to be skipped may be in the hole.
             let cursor = self.cursors.get_mut(delivery.node, position, epoch);
             if position.after > cursor.next.max(position.first) {
-                self.skips_at_holes += 1;
+                self.skips_at_missing_lines += 1;
             }
             cursor.next = cursor.next.max(position.after);
             self.check_weak(ledger, delivery, position);
@@ -361,24 +368,30 @@ impl FifoOrder {
         self.check_strict(ledger, delivery, position);
     }
 
-    /// Reports a delivery that skips earlier messages: `first` is the first of them, `newly_skipped` one that no
-    /// earlier delivery skipped.
+    /// Reports a delivery that skips earlier messages: `first_skipped` is the first of them, `newly_skipped` one that
+    /// no earlier delivery skipped.
     #[cold]
-    fn report_skip(&mut self, delivery: &Delivery, position: StreamPosition, newly_skipped: Option<Id>, first: Id) {
-        let kind = if newly_skipped.is_some() { ViolationKind::First } else { ViolationKind::Consequence };
+    fn report_skip(
+        &mut self,
+        delivery: &Delivery,
+        position: StreamPosition,
+        newly_skipped: Option<Id>,
+        first_skipped: Id,
+    ) {
+        let kind = if newly_skipped.is_some() { ViolationKind::Independent } else { ViolationKind::Consequence };
         self.tally.add(Some(position.sender), kind, delivery.at.index, || Inversion {
             node: delivery.node,
             early: delivery.id,
             early_at: delivery.at,
-            late: newly_skipped.unwrap_or(first),
+            late: newly_skipped.unwrap_or(first_skipped),
             late_at: None,
-            already_reported: newly_skipped.is_none().then_some(first),
+            already_reported: newly_skipped.is_none().then_some(first_skipped),
         });
     }
 
     /// If an earlier delivery skipped this message, that was a swap, not a gap.
     #[cold]
-    fn turn_gap_into_swap(&mut self, delivery: &Delivery, sender: Node) {
+    fn record_late_delivery(&mut self, delivery: &Delivery, sender: Node) {
         for kept in self.tally.kept_mut(sender) {
             if kept.node == delivery.node && kept.late == delivery.id && kept.late_at.is_none() {
                 kept.late_at = Some(delivery.at);
@@ -407,7 +420,7 @@ impl FifoOrder {
             self.watermarks.get_mut(delivery.node, position, ledger.stream(position.sender).epoch(position.after));
         if watermark.set_by.is_none() || position.after > watermark.required {
             *watermark =
-                Watermark { required: position.after, set_by: Some((delivery.id, delivery.at)), blamed: false };
+                Watermark { required: position.after, set_by: Some((delivery.id, delivery.at)), is_blamed: false };
         }
     }
 
@@ -417,7 +430,7 @@ impl FifoOrder {
         let mut epoch = stream.epoch(rank);
 
         // A message outside an unsent tail precedes later epochs too, so use the last epoch that has a watermark.
-        if stream.unsent_tail(epoch).is_some_and(|open| rank < open.start) {
+        if stream.unsent_tail(epoch).is_some_and(|unsent_tail_ranks| rank < unsent_tail_ranks.start) {
             let mut later = epoch..=stream.epoch(stream.len());
             epoch = later
                 .rfind(|later| self.watermarks.get_mut(delivery.node, position, *later).set_by.is_some())
@@ -432,15 +445,15 @@ impl FifoOrder {
         }
 
         // A message that overtakes several others is one violation; the rest are its consequences.
-        let blamed = std::mem::replace(&mut watermark.blamed, true);
-        let kind = if blamed { ViolationKind::Consequence } else { ViolationKind::First };
+        let is_blamed = std::mem::replace(&mut watermark.is_blamed, true);
+        let kind = if is_blamed { ViolationKind::Consequence } else { ViolationKind::Independent };
         self.tally.add(Some(position.sender), kind, delivery.at.index, || Inversion {
             node: delivery.node,
             early,
             early_at,
             late: delivery.id,
             late_at: Some(delivery.at),
-            already_reported: blamed.then_some(early),
+            already_reported: is_blamed.then_some(early),
         });
     }
 }
@@ -451,17 +464,17 @@ impl<C: Default> PerStream<C> {
     fn get_mut(&mut self, node: Node, position: StreamPosition, epoch: usize) -> &mut C {
         if position.incarnation > 0 || epoch > 0 {
             return self
-                .later
+                .later_epochs
                 .entry(node)
                 .or_default()
                 .entry((position.sender, position.incarnation, epoch))
                 .or_default();
         }
 
-        if node.at() >= self.first.len() {
-            self.first.resize_with(node.at() + 1, Vec::new);
+        if node.at() >= self.first_epochs.len() {
+            self.first_epochs.resize_with(node.at() + 1, Vec::new);
         }
-        let by_sender = &mut self.first[node.at()];
+        let by_sender = &mut self.first_epochs[node.at()];
         if position.sender.at() >= by_sender.len() {
             by_sender.resize_with(position.sender.at() + 1, C::default);
         }
@@ -470,8 +483,8 @@ impl<C: Default> PerStream<C> {
 
     /// Removes all values of this node.
     fn forget(&mut self, node: Node) {
-        self.later.remove(&node);
-        if let Some(by_sender) = self.first.get_mut(node.at()) {
+        self.later_epochs.remove(&node);
+        if let Some(by_sender) = self.first_epochs.get_mut(node.at()) {
             by_sender.clear();
         }
     }

@@ -10,16 +10,16 @@
 
 use std::collections::BTreeMap;
 
-use super::fault_free_periods::{FaultFreePeriod, fault_free_periods, unwritten_claims};
+use super::fault_free_periods::{FaultFreePeriod, fault_free_periods, unflushed_claims_doubt};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::tenures::Tenure;
 use crate::logs::Flushing;
 use crate::op::Node;
 use crate::proof::{CitedOp, Proof};
-use crate::property::{Ending, Finding, NodeReport, Property, ReportContent, listed};
+use crate::property::{Finding, HistoryEnd, NodeReport, Property, ReportContent, listed};
 use crate::steps::Subject;
-use crate::tally::{Rank, Tally};
+use crate::tally::{Tally, ViolationKind};
 use crate::text::shortened;
 
 const NAME: &str = "one-leader-in-the-end";
@@ -29,16 +29,18 @@ pub(super) const UNFLUSHED_LOG: &str = "a log may lack its last lines (if it can
 pub(super) const ROLE_IN_MISSING_LINES: &str =
     "the missing lines of a log may show that its node began or ceased to lead";
 
+/// Checks `one-leader-in-the-end`.
 #[derive(Default)]
 struct OneLeaderInTheEnd {
     /// The claims that had not ended before the final SIGTERM, by group and node.
     claims: BTreeMap<Option<String>, BTreeMap<Node, Claim>>,
-    /// How many distinct claims there were. Each after the first of its group tests the property.
+    /// How many distinct claims there were.
     elections: u64,
     /// Whether any claim was read before SIGTERM. If not, the logs are only written at exit, so SIGTERM is disregarded.
     has_claim_before_sigterm: bool,
 }
 
+/// A node's report that it leads.
 #[derive(Clone, Copy)]
 struct Claim {
     term: Option<u64>,
@@ -82,50 +84,52 @@ impl Property for OneLeaderInTheEnd {
         }
     }
 
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         if !end.promises.contains_key(NAME) && !shows_final_leaders(end.ledger) {
-            return Finding::of_safety(Tally::new(), 0);
+            return Finding::empty();
         }
 
         let ledger = end.ledger;
         let mut tally = Tally::new();
         let mut unknown = None;
+
+        // The first claim of each group has no rival, so it tests nothing.
         let exercised = self.elections.saturating_sub(self.claims.len() as u64);
         for (group, claims) in self.claims {
-            let standing = Vec::from_iter(claims.into_iter().filter(|(node, claim)| {
-                let is_correct = ledger.nodes.get(*node).down.is_none() && !ledger.faulty(*node);
-                // The line that ends a claim may have stayed in a buffer. The property is then not proven.
-                let may_have_ended = ledger.is_buffered(*node) && ledger.may_lack_lines_after(*node, end.last.index);
-                is_correct && claim.is_current(*node, ledger) && !claim.follows_demand(*node, ledger) && !may_have_ended
-            }));
-            let proven =
-                Vec::from_iter(standing.iter().copied().filter(|(node, claim)| doubt(*node, claim, end).is_none()));
-            let leaders_at_sigterm = standing.iter().filter(|(_, claim)| !claim.began_after_sigterm).count();
-            let leaders_at_exit = standing.iter().filter(|(_, claim)| !claim.ended_after_sigterm).count();
+            let standing_claims = Vec::from_iter(claims.into_iter().filter(|(node, claim)| claim.stands(*node, end)));
+            let certain_claims = Vec::from_iter(
+                standing_claims.iter().copied().filter(|(node, claim)| claim_doubt(*node, claim, end).is_none()),
+            );
+            let leaders_at_sigterm = standing_claims.iter().filter(|(_, claim)| !claim.began_after_sigterm).count();
+            let leaders_at_exit = standing_claims.iter().filter(|(_, claim)| !claim.ended_after_sigterm).count();
 
             // Two certain leaders are a violation. Two at once, of which one is in doubt, make the result unknown.
-            if proven.len() > 1 {
-                tally.add(None, Rank::First, end.last.index, || split_brain_proof(group.as_deref(), &proven, end));
+            if certain_claims.len() > 1 {
+                tally.add(None, ViolationKind::Independent, end.last.index, || {
+                    split_brain_proof(group.as_deref(), &certain_claims, end)
+                });
             } else if leaders_at_sigterm > 1 || leaders_at_exit > 1 {
-                let why = standing.iter().find_map(|(node, claim)| doubt(*node, claim, end));
-                unknown = why
-                    .map(|why| format!("{}, but {why}", split_brain_proof(group.as_deref(), &standing, end).sentence));
+                let why = standing_claims.iter().find_map(|(node, claim)| claim_doubt(*node, claim, end));
+                unknown = why.map(|why| {
+                    format!("{}, but {why}", split_brain_proof(group.as_deref(), &standing_claims, end).sentence)
+                });
             }
         }
 
+        // The end of a long fault-free period must have one leader too.
         for period in fault_free_periods(ledger) {
-            let Some(pair) = overlap(&period, ledger) else { continue };
+            let Some(pair) = lasting_overlap(&period, ledger) else { continue };
             let proof = overlap_proof(pair, &period, end);
             match period.doubt(&pair.map(|tenure| tenure.node), end) {
                 Some(why) => unknown = unknown.or(Some(format!("{}, but {why}", proof.sentence))),
-                None => tally.add(None, Rank::First, period.last_line.index, || proof),
+                None => tally.add(None, ViolationKind::Independent, period.last_line.index, || proof),
             }
         }
 
         // Missing lines may hide a further leader.
-        let is_hidden = end.correct().into_iter().any(|node| ledger.logs.gaps.hides_role(node));
-        let unknown = unknown.or(is_hidden.then(|| ROLE_IN_MISSING_LINES.to_owned()));
-        end.finding_of_liveness(tally, exercised).unknown_if_held(unknown).unproven_if_held(unwritten_claims(
+        let may_hide_leader = end.correct().into_iter().any(|node| ledger.logs.gaps.hides_role(node));
+        let unknown = unknown.or(may_hide_leader.then(|| ROLE_IN_MISSING_LINES.to_owned()));
+        end.finding_of_liveness(tally, exercised).unknown_if_held(unknown).unproven_if_held(unflushed_claims_doubt(
             end.processes,
             end.last.index,
             end,
@@ -176,6 +180,15 @@ impl OneLeaderInTheEnd {
 }
 
 impl Claim {
+    /// Whether the claim counts in the end: its node is correct and running, and nothing can have ended it.
+    fn stands(&self, node: Node, end: &HistoryEnd<'_>) -> bool {
+        let ledger = end.ledger;
+        let is_correct = ledger.nodes.get(node).down.is_none() && !ledger.faulty(node);
+        // The line that ends a claim may have stayed in a buffer. The property is then not proven.
+        let may_have_ended = ledger.is_buffered(node) && ledger.may_lack_lines_after(node, end.last.index);
+        is_correct && self.is_current(node, ledger) && !self.began_after_demand(node, ledger) && !may_have_ended
+    }
+
     /// Whether the node has not restarted since this claim, and no kill has cut off its log.
     fn is_current(&self, node: Node, ledger: &Ledger) -> bool {
         let last_kill = ledger.logs.get(node).and_then(|log| log.last_cut);
@@ -183,20 +196,20 @@ impl Claim {
     }
 
     /// Whether the claim was made after the demand had ended, so that nobody waited for the old leader to step down.
-    fn follows_demand(&self, node: Node, ledger: &Ledger) -> bool {
+    fn began_after_demand(&self, node: Node, ledger: &Ledger) -> bool {
         let ended = ledger.logs.monitor.as_ref().and_then(|monitor| monitor.demand?.ended);
         !ledger.is_buffered(node) && ended.is_some_and(|ended| ended.index < self.at.index)
     }
 
     /// This claim as an op of a witness.
-    fn cited_op(&self, node: Node, end: &Ending<'_>) -> CitedOp {
+    fn cited_op(&self, node: Node, end: &HistoryEnd<'_>) -> CitedOp {
         let what = self.term.map_or("leads".to_owned(), |term| format!("leads term {term}"));
         CitedOp::known(self.at, end.name(node), what, "it never steps down").about(self.term.map(Subject::Term))
     }
 }
 
 /// Why a claim that still stands proves nothing; `None` if it is certain.
-fn doubt(node: Node, claim: &Claim, end: &Ending<'_>) -> Option<&'static str> {
+fn claim_doubt(node: Node, claim: &Claim, end: &HistoryEnd<'_>) -> Option<&'static str> {
     let logs = &end.ledger.logs;
 
     // The time to agree runs from the last heal or from the claim, whichever is later. The time of a line read after
@@ -228,8 +241,8 @@ pub(super) fn lacks_steps_down_pattern(node: Node, ledger: &Ledger) -> bool {
 }
 
 /// Two tenures in one group that both lasted for the last `settle` of a long fault-free period.
-fn overlap<'t>(period: &FaultFreePeriod, ledger: &'t Ledger) -> Option<[&'t Tenure; 2]> {
-    if !period.is_long {
+fn lasting_overlap<'t>(period: &FaultFreePeriod, ledger: &'t Ledger) -> Option<[&'t Tenure; 2]> {
+    if !period.lasted_twice_settle {
         return None;
     }
 
@@ -250,7 +263,7 @@ fn overlap<'t>(period: &FaultFreePeriod, ledger: &'t Ledger) -> Option<[&'t Tenu
 }
 
 /// Explains that two nodes led one group at the end of a fault-free period.
-fn overlap_proof(pair: [&Tenure; 2], period: &FaultFreePeriod, end: &Ending<'_>) -> Proof {
+fn overlap_proof(pair: [&Tenure; 2], period: &FaultFreePeriod, end: &HistoryEnd<'_>) -> Proof {
     let [first, second] = pair.map(|tenure| end.name(tenure.node));
     let group = pair[0].group.as_ref().map_or(String::new(), |group| format!(" of group {}", shortened(group)));
     let claims = pair
@@ -268,7 +281,7 @@ fn overlap_proof(pair: [&Tenure; 2], period: &FaultFreePeriod, end: &Ending<'_>)
 }
 
 /// Explains that several nodes lead one group. Shows at most three of their claims.
-fn split_brain_proof(group: Option<&str>, claims: &[(Node, Claim)], end: &Ending<'_>) -> Proof {
+fn split_brain_proof(group: Option<&str>, claims: &[(Node, Claim)], end: &HistoryEnd<'_>) -> Proof {
     let names = listed(claims.iter().map(|(node, _)| end.name(*node).to_owned()).collect());
     let group = group.map_or(String::new(), |group| format!(" group {}", shortened(group)));
     let cited_ops = claims.iter().take(3).map(|(node, claim)| claim.cited_op(*node, end));

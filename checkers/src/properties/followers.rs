@@ -12,8 +12,8 @@ use crate::ledger::faults::Moment;
 use crate::ledger::tenures::{Following, Tenure};
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding, Property};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Property};
+use crate::tally::ViolationKind;
 use crate::text::shortened;
 
 const NAME: &str = "all-follow-the-leader";
@@ -23,8 +23,10 @@ struct AllFollowTheLeader;
 
 /// Who leads and who follows in one group at the end of the run.
 #[derive(Default)]
-struct Election<'a> {
+struct Group<'a> {
+    /// The periods in which a node led, as far as they reach into the final lines.
     tenures: Vec<&'a Tenure>,
+    /// The periods in which a node followed a leader, as far as they reach into the final lines.
     followings: Vec<&'a Following>,
     /// The nodes that have ever led or followed in the group.
     participants: BTreeSet<Node>,
@@ -36,16 +38,16 @@ pub fn all_follow_the_leader() -> Box<dyn Property> {
 }
 
 impl Property for AllFollowTheLeader {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let mut finding = Finding::of_safety(Tally::new(), 0);
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
+        let mut finding = Finding::empty();
         if !end.promises.contains_key(NAME) {
             return finding;
         }
 
-        let lines = last_lines(end);
-        let elections = elections(*lines.start(), end);
-        for (group, election) in &elections {
-            let nodes = election.running_nodes(elections.len(), end);
+        let final_range = final_lines(end);
+        let groups = collect_groups(*final_range.start(), end);
+        for (group_name, group) in &groups {
+            let nodes = group.running_nodes(groups.len(), end);
             if let Some(node) = nodes.iter().find(|node| end.ledger.is_buffered(**node)) {
                 let why = format!("{} buffers its log, so nothing shows whom it follows in the end", end.name(*node));
                 finding = finding.unproven_if_held(Some(why));
@@ -53,63 +55,65 @@ impl Property for AllFollowTheLeader {
             }
 
             finding.exercised += nodes.len().saturating_sub(1) as u64;
-            if !election.candidate_lines(&lines).any(|line| election.agrees_at(line, &nodes, end)) {
-                finding = election.add_stragglers(*group, &nodes, &lines, finding, end);
+            if !group.candidate_lines(&final_range).any(|line| group.agrees_at(line, &nodes, end)) {
+                finding = group.report_stragglers(*group_name, &nodes, &final_range, finding, end);
             }
         }
 
+        // A node that can report its leader, but never took part in any group, has not been checked.
         let mut followers = end.processes.iter().filter(|node| end.ledger.logs.declares_at(FOLLOWS, **node));
-        let outsider = followers.find(|node| {
-            is_running(**node, end) && elections.values().all(|election| !election.participants.contains(node))
-        });
+        let outsider = followers
+            .find(|node| is_running(**node, end) && groups.values().all(|group| !group.participants.contains(node)));
         let finding =
             finding.unproven_if_held(outsider.map(|node| format!("{} follows nobody in any group", end.name(*node))));
 
+        // Rebuild the finding as one of liveness, which doubts violations if the run was too slow or cut short.
         let Finding { tally, exercised, unknown, unproven, .. } = finding;
         end.finding_of_liveness(tally, exercised).unknown_if_held(unknown).unproven_if_held(unproven)
     }
 }
 
-/// The lines of the demand, or else the last line before the final SIGTERM.
-fn last_lines(end: &Ending<'_>) -> RangeInclusive<u64> {
+/// The lines in which the nodes must agree at some point: those of the demand, or else the last one before the final
+/// SIGTERM.
+fn final_lines(end: &HistoryEnd<'_>) -> RangeInclusive<u64> {
     let logs = &end.ledger.logs;
     let last = logs.stopped.unwrap_or(end.last.index);
     logs.monitor.as_ref().and_then(|monitor| monitor.demand).map_or(last, |demand| demand.began.index)..=last
 }
 
 /// By group: the tenures and followings that last beyond this line.
-fn elections<'a>(line: u64, end: &Ending<'a>) -> BTreeMap<Option<&'a str>, Election<'a>> {
+fn collect_groups<'a>(line: u64, end: &HistoryEnd<'a>) -> BTreeMap<Option<&'a str>, Group<'a>> {
     let tenures = &end.ledger.tenures;
-    let lasts = |ended: Option<Moment>| ended.is_none_or(|at| at.index > line);
+    let lasts_beyond_line = |ended: Option<Moment>| ended.is_none_or(|at| at.index > line);
 
-    let mut elections: BTreeMap<Option<&str>, Election<'_>> = BTreeMap::new();
+    let mut groups: BTreeMap<Option<&str>, Group<'_>> = BTreeMap::new();
     for tenure in &tenures.all {
-        let election = elections.entry(tenure.group.as_deref()).or_default();
-        election.participants.insert(tenure.node);
-        if lasts(tenure.ended) {
-            election.tenures.push(tenure);
+        let group = groups.entry(tenure.group.as_deref()).or_default();
+        group.participants.insert(tenure.node);
+        if lasts_beyond_line(tenure.ended) {
+            group.tenures.push(tenure);
         }
     }
     // The nodes of a role that elects nobody, such as proxies, follow the only leader that there is.
-    let only_group = if elections.len() == 1 { elections.keys().next().copied() } else { None };
+    let only_group = if groups.len() == 1 { groups.keys().next().copied() } else { None };
     for following in &tenures.followings {
-        let election = elections.entry(only_group.unwrap_or(following.group.as_deref())).or_default();
-        election.participants.insert(following.node);
-        if lasts(following.ended) {
-            election.followings.push(following);
+        let group = groups.entry(only_group.unwrap_or(following.group.as_deref())).or_default();
+        group.participants.insert(following.node);
+        if lasts_beyond_line(following.ended) {
+            group.followings.push(following);
         }
     }
-    elections
+    groups
 }
 
-impl<'a> Election<'a> {
+impl<'a> Group<'a> {
     /// The correct nodes that have to know the leader. If there are several groups, a node need not be in each.
-    fn running_nodes(&self, groups: usize, end: &Ending<'_>) -> Vec<Node> {
+    fn running_nodes(&self, group_count: usize, end: &HistoryEnd<'_>) -> Vec<Node> {
         let ledger = end.ledger;
         let roles = BTreeSet::from_iter(self.participants.iter().map(|node| ledger.members.role(*node)));
         let is_in_group = |node: Node| {
             let is_expected = roles.contains(&ledger.members.role(node)) || ledger.logs.declares_at(FOLLOWS, node);
-            self.participants.contains(&node) || groups == 1 && is_expected
+            self.participants.contains(&node) || group_count == 1 && is_expected
         };
         end.processes.iter().copied().filter(|node| is_in_group(*node) && is_running(*node, end)).collect()
     }
@@ -123,7 +127,8 @@ impl<'a> Election<'a> {
         beginnings.chain(ends).filter(|line| lines.contains(line)).chain([*lines.start(), *lines.end()])
     }
 
-    fn agrees_at(&self, line: u64, nodes: &[Node], end: &Ending<'_>) -> bool {
+    /// Whether, at this line, one of these nodes leads and all others follow it.
+    fn agrees_at(&self, line: u64, nodes: &[Node], end: &HistoryEnd<'_>) -> bool {
         self.leader_at(line, nodes)
             .is_some_and(|leader| nodes.iter().all(|node| self.accepts(*node, leader, line, end)))
     }
@@ -137,6 +142,7 @@ impl<'a> Election<'a> {
             .copied()
     }
 
+    /// The node's report of whom it follows that is in force at this line.
     fn following_at(&self, node: Node, line: u64) -> Option<&'a Following> {
         self.followings
             .iter()
@@ -144,36 +150,37 @@ impl<'a> Election<'a> {
             .copied()
     }
 
-    fn accepts(&self, node: Node, leader: &Tenure, line: u64, end: &Ending<'_>) -> bool {
-        let is_current = |following: &Following| {
-            let is_old = following.term.zip(leader.term).is_some_and(|(followed, led)| followed < led);
-            following.leader == Some(end.ledger.members.first(leader.node)) && !is_old
+    /// Whether `node` is the leader, or follows it at this line in a term that is not older than the leader's.
+    fn accepts(&self, node: Node, leader: &Tenure, line: u64, end: &HistoryEnd<'_>) -> bool {
+        let follows_leader = |following: &Following| {
+            let is_older_term = following.term.zip(leader.term).is_some_and(|(followed, led)| followed < led);
+            following.leader == Some(end.ledger.members.first(leader.node)) && !is_older_term
         };
-        node == leader.node || self.following_at(node, line).is_some_and(is_current)
+        node == leader.node || self.following_at(node, line).is_some_and(follows_leader)
     }
 
     /// Reports the nodes that don't follow the leader. Of the leaders in `lines`, it takes the one that they had the
     /// most time to learn of, at its last line.
-    fn add_stragglers(
+    fn report_stragglers(
         &self,
         group: Option<&str>,
         nodes: &[Node],
         lines: &RangeInclusive<u64>,
         mut finding: Finding,
-        end: &Ending<'_>,
+        end: &HistoryEnd<'_>,
     ) -> Finding {
-        let last_lines =
+        let tenure_ends =
             self.tenures.iter().map(|tenure| tenure.ended.map_or(u64::MAX, |at| at.index - 1).min(*lines.end()));
-        let leaders = last_lines.filter_map(|line| Some((self.leader_at(line, nodes)?, line)));
+        let leaders = tenure_ends.filter_map(|line| Some((self.leader_at(line, nodes)?, line)));
         let Some((leader, line)) = leaders.max_by_key(|(leader, _)| time_to_learn_ns(leader, end)) else {
             return finding.unknown_if_held(Some("no node leads in the end, so there is none to follow"));
         };
 
         for &node in nodes.iter().filter(|node| !self.accepts(**node, leader, line, end)) {
             let proof = straggler_proof(node, self.following_at(node, line), leader, group, end);
-            match doubt(node, leader, end) {
+            match straggler_doubt(node, leader, end) {
                 Some(why) => finding = finding.unknown_if_held(Some(format!("{}, but {why}", proof.sentence))),
-                None => finding.tally.add(None, Rank::First, end.last.index, || proof),
+                None => finding.tally.add(None, ViolationKind::Independent, end.last.index, || proof),
             }
         }
         finding
@@ -181,21 +188,22 @@ impl<'a> Election<'a> {
 }
 
 /// How long a node has led since the heal.
-fn time_to_learn_ns(leader: &Tenure, end: &Ending<'_>) -> u64 {
+fn time_to_learn_ns(leader: &Tenure, end: &HistoryEnd<'_>) -> u64 {
     let since_ns = leader.began.time.max(end.ledger.service.last_heal().map_or(0, |heal| heal.time));
     leader.ended_ns().min(end.last.time).saturating_sub(since_ns)
 }
 
-fn is_running(node: Node, end: &Ending<'_>) -> bool {
+fn is_running(node: Node, end: &HistoryEnd<'_>) -> bool {
     !end.ledger.faulty(node) && end.ledger.nodes.get(node).down.is_none()
 }
 
+/// Whether `line` lies in the period from `began` to `ended`.
 fn covers(began: Moment, ended: Option<Moment>, line: u64) -> bool {
     began.index <= line && ended.is_none_or(|ended| line < ended.index)
 }
 
 /// Why it proves nothing that a node does not follow this leader; `None` if it is a violation.
-fn doubt(node: Node, leader: &Tenure, end: &Ending<'_>) -> Option<String> {
+fn straggler_doubt(node: Node, leader: &Tenure, end: &HistoryEnd<'_>) -> Option<String> {
     let logs = &end.ledger.logs;
     let is_recent = time_to_learn_ns(leader, end) / 1_000 < end.settle_us.unwrap_or(0) / 2;
 
@@ -213,12 +221,13 @@ fn doubt(node: Node, leader: &Tenure, end: &Ending<'_>) -> Option<String> {
     Some(why.to_owned())
 }
 
+/// Explains that `node` does not follow the last leader. `following` is its last report, if it has one.
 fn straggler_proof(
     node: Node,
     following: Option<&Following>,
     leader: &Tenure,
     group: Option<&str>,
-    end: &Ending<'_>,
+    end: &HistoryEnd<'_>,
 ) -> Proof {
     let name = end.name(node);
     let in_term = |term: Option<u64>| term.map_or(String::new(), |term| format!(" in term {term}"));

@@ -19,16 +19,17 @@ use crate::ledger::logs::BROADCAST;
 use crate::ledger::messages::MessageFlag;
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Delivery, Ending, Finding, Property, SpuriousDelivery};
-use crate::tally::{Rank, Tally};
+use crate::property::{Delivery, Finding, HistoryEnd, Property, SpuriousDelivery};
+use crate::tally::{Tally, ViolationKind};
 
 /// Checks no duplication. Each [`Delivery`] already says whether it is a repetition.
 struct NoDuplication {
     tally: Tally<Delivery>,
+    /// How many deliveries were of a message that met a fault, and so could have been duplicated.
     exercised: u64,
-    /// Repetitions by a later incarnation in mode `recover`, without positions. They may report the same delivery
-    /// again.
-    reported_again: u64,
+    /// How many repeated deliveries came from a later incarnation in mode `recover`, and had no log position. The node
+    /// may only have reported an old delivery again.
+    repeats_after_restart: u64,
     /// By restarted node: its current incarnation, and the messages that it has delivered.
     incarnations: BTreeMap<Node, (Incarnation, Bits)>,
 }
@@ -36,15 +37,22 @@ struct NoDuplication {
 /// Identifies an incarnation of a node. The default is the first.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct Incarnation {
+    /// How often temblor has restarted the node.
     restarts: u32,
-    cuts: usize,
+    /// How many kills have cut the node's log.
+    kills: usize,
     /// The segment of the node's log, if missing lines may hide a `start` line.
     segment: u64,
 }
 
 /// A checker of no duplication.
 pub fn no_duplication() -> Box<dyn Property> {
-    Box::new(NoDuplication { tally: Tally::new(), exercised: 0, reported_again: 0, incarnations: BTreeMap::new() })
+    Box::new(NoDuplication {
+        tally: Tally::new(),
+        exercised: 0,
+        repeats_after_restart: 0,
+        incarnations: BTreeMap::new(),
+    })
 }
 
 impl Property for NoDuplication {
@@ -60,17 +68,17 @@ impl Property for NoDuplication {
         }
         if may_have_restarted {
             // A node that has forgotten a message rightly delivers it again.
-            self.reported_again += u64::from(ledger.volatile_state.is_none());
+            self.repeats_after_restart += u64::from(ledger.volatile_state.is_none());
             return;
         }
         let sender = ledger.messages.get(delivery.id).sender;
-        self.tally.add(Some(sender), Rank::First, delivery.at.index, || *delivery);
+        self.tally.add(Some(sender), ViolationKind::Independent, delivery.at.index, || *delivery);
     }
 
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let tally = self.tally.map(|delivery| duplicate_proof(&delivery, end));
-        let unknown = (self.reported_again > 0).then(|| {
-            let times = self.reported_again;
+        let unknown = (self.repeats_after_restart > 0).then(|| {
+            let times = self.repeats_after_restart;
             format!(
                 "nodes reported deliveries again after a restart ({times}), and without positions these may be \
                      duplicates"
@@ -85,12 +93,14 @@ impl NoDuplication {
     fn is_first_since_restart(&mut self, ledger: &Ledger, delivery: &Delivery) -> bool {
         let Delivery { node, id, at, .. } = *delivery;
         let state = ledger.nodes.get(node);
+
+        // A node that reports log positions shows by them whether a delivery is new.
         if state.log.next() > 1 {
             return false;
         }
 
         let mut incarnation =
-            Incarnation { restarts: state.judged_restarts, cuts: ledger.logs.cuts_before(node, at.index), segment: 0 };
+            Incarnation { restarts: state.judged_restarts, kills: ledger.logs.cuts_before(node, at.index), segment: 0 };
         if delivery.is_partial && ledger.logs.declares("start") {
             if ledger.logs.gaps.is_anywhere(node) {
                 return true;
@@ -101,6 +111,7 @@ impl NoDuplication {
             return false;
         }
 
+        // Track the deliveries of the current incarnation only.
         let (current, delivered) = self.incarnations.entry(node).or_default();
         if *current != incarnation {
             *current = incarnation;
@@ -110,7 +121,7 @@ impl NoDuplication {
     }
 }
 
-fn duplicate_proof(repeat: &Delivery, end: &Ending<'_>) -> Proof {
+fn duplicate_proof(repeat: &Delivery, end: &HistoryEnd<'_>) -> Proof {
     let name = end.name(repeat.node);
     let message = end.message(repeat.id);
     let entry = end.ledger.messages.get(repeat.id);
@@ -144,22 +155,22 @@ impl Property for NoCreation {
     }
 
     fn delivered_spurious(&mut self, spurious: &SpuriousDelivery) {
-        self.tally.add(None, Rank::First, spurious.at.index, || *spurious);
+        self.tally.add(None, ViolationKind::Independent, spurious.at.index, || *spurious);
     }
 
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let exercised = end.deliveries;
-        let unlogged = end.ledger.logs.summary.unlogged;
+        let unlogged_broadcasts = end.ledger.logs.summary.unlogged;
         let mut tally = self.tally.map(|spurious| creation_proof(&spurious, end));
 
-        // Only the protocol of users' nodes and adapters, and a `refused` pattern, define a refusal as having no
-        // effect.
+        // Refused messages are checked only where a refusal is defined as having no effect: in the protocol of users'
+        // nodes and adapters (which set `settle_us`), and for a `refused` log pattern.
         let mut possible_retriers = BTreeSet::new();
         if end.settle_us.is_some() || end.ledger.logs.declares("refused") {
             possible_retriers = add_refused(&mut tally, end);
         }
-        let excused =
-            (unlogged > 0).then(|| format!("messages whose broadcast may be in the lost end of a log: {unlogged}"));
+        let unlogged_note = (unlogged_broadcasts > 0)
+            .then(|| format!("messages whose broadcast may be in the lost end of a log: {unlogged_broadcasts}"));
         let mut finding = Finding::of_safety(tally, exercised);
         for sender in possible_retriers {
             let why = format!("a refused message of {} arrived, but its log may lack a retry", end.name(sender));
@@ -172,19 +183,20 @@ impl Property for NoCreation {
             };
         }
 
-        // A line that only the end of the run may have cut off is like a message in flight.
+        // A delivery without a logged broadcast leaves the property unproven if a kill or an unflushed log may have
+        // lost that line. Otherwise the run just ended before the line was written, which only merits a note.
         let logs = &end.ledger.logs;
         let may_lack_lines = end.processes.iter().any(|node| {
             logs.declares_at(BROADCAST, *node)
                 && logs.get(*node).is_some_and(|log| log.last_cut.is_some() || log.is_unflushed)
         });
-        if may_lack_lines { finding.unproven_if_held(excused) } else { finding.with_notes([excused]) }
+        if may_lack_lines { finding.unproven_if_held(unlogged_note) } else { finding.with_notes([unlogged_note]) }
     }
 }
 
 /// Adds the messages that were delivered although their only request, or each logged attempt, was refused. Returns the
 /// senders whose lost lines may have a retry of such a message.
-fn add_refused(tally: &mut Tally<Proof>, end: &Ending<'_>) -> BTreeSet<Node> {
+fn add_refused(tally: &mut Tally<Proof>, end: &HistoryEnd<'_>) -> BTreeSet<Node> {
     let mut possible_retriers = BTreeSet::new();
     for (id, entry) in end.ledger.messages.iter() {
         if !entry.is(MessageFlag::Refused) || entry.is(MessageFlag::Retried) || entry.is(MessageFlag::Acknowledged) {
@@ -208,7 +220,7 @@ fn add_refused(tally: &mut Tally<Proof>, end: &Ending<'_>) -> BTreeSet<Node> {
                 CitedOp::find(OpRef::Request(entry.number), format!("{sender} refuses this request")),
             ),
         };
-        tally.add(None, Rank::First, end.last.index, || Proof {
+        tally.add(None, ViolationKind::Independent, end.last.index, || Proof {
             sentence: format!("{name} delivered {}, although {cause}", end.message(id)),
             cited_ops: vec![
                 refusal,
@@ -223,7 +235,7 @@ fn add_refused(tally: &mut Tally<Proof>, end: &Ending<'_>) -> BTreeSet<Node> {
     possible_retriers
 }
 
-fn creation_proof(&SpuriousDelivery { node, message, at }: &SpuriousDelivery, end: &Ending<'_>) -> Proof {
+fn creation_proof(&SpuriousDelivery { node, message, at }: &SpuriousDelivery, end: &HistoryEnd<'_>) -> Proof {
     let name = end.name(node);
     Proof {
         sentence: format!("{name} delivered m{message}, which nobody broadcast"),

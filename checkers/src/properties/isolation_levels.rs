@@ -3,8 +3,8 @@
 
 use crate::isolation::analysis::{Analysis, Status};
 use crate::isolation::levels::Level;
-use crate::property::{Ending, Finding, Property};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Property};
+use crate::tally::{Tally, ViolationKind};
 
 /// The checker of a level, identified by its position in the table of levels.
 struct Isolation(usize);
@@ -15,7 +15,7 @@ pub fn level(position: usize) -> Box<dyn Property> {
 }
 
 impl Property for Isolation {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let is_promised = |level: &Level| end.promises.contains_key(level.name);
         let analysis = end.isolation.get_or_init(|| Analysis::of(&end.ledger.transactions, &is_promised));
         let mut finding = Finding::of_safety(Tally::new(), analysis.exercised);
@@ -24,7 +24,7 @@ impl Property for Isolation {
             Status::Unknown(why) => finding.unknown = Some(why.clone().into()),
             Status::Broken(explanations) => {
                 for ((explanation, count), order) in explanations.iter().zip(0..) {
-                    finding.tally.add(None, Rank::First, order, || explanation.proof(end.names));
+                    finding.tally.add(None, ViolationKind::Independent, order, || explanation.proof(end.names));
                     finding.tally.count_more(None, count - 1);
                 }
             }

@@ -4,8 +4,8 @@
 //! leader that is cut off keeps its claim. So it is judged only if it is promised.
 //!
 //! A node leads during its [`Tenure`]. If nodes report a leader's work, that decides instead, and a node leads from the
-//! first to the last work of a [`WorkPeriod`]. A node that is paused or stalled does not lead, and gets the whole bound once
-//! it resumes.
+//! first to the last work of a [`WorkPeriod`]. A node that is paused or stalled does not lead, and gets the whole bound
+//! once it resumes.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,8 +17,8 @@ use crate::ledger::logs::LEADER;
 use crate::ledger::tenures::{Tenure, WorkPeriod};
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Close, Ending, Finding, Property};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Property, RunEnd};
+use crate::tally::ViolationKind;
 use crate::text::{seconds, shortened};
 
 const NAME: &str = "one-leader-at-a-time";
@@ -35,16 +35,17 @@ struct Activity {
     /// The period, in ns.
     times: Range<u64>,
     /// The time until which the node led even if its log has lost lines.
-    certain_ns: u64,
+    certain_until_ns: u64,
     /// The claim or work that shows that the node led.
-    first: Moment,
+    began: Moment,
     /// The line that ends the tenure.
-    last: Option<Moment>,
+    ended: Option<Moment>,
     /// The node's reports of a leader's work. Empty if the activity is part of a tenure.
     works: Vec<Moment>,
 }
 
 impl Activity {
+    /// Whether the activity comes from reports of work, rather than from a tenure.
     fn is_work(&self) -> bool {
         !self.works.is_empty()
     }
@@ -57,12 +58,14 @@ struct Overlap<'a> {
     second: &'a Activity,
 }
 
-/// The times that show nothing about a system, in ns.
+/// The allowed overlap, and the periods that don't count towards it. All times are in ns.
 struct Excuses {
+    /// How long two nodes may lead together.
     bound_ns: u64,
     /// By node, in order: when it was paused or stalled.
     suspensions: BTreeMap<Node, Vec<Range<u64>>>,
-    late_host: Vec<Range<u64>>,
+    /// When the host was too busy for times to be reliable.
+    busy_host_times: Vec<Range<u64>>,
     /// The faults of clocks that the system does not claim to survive, with the time to recover from each.
     wrong_clocks: Vec<Range<u64>>,
 }
@@ -73,9 +76,9 @@ pub fn one_leader_at_a_time() -> Box<dyn Property> {
 }
 
 impl Property for OneLeaderAtATime {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let ledger = end.ledger;
-        let mut finding = Finding::of_safety(Tally::new(), 0);
+        let mut finding = Finding::empty();
         if !end.promises.contains_key(NAME) {
             return finding;
         }
@@ -85,7 +88,8 @@ impl Property for OneLeaderAtATime {
 
         let excuses = Excuses::new(end);
         for (group, activities) in activities_by_group(&excuses, end) {
-            // Each change of the leader could have been an overlap, unless all work is shorter than the bound.
+            // Each change of the leader tests the property, unless all activities are periods of work that are too
+            // short to overlap for longer than the bound.
             if activities
                 .iter()
                 .any(|activity| !activity.is_work() || activity.times.end - activity.times.start > excuses.bound_ns)
@@ -93,13 +97,14 @@ impl Property for OneLeaderAtATime {
                 finding.exercised += activities.windows(2).filter(|pair| pair[0].node != pair[1].node).count() as u64;
             }
 
-            let mut current: Vec<&Activity> = Vec::new();
+            // Sweep through the activities, and compare each with those of other nodes that have not ended yet.
+            let mut ongoing: Vec<&Activity> = Vec::new();
             for second in &activities {
-                current.retain(|first| first.times.end > second.times.start);
-                for first in current.iter().filter(|first| first.node != second.node) {
-                    finding = Overlap { group, first, second }.judge(&excuses, finding, end);
+                ongoing.retain(|first| first.times.end > second.times.start);
+                for first in ongoing.iter().filter(|first| first.node != second.node) {
+                    finding = Overlap { group, first, second }.add_to(&excuses, finding, end);
                 }
-                current.push(second);
+                ongoing.push(second);
             }
         }
 
@@ -110,7 +115,7 @@ impl Property for OneLeaderAtATime {
             .unproven_if_held(
                 buffered.map(|node| format!("{} buffers its log, so nothing shows when it led", end.name(*node))),
             )
-            .unproven_if_held(assumed_election(end))
+            .unproven_if_held(assumed_step_down_doubt(end))
             .unknown_if_held(lacks_work.then_some("no log line matched the `works` pattern"))
             .unknown_if_violated(ledger.logs.skipped(LEADER))
             .unknown_if_violated(ledger.logs.unordered(LEADER))
@@ -119,7 +124,7 @@ impl Property for OneLeaderAtATime {
 
 /// Why work periods may have been split wrongly: a node claimed to lead again after another had worked, and never
 /// stepped down.
-fn assumed_election(end: &Ending<'_>) -> Option<String> {
+fn assumed_step_down_doubt(end: &HistoryEnd<'_>) -> Option<String> {
     let work_periods = &end.ledger.tenures.work_periods;
     let has_rival = |pair: &&[WorkPeriod]| pair[0].node != pair[1].node && pair[0].group == pair[1].group;
     let work_period = &work_periods.windows(2).filter(has_rival).find(|pair| pair[0].is_end_assumed)?[0];
@@ -127,11 +132,11 @@ fn assumed_election(end: &Ending<'_>) -> Option<String> {
 }
 
 /// The activities of each group, in the order of their beginnings.
-fn activities_by_group<'a>(excuses: &Excuses, end: &Ending<'a>) -> BTreeMap<Option<&'a str>, Vec<Activity>> {
+fn activities_by_group<'a>(excuses: &Excuses, end: &HistoryEnd<'a>) -> BTreeMap<Option<&'a str>, Vec<Activity>> {
     let ledger = end.ledger;
     let mut groups: BTreeMap<Option<&str>, Vec<Activity>> = BTreeMap::new();
     for work_period in &ledger.tenures.work_periods {
-        groups.entry(work_period.group.as_deref()).or_default().extend(activities_of_shift(work_period, excuses));
+        groups.entry(work_period.group.as_deref()).or_default().extend(activities_of_work_period(work_period, excuses));
     }
 
     for tenure in ledger.tenures.all.iter().filter(|tenure| !ledger.logs.declares_at(WORKS, tenure.node)) {
@@ -142,23 +147,23 @@ fn activities_by_group<'a>(excuses: &Excuses, end: &Ending<'a>) -> BTreeMap<Opti
     }
 
     for activities in groups.values_mut() {
-        activities.sort_by_key(|activity| (activity.times.start, activity.first.index));
+        activities.sort_by_key(|activity| (activity.times.start, activity.began.index));
     }
     groups
 }
 
 /// The parts of a tenure between the suspensions of its node.
-fn activities_of_tenure(tenure: &Tenure, excuses: &Excuses, end: &Ending<'_>) -> Vec<Activity> {
+fn activities_of_tenure(tenure: &Tenure, excuses: &Excuses, end: &HistoryEnd<'_>) -> Vec<Activity> {
     let node = tenure.node;
     let ended_ns = tenure.ended_ns().min(end.last.time);
-    let certain_ns = if may_lack_end(tenure, end.ledger) { tenure.last_claim.time } else { ended_ns };
+    let certain_until_ns = if may_lack_end(tenure, end.ledger) { tenure.last_claim.time } else { ended_ns };
     let activity =
-        |times| Activity { node, times, certain_ns, first: tenure.began, last: tenure.ended, works: Vec::new() };
+        |times| Activity { node, times, certain_until_ns, began: tenure.began, ended: tenure.ended, works: Vec::new() };
 
     let mut activities = Vec::new();
     let mut from_ns = tenure.began.time;
     for suspension in excuses.suspensions_of(node, &(from_ns..ended_ns)) {
-        activities.push(Activity { last: None, ..activity(from_ns..suspension.start.max(from_ns)) });
+        activities.push(Activity { ended: None, ..activity(from_ns..suspension.start.max(from_ns)) });
         from_ns = from_ns.max(suspension.end);
     }
     if from_ns <= ended_ns {
@@ -175,21 +180,22 @@ fn may_lack_end(tenure: &Tenure, ledger: &Ledger) -> bool {
 }
 
 /// The parts of a work period between the suspensions of its node. Each ends with its last work.
-fn activities_of_shift(work_period: &WorkPeriod, excuses: &Excuses) -> Vec<Activity> {
+fn activities_of_work_period(work_period: &WorkPeriod, excuses: &Excuses) -> Vec<Activity> {
     let mut activities: Vec<Activity> = Vec::new();
     for &work in &work_period.works {
         let since_ns = activities.last().map_or(work.time, |activity| activity.times.end);
         let suspensions = excuses.suspensions_of(work_period.node, &(since_ns..work.time));
         let resumed_ns = suspensions.map(|suspension| suspension.end.min(work.time)).max();
 
+        // The first work begins an activity, and so does the first one after each suspension.
         if activities.is_empty() || resumed_ns.is_some() {
             let times = resumed_ns.unwrap_or(work.time)..work.time;
             activities.push(Activity {
                 node: work_period.node,
                 times,
-                certain_ns: u64::MAX,
-                first: work,
-                last: None,
+                certain_until_ns: u64::MAX,
+                began: work,
+                ended: None,
                 works: Vec::new(),
             });
         }
@@ -202,11 +208,11 @@ fn activities_of_shift(work_period: &WorkPeriod, excuses: &Excuses) -> Vec<Activ
 
 impl Overlap<'_> {
     /// Adds this overlap to `finding`: as a violation, or as a reason why the result is unknown or unproven.
-    fn judge(&self, excuses: &Excuses, mut finding: Finding, end: &Ending<'_>) -> Finding {
+    fn add_to(&self, excuses: &Excuses, mut finding: Finding, end: &HistoryEnd<'_>) -> Finding {
         let ledger = end.ledger;
         let nodes = [self.first.node, self.second.node];
         let times = self.times();
-        let certain = times.start..times.end.min(self.first.certain_ns).min(self.second.certain_ns);
+        let certain_times = times.start..times.end.min(self.first.certain_until_ns).min(self.second.certain_until_ns);
         let is_too_long =
             |times: &Range<u64>, excused: &[&[Range<u64>]]| length_without(times, excused) > excuses.bound_ns;
         if !is_too_long(&times, &[]) || nodes.iter().any(|node| ledger.is_buffered(*node)) {
@@ -214,36 +220,39 @@ impl Overlap<'_> {
         }
 
         let proof = self.proof(excuses.bound_ns, end);
-        let but = |why: &str| Some(format!("{}, but {why}", proof.sentence));
+        let doubted = |why: &str| Some(format!("{}, but {why}", proof.sentence));
+
+        // Take the excuses out one by one. The overlap is a violation only if it is still too long without them all.
         if !self.first.is_work() && nodes.iter().any(|node| lacks_steps_down_pattern(*node, ledger)) {
-            finding.unknown_if_held(but("the log has no `steps-down` pattern"))
+            finding.unknown_if_held(doubted("the log has no `steps-down` pattern"))
         } else if !is_too_long(&times, &[&excuses.wrong_clocks]) {
-            finding.unproven_if_held(but("a clock was wrong, which the system does not claim to survive"))
-        } else if !is_too_long(&times, &[&excuses.wrong_clocks, &excuses.late_host]) {
-            finding.unknown_if_held(but("the host was busy"))
-        } else if !is_too_long(&certain, &[&excuses.wrong_clocks, &excuses.late_host]) {
-            finding.unknown_if_held(but(
+            finding.unproven_if_held(doubted("a clock was wrong, which the system does not claim to survive"))
+        } else if !is_too_long(&times, &[&excuses.wrong_clocks, &excuses.busy_host_times]) {
+            finding.unknown_if_held(doubted("the host was busy"))
+        } else if !is_too_long(&certain_times, &[&excuses.wrong_clocks, &excuses.busy_host_times]) {
+            finding.unknown_if_held(doubted(
                 "a log may lack its last lines (if they are written at once, set `flushed = true`)",
             ))
         } else {
-            finding.tally.add(None, Rank::First, times.start, || proof);
+            finding.tally.add(None, ViolationKind::Independent, times.start, || proof);
             finding
         }
     }
 
+    /// The period in which both nodes led, in ns.
     fn times(&self) -> Range<u64> {
         self.second.times.start..self.first.times.end.min(self.second.times.end)
     }
 
-    fn proof(&self, bound_ns: u64, end: &Ending<'_>) -> Proof {
+    fn proof(&self, bound_ns: u64, end: &HistoryEnd<'_>) -> Proof {
         let Self { group, first, second } = *self;
         let times = self.times();
         let verb = if first.is_work() { "worked as leaders" } else { "led" };
-        let fact = |activity: &Activity| match activity.times.start > activity.first.time {
+        let fact = |activity: &Activity| match activity.times.start > activity.began.time {
             true => format!("it still leads when it resumes at {}", seconds(activity.times.start)),
             false => "it leads from here on".to_owned(),
         };
-        let mut facts = vec![(first.first, fact(first)), (second.first, fact(second))];
+        let mut facts = vec![(first.began, fact(first)), (second.began, fact(second))];
 
         let ends_first = if first.times.end <= second.times.end { first } else { second };
         let too_late = format!("both have led until here, but may only overlap for {}", seconds(bound_ns));
@@ -254,14 +263,14 @@ impl Overlap<'_> {
             };
             facts.extend([first, second].into_iter().filter_map(late_work).map(|at| (at, "it still works".to_owned())));
         } else {
-            facts.extend(ends_first.last.map(|at| (at, too_late.clone())));
+            facts.extend(ends_first.ended.map(|at| (at, too_late.clone())));
         }
         facts.sort_by_key(|(at, _)| at.index);
         facts.dedup_by_key(|(at, _)| at.index);
 
         let mut cited_ops =
             Vec::from_iter(facts.into_iter().map(|(at, fact)| CitedOp::find(OpRef::Line(at.index), fact)));
-        if !first.is_work() && times.end == end.last.time && ends_first.last.is_none() {
+        if !first.is_work() && times.end == end.last.time && ends_first.ended.is_none() {
             cited_ops.push(end.cite_end(too_late));
         }
 
@@ -280,7 +289,7 @@ impl Overlap<'_> {
 }
 
 impl Excuses {
-    fn new(end: &Ending<'_>) -> Self {
+    fn new(end: &HistoryEnd<'_>) -> Self {
         let ledger = end.ledger;
         let settle_ns = end.settle_us.map_or(u64::MAX, |us| us.saturating_mul(1_000));
         let is_claimed =
@@ -303,11 +312,11 @@ impl Excuses {
             times.sort_by_key(|times| times.start);
         }
 
-        let mut late_host = Vec::from_iter(ledger.service.late.iter().map(|&(from_ns, to_ns)| from_ns..to_ns));
-        if let Close::Late { .. } = end.close {
-            late_host.push(ledger.service.last_heal().map_or(0, |heal| heal.time)..u64::MAX);
+        let mut busy_host_times = Vec::from_iter(ledger.service.late.iter().map(|&(from_ns, to_ns)| from_ns..to_ns));
+        if let RunEnd::Late { .. } = end.close {
+            busy_host_times.push(ledger.service.last_heal().map_or(0, |heal| heal.time)..u64::MAX);
         }
-        Self { bound_ns: ledger.leader_overlap_ns(), suspensions, late_host, wrong_clocks }
+        Self { bound_ns: ledger.leader_overlap_ns(), suspensions, busy_host_times, wrong_clocks }
     }
 
     /// The suspensions of a node that touch these times, in order.

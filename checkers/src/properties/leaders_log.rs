@@ -19,9 +19,9 @@ use crate::ledger::faults::Moment;
 use crate::ledger::replicated_log::{Entry, LogVersion};
 use crate::op::Node;
 use crate::proof::{CitedOp, Proof};
-use crate::property::{Ending, Finding, NodeReport, Property, ReportContent};
+use crate::property::{Finding, HistoryEnd, NodeReport, Property, ReportContent};
 use crate::steps::Subject;
-use crate::tally::{Rank, Tally};
+use crate::tally::{Tally, ViolationKind};
 
 /// Checks leader append-only.
 struct LeaderAppendOnly {
@@ -52,24 +52,26 @@ impl Property for LeaderAppendOnly {
         let replica = ledger.replicas.get(report.node);
         let Some(term) = replica.leads else { return };
         self.changes += 1;
+
+        // A change at or before the end of the log overwrites or removes entries.
         if replica.log.end().is_some_and(|end| from <= end) {
             let NodeReport { node, at, .. } = *report;
-            self.tally.add(None, Rank::First, at.index, || Truncation { node, term, from, at });
+            self.tally.add(None, ViolationKind::Independent, at.index, || Truncation { node, term, from, at });
         }
     }
 
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         Finding::of_safety(self.tally.map(|truncation| truncation_proof(&truncation, end)), self.changes)
     }
 }
 
-fn truncation_proof(&Truncation { node, term, from, at }: &Truncation, end: &Ending<'_>) -> Proof {
+fn truncation_proof(&Truncation { node, term, from, at }: &Truncation, end: &HistoryEnd<'_>) -> Proof {
     let name = end.name(node);
-    let step = format!("removes entry {from} and everything after it");
+    let action = format!("removes entry {from} and everything after it");
     Proof {
         sentence: format!("{name} led term {term} and removed entry {from} and everything after it from its own log"),
         cited_ops: vec![
-            CitedOp::known(at, name, step, "a leader must only append")
+            CitedOp::known(at, name, action, "a leader must only append")
                 .about([Subject::Entry(from), Subject::Term(term)]),
         ],
         nodes: vec![node],
@@ -81,6 +83,7 @@ fn truncation_proof(&Truncation { node, term, from, at }: &Truncation, end: &End
 
 /// Checks leader completeness.
 struct LeaderCompleteness {
+    /// Every election, in the order of the history.
     leaders: Vec<Elected>,
     /// By term: the highest entry reported as committed in it.
     commitments: BTreeMap<u64, Commitment>,
@@ -126,7 +129,7 @@ impl Property for LeaderCompleteness {
                 let term = term.max(entry.term);
                 let commitment = Commitment { entry, term, node, at };
                 let farthest = self.commitments.entry(term).or_insert(commitment);
-                if commitment.reach() > farthest.reach() {
+                if commitment.extent() > farthest.extent() {
                     *farthest = commitment;
                 }
             }
@@ -134,25 +137,26 @@ impl Property for LeaderCompleteness {
         }
     }
 
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let mut tally = Tally::new();
         let mut exercised = 0;
         for leader in &self.leaders {
+            // The leader must have the highest entry that was committed in any earlier term.
             let earlier = self.commitments.range(..leader.term).map(|(_, commitment)| commitment);
-            let Some(commitment) = earlier.max_by_key(|commitment| commitment.reach()) else { continue };
-            let Some(last) = leader.log.end else { continue };
+            let Some(commitment) = earlier.max_by_key(|commitment| commitment.extent()) else { continue };
+            let Some(last_index) = leader.log.end else { continue };
             exercised += 1;
 
             let log = &end.ledger.replicas.get(leader.node).log;
             let leaders_entry = log.entry_in(leader.log, commitment.entry.index);
-            let lacks = match leaders_entry {
+            let lacks_entry = match leaders_entry {
                 Some(entry) => entry.hash != commitment.entry.hash,
-                None => last < commitment.entry.index,
+                None => last_index < commitment.entry.index,
             };
 
-            if lacks {
+            if lacks_entry {
                 let line = leader.at.index.max(commitment.at.index);
-                tally.add(None, Rank::First, line, || {
+                tally.add(None, ViolationKind::Independent, line, || {
                     missing_entry_proof(leader, commitment, leaders_entry.is_some(), end)
                 });
             }
@@ -162,28 +166,33 @@ impl Property for LeaderCompleteness {
 }
 
 impl Commitment {
-    /// Orders commitments by how far they reach.
-    fn reach(&self) -> (u64, Reverse<u64>) {
+    /// Orders commitments by their index. The hash breaks ties, so that the order of the reports does not matter.
+    fn extent(&self) -> (u64, Reverse<u64>) {
         (self.entry.index, Reverse(self.entry.hash))
     }
 }
 
-fn missing_entry_proof(leader: &Elected, commitment: &Commitment, has_other_entry: bool, end: &Ending<'_>) -> Proof {
+fn missing_entry_proof(
+    leader: &Elected,
+    commitment: &Commitment,
+    has_other_entry: bool,
+    end: &HistoryEnd<'_>,
+) -> Proof {
     let name = end.name(leader.node);
     let committer = end.name(commitment.node);
     let term = leader.term;
     let index = commitment.entry.index;
-    let has = if has_other_entry { "has a different log up to it" } else { "has no such entry" };
+    let difference = if has_other_entry { "has a different log up to it" } else { "has no such entry" };
     let what = format!("reports entries up to {index} as committed");
     Proof {
         sentence: format!(
-            "{committer} knew entry {index} was committed in term {}; {name}, leader of term {term}, {has}",
+            "{committer} knew entry {index} was committed in term {}; {name}, leader of term {term}, {difference}",
             commitment.term
         ),
         cited_ops: vec![
             CitedOp::known(commitment.at, committer, what, "every later leader must have them")
                 .about([Subject::Entry(index), Subject::Term(commitment.term)]),
-            CitedOp::known(leader.at, name, format!("leads term {term}"), format!("its log {has}"))
+            CitedOp::known(leader.at, name, format!("leads term {term}"), format!("its log {difference}"))
                 .about([Subject::Term(term)]),
         ],
         nodes: vec![leader.node, commitment.node],

@@ -11,14 +11,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::fault_free_periods::unwritten_claims;
+use super::fault_free_periods::unflushed_claims_doubt;
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
 use crate::proof::{CitedOp, Proof};
-use crate::property::{Ending, Finding, NodeReport, Property, ReportContent};
+use crate::property::{Finding, HistoryEnd, NodeReport, Property, ReportContent};
 use crate::steps::Subject;
-use crate::tally::{Rank, Tally};
+use crate::tally::{Tally, ViolationKind};
 use crate::text::shortened;
 
 /// Checks one leader per term.
@@ -100,7 +100,7 @@ impl Property for OneLeaderPerTerm {
         }
     }
 
-    fn finish(mut self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(mut self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let mut followed = std::mem::take(&mut self.followed);
 
         // Following a node that claimed the term adds nothing: if that is a second claim, it is a violation already.
@@ -117,7 +117,8 @@ impl Property for OneLeaderPerTerm {
             // If no node claims the term, it belongs to the lowest node that others follow.
             let accepted = *leaders.entry(term.clone()).or_insert(view);
             if end.ledger.members.first(accepted.leader) != leader {
-                tally.add(None, Rank::First, at.index, || wrong_leader_proof(&term, accepted, view, end));
+                tally
+                    .add(None, ViolationKind::Independent, at.index, || wrong_leader_proof(&term, accepted, view, end));
             }
         }
 
@@ -129,7 +130,7 @@ impl Property for OneLeaderPerTerm {
         );
         Finding::of_safety(tally, exercised)
             .unknown_if_held(unknown.map(str::to_owned))
-            .unproven_if_held(unwritten_claims(end.processes, 0, end))
+            .unproven_if_held(unflushed_claims_doubt(end.processes, 0, end))
     }
 }
 
@@ -164,7 +165,11 @@ impl OneLeaderPerTerm {
         let rivals = self.rival_claims.entry(term.clone()).or_default();
         if !rivals.iter().any(|rival| rival.is_same_incarnation(&claim)) {
             rivals.push(claim);
-            self.tally.add(None, Rank::First, claim.at.index, || Conflict { term, first, second: claim });
+            self.tally.add(None, ViolationKind::Independent, claim.at.index, || Conflict {
+                term,
+                first,
+                second: claim,
+            });
         }
     }
 
@@ -194,7 +199,7 @@ struct LeaderView {
 
 impl LeaderView {
     /// The report of this view, as an op of a witness.
-    fn cited_op(&self, term: &Term, fact: &str, end: &Ending<'_>) -> CitedOp {
+    fn cited_op(&self, term: &Term, fact: &str, end: &HistoryEnd<'_>) -> CitedOp {
         let leader = end.name(self.leader);
         let what =
             if self.reporter == self.leader { format!("leads {term}") } else { format!("follows {leader} in {term}") };
@@ -205,7 +210,7 @@ impl LeaderView {
 
 impl Claim {
     /// This claim as an op of a witness.
-    fn cited_op(&self, term: &Term, fact: &str, end: &Ending<'_>) -> CitedOp {
+    fn cited_op(&self, term: &Term, fact: &str, end: &HistoryEnd<'_>) -> CitedOp {
         CitedOp::known(self.at, end.name(self.node), format!("leads {term}"), fact).about([Subject::Term(term.number)])
     }
 
@@ -216,7 +221,7 @@ impl Claim {
 }
 
 /// Proves that a node followed a different node than the accepted leader of the term.
-fn wrong_leader_proof(term: &Term, accepted: LeaderView, other: LeaderView, end: &Ending<'_>) -> Proof {
+fn wrong_leader_proof(term: &Term, accepted: LeaderView, other: LeaderView, end: &HistoryEnd<'_>) -> Proof {
     let leader = end.name(accepted.leader);
     let rival = end.name(other.leader);
     let follower = end.name(other.reporter);
@@ -241,7 +246,7 @@ fn wrong_leader_proof(term: &Term, accepted: LeaderView, other: LeaderView, end:
 
 impl Conflict {
     /// Proves that two nodes, or two incarnations of one node, led the same term.
-    fn into_proof(self, end: &Ending<'_>) -> Proof {
+    fn into_proof(self, end: &HistoryEnd<'_>) -> Proof {
         let Conflict { term, first, second } = self;
 
         // The order of the two claims in the history is random, so the sentence names the lower node first.

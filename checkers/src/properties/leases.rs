@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use crate::ledger::faults::Moment;
 use crate::ledger::locks::Loss;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding, Note, Property};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Note, Property};
+use crate::tally::{Tally, ViolationKind};
 
 struct LeaseKept;
 
@@ -19,13 +19,13 @@ pub fn lease_kept() -> Box<dyn Property> {
 }
 
 impl Property for LeaseKept {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         // Each grant counts as lost only once, however many replies show it.
         let mut losses = BTreeMap::new();
         for (key, lock) in &end.ledger.locks.locks {
-            let mut all = lock.losses();
-            all.sort_by_key(|loss| loss.at.index);
-            for loss in all {
+            let mut lock_losses = lock.losses();
+            lock_losses.sort_by_key(|loss| loss.at.index);
+            for loss in lock_losses {
                 losses.entry(loss.hold.line).or_insert((key, loss));
             }
         }
@@ -40,35 +40,43 @@ impl Property for LeaseKept {
 
         let mut tally = Tally::new();
         for (key, loss) in if proven.is_empty() { excused } else { proven } {
-            tally.add(None, Rank::First, loss.at.index, || lost_lease_proof(key, &loss, end));
+            tally.add(None, ViolationKind::Independent, loss.at.index, || lost_lease_proof(key, &loss, end));
         }
+
+        // The property is tested whenever a holder presents its token, or another client asks for a held lock.
         Finding { note, ..Finding::of_safety(tally, end.ledger.locks.presented + end.ledger.locks.contested) }
     }
 }
 
-/// The first fault of a clock that the system does not claim to survive.
-fn first_clock_fault(end: &Ending<'_>) -> Option<(Moment, String)> {
-    let is_claimed =
-        |f: &String| end.ledger.guarantees.as_ref().is_some_and(|guarantees| guarantees.survives.contains(f));
-    let unclaimed = end.ledger.faults.clock_faults.iter().filter(|(f, _)| !is_claimed(f));
-    let faults = unclaimed.flat_map(|(f, faults)| faults.iter().map(move |(id, at)| (f, id, at)));
-    let (f, id, at) = faults.min_by_key(|(.., at)| at.index)?;
-    Some((*at, format!("after {f} #{id}, which the system does not claim to survive")))
+/// The moment of the first clock fault that the system does not claim to survive, and a phrase that names it.
+fn first_clock_fault(end: &HistoryEnd<'_>) -> Option<(Moment, String)> {
+    let is_claimed = |fault_kind: &String| {
+        end.ledger.guarantees.as_ref().is_some_and(|guarantees| guarantees.survives.contains(fault_kind))
+    };
+    let unclaimed = end.ledger.faults.clock_faults.iter().filter(|(fault_kind, _)| !is_claimed(fault_kind));
+    let faults = unclaimed.flat_map(|(fault_kind, faults)| faults.iter().map(move |(id, at)| (fault_kind, id, at)));
+    let (fault_kind, id, at) = faults.min_by_key(|(.., at)| at.index)?;
+    Some((*at, format!("after {fault_kind} #{id}, which the system does not claim to survive")))
 }
 
-fn lost_lease_proof(key: &str, Loss { hold, at, node, is_refusal }: &Loss, end: &Ending<'_>) -> Proof {
+/// Explains that a holder lost its lock early: a node refused its token, or granted the lock to another client.
+fn lost_lease_proof(key: &str, Loss { hold, at, node, is_refusal }: &Loss, end: &HistoryEnd<'_>) -> Proof {
     let client = hold.client;
     let name = end.name(*node);
     let (lease_line, until_ns) = hold.lease;
-    let early = match until_ns {
+    let how_early = match until_ns {
         u64::MAX => "though it was not released".to_owned(),
         _ => format!("{} ms before the lease ended", until_ns.saturating_sub(at.time).div_ceil(1_000_000)),
     };
     let (sentence, shape, fact) = match is_refusal {
-        true => {
-            (format!("{name} refused client {client}'s token for lock {key}, {early}"), "revoked", "the lock is gone")
+        true => (
+            format!("{name} refused client {client}'s token for lock {key}, {how_early}"),
+            "revoked",
+            "the lock is gone",
+        ),
+        false => {
+            (format!("{name} gave away client {client}'s lock {key}, {how_early}"), "given-away", "it was still held")
         }
-        false => (format!("{name} gave away client {client}'s lock {key}, {early}"), "given-away", "it was still held"),
     };
 
     let lease = match until_ns {

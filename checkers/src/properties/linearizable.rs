@@ -11,8 +11,8 @@ use crate::ledger::registers::{Access, RegisterHistory, RegisterLedger};
 use crate::linearizability::operation::NEVER;
 use crate::linearizability::{SearchResult, search};
 use crate::op::NULL;
-use crate::property::{Ending, Finding, Property};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Property};
+use crate::tally::{Tally, ViolationKind};
 use problem::Problem;
 use witness::explain_violation;
 
@@ -30,7 +30,7 @@ pub fn linearizable() -> Box<dyn Property> {
 }
 
 impl Property for Linearizable {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let registers = &end.ledger.registers;
         let initially = registers.initially.unwrap_or(NULL);
         let exercised = registers.all.iter().map(|register| count_possibly_stale(register, initially)).sum();
@@ -42,7 +42,7 @@ impl Property for Linearizable {
             let problem = Problem::of(register, registers);
             let line = register.line(position).index;
             match explain_violation(&problem, end) {
-                Ok(proof) => tally.add(None, Rank::First, line, || proof),
+                Ok(proof) => tally.add(None, ViolationKind::Independent, line, || proof),
                 Err(why) => unknown = Some(why),
             }
         }
@@ -59,15 +59,15 @@ impl Property for Linearizable {
 fn search_all(registers: &RegisterLedger) -> (Vec<(&RegisterHistory, u32)>, Vec<&RegisterHistory>) {
     let mut violated = Vec::new();
     let mut undecided: Vec<_> = registers.all.iter().collect();
-    let mut remaining = TOTAL_BUDGET;
+    let mut total_remaining = TOTAL_BUDGET;
     let mut budget = FIRST_ROUND_BUDGET;
 
-    while !undecided.is_empty() && remaining > 0 {
+    while !undecided.is_empty() && total_remaining > 0 {
         undecided.retain(|register| {
             let problem = Problem::of(register, registers);
-            let budget = (budget + 100 * problem.operations.len() as u64).min(remaining);
-            let (result, unused) = search(&problem.object, &problem.operations, budget);
-            remaining -= budget - unused;
+            let budget = (budget + 100 * problem.operations.len() as u64).min(total_remaining);
+            let (result, unused_budget) = search(&problem.object, &problem.operations, budget);
+            total_remaining -= budget - unused_budget;
             if let SearchResult::Nothing(position) = result {
                 violated.push((*register, position));
             }
@@ -88,9 +88,9 @@ fn count_possibly_stale(register: &RegisterHistory, initially: u64) -> u64 {
         Access::Differs(value) => value == initially,
         Access::Refused(_) | Access::Nothing => false,
     };
-    let first = returned().filter(|request| shows_change(request.access)).map(|request| request.end).min();
+    let first_change = returned().filter(|request| shows_change(request.access)).map(|request| request.end).min();
 
-    let is_answer = |access: Access| matches!(access, Access::Read(_) | Access::Cas(..));
-    let answers = returned().filter(|request| is_answer(request.access));
-    answers.filter(|request| first.is_some_and(|first| request.call > first)).count() as u64
+    let observes_value = |access: Access| matches!(access, Access::Read(_) | Access::Cas(..));
+    let observations = returned().filter(|request| observes_value(request.access));
+    observations.filter(|request| first_change.is_some_and(|first_change| request.call > first_change)).count() as u64
 }

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 
 use crate::ledger::locks::{Clash, Hold, Misuse, StaleToken};
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding, Property};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Property};
+use crate::tally::{Tally, ViolationKind};
 
 /// Checks mutual exclusion.
 struct MutualExclusion;
@@ -30,17 +30,17 @@ pub fn fencing() -> Box<dyn Property> {
 }
 
 impl Property for MutualExclusion {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let mut tally = Tally::new();
         for (key, lock) in &end.ledger.locks.locks {
-            let mut pairs: BTreeMap<[u32; 2], Vec<Clash>> = BTreeMap::new();
+            let mut clashes_by_clients: BTreeMap<[u32; 2], Vec<Clash>> = BTreeMap::new();
             for clash in lock.clashes() {
                 let first = clash.first.client;
                 let second = clash.second.client;
-                pairs.entry([first.min(second), first.max(second)]).or_default().push(clash);
+                clashes_by_clients.entry([first.min(second), first.max(second)]).or_default().push(clash);
             }
-            for clashes in pairs.values() {
-                tally.add(None, Rank::First, clashes[0].second.line, || {
+            for clashes in clashes_by_clients.values() {
+                tally.add(None, ViolationKind::Independent, clashes[0].second.line, || {
                     held_twice_proof(key, &clashes[0], clashes.len())
                 });
             }
@@ -50,17 +50,18 @@ impl Property for MutualExclusion {
 }
 
 impl Property for Fencing {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let mut tally = Tally::new();
         for (key, lock) in &end.ledger.locks.locks {
             for unfenced in &lock.unfenced {
-                tally.add(None, Rank::First, unfenced.line, || stale_token_proof(key, unfenced, end));
+                tally.add(None, ViolationKind::Independent, unfenced.line, || stale_token_proof(key, unfenced, end));
             }
         }
         Finding::of_safety(tally, end.ledger.locks.fenced)
     }
 }
 
+/// Explains that two clients held a lock together. `count` is how often these two did.
 fn held_twice_proof(key: &str, Clash { first, second }: &Clash, count: usize) -> Proof {
     let times = if count == 1 { String::new() } else { format!(" ({count} times)") };
     let sentence = format!("clients {} and {} held lock {key} at the same time{times}", first.client, second.client);
@@ -82,8 +83,9 @@ fn held_twice_proof(key: &str, Clash { first, second }: &Clash, count: usize) ->
     Proof { sentence, cited_ops, nodes, messages: Vec::new(), shape: "held-twice", consequence_of: None }
 }
 
-fn stale_token_proof(key: &str, unfenced: &StaleToken, end: &Ending<'_>) -> Proof {
-    let StaleToken { line, node, token, newer: (newer, given), misuse } = *unfenced;
+/// Explains a token that was granted or accepted although it is not the newest.
+fn stale_token_proof(key: &str, stale: &StaleToken, end: &HistoryEnd<'_>) -> Proof {
+    let StaleToken { line, node, token, newer: (newer, newer_line), misuse } = *stale;
     let name = end.name(node);
     let (sentence, shape, facts) = match misuse {
         Misuse::NotHigher => (
@@ -102,7 +104,7 @@ fn stale_token_proof(key: &str, unfenced: &StaleToken, end: &Ending<'_>) -> Proo
             ["older tokens must be refused from here on".to_owned(), format!("{token} is older")],
         ),
     };
-    let lines = [given, line].into_iter().zip(facts);
+    let lines = [newer_line, line].into_iter().zip(facts);
     let cited_ops = lines.map(|(line, fact)| CitedOp::find(OpRef::Line(line), fact)).collect();
     Proof { sentence, cited_ops, nodes: vec![node], messages: Vec::new(), shape, consequence_of: None }
 }

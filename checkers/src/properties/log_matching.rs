@@ -10,9 +10,9 @@ use crate::ledger::faults::Moment;
 use crate::ledger::replicated_log::Entry;
 use crate::op::Node;
 use crate::proof::{CitedOp, Proof};
-use crate::property::{Ending, Finding, NodeReport, Property, ReportContent};
+use crate::property::{Finding, HistoryEnd, NodeReport, Property, ReportContent};
 use crate::steps::Subject;
-use crate::tally::{Rank, Tally};
+use crate::tally::{Tally, ViolationKind};
 
 /// Checks log matching.
 struct LogMatching {
@@ -20,6 +20,7 @@ struct LogMatching {
     first_reports: BTreeMap<(u64, u64), HashReport>,
     /// Different hashes for the same index and term, each once.
     conflicting: BTreeMap<(u64, u64), Vec<u64>>,
+    /// The violations: an index, a term, and two reports with different hashes for them.
     tally: Tally<(u64, u64, [HashReport; 2])>,
     /// How often a node reported an entry that another node already had.
     compared: u64,
@@ -50,9 +51,9 @@ impl Property for LogMatching {
         else {
             return;
         };
-        let claim = HashReport { hash, node: report.node, at: report.at };
-        let first = *self.first_reports.entry((index, term)).or_insert(claim);
-        if first.node != claim.node {
+        let hash_report = HashReport { hash, node: report.node, at: report.at };
+        let first = *self.first_reports.entry((index, term)).or_insert(hash_report);
+        if first.node != hash_report.node {
             self.compared += 1;
         }
         if first.hash == hash {
@@ -61,23 +62,25 @@ impl Property for LogMatching {
         let conflicting = self.conflicting.entry((index, term)).or_default();
         if !conflicting.contains(&hash) {
             conflicting.push(hash);
-            self.tally.add(None, Rank::First, claim.at.index, || (index, term, [first, claim]));
+            self.tally
+                .add(None, ViolationKind::Independent, hash_report.at.index, || (index, term, [first, hash_report]));
         }
     }
 
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         Finding::of_safety(
-            self.tally.map(|(index, term, claims)| conflict_proof(index, term, claims, end)),
+            self.tally.map(|(index, term, hash_reports)| conflict_proof(index, term, hash_reports, end)),
             self.compared,
         )
     }
 }
 
-fn conflict_proof(index: u64, term: u64, claims: [HashReport; 2], end: &Ending<'_>) -> Proof {
-    let [first, second] = claims.map(|claim| end.name(claim.node));
-    let cited_op = |claim: HashReport, fact: &str| {
-        let what = format!("has entry {index} of term {term}, hash {:016x}", claim.hash);
-        CitedOp::known(claim.at, end.name(claim.node), what, fact).about([Subject::Entry(index), Subject::Term(term)])
+fn conflict_proof(index: u64, term: u64, hash_reports: [HashReport; 2], end: &HistoryEnd<'_>) -> Proof {
+    let [first, second] = hash_reports.map(|hash_report| end.name(hash_report.node));
+    let cited_op = |hash_report: HashReport, fact: &str| {
+        let what = format!("has entry {index} of term {term}, hash {:016x}", hash_report.hash);
+        CitedOp::known(hash_report.at, end.name(hash_report.node), what, fact)
+            .about([Subject::Entry(index), Subject::Term(term)])
     };
     let sentence = match first == second {
         true => format!("{first} had two different logs up to entry {index} of term {term}"),
@@ -86,10 +89,10 @@ fn conflict_proof(index: u64, term: u64, claims: [HashReport; 2], end: &Ending<'
     Proof {
         sentence,
         cited_ops: vec![
-            cited_op(claims[0], "the log up to this entry"),
-            cited_op(claims[1], "a different log up to this entry"),
+            cited_op(hash_reports[0], "the log up to this entry"),
+            cited_op(hash_reports[1], "a different log up to this entry"),
         ],
-        nodes: vec![claims[1].node, claims[0].node],
+        nodes: vec![hash_reports[1].node, hash_reports[0].node],
         messages: Vec::new(),
         shape: "logs-differ",
         consequence_of: None,

@@ -11,8 +11,8 @@
 use crate::ledger::topics::{Ahead, Listed, Reversal, TopicHistory, before};
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding, Property};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Property};
+use crate::tally::{Tally, ViolationKind};
 
 /// Checks unique offsets.
 struct OffsetsUnique;
@@ -55,11 +55,13 @@ pub fn lasting_commits() -> Box<dyn Property> {
 }
 
 impl Property for OffsetsUnique {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let topics = &end.ledger.topics;
         let mut tally = Tally::new();
+
+        // Every acknowledged send needs an offset.
         for (line, node) in &topics.non_integer_offsets {
-            tally.add(None, Rank::First, *line, || {
+            tally.add(None, ViolationKind::Independent, *line, || {
                 let sentence = format!("{} replied without an offset", end.name(*node));
                 let cited_ops =
                     vec![CitedOp::find(OpRef::Line(*line), "every message needs an offset, a whole number")];
@@ -67,17 +69,24 @@ impl Property for OffsetsUnique {
             });
         }
         for (key, topic) in &topics.topics {
+            // An offset must not hold two messages.
             for ((offset, message), conflict) in &topic.conflicts {
                 let line = &conflict.line;
                 let existing = &topic.entries[offset];
                 let names = [existing.message, *message].map(|id| topics.values.text(id));
-                tally.add(None, Rank::First, *line, || offset_taken_proof(key, *offset, names, [existing.line, *line]));
+                tally.add(None, ViolationKind::Independent, *line, || {
+                    offset_taken_proof(key, *offset, names, [existing.line, *line])
+                });
             }
 
+            // A message must not have more offsets than sends that may have taken effect. `ends` has its first and its
+            // last offset, each with its line.
             for (message, sent) in topic.sent.iter().filter(|(_, sent)| sent.offsets > sent.allowed()) {
                 for _ in sent.allowed()..sent.offsets {
                     let name = topics.values.text(*message);
-                    tally.add(None, Rank::First, sent.ends[1].1, || appended_twice_proof(key, &name, sent.ends));
+                    tally.add(None, ViolationKind::Independent, sent.ends[1].1, || {
+                        appended_twice_proof(key, &name, sent.ends)
+                    });
                 }
             }
         }
@@ -86,11 +95,15 @@ impl Property for OffsetsUnique {
 }
 
 impl Property for SendsInOrder {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let mut tally = Tally::new();
         for (key, topic) in &end.ledger.topics.topics {
+            // A reversal is two successive sends of one client, each with its offset and line, of which the second has
+            // the lower offset.
             for reversal in &topic.reversals {
-                tally.add(None, Rank::First, reversal.sends[1].1, || falling_offset_proof(key, reversal, end));
+                tally.add(None, ViolationKind::Independent, reversal.sends[1].1, || {
+                    falling_offset_proof(key, reversal, end)
+                });
             }
         }
         Finding::of_safety(tally, end.ledger.topics.successions)
@@ -98,13 +111,13 @@ impl Property for SendsInOrder {
 }
 
 impl Property for PollsInventNothing {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let topics = &end.ledger.topics;
         let mut tally = Tally::new();
         for (key, topic) in &topics.topics {
             for (message, (line, node)) in &topic.invented {
                 let name = topics.values.text(*message);
-                tally.add(None, Rank::First, *line, || {
+                tally.add(None, ViolationKind::Independent, *line, || {
                     let sentence =
                         format!("{} returned {name} from log {key:?}, which no client had sent there", end.name(*node));
                     let cited_ops = vec![CitedOp::find(OpRef::Line(*line), format!("the reply includes {name}"))];
@@ -122,13 +135,14 @@ impl Property for PollsInventNothing {
 }
 
 /// Adds the polled messages whose sends were all refused.
-fn add_aborted_reads(tally: &mut Tally<Proof>, end: &Ending<'_>) {
+fn add_aborted_reads(tally: &mut Tally<Proof>, end: &HistoryEnd<'_>) {
     let topics = &end.ledger.topics;
     for (key, topic) in &topics.topics {
+        // `asked` and `failed` count the sends of a message, and `refused` is the line of a refusal.
         let refused = topic.sent.iter().filter(|(_, sent)| sent.asked > 0 && sent.failed == sent.asked);
         for (message, sent) in refused.filter(|(message, _)| !topic.invented.contains_key(message)) {
             let Some((line, node)) = sent.first_poll else { continue };
-            tally.add(None, Rank::First, line.max(sent.refused), || {
+            tally.add(None, ViolationKind::Independent, line.max(sent.refused), || {
                 let name = topics.values.text(*message);
                 let sentence =
                     format!("{} returned {name} from log {key:?}, although its send was refused", end.name(node));
@@ -143,11 +157,12 @@ fn add_aborted_reads(tally: &mut Tally<Proof>, end: &Ending<'_>) {
 }
 
 impl Property for CommitsNeverAhead {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let mut tally = Tally::new();
         for (key, topic) in &end.ledger.topics.topics {
+            // The ledger has collected the replies that list an offset beyond all commits.
             for ahead in &topic.ahead {
-                tally.add(None, Rank::First, ahead.line, || commit_ahead_proof(key, ahead, end));
+                tally.add(None, ViolationKind::Independent, ahead.line, || commit_ahead_proof(key, ahead, end));
             }
         }
         Finding::of_safety(tally, end.ledger.topics.listed)
@@ -155,12 +170,13 @@ impl Property for CommitsNeverAhead {
 }
 
 impl Property for CommitsNeverBehind {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let mut tally = Tally::new();
         for (key, topic) in &end.ledger.topics.topics {
+            // The ledger has collected the replies that list an offset below an acknowledged commit.
             for listed in &topic.behind {
                 if let Some(proof) = commit_behind_proof(key, topic, listed, end) {
-                    tally.add(None, Rank::First, listed.line, || proof);
+                    tally.add(None, ViolationKind::Independent, listed.line, || proof);
                 }
             }
         }
@@ -168,11 +184,16 @@ impl Property for CommitsNeverBehind {
     }
 }
 
-fn offset_taken_proof(key: &str, offset: i64, [first, second]: [String; 2], [before, after]: [u64; 2]) -> Proof {
+fn offset_taken_proof(
+    key: &str,
+    offset: i64,
+    [first, second]: [String; 2],
+    [first_line, second_line]: [u64; 2],
+) -> Proof {
     let sentence = format!("offset {offset} of log {key:?} has two messages: {first} and {second}");
     let cited_ops = vec![
-        CitedOp::find(OpRef::Line(before), format!("{first} is at offset {offset}")),
-        CitedOp::find(OpRef::Line(after), format!("{second} is at offset {offset}")),
+        CitedOp::find(OpRef::Line(first_line), format!("{first} is at offset {offset}")),
+        CitedOp::find(OpRef::Line(second_line), format!("{second} is at offset {offset}")),
     ];
     proof(sentence, cited_ops, Vec::new(), "offset-taken")
 }
@@ -183,18 +204,18 @@ fn appended_twice_proof(key: &str, name: &str, [first, last]: [(i64, u64); 2]) -
     proof(sentence, vec![cited_op(first), cited_op(last)], Vec::new(), "appended-twice")
 }
 
-fn falling_offset_proof(key: &str, reversal: &Reversal, end: &Ending<'_>) -> Proof {
-    let Reversal { client, node, sends: [(higher, first), (lower, second)] } = *reversal;
+fn falling_offset_proof(key: &str, reversal: &Reversal, end: &HistoryEnd<'_>) -> Proof {
+    let Reversal { client, node, sends: [(higher, first_line), (lower, second_line)] } = *reversal;
     let sentence =
         format!("{} gave client {client} offset {higher} of log {key:?}, and then offset {lower}", end.name(node));
     let cited_ops = vec![
-        CitedOp::find(OpRef::Line(first), format!("its next message must come after offset {higher}")),
-        CitedOp::find(OpRef::Line(second), "consumers get the two messages in the wrong order"),
+        CitedOp::find(OpRef::Line(first_line), format!("its next message must come after offset {higher}")),
+        CitedOp::find(OpRef::Line(second_line), "consumers get the two messages in the wrong order"),
     ];
     proof(sentence, cited_ops, vec![node], "send-back")
 }
 
-fn commit_ahead_proof(key: &str, ahead: &Ahead, end: &Ending<'_>) -> Proof {
+fn commit_ahead_proof(key: &str, ahead: &Ahead, end: &HistoryEnd<'_>) -> Proof {
     let committed = match ahead.highest {
         Some(highest) => format!("but no client has committed more than {highest}"),
         None => "but no client has committed any".to_owned(),
@@ -206,17 +227,20 @@ fn commit_ahead_proof(key: &str, ahead: &Ahead, end: &Ending<'_>) -> Proof {
     proof(sentence, cited_ops, vec![ahead.node], "commit-ahead")
 }
 
-/// The proof that a listed offset is too low; `None` if the commits before it no longer count.
-fn commit_behind_proof(key: &str, topic: &TopicHistory, listed: &Listed, end: &Ending<'_>) -> Option<Proof> {
-    let lasting = topic.commits.iter().filter(|(node, _)| end.binds(**node));
-    let commits = lasting.filter_map(|(node, commits)| Some((before(commits, listed.asked)?, *node)));
-    let (commit, by) = commits.max().filter(|(commit, _)| Some(commit.offset) > listed.offset)?;
+/// The proof that a listed offset is too low. Returns `None` if only faulty nodes, whose acknowledgements no longer
+/// count, had acknowledged a higher commit.
+fn commit_behind_proof(key: &str, topic: &TopicHistory, listed: &Listed, end: &HistoryEnd<'_>) -> Option<Proof> {
+    let binding_commits = topic.commits.iter().filter(|(node, _)| end.acknowledgements_count(**node));
+    let commits = binding_commits.filter_map(|(node, commits)| Some((before(commits, listed.asked)?, *node)));
+    let (commit, acknowledged_by) = commits.max().filter(|(commit, _)| Some(commit.offset) > listed.offset)?;
 
     let node = end.name(listed.node);
     let highest = commit.offset;
     let found = listed.offset.map_or("no committed offset".to_owned(), |offset| format!("committed offset {offset}"));
-    let sentence =
-        format!("{node} lists {found} for log {key:?}, though {} had acknowledged a commit of {highest}", end.name(by));
+    let sentence = format!(
+        "{node} lists {found} for log {key:?}, though {} had acknowledged a commit of {highest}",
+        end.name(acknowledged_by)
+    );
     let cited_ops = vec![
         CitedOp::find(OpRef::Line(commit.line), format!("the committed offset is at least {highest} from now on")),
         CitedOp::find(OpRef::Line(listed.line), "a client that starts there reads messages again"),

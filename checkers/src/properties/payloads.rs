@@ -9,7 +9,7 @@ use crate::ledger::faults::Moment;
 use crate::op::{Message, Names, Node};
 use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::Finding;
-use crate::tally::{Rank, Tally};
+use crate::tally::{Tally, ViolationKind};
 use crate::text::quoted;
 
 /// The `f` of the op that records a damaged payload.
@@ -23,6 +23,7 @@ struct Damaged {
     at: Moment,
     /// Absent if too little of the payload is left to identify the message.
     message: Option<Message>,
+    /// How the payload differs from the one that was sent.
     damage: String,
 }
 
@@ -33,9 +34,10 @@ impl Default for DamagedDeliveries {
 }
 
 impl DamagedDeliveries {
+    /// Records a damaged delivery. `value` is that of its op.
     pub fn add(&mut self, node: Node, at: Moment, value: &Value) {
         let damage = || value["damage"].as_str().unwrap_or_default().to_owned();
-        self.0.add(None, Rank::First, at.index, || Damaged {
+        self.0.add(None, ViolationKind::Independent, at.index, || Damaged {
             node,
             at,
             message: value["message"].as_u64(),
@@ -45,7 +47,7 @@ impl DamagedDeliveries {
 
     /// The finding for the damaged deliveries; `None` if there were none.
     pub fn finish(self, names: &Names) -> Option<Finding> {
-        let has_any = self.0.count(|_| true) > 0;
+        let has_any = self.0.total() > 0;
         has_any.then(|| Finding::of_safety(self.0.map(|damaged| proof(&damaged, names)), 0))
     }
 }

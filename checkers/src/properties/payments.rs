@@ -11,14 +11,17 @@
 use crate::ledger::payments::{Account, Author, LineKind, Purchase, PurchaseLine, Reading};
 use crate::op::Node;
 use crate::proof::{CitedOp, Proof};
-use crate::property::{Ending, Finding, Property};
+use crate::property::{Finding, HistoryEnd, Property};
 use crate::steps::Subject;
-use crate::tally::{Rank, Tally};
+use crate::tally::{Tally, ViolationKind};
 
-/// A checker of one of the four properties: when an account is wrong, and when it tests the property.
+/// A checker of one of the four properties. An [`Account`] counts the requests, replies and charges of one purchase;
+/// `allowed` is the number of its requests that did not fail.
 struct Payments {
     shape: &'static str,
+    /// Whether a purchase violates the property.
     is_wrong: fn(&Account) -> bool,
+    /// Whether a purchase could have violated the property.
     exercises: fn(&Account) -> bool,
 }
 
@@ -35,6 +38,7 @@ pub fn at_most_once() -> Box<dyn Property> {
 pub fn acknowledged() -> Box<dyn Property> {
     Box::new(Payments {
         shape: "not-charged",
+        // A `late` charge was acknowledged only after the read of the ledger began, so that read need not show it.
         is_wrong: |account| account.charged + account.late < account.acknowledged,
         exercises: |account| account.acknowledged > 0 && account.disturbed,
     })
@@ -59,7 +63,7 @@ pub fn invented() -> Box<dyn Property> {
 }
 
 impl Property for Payments {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let payments = &end.ledger.payments;
         let mut tally = Tally::new();
         let Some(reading) = payments.reading else {
@@ -69,26 +73,26 @@ impl Property for Payments {
         };
         for (purchase, account) in payments.accounts.iter().filter(|(_, account)| (self.is_wrong)(account)) {
             let order = account.lines.first().map_or(u64::MAX, |line| line.at.index);
-            tally.add(None, Rank::First, order, || proof(self.shape, purchase, account, reading, end));
+            tally.add(None, ViolationKind::Independent, order, || proof(self.shape, purchase, account, reading, end));
         }
         let exercised = payments.accounts.values().filter(|account| (self.exercises)(account)).count();
         Finding::of_safety(tally, exercised as u64)
     }
 }
 
-fn proof(shape: &'static str, purchase: &Purchase, account: &Account, reading: Reading, end: &Ending<'_>) -> Proof {
+fn proof(shape: &'static str, purchase: &Purchase, account: &Account, reading: Reading, end: &HistoryEnd<'_>) -> Proof {
     let server = end.name(reading.server);
     let amount_and_card = describe_purchase(purchase);
-    let charge = describe_requests(account, end);
+    let requests = describe_requests(account, end);
     let times = times_in_words(account.charged);
     let charged = format!("{server} charged {amount_and_card}");
     let sentence = match shape {
-        "charged-again" => format!("{charged} {times}, but only {charge} asked for it"),
+        "charged-again" => format!("{charged} {times}, but only {requests} asked for it"),
         "not-charged" if account.charged == 0 => {
-            format!("{charge} was acknowledged, but {server} never charged {amount_and_card}")
+            format!("{requests} was acknowledged, but {server} never charged {amount_and_card}")
         }
-        "not-charged" => format!("{charge} were acknowledged, but {server} charged {amount_and_card} only {times}"),
-        "charged-though-failed" => format!("{charge} failed, but {charged}"),
+        "not-charged" => format!("{requests} were acknowledged, but {server} charged {amount_and_card} only {times}"),
+        "charged-though-failed" => format!("{requests} failed, but {charged}"),
         _ => format!("{charged}, but no client asked for it"),
     };
 
@@ -102,7 +106,7 @@ fn proof(shape: &'static str, purchase: &Purchase, account: &Account, reading: R
     ));
 
     let mut nodes = vec![reading.server];
-    nodes.extend(account.lines.iter().filter_map(client));
+    nodes.extend(account.lines.iter().filter_map(client_node));
     nodes.dedup();
     let numbers = account.lines.iter().filter_map(|line| match line.what {
         LineKind::Asked(number) => Some(number),
@@ -111,8 +115,8 @@ fn proof(shape: &'static str, purchase: &Purchase, account: &Account, reading: R
     Proof { sentence, cited_ops, nodes, messages: numbers.collect(), shape, consequence_of: None }
 }
 
-/// The requests for a purchase, by number: `charge 17 amount_and_card n2`.
-fn describe_requests(account: &Account, end: &Ending<'_>) -> String {
+/// The requests for a purchase, by number: `charge 17 of n2`.
+fn describe_requests(account: &Account, end: &HistoryEnd<'_>) -> String {
     let asked = account.lines.iter().filter_map(|line| match (&line.what, line.who) {
         (LineKind::Asked(number), Author::Client(_, node)) => Some(format!("charge {number} of {}", end.name(node))),
         _ => None,
@@ -121,19 +125,20 @@ fn describe_requests(account: &Account, end: &Ending<'_>) -> String {
     if asked.is_empty() { "a charge".to_owned() } else { asked.join(" and ") }
 }
 
-fn client(line: &PurchaseLine) -> Option<Node> {
+/// The node that a client's line is addressed to; `None` for a line of the server.
+fn client_node(line: &PurchaseLine) -> Option<Node> {
     match line.who {
         Author::Client(_, node) => Some(node),
         Author::Server(_) => None,
     }
 }
 
-fn cited_op(line: &PurchaseLine, purchase: &Purchase, end: &Ending<'_>) -> CitedOp {
+fn cited_op(line: &PurchaseLine, purchase: &Purchase, end: &HistoryEnd<'_>) -> CitedOp {
     let process = match line.who {
         Author::Client(number, _) => format!("client {number}"),
         Author::Server(node) => end.name(node).to_owned(),
     };
-    let node = client(line).map_or("", |node| end.name(node));
+    let node = client_node(line).map_or("", |node| end.name(node));
     let amount_and_card = describe_purchase(purchase);
     let (what, fact) = match &line.what {
         LineKind::Asked(number) => (format!("asks {node} for charge {number}"), amount_and_card),

@@ -20,8 +20,8 @@ use crate::ledger::requests::NEVER;
 use crate::ledger::topics::{Disorder, FinalPoll, OffsetEntry, TopicHistory};
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding, Property};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Property};
+use crate::tally::{Tally, ViolationKind};
 
 /// Checks the order of polls.
 struct PollsInOrder;
@@ -29,7 +29,7 @@ struct PollsInOrder;
 /// Checks that no acknowledged message is lost.
 struct LogComplete;
 
-/// Checks that somebody polled each message.
+/// Checks that some poll returned each message.
 struct NoLostMessage;
 
 /// A checker of the order of polls.
@@ -48,24 +48,26 @@ pub fn none_lost() -> Box<dyn Property> {
 }
 
 impl Property for PollsInOrder {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let mut tally = Tally::new();
         let trusted = trusted_nodes(end);
         for (key, topic) in &end.ledger.topics.topics {
             for disorder in &topic.disorders {
-                tally.add(None, Rank::First, disorder.line, || disorder_proof(key, disorder, end));
+                tally.add(None, ViolationKind::Independent, disorder.line, || disorder_proof(key, disorder, end));
             }
 
             // A gap is a pair of consecutive offsets in a reply. It is a skip if a trusted node ever showed a message
             // in between.
-            for ((before, after), (line, node)) in &topic.gaps {
-                let mut between = topic.entries.range(before + 1..*after);
+            for ((lower, higher), (line, node)) in &topic.gaps {
+                let mut between = topic.entries.range(lower + 1..*higher);
                 let skipped = between.find_map(|(&offset, entry)| {
                     let (message, shown_at) = topic.shown_by(trusted, offset, entry)?;
                     Some((offset, message, shown_at))
                 });
                 if let Some(skipped) = skipped {
-                    tally.add(None, Rank::First, *line, || skip_proof(key, skipped, *after, *line, *node, end));
+                    tally.add(None, ViolationKind::Independent, *line, || {
+                        skip_proof(key, skipped, *higher, *line, *node, end)
+                    });
                 }
             }
         }
@@ -74,7 +76,7 @@ impl Property for PollsInOrder {
 }
 
 impl Property for LogComplete {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let correct = end.correct();
         let mut losses = Losses::new();
         for (key, topic) in &end.ledger.topics.topics {
@@ -87,7 +89,7 @@ impl Property for LogComplete {
 }
 
 impl Property for NoLostMessage {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let mut losses = Losses::new();
         for (key, topic) in &end.ledger.topics.topics {
             losses.check_ever_polled(key, topic, end);
@@ -102,20 +104,20 @@ struct Losses {
     /// How often a loss would have been noticed.
     exercised: u64,
     /// A description of the first part of a log that the polls did not reach. It makes the result unknown.
-    unread: Option<String>,
+    unpolled_part: Option<String>,
 }
 
 impl Losses {
     fn new() -> Self {
-        Self { tally: Tally::new(), exercised: 0, unread: None }
+        Self { tally: Tally::new(), exercised: 0, unpolled_part: None }
     }
 
-    fn into_finding(self, end: &Ending<'_>) -> Finding {
-        end.finding_of_liveness(self.tally, self.exercised).unknown_if_held(self.unread)
+    fn into_finding(self, end: &HistoryEnd<'_>) -> Finding {
+        end.finding_of_liveness(self.tally, self.exercised).unknown_if_held(self.unpolled_part)
     }
 
     /// Checks that the final polls of each correct node return all messages that one log owes.
-    fn check_final_polls(&mut self, key: &str, topic: &TopicHistory, correct: &[Node], end: &Ending<'_>) {
+    fn check_final_polls(&mut self, key: &str, topic: &TopicHistory, correct: &[Node], end: &HistoryEnd<'_>) {
         let owed: BTreeSet<i64> =
             topic.entries.iter().filter(|(_, entry)| is_owed(entry, end)).map(|(offset, _)| *offset).collect();
         let mut unread_anywhere = owed.clone();
@@ -137,7 +139,7 @@ impl Losses {
 
         // An offset that no final poll reached may or may not be there.
         if let Some(offset) = unread_anywhere.first() {
-            self.unread.get_or_insert_with(|| format!("no final poll read log {key:?} from offset {offset} on"));
+            self.unpolled_part.get_or_insert_with(|| format!("no final poll read log {key:?} from offset {offset} on"));
         }
 
         // If two nodes return a log, not only its leader serves it, so all should. We can expect that only of a real
@@ -145,13 +147,13 @@ impl Losses {
         let is_real_system = end.ledger.guarantees.is_some();
         let expects_all_nodes = fully_read_nodes.len() > 1 && !owed.is_empty() && is_real_system;
         if expects_all_nodes && let Some(node) = correct.iter().find(|node| !fully_read_nodes.contains(node)) {
-            self.unread
+            self.unpolled_part
                 .get_or_insert_with(|| format!("no final poll read log {key:?} to its end on {}", end.name(*node)));
         }
     }
 
     /// Checks that a poll which covers an offset returns it, provided that the poll began after the acknowledgement.
-    fn check_offset(&mut self, key: &str, offset: i64, entry: &OffsetEntry, poll: &FinalPoll, end: &Ending<'_>) {
+    fn check_offset(&mut self, key: &str, offset: i64, entry: &OffsetEntry, poll: &FinalPoll, end: &HistoryEnd<'_>) {
         if entry.acknowledged >= poll.asked {
             return;
         }
@@ -163,35 +165,35 @@ impl Losses {
     }
 
     /// Checks that some poll, at any time and node, returned each message that one log owes.
-    fn check_ever_polled(&mut self, key: &str, topic: &TopicHistory, end: &Ending<'_>) {
-        let empty_polls = ends_of_log(topic, end);
+    fn check_ever_polled(&mut self, key: &str, topic: &TopicHistory, end: &HistoryEnd<'_>) {
+        let empty_polls = empty_final_polls(topic, end);
         for (&offset, entry) in topic.entries.iter().filter(|(_, entry)| is_owed(entry, end)) {
             if entry.is_polled {
                 self.exercised += 1;
             } else if let Some(furthest) = topic.polled_to.filter(|(highest_offset, _)| *highest_offset > offset) {
                 self.exercised += 1;
                 self.report(entry, || never_polled_proof(key, offset, entry, furthest, end));
-            } else if let Some(poll) = empty_poll_missing(offset, entry, &empty_polls, end) {
+            } else if let Some(poll) = empty_poll_lacking(offset, entry, &empty_polls, end) {
                 self.exercised += 1;
                 self.report(entry, || unseen_proof(key, offset, entry, poll, end));
             } else {
-                self.unread.get_or_insert_with(|| format!("no poll read log {key:?} from offset {offset} on"));
+                self.unpolled_part.get_or_insert_with(|| format!("no poll read log {key:?} from offset {offset} on"));
             }
         }
     }
 
     /// Counts the loss of a message, under the node that acknowledged it.
     fn report(&mut self, entry: &OffsetEntry, proof: impl FnOnce() -> Proof) {
-        self.tally.add(Some(entry.node), Rank::First, entry.acknowledged, proof);
+        self.tally.add(Some(entry.node), ViolationKind::Independent, entry.acknowledged, proof);
     }
 }
 
 /// The line and node of an empty poll that should have returned the message at `offset`.
-fn empty_poll_missing(
+fn empty_poll_lacking(
     offset: i64,
     entry: &OffsetEntry,
     empty_polls: &[&FinalPoll],
-    end: &Ending<'_>,
+    end: &HistoryEnd<'_>,
 ) -> Option<(u64, Node)> {
     match empty_polls.iter().find(|poll| poll.from <= offset && poll.asked > entry.acknowledged) {
         Some(poll) => Some((poll.line, poll.node)),
@@ -202,7 +204,7 @@ fn empty_poll_missing(
 }
 
 /// The last final poll of each correct node, if it returned nothing.
-fn ends_of_log<'a>(topic: &'a TopicHistory, end: &Ending<'_>) -> Vec<&'a FinalPoll> {
+fn empty_final_polls<'a>(topic: &'a TopicHistory, end: &HistoryEnd<'_>) -> Vec<&'a FinalPoll> {
     let correct = end.correct();
     let last = final_polls_by_node(topic).into_values().filter_map(|polls| polls.last().copied());
     last.filter(|poll| poll.offsets.is_empty() && correct.contains(&poll.node)).collect()
@@ -210,13 +212,16 @@ fn ends_of_log<'a>(topic: &'a TopicHistory, end: &Ending<'_>) -> Vec<&'a FinalPo
 
 /// Whether a message has to stay in its log: it was acknowledged, by a node whose acknowledgements still count at the
 /// end. Those of a faulty node may not.
-fn is_owed(entry: &OffsetEntry, end: &Ending<'_>) -> bool {
-    entry.acknowledged != NEVER && end.binds(entry.node)
+fn is_owed(entry: &OffsetEntry, end: &HistoryEnd<'_>) -> bool {
+    entry.acknowledged != NEVER && end.acknowledgements_count(entry.node)
 }
 
 /// The nodes whose acknowledgements count at the end, as a bit mask. Nodes from index 63 on share the last bit.
-fn trusted_nodes(end: &Ending<'_>) -> u64 {
-    end.processes.iter().filter(|node| end.binds(**node)).fold(0, |bits, node| bits | 1 << node.at().min(63))
+fn trusted_nodes(end: &HistoryEnd<'_>) -> u64 {
+    end.processes
+        .iter()
+        .filter(|node| end.acknowledgements_count(**node))
+        .fold(0, |bits, node| bits | 1 << node.at().min(63))
 }
 
 fn final_polls_by_node(topic: &TopicHistory) -> BTreeMap<Node, Vec<&FinalPoll>> {
@@ -227,17 +232,17 @@ fn final_polls_by_node(topic: &TopicHistory) -> BTreeMap<Node, Vec<&FinalPoll>> 
     polls
 }
 
-/// Moves the offsets that a poll covers out of `open`.
-fn remove_covered(open: &mut BTreeSet<i64>, poll: &FinalPoll) -> BTreeSet<i64> {
-    let mut covered = open.split_off(&poll.from);
+/// Moves the offsets that a poll covers out of `unread`.
+fn remove_covered(unread: &mut BTreeSet<i64>, poll: &FinalPoll) -> BTreeSet<i64> {
+    let mut covered = unread.split_off(&poll.from);
     if let Some(last) = poll.offsets.last().copied().filter(|last| *last < i64::MAX) {
-        open.append(&mut covered.split_off(&(last + 1)));
+        unread.append(&mut covered.split_off(&(last + 1)));
     }
     covered
 }
 
 /// Explains a reply whose offsets start too early or don't rise.
-fn disorder_proof(key: &str, disorder: &Disorder, end: &Ending<'_>) -> Proof {
+fn disorder_proof(key: &str, disorder: &Disorder, end: &HistoryEnd<'_>) -> Proof {
     let Disorder { line, node, before, is_first, after } = *disorder;
     let name = end.name(node);
     let (sentence, fact) = if is_first {
@@ -253,7 +258,7 @@ fn disorder_proof(key: &str, disorder: &Disorder, end: &Ending<'_>) -> Proof {
 }
 
 /// Explains that the reply of `node` in `line` returned offset `after`, but skipped an earlier message.
-fn skip_proof(key: &str, skipped: (i64, Id, u64), after: i64, line: u64, node: Node, end: &Ending<'_>) -> Proof {
+fn skip_proof(key: &str, skipped: (i64, Id, u64), after: i64, line: u64, node: Node, end: &HistoryEnd<'_>) -> Proof {
     let (offset, message, shown_at) = skipped;
     let name = end.name(node);
     let message = end.ledger.topics.values.text(message);
@@ -267,7 +272,7 @@ fn skip_proof(key: &str, skipped: (i64, Id, u64), after: i64, line: u64, node: N
 }
 
 /// Explains that a final poll passed over an acknowledged message.
-fn lost_proof(key: &str, offset: i64, entry: &OffsetEntry, poll: &FinalPoll, end: &Ending<'_>) -> Proof {
+fn lost_proof(key: &str, offset: i64, entry: &OffsetEntry, poll: &FinalPoll, end: &HistoryEnd<'_>) -> Proof {
     let message = end.ledger.topics.values.text(entry.message);
     let name = end.name(poll.node);
     let by = end.name(entry.node);
@@ -287,7 +292,7 @@ fn never_polled_proof(
     offset: i64,
     entry: &OffsetEntry,
     (last, line): (i64, u64),
-    end: &Ending<'_>,
+    end: &HistoryEnd<'_>,
 ) -> Proof {
     let message = end.ledger.topics.values.text(entry.message);
     let by = end.name(entry.node);
@@ -303,7 +308,7 @@ fn never_polled_proof(
 }
 
 /// Explains that no poll returned a message, and that the one in `line` found the end of the log.
-fn unseen_proof(key: &str, offset: i64, entry: &OffsetEntry, (line, node): (u64, Node), end: &Ending<'_>) -> Proof {
+fn unseen_proof(key: &str, offset: i64, entry: &OffsetEntry, (line, node): (u64, Node), end: &HistoryEnd<'_>) -> Proof {
     let message = end.ledger.topics.values.text(entry.message);
     let by = end.name(entry.node);
     let sentence = format!(

@@ -18,33 +18,34 @@ use crate::ledger::Ledger;
 use crate::ledger::requests::RecordedRequest;
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding, Property};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Property};
+use crate::tally::{Tally, ViolationKind};
 use crate::unknown::Unknown;
-use record::{Element, Reply};
+use record::{Dequeue, Element};
 
 pub(super) use losses::losses;
 pub(super) use record::{QueueHistory, REQUESTS};
 
 /// A checker of one of the properties, with the requests so far.
 struct Queue {
-    record: QueueHistory,
-    judge: fn(&QueueHistory, &Ending<'_>) -> Finding,
+    history: QueueHistory,
+    /// Checks the property at the end.
+    check: fn(&QueueHistory, &HistoryEnd<'_>) -> Finding,
 }
 
 /// A checker of `nothing-invented`.
 pub fn nothing_invented() -> Box<dyn Property> {
-    Box::new(Queue { record: QueueHistory::default(), judge: check_nothing_invented })
+    Box::new(Queue { history: QueueHistory::default(), check: check_nothing_invented })
 }
 
 /// A checker of `dequeued-once`.
 pub fn dequeued_once() -> Box<dyn Property> {
-    Box::new(Queue { record: QueueHistory::default(), judge: check_dequeued_once })
+    Box::new(Queue { history: QueueHistory::default(), check: check_dequeued_once })
 }
 
 /// A checker of `dequeued-in-order`.
 pub fn dequeued_in_order() -> Box<dyn Property> {
-    Box::new(Queue { record: QueueHistory::default(), judge: order::check_order })
+    Box::new(Queue { history: QueueHistory::default(), check: order::check_order })
 }
 
 impl Property for Queue {
@@ -58,38 +59,41 @@ impl Property for Queue {
     }
 
     fn requested(&mut self, _ledger: &Ledger, request: &RecordedRequest, f: &str, value: &Value) {
-        self.record.add(request, f, value);
+        self.history.add(request, f, value);
     }
 
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let finding = (self.judge)(&self.record, end);
-        Finding { unknown: self.record.unreadable.map(Unknown::checker_error).or(finding.unknown), ..finding }
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
+        let finding = (self.check)(&self.history, end);
+        Finding { unknown: self.history.unreadable.map(Unknown::checker_error).or(finding.unknown), ..finding }
     }
 }
 
-fn check_nothing_invented(record: &QueueHistory, end: &Ending<'_>) -> Finding {
+/// Reports each dequeue that ended before any enqueue of its element that may have taken effect began.
+fn check_nothing_invented(history: &QueueHistory, end: &HistoryEnd<'_>) -> Finding {
     let mut tally = Tally::new();
     let mut exercised = 0;
-    for (name, element) in record.elements() {
-        let sent = element.sent().next().map_or(u64::MAX, |enqueue| enqueue.asked);
+    for (name, element) in history.elements() {
+        let first_enqueue_line = element.sent().next().map_or(u64::MAX, |enqueue| enqueue.invoke_line);
         exercised += element.dequeues.len() as u64;
-        for dequeue in element.dequeues.iter().take_while(|dequeue| dequeue.at < sent) {
-            tally.add(None, Rank::First, dequeue.at, || invention_proof(&name(), element, dequeue, end));
+        for dequeue in element.dequeues.iter().take_while(|dequeue| dequeue.reply_line < first_enqueue_line) {
+            tally.add(None, ViolationKind::Independent, dequeue.reply_line, || {
+                invention_proof(&name(), element, dequeue, end)
+            });
         }
     }
     Finding::of_safety(tally, exercised)
 }
 
-fn invention_proof(name: &str, element: &Element, dequeue: &Reply, end: &Ending<'_>) -> Proof {
+fn invention_proof(name: &str, element: &Element, dequeue: &Dequeue, end: &HistoryEnd<'_>) -> Proof {
     let node = end.name(dequeue.node);
-    let dequeued = CitedOp::find(OpRef::Line(dequeue.at), format!("{name} is not in the queue"));
-    let earlier = element.enqueues.iter().find(|enqueue| enqueue.asked < dequeue.at);
+    let dequeued = CitedOp::find(OpRef::Line(dequeue.reply_line), format!("{name} is not in the queue"));
+    let earlier = element.enqueues.iter().find(|enqueue| enqueue.invoke_line < dequeue.reply_line);
     let Some(refusal) = earlier.and_then(|enqueue| enqueue.refused()) else {
         let sentence = format!("{node} returned {name}, which no client had enqueued");
         return proof("invented", sentence, vec![dequeued], vec![dequeue.node]);
     };
     let mut cited_ops = vec![CitedOp::find(OpRef::Line(refusal), "a refused request has no effect"), dequeued];
-    if dequeue.at < refusal {
+    if dequeue.reply_line < refusal {
         cited_ops.reverse();
     }
     proof(
@@ -100,27 +104,29 @@ fn invention_proof(name: &str, element: &Element, dequeue: &Reply, end: &Ending<
     )
 }
 
-fn check_dequeued_once(record: &QueueHistory, end: &Ending<'_>) -> Finding {
+/// Reports each element that was dequeued more often than it was enqueued.
+fn check_dequeued_once(history: &QueueHistory, end: &HistoryEnd<'_>) -> Finding {
     let mut tally = Tally::new();
     let mut exercised = 0;
-    for (name, element) in record.elements() {
-        let sent: Vec<u64> = element.sent().map(|enqueue| enqueue.asked).collect();
+    for (name, element) in history.elements() {
+        let enqueue_lines: Vec<u64> = element.sent().map(|enqueue| enqueue.invoke_line).collect();
         exercised += element.dequeues.len() as u64;
-        // An element that nobody had sent is invented, not repeated.
-        let excess = element.dequeues.iter().enumerate().find_map(|(earlier, dequeue)| {
-            let copies = sent.partition_point(|asked| *asked < dequeue.at);
-            (1..=earlier).contains(&copies).then_some((earlier, copies))
+        // Find the first dequeue before which all enqueued copies had already been dequeued. If no copy had been
+        // enqueued, the element is invented rather than repeated, which is another property's concern.
+        let excess = element.dequeues.iter().enumerate().find_map(|(earlier_dequeues, dequeue)| {
+            let copies = enqueue_lines.partition_point(|invoke_line| *invoke_line < dequeue.reply_line);
+            (1..=earlier_dequeues).contains(&copies).then_some((earlier_dequeues, copies))
         });
-        let Some((earlier, copies)) = excess else { continue };
+        let Some((earlier_dequeues, copies)) = excess else { continue };
 
-        let first = &element.dequeues[earlier - 1];
-        let repeat = &element.dequeues[earlier];
-        tally.add(None, Rank::First, repeat.at, || {
+        let first = &element.dequeues[earlier_dequeues - 1];
+        let repeat = &element.dequeues[earlier_dequeues];
+        tally.add(None, ViolationKind::Independent, repeat.reply_line, || {
             let name = name();
             let node = end.name(repeat.node);
             let cited_ops = vec![
-                CitedOp::find(OpRef::Line(first.at), format!("this removes {name} from the queue")),
-                CitedOp::find(OpRef::Line(repeat.at), format!("{name} again")),
+                CitedOp::find(OpRef::Line(first.reply_line), format!("this removes {name} from the queue")),
+                CitedOp::find(OpRef::Line(repeat.reply_line), format!("{name} again")),
             ];
             let times = if copies == 1 { "once".to_owned() } else { format!("{copies} times") };
             let sentence = format!("{node} returned {name} again, though it was enqueued only {times}");

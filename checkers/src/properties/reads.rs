@@ -18,7 +18,7 @@
 //! node, even if other nodes have it.
 //!
 //! All are checked at the end of the history. A node's last answered read is final unless a later one got no reply. An
-//! acknowledgement is binding if it still counts at the end ([`Ending::binds`]); that of a faulty node may not.
+//! acknowledgement is binding if it still counts at the end ([`HistoryEnd::acknowledgements_count`]); that of a faulty node may not.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,8 +31,8 @@ use crate::ledger::reads::{Read, ReadValue};
 use crate::ledger::requests::NEVER;
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding, Property};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Property};
+use crate::tally::{Tally, ViolationKind};
 
 /// A node counts as isolated if its final read lacks all that other nodes acknowledged, and that is at least this many
 /// elements.
@@ -47,7 +47,7 @@ struct ReadsInventNothing;
 /// Checks that reads repeat nothing.
 struct ReadsRepeatNothing;
 
-/// Checks that what was read stays.
+/// Checks that an element which a read has returned is in the final reads.
 struct ReadsLoseNothing;
 
 /// Checks that a refused add has no effect.
@@ -75,20 +75,22 @@ struct RequiredElement<'a> {
     source: Node,
     read: &'a Read,
     why: Reason<'a>,
-    is_met: bool,
+    /// Whether the read contains the element.
+    is_returned: bool,
 }
 
 /// Enumerates the elements that each final read has to return. There are too many pairs to store them.
 struct RequiredElements<'a> {
     /// The last read of each correct node.
     reads: Vec<LastRead<'a>>,
-    /// See [`binding_acknowledgements`].
+    /// For elements that several nodes acknowledged: the line and node of the first later acknowledgement that is
+    /// binding.
     later_acknowledgements: BTreeMap<Id, (u64, Node)>,
 }
 
 /// How many elements from other nodes a final read returns, and how many it lacks.
 #[derive(Default)]
-struct ForeignElements {
+struct LearnedCounts {
     returned: u64,
     lacked: u64,
 }
@@ -108,7 +110,7 @@ pub fn repeated() -> Box<dyn Property> {
     Box::new(ReadsRepeatNothing)
 }
 
-/// A checker of elements that were only seen in reads.
+/// A checker that elements which were read, but never acknowledged, are kept.
 pub fn kept() -> Box<dyn Property> {
     Box::new(ReadsLoseNothing)
 }
@@ -119,7 +121,7 @@ pub(crate) fn refused() -> Box<dyn Property> {
 }
 
 impl Property for ReadsOmitRefused {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let elements = &end.ledger.reads.elements;
         let mut tally = Tally::new();
         let mut exercised = 0;
@@ -128,13 +130,13 @@ impl Property for ReadsOmitRefused {
         }
 
         for (id, line) in elements.refused() {
-            let shown = elements.get(id).shown;
+            let first_read_line = elements.get(id).shown;
             // A refusal is tested once any read has returned the element or lacked it.
-            if shown != NEVER || elements.latest_reads(id).absent_ns.is_some() {
+            if first_read_line != NEVER || elements.latest_reads(id).absent_ns.is_some() {
                 exercised += 1;
             }
-            if shown != NEVER {
-                tally.add(None, Rank::First, shown, || refused_proof(id, line, end));
+            if first_read_line != NEVER {
+                tally.add(None, ViolationKind::Independent, first_read_line, || refused_proof(id, line, end));
             }
         }
         Finding::of_safety(tally, exercised).unknown_if_held(missing_final_read(
@@ -146,7 +148,7 @@ impl Property for ReadsOmitRefused {
 }
 
 impl Property for ReadsLoseNothing {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let elements = &end.ledger.reads.elements;
         let mut tally = Tally::new();
         let mut exercised = 0;
@@ -158,15 +160,16 @@ impl Property for ReadsLoseNothing {
         for read in correct.iter().filter_map(|node| end.ledger.reads.last.get(node)).filter(|read| !read.is_overtaken)
         {
             let found = read.found.elements();
-            // Take only the elements that an earlier read alone vouches for. Invented and acknowledged ones have their
-            // own rules. `NEVER` is greater than every line, so the last test admits unacknowledged elements.
-            let only_read = elements.iter().filter(|(_, element)| {
+            // Take the elements that a client added and an earlier read returned (`shown` is that line), but that were
+            // not acknowledged before this read. Invented and acknowledged elements have their own properties. `NEVER`
+            // is greater than every line.
+            let seen_but_unacknowledged = elements.iter().filter(|(_, element)| {
                 element.asked != NEVER && element.shown < read.asked && element.acknowledged >= read.asked
             });
-            for (id, element) in only_read {
+            for (id, element) in seen_but_unacknowledged {
                 exercised += 1;
                 if !found.contains(id.at()) {
-                    tally.add(None, Rank::First, element.shown, || vanished_proof(id, read, end));
+                    tally.add(None, ViolationKind::Independent, element.shown, || vanished_proof(id, read, end));
                 }
             }
         }
@@ -176,20 +179,20 @@ impl Property for ReadsLoseNothing {
 }
 
 impl Property for ReadsComplete {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let correct = end.correct();
         let requirements = RequiredElements::new(&correct, end);
 
         // First count what each node has learned from the others. Only that tests the property, unless `end.group` (the
         // serving members) is a single node, which can only forget.
         let mut exercised = 0;
-        let mut from_others: BTreeMap<Node, ForeignElements> = BTreeMap::new();
+        let mut from_others: BTreeMap<Node, LearnedCounts> = BTreeMap::new();
         requirements.visit(end, |required| {
             let node = required.read.answer.node;
             if node != required.source {
                 exercised += 1;
                 let counts = from_others.entry(node).or_default();
-                if required.is_met {
+                if required.is_returned {
                     counts.returned += 1;
                 } else {
                     counts.lacked += 1;
@@ -199,7 +202,7 @@ impl Property for ReadsComplete {
             }
         });
 
-        let tally = report_unmet(&requirements, &from_others, end);
+        let tally = report_missing(&requirements, &from_others, end);
         let finding = end.finding_of_liveness(tally, exercised).unknown_if_held(missing_final_read(
             "reads-complete",
             &correct,
@@ -213,27 +216,27 @@ impl Property for ReadsComplete {
 
 /// Reports each element that a final read lacks. A node that has learned nothing from the others is one violation, and
 /// all further elements that it lacks from them are consequences.
-fn report_unmet(
+fn report_missing(
     requirements: &RequiredElements<'_>,
-    from_others: &BTreeMap<Node, ForeignElements>,
-    end: &Ending<'_>,
+    from_others: &BTreeMap<Node, LearnedCounts>,
+    end: &HistoryEnd<'_>,
 ) -> Tally<Proof> {
     let mut tally = Tally::new();
-    let mut reported = BTreeSet::new();
-    requirements.visit(end, |RequiredElement { id, source, read, why, is_met }| {
-        if is_met {
+    let mut isolated_nodes = BTreeSet::new();
+    requirements.visit(end, |RequiredElement { id, source, read, why, is_returned }| {
+        if is_returned {
             return;
         }
 
         let node = read.answer.node;
         let isolation = match from_others.get(&node) {
-            Some(&ForeignElements { returned: 0, lacked }) if lacked >= ISOLATED_MIN && node != source => {
+            Some(&LearnedCounts { returned: 0, lacked }) if lacked >= ISOLATED_MIN && node != source => {
                 Some(isolation_sentence(node, lacked, end))
             }
             _ => None,
         };
-        let is_first = isolation.is_none() || reported.insert(node);
-        let rank = if is_first { Rank::First } else { Rank::Consequence };
+        let is_first = isolation.is_none() || isolated_nodes.insert(node);
+        let rank = if is_first { ViolationKind::Independent } else { ViolationKind::Consequence };
         tally.add(Some(source), rank, id.at() as u64, || {
             let proof = missing_proof(id, why, read, end);
             match isolation {
@@ -246,7 +249,7 @@ fn report_unmet(
 }
 
 impl<'a> RequiredElements<'a> {
-    fn new(correct: &[Node], end: &Ending<'a>) -> Self {
+    fn new(correct: &[Node], end: &HistoryEnd<'a>) -> Self {
         let reads = correct.iter().filter_map(|node| end.ledger.reads.last.get(node));
         Self {
             reads: reads.map(|read| LastRead { read, elements: read.found.elements() }).collect(),
@@ -255,10 +258,12 @@ impl<'a> RequiredElements<'a> {
     }
 
     /// Calls `visitor` for each element and each final read that has to return it.
-    fn visit(&self, end: &Ending<'_>, mut visitor: impl FnMut(RequiredElement<'a>)) {
+    fn visit(&self, end: &HistoryEnd<'_>, mut visitor: impl FnMut(RequiredElement<'a>)) {
         for (id, element) in end.ledger.reads.elements.iter() {
-            let first = end.binds(element.node).then_some((element.acknowledged, element.node));
-            let earliest_binding = first.into_iter().chain(self.later_acknowledgements.get(&id).copied()).min();
+            let first_acknowledgement =
+                end.acknowledgements_count(element.node).then_some((element.acknowledged, element.node));
+            let earliest_binding =
+                first_acknowledgement.into_iter().chain(self.later_acknowledgements.get(&id).copied()).min();
             // A read that is not final owes nothing, but still shows that its node had the element.
             let holder = self.reads.iter().find(|last| last.elements.contains(id.at()));
 
@@ -275,28 +280,34 @@ impl<'a> RequiredElements<'a> {
                 } else {
                     continue;
                 };
-                visitor(RequiredElement { id, source: element.node, read, why, is_met: elements.contains(id.at()) });
+                visitor(RequiredElement {
+                    id,
+                    source: element.node,
+                    read,
+                    why,
+                    is_returned: elements.contains(id.at()),
+                });
             }
         }
     }
 }
 
 /// For elements that several nodes acknowledged: the first binding acknowledgement after that of the first node.
-fn binding_acknowledgements(end: &Ending<'_>) -> BTreeMap<Id, (u64, Node)> {
+fn binding_acknowledgements(end: &HistoryEnd<'_>) -> BTreeMap<Id, (u64, Node)> {
     let mut lines = BTreeMap::new();
     let others = end.ledger.reads.elements.other_acknowledgements();
-    for (id, node, line) in others.iter().filter(|(_, node, _)| end.binds(*node)) {
+    for (id, node, line) in others.iter().filter(|(_, node, _)| end.acknowledgements_count(*node)) {
         lines.entry(*id).or_insert((*line, *node));
     }
     lines
 }
 
 impl Property for ReadsInventNothing {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let elements = &end.ledger.reads.elements;
         let mut tally = Tally::new();
         for (id, answer) in &elements.invented {
-            tally.add(None, Rank::First, answer.at.index, || invented_proof(*id, answer, elements, end));
+            tally.add(None, ViolationKind::Independent, answer.at.index, || invented_proof(*id, answer, elements, end));
         }
         let unknown = missing_final_read("reads-invent-nothing", &end.correct(), end);
         // Each element in each reply exercises the property; `seen` is their total.
@@ -305,12 +316,12 @@ impl Property for ReadsInventNothing {
 }
 
 impl Property for ReadsRepeatNothing {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let elements = &end.ledger.reads.elements;
         let mut tally = Tally::new();
         for (id, repetition) in &elements.repeated {
             let order = repetition.answer.at.index;
-            tally.add(None, Rank::First, order, || repeated_proof(*id, repetition, elements, end));
+            tally.add(None, ViolationKind::Independent, order, || repeated_proof(*id, repetition, elements, end));
         }
         let unknown = missing_final_read("reads-repeat-nothing", &end.correct(), end);
         Finding::of_safety(tally, elements.seen).unknown_if_held(unknown)
@@ -318,7 +329,7 @@ impl Property for ReadsRepeatNothing {
 }
 
 /// Why a promised property is unknown, if a correct node was never read.
-pub fn missing_final_read(property: &str, correct: &[Node], end: &Ending<'_>) -> Option<String> {
+pub fn missing_final_read(property: &str, correct: &[Node], end: &HistoryEnd<'_>) -> Option<String> {
     if !end.promises.contains_key(property) {
         return None;
     }
@@ -336,7 +347,7 @@ pub fn missing_final_read(property: &str, correct: &[Node], end: &Ending<'_>) ->
 }
 
 /// States that a node has none of the `lacked` elements that other nodes acknowledged.
-fn isolation_sentence(node: Node, lacked: u64, end: &Ending<'_>) -> String {
+fn isolation_sentence(node: Node, lacked: u64, end: &HistoryEnd<'_>) -> String {
     let things = if end.ledger.reads.elements.is_set { "elements" } else { "messages" };
     let is_empty = end.ledger.reads.last.get(&node).is_some_and(|read| read.found == ReadValue::Elements(Vec::new()));
     let node = end.name(node);
@@ -349,15 +360,15 @@ fn isolation_sentence(node: Node, lacked: u64, end: &Ending<'_>) -> String {
 }
 
 /// Explains that a final read lacks an element.
-fn missing_proof(id: Id, why: Reason<'_>, read: &Read, end: &Ending<'_>) -> Proof {
+fn missing_proof(id: Id, why: Reason<'_>, read: &Read, end: &HistoryEnd<'_>) -> Proof {
     let elements = &end.ledger.reads.elements;
     let name = elements.name(id);
     let node = end.name(read.answer.node);
 
-    let mut cited_ops = request_points(id, elements);
+    let mut cited_ops = cite_request(id, elements);
     let (sentence, source) = match why {
         Reason::InOtherRead(other) => {
-            cited_ops.push(read_point(other, format!("{name} is there"), end));
+            cited_ops.push(cite_last_read(other, format!("{name} is there"), end));
             let holder = end.name(other.answer.node);
             (format!("the final read of {holder} holds {name}, but that of {node} does not"), elements.get(id).node)
         }
@@ -367,7 +378,7 @@ fn missing_proof(id: Id, why: Reason<'_>, read: &Read, end: &Ending<'_>) -> Proo
             (format!("{by_name} acknowledged {name}, but the final read of {node} lacks it"), by)
         }
     };
-    cited_ops.push(read_point(read, format!("{name} is missing"), end));
+    cited_ops.push(cite_last_read(read, format!("{name} is missing"), end));
 
     let nodes = vec![read.answer.node, source];
     Proof {
@@ -381,13 +392,13 @@ fn missing_proof(id: Id, why: Reason<'_>, read: &Read, end: &Ending<'_>) -> Proo
 }
 
 /// Explains that a final read lacks an element which an earlier read returned.
-fn vanished_proof(id: Id, read: &Read, end: &Ending<'_>) -> Proof {
+fn vanished_proof(id: Id, read: &Read, end: &HistoryEnd<'_>) -> Proof {
     let elements = &end.ledger.reads.elements;
     let name = elements.name(id);
     let node = read.answer.node;
-    let mut cited_ops = request_points(id, elements);
+    let mut cited_ops = cite_request(id, elements);
     cited_ops.push(CitedOp::find(OpRef::Line(elements.get(id).shown), format!("{name} is there")));
-    cited_ops.push(read_point(read, format!("{name} is missing"), end));
+    cited_ops.push(cite_last_read(read, format!("{name} is missing"), end));
     let sentence = format!("a read returned {name}, but the final read of {} lacks it", end.name(node));
     Proof {
         sentence,
@@ -400,7 +411,7 @@ fn vanished_proof(id: Id, read: &Read, end: &Ending<'_>) -> Proof {
 }
 
 /// Explains that a read returned an element, though its add was refused in line `refusal`.
-fn refused_proof(id: Id, refusal: u64, end: &Ending<'_>) -> Proof {
+fn refused_proof(id: Id, refusal: u64, end: &HistoryEnd<'_>) -> Proof {
     let elements = &end.ledger.reads.elements;
     let name = elements.name(id);
     let Element { node, shown, .. } = *elements.get(id);
@@ -408,7 +419,7 @@ fn refused_proof(id: Id, refusal: u64, end: &Ending<'_>) -> Proof {
     // The read may have come before the refusal.
     let mut facts = [(refusal, format!("so {name} must never be there")), (shown, format!("{name} is there"))];
     facts.sort();
-    let mut cited_ops = request_points(id, elements);
+    let mut cited_ops = cite_request(id, elements);
     cited_ops.extend(facts.map(|(line, fact)| CitedOp::find(OpRef::Line(line), fact)));
     let sentence = format!("{} refused to add {name}, but a read returned it", end.name(node));
     Proof {
@@ -422,13 +433,13 @@ fn refused_proof(id: Id, refusal: u64, end: &Ending<'_>) -> Proof {
 }
 
 /// Explains that a read returned an element which no client had added.
-fn invented_proof(id: Id, answer: &RecordedReply, elements: &Elements, end: &Ending<'_>) -> Proof {
+fn invented_proof(id: Id, answer: &RecordedReply, elements: &Elements, end: &HistoryEnd<'_>) -> Proof {
     let name = elements.name(id);
     let node = end.name(answer.node);
     let asked = if elements.is_set { "added" } else { "asked to broadcast" };
     let asked = if elements.get(id).asked == NEVER { asked.to_owned() } else { format!("had {asked} by then") };
     let sentence = format!("{} of {node} holds {name}, which no client {asked}", describe_read(answer, end));
-    let cited_ops = vec![reply_point(answer, format!("{name} is there"), end)];
+    let cited_ops = vec![cite_reply(answer, format!("{name} is there"), end)];
     Proof {
         sentence,
         cited_ops,
@@ -440,20 +451,20 @@ fn invented_proof(id: Id, answer: &RecordedReply, elements: &Elements, end: &End
 }
 
 /// Explains that a read returned an element more than once.
-fn repeated_proof(id: Id, repetition: &Repetition, elements: &Elements, end: &Ending<'_>) -> Proof {
+fn repeated_proof(id: Id, repetition: &Repetition, elements: &Elements, end: &HistoryEnd<'_>) -> Proof {
     let Repetition { answer, times } = repetition;
     let name = elements.name(id);
     let node = end.name(answer.node);
     let times = if *times == 2 { "twice".to_owned() } else { format!("{times} times") };
     let sentence = format!("{} of {node} holds {name} {times}", describe_read(answer, end));
-    let mut cited_ops = request_points(id, elements);
-    cited_ops.push(reply_point(answer, format!("{name} is there {times}"), end));
+    let mut cited_ops = cite_request(id, elements);
+    cited_ops.push(cite_reply(answer, format!("{name} is there {times}"), end));
     let nodes = vec![answer.node];
     Proof { sentence, cited_ops, nodes, messages: messages(id, elements), shape: "read-twice", consequence_of: None }
 }
 
 /// The line of the first request for an element, if any.
-fn request_points(id: Id, elements: &Elements) -> Vec<CitedOp> {
+fn cite_request(id: Id, elements: &Elements) -> Vec<CitedOp> {
     match elements.get(id).asked {
         NEVER => Vec::new(),
         line => vec![CitedOp::find(OpRef::Line(line), format!("{} begins here", elements.name(id)))],
@@ -465,13 +476,13 @@ fn messages(id: Id, elements: &Elements) -> Vec<u64> {
     if elements.is_set { Vec::new() } else { Vec::from_iter(elements.values.number(id)) }
 }
 
-fn describe_read(answer: &RecordedReply, end: &Ending<'_>) -> &'static str {
+fn describe_read(answer: &RecordedReply, end: &HistoryEnd<'_>) -> &'static str {
     let last = end.ledger.reads.last.get(&answer.node);
     if last.is_some_and(|read| read.answer.at == answer.at) { "the final read" } else { "a read" }
 }
 
 /// A node's last read as an op of a witness, with the size of its result.
-fn read_point(read: &Read, fact: String, end: &Ending<'_>) -> CitedOp {
+fn cite_last_read(read: &Read, fact: String, end: &HistoryEnd<'_>) -> CitedOp {
     let what = match &read.found {
         ReadValue::Elements(list) => {
             let noun = if end.ledger.reads.elements.is_set { "element" } else { "message" };
@@ -486,9 +497,9 @@ fn read_point(read: &Read, fact: String, end: &Ending<'_>) -> CitedOp {
 }
 
 /// Any reply to a read as an op of a witness. Only the last one of each node has its result recorded.
-fn reply_point(answer: &RecordedReply, fact: String, end: &Ending<'_>) -> CitedOp {
+fn cite_reply(answer: &RecordedReply, fact: String, end: &HistoryEnd<'_>) -> CitedOp {
     match end.ledger.reads.last.get(&answer.node).filter(|read| read.answer.at == answer.at) {
-        Some(read) => read_point(read, fact, end),
+        Some(read) => cite_last_read(read, fact, end),
         None => {
             let what = format!("reads {}", end.name(answer.node));
             CitedOp::known(answer.at, &format!("client {}", answer.client), what, fact)

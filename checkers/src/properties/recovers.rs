@@ -14,8 +14,8 @@ use crate::ledger::nodes::VersionChange;
 use crate::ledger::service::Period;
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding, NodeReport, Note, Property, listed};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, NodeReport, Note, Property, listed};
+use crate::tally::{Tally, ViolationKind};
 use crate::text::seconds;
 
 /// The name of the property.
@@ -23,6 +23,7 @@ pub const NAME: &str = "recovers";
 /// How often the only node that serves may change after the heal.
 const FAILOVERS_MAX: u64 = 1;
 
+/// Checks `recovers`. The ledger records the requests, so only the exits of daemons are recorded here.
 #[derive(Default)]
 struct Recovers {
     exits: exits::Exits,
@@ -38,7 +39,7 @@ impl Property for Recovers {
         self.exits.record(ledger, report);
     }
 
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let service = &end.ledger.service;
         let mut tally = Tally::new();
         let (Some(healed), Some(settle_us)) = (service.healed, end.settle_us) else {
@@ -51,17 +52,19 @@ impl Property for Recovers {
         let last_heal = service.last_heal().unwrap_or(healed);
         check_restarts(last_heal, &mut tally, end);
 
-        let before = service.of(Period::FaultFree).and(&service.of(Period::Faulty)).all();
-        let after = service.of(Period::Healed).all();
+        let before_heal = service.of(Period::FaultFree).and(&service.of(Period::Faulty)).all();
+        let after_heal = service.of(Period::Healed).all();
         // A system that never served was probably set up wrongly.
-        if before.succeeded > 0 && after.asked > 0 && service.served(after) == 0 {
-            tally.add(None, Rank::First, end.last.index, || serves_nothing_proof(after.asked, healed, end));
+        if before_heal.succeeded > 0 && after_heal.asked > 0 && service.served(after_heal) == 0 {
+            tally.add(None, ViolationKind::Independent, end.last.index, || {
+                serves_nothing_proof(after_heal.asked, healed, end)
+            });
         }
 
         let settle_ns = settle_us.saturating_mul(1_000);
-        let doubt_of_parts = check_unserved_parts(healed, settle_ns, &mut tally, end);
-        let doubt_of_exits = self.exits.judge(last_heal, settle_ns, &mut tally, end);
-        let has_violation = tally.count(|_| true) > 0;
+        let unserved_doubt = check_unserved_parts(healed, settle_ns, &mut tally, end);
+        let exits_doubt = self.exits.check(last_heal, settle_ns, &mut tally, end);
+        let has_violation = tally.total() > 0;
 
         if service.is_first_start {
             // Many correct systems don't survive a fault in their first start. One shape lets users expect all such
@@ -69,13 +72,13 @@ impl Property for Recovers {
             tally = tally.map(|proof| Proof { shape: super::survives::FIRST_START, ..proof });
         }
 
-        let is_exercised = after.asked > 0 || self.exits.has_any;
+        let is_exercised = after_heal.asked > 0 || self.exits.has_any;
         let mut finding = end.finding_of_liveness(tally, u64::from(is_exercised));
         if !has_violation {
             // These are signs that the system has not fully recovered, but no proof. Only the first one is reported.
             finding = finding
                 .unknown_if_held(partly_served(end))
-                .unknown_if_held(doubt_of_parts.or(doubt_of_exits))
+                .unknown_if_held(unserved_doubt.or(exits_doubt))
                 .unknown_if_held(unreadable_key(end))
                 .unknown_if_held(node_without_reads(end));
         }
@@ -85,19 +88,19 @@ impl Property for Recovers {
 }
 
 /// Adds a violation for each correct node that did not come back from a restart.
-fn check_restarts(last_heal: Moment, tally: &mut Tally<Proof>, end: &Ending<'_>) {
+fn check_restarts(last_heal: Moment, tally: &mut Tally<Proof>, end: &HistoryEnd<'_>) {
     for node in end.processes.iter().copied().filter(|node| !end.ledger.faulty(*node)) {
         if let Some((at, status)) = &end.ledger.nodes.get(node).gave_up {
-            tally.add(None, Rank::First, at.index, || failed_restart_proof(node, *at, status, end));
+            tally.add(None, ViolationKind::Independent, at.index, || failed_restart_proof(node, *at, status, end));
         } else if let Some(at) = end.ledger.service.unready.get(&node) {
-            tally.add(None, Rank::First, at.index, || never_ready_proof(node, *at, last_heal, end));
+            tally.add(None, ViolationKind::Independent, at.index, || never_ready_proof(node, *at, last_heal, end));
         }
     }
 }
 
 /// Names the nodes whose `ready` command fails in the end. That is no violation, because some commands only succeed at
 /// a start.
-fn failed_ready_checks(end: &Ending<'_>) -> Option<String> {
+fn failed_ready_checks(end: &HistoryEnd<'_>) -> Option<String> {
     let failed = &end.ledger.service.failed_checks;
     let (_, reason) = failed.first()?;
     let nodes = listed(failed.iter().map(|(node, _)| end.name(*node).to_owned()).collect());
@@ -105,7 +108,7 @@ fn failed_ready_checks(end: &Ending<'_>) -> Option<String> {
 }
 
 /// Names a node that the others may need, and that is not back.
-fn unavailable_node(end: &Ending<'_>) -> Option<String> {
+fn unavailable_node(end: &HistoryEnd<'_>) -> Option<String> {
     let ledger = end.ledger;
     let is_missing = |node: &&Node| {
         let state = ledger.nodes.get(**node);
@@ -117,7 +120,12 @@ fn unavailable_node(end: &Ending<'_>) -> Option<String> {
 
 /// Adds a violation for each key, lock or log that is provably no longer served. Returns a doubt about the first one
 /// that is unserved without proof.
-fn check_unserved_parts(healed: Moment, settle_ns: u64, tally: &mut Tally<Proof>, end: &Ending<'_>) -> Option<String> {
+fn check_unserved_parts(
+    healed: Moment,
+    settle_ns: u64,
+    tally: &mut Tally<Proof>,
+    end: &HistoryEnd<'_>,
+) -> Option<String> {
     let ledger = end.ledger;
     let unavailable_node = unavailable_node(end);
     let mut doubt = None;
@@ -131,7 +139,7 @@ fn check_unserved_parts(healed: Moment, settle_ns: u64, tally: &mut Tally<Proof>
             .clone()
             .or(was_host_busy.then(|| "the harness or a node waited for a processor".to_owned()));
         match (part.proof(healed, settle_ns, end), excuse) {
-            (Some(proof), None) => tally.add(None, Rank::First, part.first_failure_line(), || proof),
+            (Some(proof), None) => tally.add(None, ViolationKind::Independent, part.first_failure_line(), || proof),
             (Some(proof), Some(excuse)) => doubt = doubt.or(Some(format!("{}, but {excuse}", proof.sentence))),
             (None, _) => doubt = doubt.or_else(|| part.doubt(end)),
         }
@@ -140,22 +148,22 @@ fn check_unserved_parts(healed: Moment, settle_ns: u64, tally: &mut Tally<Proof>
 }
 
 /// Describes a system that served only reads or only writes after the heal.
-fn partly_served(end: &Ending<'_>) -> Option<String> {
+fn partly_served(end: &HistoryEnd<'_>) -> Option<String> {
     let service = &end.ledger.service;
-    let after = service.of(Period::Healed);
-    let mut kinds = [(after.writes(), "write"), (after.reads(), "read")].into_iter();
-    let (_, what) = kinds.find(|(replies, _)| replies.asked > 0 && service.served(*replies) == 0)?;
+    let after_heal = service.of(Period::Healed);
+    let mut kinds = [(after_heal.writes(), "write"), (after_heal.reads(), "read")].into_iter();
+    let (_, kind) = kinds.find(|(replies, _)| replies.asked > 0 && service.served(*replies) == 0)?;
     let advice = latest_error(end).unwrap_or("--settle gives the system more time".to_owned());
-    Some(format!("no {what} succeeded after the heal ({advice})"))
+    Some(format!("no {kind} succeeded after the heal ({advice})"))
 }
 
 /// Describes the first key that no client could read after the heal.
-fn unreadable_key(end: &Ending<'_>) -> Option<String> {
+fn unreadable_key(end: &HistoryEnd<'_>) -> Option<String> {
     end.ledger.service.unread.first().map(|key| format!("no read of key {key} succeeded after the heal"))
 }
 
 /// The latest error of some node, if any has one. Nodes with failed disks are preferred.
-fn latest_error(end: &Ending<'_>) -> Option<String> {
+fn latest_error(end: &HistoryEnd<'_>) -> Option<String> {
     let nodes = end.processes.iter().map(|node| (node, end.ledger.nodes.get(*node)));
     let nodes = nodes.filter_map(|(node, state)| Some((state.disk_fault.is_none(), *node, state.error.as_ref()?)));
     nodes.min().map(|(_, node, error)| format!("{}: {error}", end.name(node)))
@@ -165,7 +173,7 @@ fn latest_error(end: &Ending<'_>) -> Option<String> {
 ///
 /// In many systems only the leader serves, so that is suspicious only if every initial member has served reads earlier.
 /// Reads under faults could be due to changes of the leader, so they count only if the nodes are peers.
-fn node_without_reads(end: &Ending<'_>) -> Option<String> {
+fn node_without_reads(end: &HistoryEnd<'_>) -> Option<String> {
     let service = &end.ledger.service;
     let correct = end.correct();
     let node = correct.iter().find(|node| service.read_after_heal.get(node) == Some(&false))?;
@@ -190,11 +198,11 @@ fn node_without_reads(end: &Ending<'_>) -> Option<String> {
 }
 
 /// Explains that a restarted node never got ready.
-fn never_ready_proof(node: Node, restarted: Moment, healed: Moment, end: &Ending<'_>) -> Proof {
+fn never_ready_proof(node: Node, restarted: Moment, healed: Moment, end: &HistoryEnd<'_>) -> Proof {
     let name = end.name(node);
     let cited_ops = vec![
         CitedOp::known(restarted, "nemesis", format!("restarts {name}"), "it has to get ready"),
-        heal_point(healed, end),
+        cite_heal(healed, end),
         end.cite_end(format!("{name} is still not ready")),
     ];
     let state = end.ledger.nodes.get(node);
@@ -205,7 +213,7 @@ fn never_ready_proof(node: Node, restarted: Moment, healed: Moment, end: &Ending
 }
 
 /// Explains that a node which had a disk fault exited again when it was restarted after that fault.
-fn failed_restart_proof(node: Node, exited: Moment, status: &str, end: &Ending<'_>) -> Proof {
+fn failed_restart_proof(node: Node, exited: Moment, status: &str, end: &HistoryEnd<'_>) -> Proof {
     let name = end.name(node);
     let state = end.ledger.nodes.get(node);
     let disk_fault = state.disk_fault.as_ref().expect("only such a node gives up");
@@ -220,13 +228,13 @@ fn failed_restart_proof(node: Node, exited: Moment, status: &str, end: &Ending<'
 }
 
 /// A node's last error, as a suffix for a sentence.
-fn error_suffix(node: Node, end: &Ending<'_>) -> String {
+fn error_suffix(node: Node, end: &HistoryEnd<'_>) -> String {
     end.ledger.nodes.get(node).error.as_ref().map_or(String::new(), |error| format!(": {error}"))
 }
 
 /// Explains that none of the `asked` requests after the heal succeeded.
-fn serves_nothing_proof(asked: u64, healed: Moment, end: &Ending<'_>) -> Proof {
-    let mut cited_ops = vec![heal_point(healed, end)];
+fn serves_nothing_proof(asked: u64, healed: Moment, end: &HistoryEnd<'_>) -> Proof {
+    let mut cited_ops = vec![cite_heal(healed, end)];
     if let Some((first, last)) = end.ledger.service.failures {
         cited_ops.push(CitedOp::find(OpRef::Line(first.index), "the first attempt"));
         if first.index < last.index {
@@ -251,14 +259,15 @@ fn serves_nothing_proof(asked: u64, healed: Moment, end: &Ending<'_>) -> Proof {
 }
 
 /// The heal as an op of a witness.
-fn heal_point(at: Moment, end: &Ending<'_>) -> CitedOp {
-    let unhealed = end.ledger.nodes.iter().filter(|(_, state)| state.unhealed);
-    let unhealed = Vec::from_iter(unhealed.map(|(node, _)| end.name(node).to_owned()));
-    let but = if unhealed.is_empty() { String::new() } else { format!(" but those of {}", listed(unhealed)) };
-    CitedOp::known(at, "nemesis", format!("lifts all faults{but}"), "the system has to come back")
+fn cite_heal(at: Moment, end: &HistoryEnd<'_>) -> CitedOp {
+    let left_out_by_heal = end.ledger.nodes.iter().filter(|(_, state)| state.left_out_by_heal);
+    let left_out_by_heal = Vec::from_iter(left_out_by_heal.map(|(node, _)| end.name(node).to_owned()));
+    let exceptions =
+        if left_out_by_heal.is_empty() { String::new() } else { format!(" but those of {}", listed(left_out_by_heal)) };
+    CitedOp::known(at, "nemesis", format!("lifts all faults{exceptions}"), "the system has to come back")
 }
 
 /// The time from `begin` to the end of the history, in words.
-fn time_since(begin: Moment, end: &Ending<'_>) -> String {
+fn time_since(begin: Moment, end: &HistoryEnd<'_>) -> String {
     seconds(end.last.time.saturating_sub(begin.time))
 }

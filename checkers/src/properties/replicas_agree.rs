@@ -12,12 +12,12 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::copies::{DifferencePath, Disagreement, PartCopy, Round, Shape, differing_fields};
+use crate::copies::{DifferencePath, Disagreement, DisagreementKind, PartCopy, Round, differing_fields};
 use crate::ledger::faults::Moment;
 use crate::proof::{CitedOp, Proof};
-use crate::property::{Ending, Finding, Note, Property, listed};
+use crate::property::{Finding, HistoryEnd, Note, Property, listed};
 use crate::steps::Details;
-use crate::tally::{Rank, Tally};
+use crate::tally::{Tally, ViolationKind};
 use crate::text::{excerpt, seconds, shortened};
 
 /// How many of a copy's differing fields an op of a witness quotes.
@@ -33,32 +33,32 @@ pub fn replicas_agree() -> Box<dyn Property> {
 }
 
 impl Property for ReplicasAgree {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let copies = &end.ledger.copies;
         if copies.has_dropped {
             let why = "a line about the replicas' copies is invalid, or there are more than temblor can compare";
-            return Finding::of_safety(Tally::new(), 0).unknown_if_held(Some(why));
+            return Finding::empty().unknown_if_held(Some(why));
         }
         // `closed` is the line that ends the last round. Without it, a comparison that has begun is unknown.
         let Some(closed) = copies.end.closed else {
             let has_begun =
                 [&copies.start, &copies.end].iter().any(|occasion| !occasion.comparison.rounds().is_empty());
             let why = "the run ended before the replicas had been compared";
-            return Finding::of_safety(Tally::new(), 0).unknown_if_held(has_begun.then_some(why));
+            return Finding::empty().unknown_if_held(has_begun.then_some(why));
         };
 
         // Leave out the answers of unknown and faulty nodes.
         let comparison =
             copies.end.comparison.without(|name| end.names.find(name).is_none_or(|node| end.ledger.faulty(node)));
-        let last = comparison.rounds().last().expect("a round has closed the comparison");
+        let last_round = comparison.rounds().last().expect("a round has closed the comparison");
         let mut disagreements = comparison.disagreements();
 
         // If the harness or a node waited long for a processor, only a divergence is certain, because a starved replica
         // looks stuck.
         let mut doubt = None;
         if let Some(late_us) = copies.end.late_us {
-            if disagreements.iter().any(|disagreement| disagreement.shape == Shape::Diverged) {
-                disagreements.retain(|disagreement| disagreement.shape == Shape::Diverged);
+            if disagreements.iter().any(|disagreement| disagreement.kind == DisagreementKind::Diverged) {
+                disagreements.retain(|disagreement| disagreement.kind == DisagreementKind::Diverged);
             } else {
                 doubt = Some(format!("the harness or a node waited {} ms for a processor", late_us.div_ceil(1_000)));
             }
@@ -67,26 +67,26 @@ impl Property for ReplicasAgree {
         // The violations are to be shown side by side, each with a witness.
         let mut tally = Tally::keeping_all();
         for disagreement in &disagreements {
-            let witness = Witness { disagreement, round: last, closed, within_ns: comparison.within_ns(), end };
-            tally.add(None, Rank::First, closed.index, || witness.proof());
+            let witness = Witness { disagreement, round: last_round, closed, within_ns: comparison.within_ns(), end };
+            tally.add(None, ViolationKind::Independent, closed.index, || witness.proof());
         }
 
         // Copies that neither agree nor prove a violation make the result unknown.
         let obstacle = if disagreements.is_empty() { comparison.obstacle() } else { None };
-        let exercised = last.parts().into_iter().filter(|part| is_tested(part, last, end)).count() as u64;
+        let exercised = last_round.parts().into_iter().filter(|part| is_tested(part, last_round, end)).count() as u64;
         let finding = Finding::of_safety(tally, exercised).unknown_if_violated(doubt).unknown_if_held(obstacle);
-        Finding { note: left_out(last).map(Note::Excused), ..finding }
+        Finding { note: excused_nodes_note(last_round).map(Note::Excused), ..finding }
     }
 }
 
 /// Whether a part tests the property: it has several copies, and one of them has changed during the run.
-fn is_tested(part: &str, round: &Round, end: &Ending<'_>) -> bool {
+fn is_tested(part: &str, round: &Round, end: &HistoryEnd<'_>) -> bool {
     let holders = round.holders(part);
     holders.len() >= 2 && holders.iter().any(|(node, copy)| end.ledger.copies.has_changed(node, copy))
 }
 
 /// Names the nodes that were not fully compared and are `excused`: a disk fault allows them to stop working.
-fn left_out(round: &Round) -> Option<String> {
+fn excused_nodes_note(round: &Round) -> Option<String> {
     let nodes =
         Vec::from_iter(round.excused.iter().filter(|node| !is_fully_compared(node, round)).map(|node| shortened(node)));
     (!nodes.is_empty()).then(|| format!("without {}, which may stay behind after a disk fault", listed(nodes)))
@@ -106,16 +106,16 @@ struct Witness<'a> {
     closed: Moment,
     /// The time that the replicas had to agree.
     within_ns: u64,
-    end: &'a Ending<'a>,
+    end: &'a HistoryEnd<'a>,
 }
 
 impl Witness<'_> {
     /// Builds the witness.
     fn proof(&self) -> Proof {
-        let Disagreement { part, shape, .. } = self.disagreement;
+        let Disagreement { part, kind, .. } = self.disagreement;
         let [reference, outlier] = self.reference_and_outlier();
         let pair = [reference, outlier].into_iter().filter_map(|node| self.round.copy(node, part));
-        let fields = if *shape == Shape::Members { BTreeSet::new() } else { differing_fields(pair) };
+        let fields = if *kind == DisagreementKind::Members { BTreeSet::new() } else { differing_fields(pair) };
 
         // Show the other nodes' copies first, and end with the two that disagree.
         let others = self.round.answers.keys().map(String::as_str).filter(|node| ![reference, outlier].contains(node));
@@ -127,15 +127,16 @@ impl Witness<'_> {
         let fact = format!("neither {reference} nor {outlier} has come closer for {}", seconds(self.within_ns));
         // Failures with the same shape are told apart by their fields.
         let message = (!fields.is_empty()).then(|| Vec::from_iter(fields.iter().copied()).join(" "));
-        let last = CitedOp::known(self.closed, "nemesis", "compares the replicas for the last time".to_owned(), fact);
-        cited_ops.push(last.with_details(Details { message, ..Details::default() }));
+        let closing_op =
+            CitedOp::known(self.closed, "nemesis", "compares the replicas for the last time".to_owned(), fact);
+        cited_ops.push(closing_op.with_details(Details { message, ..Details::default() }));
 
         Proof {
             sentence: self.sentence([reference, outlier], &fields),
             cited_ops,
             nodes: shown.iter().rev().filter_map(|node| self.end.names.find(node)).collect(),
             messages: Vec::new(),
-            shape: shape.name(),
+            shape: kind.name(),
             consequence_of: None,
         }
     }
@@ -143,18 +144,19 @@ impl Witness<'_> {
     /// The two nodes that disagree. The second is the outlier, which is blamed: it lacks the part or is stuck, or else
     /// has the copy that fewer nodes share.
     fn reference_and_outlier(&self) -> [&str; 2] {
-        let Disagreement { part, shape, nodes: [one, other] } = self.disagreement;
+        let Disagreement { part, kind, nodes: [one, other] } = self.disagreement;
         let content = |node: &str| self.round.copy(node, part).map(|copy| (&copy.state, &copy.members));
         let sharing = |node: &str| self.round.answers.keys().filter(|peer| content(peer) == content(node)).count();
 
         // Without numeric positions, we can't tell which of two nodes is the stuck one.
         let has_positions = self.round.copy(other, part).is_some_and(|copy| copy.position.is_number());
-        let is_other_to_blame = content(other).is_none() || *shape == Shape::Stuck && has_positions;
+        let is_other_to_blame = content(other).is_none() || *kind == DisagreementKind::Stuck && has_positions;
         if !is_other_to_blame && sharing(one) < sharing(other) { [other, one] } else { [one, other] }
     }
 
+    /// States the disagreement in one sentence. `fields` are those in which the two copies differ.
     fn sentence(&self, [reference, outlier]: [&str; 2], fields: &BTreeSet<&str>) -> String {
-        let Disagreement { part, shape, .. } = self.disagreement;
+        let Disagreement { part, kind, .. } = self.disagreement;
         let name = shortened(part);
         let reference_copy = self.round.copy(reference, part).expect("the first node holds the part");
         let Some(outlier_copy) = self.round.copy(outlier, part) else {
@@ -162,28 +164,33 @@ impl Witness<'_> {
         };
 
         // Name all differing fields, but quote only the first.
-        let named = listed(fields.iter().map(|field| shortened(field)).collect());
-        let first = fields.first().copied().unwrap_or_default();
-        let path = self.path_in(first);
-        let [at_outlier, at_reference] = [outlier_copy, reference_copy].map(|copy| value(copy, first, &path));
+        let field_names = listed(fields.iter().map(|field| shortened(field)).collect());
+        let first_field = fields.first().copied().unwrap_or_default();
+        let path = self.quoted_path(first_field);
+        let [at_outlier, at_reference] =
+            [outlier_copy, reference_copy].map(|copy| value_excerpt(copy, first_field, &path));
         let values =
-            format!("{}{path} is {at_outlier} on {outlier}, but {at_reference} on {reference}", shortened(first));
+            format!("{}{path} is {at_outlier} on {outlier}, but {at_reference} on {reference}", shortened(first_field));
 
-        match shape {
-            Shape::Members => {
+        match kind {
+            DisagreementKind::Members => {
                 format!(
                     "{outlier} and {reference} disagree about the members of {name}: {} and {}",
                     members(outlier_copy),
                     members(reference_copy)
                 )
             }
-            Shape::Diverged => format!("{outlier} has diverged from {reference} in {named} of {name}: {values}"),
-            Shape::Stuck => format!("{outlier} is stuck, and differs from {reference} in {named} of {name}: {values}"),
+            DisagreementKind::Diverged => {
+                format!("{outlier} has diverged from {reference} in {field_names} of {name}: {values}")
+            }
+            DisagreementKind::Stuck => {
+                format!("{outlier} is stuck, and differs from {reference} in {field_names} of {name}: {values}")
+            }
         }
     }
 
     /// The path within a field to quote: the whole field, unless its excerpts would end before they differ.
-    fn path_in(&self, field: &str) -> DifferencePath {
+    fn quoted_path(&self, field: &str) -> DifferencePath {
         match self.reference_and_outlier().map(|node| field_of(self.round.copy(node, &self.disagreement.part)?, field))
         {
             [Some(reference), Some(outlier)] if excerpt(reference) == excerpt(outlier) => {
@@ -204,8 +211,8 @@ impl Witness<'_> {
 
         let position = (!copy.position.is_null()).then(|| format!("position {}", excerpt(&copy.position)));
         let values = fields.iter().take(FIELDS_SHOWN).map(|field| {
-            let path = self.path_in(field);
-            format!("{}{path} = {}", shortened(field), value(copy, field, &path))
+            let path = self.quoted_path(field);
+            format!("{}{path} = {}", shortened(field), value_excerpt(copy, field, &path))
         });
         let listing = fields.is_empty().then(|| format!("members {}", members(copy)));
         let fact = Vec::from_iter(position.into_iter().chain(values).chain(listing)).join(", ");
@@ -222,10 +229,11 @@ fn field_of<'c>(copy: &'c PartCopy, field: &str) -> Option<&'c Value> {
 }
 
 /// What a copy has at this path of a field, for a witness.
-fn value(copy: &PartCopy, field: &str, path: &DifferencePath) -> String {
+fn value_excerpt(copy: &PartCopy, field: &str, path: &DifferencePath) -> String {
     field_of(copy, field).and_then(|value| path.follow(value)).as_ref().map_or("missing".to_owned(), excerpt)
 }
 
+/// The members that a copy lists, for a witness.
 fn members(copy: &PartCopy) -> String {
     let names = Vec::from_iter(copy.members.iter().take(NODES_SHOWN).map(|member| shortened(member)));
     format!("[{}{}]", names.join(", "), if copy.members.len() > NODES_SHOWN { ", ..." } else { "" })

@@ -5,8 +5,8 @@
 
 use crate::ledger::answers::{RecordedReply, RepeatedId, WrongEcho};
 use crate::proof::{CitedOp, Proof};
-use crate::property::{Ending, Finding, Property};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Property};
+use crate::tally::{Tally, ViolationKind};
 
 /// Checks echoes.
 struct Echoes;
@@ -25,26 +25,28 @@ pub fn ids() -> Box<dyn Property> {
 }
 
 impl Property for Echoes {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let mut tally = Tally::new();
         for wrong in &end.ledger.answers.wrong_echoes {
-            tally.add(None, Rank::First, wrong.answer.at.index, || wrong_echo_proof(wrong, end));
+            tally.add(None, ViolationKind::Independent, wrong.answer.at.index, || wrong_echo_proof(wrong, end));
         }
         Finding::of_safety(tally, end.ledger.answers.echoes)
     }
 }
 
 impl Property for Ids {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let mut tally = Tally::new();
         for repeated in &end.ledger.answers.repeated_ids {
-            tally.add(None, Rank::First, repeated.again.at.index, || repeated_id_proof(repeated, end));
+            tally.add(None, ViolationKind::Independent, repeated.again.at.index, || repeated_id_proof(repeated, end));
         }
+
+        // The first id has nothing to collide with.
         Finding::of_safety(tally, end.ledger.answers.ids.saturating_sub(1))
     }
 }
 
-fn wrong_echo_proof(wrong: &WrongEcho, end: &Ending<'_>) -> Proof {
+fn wrong_echo_proof(wrong: &WrongEcho, end: &HistoryEnd<'_>) -> Proof {
     let WrongEcho { asked, sent, answer, received } = wrong;
     let client = format!("client {}", answer.client);
     let node = end.name(answer.node);
@@ -57,7 +59,7 @@ fn wrong_echo_proof(wrong: &WrongEcho, end: &Ending<'_>) -> Proof {
     Proof { sentence, cited_ops, nodes, messages: Vec::new(), shape: "wrong-echo", consequence_of: None }
 }
 
-fn repeated_id_proof(repeated: &RepeatedId, end: &Ending<'_>) -> Proof {
+fn repeated_id_proof(repeated: &RepeatedId, end: &HistoryEnd<'_>) -> Proof {
     let RepeatedId { id, first, again } = repeated;
     let cited_op = |answer: &RecordedReply, fact: &str| {
         let what = format!("gets the id {id} from {}", end.name(answer.node));

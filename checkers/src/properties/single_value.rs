@@ -13,8 +13,8 @@ use crate::ledger::Ledger;
 use crate::ledger::messages::{Id, MessageFlag};
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding, Property, SpuriousDelivery};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Property, SpuriousDelivery};
+use crate::tally::{Tally, ViolationKind};
 
 /// The decisions of each node, in the order of the message numbers.
 fn decisions(ledger: &Ledger) -> Vec<(Node, Vec<Id>)> {
@@ -32,15 +32,15 @@ fn decisions(ledger: &Ledger) -> Vec<(Node, Vec<Id>)> {
 }
 
 /// Runs a checker if its property is promised; otherwise the result is unknown.
-fn where_promised(name: &str, end: &Ending<'_>, find: impl FnOnce() -> Finding) -> Finding {
+fn where_promised(name: &str, end: &HistoryEnd<'_>, find: impl FnOnce() -> Finding) -> Finding {
     if end.promises.contains_key(name) {
         return find();
     }
     let unknown = Some("this system does not promise consensus on a single value".to_owned());
-    Finding::of_safety(Tally::new(), 0).unknown_if_held(unknown)
+    Finding::empty().unknown_if_held(unknown)
 }
 
-fn decision_point(node: Node, id: Id, fact: &str, end: &Ending<'_>) -> CitedOp {
+fn cite_decision(node: Node, id: Id, fact: &str, end: &HistoryEnd<'_>) -> CitedOp {
     CitedOp::find(OpRef::DeliveryAt(end.ledger.messages.get(id).number, node), fact)
 }
 
@@ -53,18 +53,20 @@ pub fn agreement() -> Box<dyn Property> {
 }
 
 impl Property for Agreement {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         where_promised("consensus-agreement", end, || {
             let mut tally = Tally::new();
             let decisions = decisions(end.ledger);
-            let Some(((first, decided), others)) = decisions.split_first() else {
+            let Some(((first_node, decided), others)) = decisions.split_first() else {
                 return Finding::of_safety(tally, 0);
             };
-            for (node, theirs) in others {
-                if let Some(other) = theirs.iter().find(|id| **id != decided[0]) {
+
+            // Compare every other node with the first decision of the first node.
+            for (node, other_decisions) in others {
+                if let Some(other) = other_decisions.iter().find(|id| **id != decided[0]) {
                     let order = u64::from(node.0);
-                    tally.add(None, Rank::First, order, || {
-                        two_decisions_proof([(*first, decided[0]), (*node, *other)], end)
+                    tally.add(None, ViolationKind::Independent, order, || {
+                        two_decisions_proof([(*first_node, decided[0]), (*node, *other)], end)
                     });
                 }
             }
@@ -73,7 +75,7 @@ impl Property for Agreement {
     }
 }
 
-fn two_decisions_proof([(first, one), (second, another)]: [(Node, Id); 2], end: &Ending<'_>) -> Proof {
+fn two_decisions_proof([(first, one), (second, another)]: [(Node, Id); 2], end: &HistoryEnd<'_>) -> Proof {
     let number = |id: Id| end.ledger.messages.get(id).number;
     Proof {
         sentence: format!(
@@ -84,8 +86,8 @@ fn two_decisions_proof([(first, one), (second, another)]: [(Node, Id); 2], end: 
             end.message(another)
         ),
         cited_ops: vec![
-            decision_point(first, one, "a decision", end),
-            decision_point(second, another, "a different decision", end),
+            cite_decision(first, one, "a decision", end),
+            cite_decision(second, another, "a different decision", end),
         ],
         nodes: vec![second, first],
         messages: vec![number(one), number(another)],
@@ -103,12 +105,12 @@ pub fn integrity() -> Box<dyn Property> {
 }
 
 impl Property for Integrity {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         where_promised("consensus-integrity", end, || {
             let mut tally = Tally::new();
             let decisions = decisions(end.ledger);
             for (node, decided) in decisions.iter().filter(|(_, decided)| decided.len() > 1) {
-                tally.add(None, Rank::First, u64::from(node.0), || {
+                tally.add(None, ViolationKind::Independent, u64::from(node.0), || {
                     decided_twice_proof(*node, [decided[0], decided[1]], end)
                 });
             }
@@ -117,13 +119,13 @@ impl Property for Integrity {
     }
 }
 
-fn decided_twice_proof(node: Node, [one, another]: [Id; 2], end: &Ending<'_>) -> Proof {
+fn decided_twice_proof(node: Node, [one, another]: [Id; 2], end: &HistoryEnd<'_>) -> Proof {
     let number = |id: Id| end.ledger.messages.get(id).number;
     Proof {
         sentence: format!("{} decided twice: {} and {}", end.name(node), end.message(one), end.message(another)),
         cited_ops: vec![
-            decision_point(node, one, "a decision", end),
-            decision_point(node, another, "a different decision", end),
+            cite_decision(node, one, "a decision", end),
+            cite_decision(node, another, "a different decision", end),
         ],
         nodes: vec![node],
         messages: vec![number(one), number(another)],
@@ -148,17 +150,17 @@ impl Property for Validity {
     }
 
     fn delivered_spurious(&mut self, spurious: &SpuriousDelivery) {
-        self.tally.add(None, Rank::First, spurious.at.index, || *spurious);
+        self.tally.add(None, ViolationKind::Independent, spurious.at.index, || *spurious);
     }
 
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         where_promised("consensus-validity", end, || {
             Finding::of_safety(self.tally.map(|spurious| unproposed_proof(&spurious, end)), end.deliveries)
         })
     }
 }
 
-fn unproposed_proof(&SpuriousDelivery { node, message, at }: &SpuriousDelivery, end: &Ending<'_>) -> Proof {
+fn unproposed_proof(&SpuriousDelivery { node, message, at }: &SpuriousDelivery, end: &HistoryEnd<'_>) -> Proof {
     let name = end.name(node);
     Proof {
         sentence: format!("{name} decided m{message}, which nobody proposed"),
@@ -179,7 +181,7 @@ pub fn termination() -> Box<dyn Property> {
 }
 
 impl Property for Termination {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         where_promised("termination", end, || {
             let mut tally = Tally::new();
             let correct = end.correct();
@@ -193,14 +195,16 @@ impl Property for Termination {
 
             let decided: Vec<Node> = decisions(end.ledger).into_iter().map(|(node, _)| node).collect();
             for node in correct.iter().filter(|node| !decided.contains(node)) {
-                tally.add(None, Rank::First, u64::from(node.0), || no_decision_proof(*node, proposal, end));
+                tally.add(None, ViolationKind::Independent, u64::from(node.0), || {
+                    no_decision_proof(*node, proposal, end)
+                });
             }
             end.finding_of_liveness(tally, correct.len() as u64)
         })
     }
 }
 
-fn no_decision_proof(node: Node, proposal: Id, end: &Ending<'_>) -> Proof {
+fn no_decision_proof(node: Node, proposal: Id, end: &HistoryEnd<'_>) -> Proof {
     let name = end.distinct_name(node);
     let entry = end.ledger.messages.get(proposal);
     let fact = format!("{name} has not decided, and never will");

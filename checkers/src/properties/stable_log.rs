@@ -9,41 +9,41 @@ use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding, LogError, NodeReport, Property, ReportContent};
+use crate::property::{Finding, HistoryEnd, LogError, NodeReport, Property, ReportContent};
 use crate::steps::Action;
-use crate::tally::{Rank, Tally};
+use crate::tally::{Tally, ViolationKind};
 
 /// Checks stable logs.
 struct StableLog {
     tally: Tally<(Node, Moment, LogError)>,
     /// How often a position was reported again.
-    repeated: u64,
+    repeated_positions: u64,
 }
 
 /// A checker of stable logs.
 pub fn stable_log() -> Box<dyn Property> {
-    Box::new(StableLog { tally: Tally::new(), repeated: 0 })
+    Box::new(StableLog { tally: Tally::new(), repeated_positions: 0 })
 }
 
 impl Property for StableLog {
     fn reported(&mut self, _ledger: &Ledger, report: &NodeReport) {
         match report.what {
-            ReportContent::Repeated => self.repeated += 1,
+            ReportContent::Repeated => self.repeated_positions += 1,
             ReportContent::LogError(error) => {
-                self.repeated += 1;
+                self.repeated_positions += 1;
                 let NodeReport { node, at, .. } = *report;
-                self.tally.add(None, Rank::First, at.index, || (node, at, error));
+                self.tally.add(None, ViolationKind::Independent, at.index, || (node, at, error));
             }
             _ => {}
         }
     }
 
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        Finding::of_safety(self.tally.map(|(node, at, error)| proof(node, at, error, end)), self.repeated)
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
+        Finding::of_safety(self.tally.map(|(node, at, error)| proof(node, at, error, end)), self.repeated_positions)
     }
 }
 
-fn proof(node: Node, at: Moment, error: LogError, end: &Ending<'_>) -> Proof {
+fn proof(node: Node, at: Moment, error: LogError, end: &HistoryEnd<'_>) -> Proof {
     let name = end.name(node);
     let (sentence, cited_ops, messages) = match error {
         LogError::Other { position, before, after } => {

@@ -10,9 +10,9 @@ use crate::ledger::nodes::ExitCause;
 use crate::logs::without_ids;
 use crate::op::Node;
 use crate::proof::{CitedOp, Proof};
-use crate::property::{Ending, Finding, Misbehaviour, NodeReport, Property, ReportContent};
+use crate::property::{Finding, HistoryEnd, Misbehaviour, NodeReport, Property, ReportContent};
 use crate::steps::Details;
-use crate::tally::{KEPT, Rank, Tally};
+use crate::tally::{KEPT, Tally, ViolationKind};
 use crate::verdict::NEVER_STARTED;
 
 /// The shape of a failure before the first start was complete. Many correct systems don't survive a fault then.
@@ -21,85 +21,84 @@ pub(super) const FIRST_START: &str = "first-start";
 /// Checks `survives`.
 struct Survives {
     tally: Tally<Failure>,
-    /// The nodes that have failed already, and how.
-    failed: Vec<(Node, String)>,
-    /// The forbidden lines that were kept as consequences, without their IDs.
-    later_lines: Vec<String>,
+    /// The nodes that have failed already, each with the description of its first failure.
+    first_failures: Vec<(Node, String)>,
+    /// The forbidden log lines that were reported after a node's first failure, without their ids, so that repeats are
+    /// recognised.
+    kept_forbidden_lines: Vec<String>,
 }
 
+/// An exit, a forbidden log line or another misbehaviour of a node.
 struct Failure {
     node: Node,
     at: Moment,
     shape: &'static str,
-    what: String,
+    /// What the node did, as a clause that follows its name.
+    description: String,
     /// The lines of the node's log, if they are the evidence.
     lines: Vec<String>,
     details: Details,
+    /// The description of the node's first failure, if this is a later one.
     consequence_of: Option<String>,
 }
 
 /// A checker of `survives`.
 pub fn survives() -> Box<dyn Property> {
-    Box::new(Survives { tally: Tally::new(), failed: Vec::new(), later_lines: Vec::new() })
+    Box::new(Survives { tally: Tally::new(), first_failures: Vec::new(), kept_forbidden_lines: Vec::new() })
 }
 
 impl Property for Survives {
     fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
         let mut lines = Vec::new();
         let mut whole_line = "";
-        let (shape, what) = match &report.what {
+        let (shape, description) = match &report.what {
             ReportContent::Exited(ExitCause::Kill, ..) => return,
             ReportContent::Exited(ExitCause::Itself, status, None) => ("exit", format!("exited by itself ({status})")),
             ReportContent::Exited(ExitCause::Itself, status, Some(daemon)) => {
                 ("exit", format!("stopped because its daemon {daemon} exited by itself ({status})"))
             }
-            ReportContent::Logged(what, logged, full_line) => {
+            ReportContent::Logged(description, logged, full_line) => {
                 whole_line = full_line;
                 lines.clone_from(logged);
-                ("forbidden-line", what.clone())
+                ("forbidden-line", description.clone())
             }
-            ReportContent::Misbehaved(misbehaviour, what) => (shape_of(*misbehaviour), what.clone()),
+            ReportContent::Misbehaved(misbehaviour, description) => (shape_of(*misbehaviour), description.clone()),
             ReportContent::Nonsense(line) => ("nonsense", format!("printed a line that is not a message: {line:?}")),
             _ => return,
         };
 
-        let mut details = Details::default();
-        match &report.what {
-            ReportContent::Exited(_, status, _) => details.status = Some(status.clone()),
-            ReportContent::Nonsense(line) => details.message = Some(line.clone()),
-            ReportContent::Logged(_, quoted, _) => {
-                details.message = quoted.first().map(|line| line.trim_matches('"').to_owned());
-            }
-            _ => {}
-        }
+        let details = details_of(&report.what);
 
-        let what = match ledger.nodes.get(report.node).version {
-            // The history has the end of an upgrade's SIGTERM only after the next start.
-            Some(_) if shape == "crash" => what,
-            Some(change) if shape == "exit" => format!("{what} after its {}", change.name()),
-            Some(change) => format!("{what} (after its {})", change.name()),
-            None => what,
+        // Mention an upgrade or a downgrade that preceded the failure.
+        let description = match ledger.nodes.get(report.node).version {
+            // A crash on an upgrade's SIGTERM is recorded only after the next start, so it did not come after the
+            // upgrade.
+            Some(_) if shape == "crash" => description,
+            Some(change) if shape == "exit" => format!("{description} after its {}", change.name()),
+            Some(change) => format!("{description} (after its {})", change.name()),
+            None => description,
         };
         let shape = if ledger.service.is_first_start { FIRST_START } else { shape };
 
-        let earlier = self.failed.iter().find(|(node, _)| *node == report.node);
-        let consequence_of = earlier.map(|(_, what)| what.clone());
-        let rank = if consequence_of.is_some() { Rank::Consequence } else { Rank::First };
+        // Only a node's first failure is a new violation. The later ones are its consequences.
+        let earlier = self.first_failures.iter().find(|(node, _)| *node == report.node);
+        let consequence_of = earlier.map(|(_, description)| description.clone());
+        let rank = if consequence_of.is_some() { ViolationKind::Consequence } else { ViolationKind::Independent };
         if consequence_of.is_none() {
-            self.failed.push((report.node, what.clone()));
-        } else if !lines.is_empty() && self.later_lines.len() < KEPT {
+            self.first_failures.push((report.node, description.clone()));
+        } else if !lines.is_empty() && self.kept_forbidden_lines.len() < KEPT {
             // A line that repeats must not crowd out the witness of another one.
-            let text = without_ids(&format!("{what} {whole_line}"));
-            if self.later_lines.contains(&text) {
+            let text = without_ids(&format!("{description} {whole_line}"));
+            if self.kept_forbidden_lines.contains(&text) {
                 return self.tally.count_more(None, 1);
             }
-            self.later_lines.push(text);
+            self.kept_forbidden_lines.push(text);
         }
-        let failure = Failure { node: report.node, at: report.at, shape, what, lines, details, consequence_of };
+        let failure = Failure { node: report.node, at: report.at, shape, description, lines, details, consequence_of };
         self.tally.add(None, rank, report.at.index, || failure);
     }
 
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let started_nodes = end.ledger.nodes.iter().filter(|(_, state)| state.seen).count() as u64;
         // If the system never started, the cause is the set-up far more often than the system.
         let doubt = end.ledger.service.unstarted.as_ref().map(|_| NEVER_STARTED.to_owned());
@@ -109,26 +108,40 @@ impl Property for Survives {
     }
 }
 
+/// The exit status or the offending line of a report, by which similar failures are grouped.
+fn details_of(report: &ReportContent) -> Details {
+    let mut details = Details::default();
+    match report {
+        ReportContent::Exited(_, status, _) => details.status = Some(status.clone()),
+        ReportContent::Nonsense(line) => details.message = Some(line.clone()),
+        ReportContent::Logged(_, quoted, _) => {
+            details.message = quoted.first().map(|line| line.trim_matches('"').to_owned());
+        }
+        _ => {}
+    }
+    details
+}
+
 /// Why it is unknown whether a node still works, if its silence had to be excused.
-fn excused_silence(end: &Ending<'_>) -> Option<String> {
+fn excused_silence(end: &HistoryEnd<'_>) -> Option<String> {
     let node = end.ledger.service.maybe_silent.first()?;
     Some(format!("{} left requests unanswered, but {}", end.name(*node), end.excuse()?))
 }
 
 impl Failure {
-    fn into_proof(self, end: &Ending<'_>) -> Proof {
+    fn into_proof(self, end: &HistoryEnd<'_>) -> Proof {
         let name = end.name(self.node);
         let cited_op = match self.lines.is_empty() {
-            true => CitedOp::known(self.at, name, self.what.clone(), "a correct node never does this"),
+            true => CitedOp::known(self.at, name, self.description.clone(), "a correct node never does this"),
             false => CitedOp::known(self.at, name, "logs a forbidden text".to_owned(), self.lines.join(" ")),
         };
         Proof {
-            sentence: format!("{name} {}", self.what),
+            sentence: format!("{name} {}", self.description),
             cited_ops: vec![cited_op.with_details(self.details)],
             nodes: vec![self.node],
             messages: Vec::new(),
             shape: self.shape,
-            consequence_of: self.consequence_of.map(|what| format!("{name} {what}")),
+            consequence_of: self.consequence_of.map(|description| format!("{name} {description}")),
         }
     }
 }

@@ -12,9 +12,9 @@ use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
 use crate::proof::{CitedOp, Proof};
-use crate::property::{Ending, Finding, NodeReport, Property, ReportContent};
+use crate::property::{Finding, HistoryEnd, NodeReport, Property, ReportContent};
 use crate::steps::Subject;
-use crate::tally::{Rank, Tally};
+use crate::tally::{Tally, ViolationKind};
 
 /// Checks that terms rise.
 struct RisingTerms {
@@ -62,29 +62,34 @@ impl Property for RisingTerms {
         self.reports += 1;
         if term < highest.term {
             let is_vote = matches!(report.what, ReportContent::Voted(..));
-            self.tally.add(None, Rank::First, at.index, || TermDecrease { node, from: *highest, to: current, is_vote });
+            self.tally.add(None, ViolationKind::Independent, at.index, || TermDecrease {
+                node,
+                from: *highest,
+                to: current,
+                is_vote,
+            });
         } else if term > highest.term {
             *highest = current;
         }
     }
 
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         Finding::of_safety(self.tally.map(|decrease| decrease_proof(&decrease, end)), self.reports)
     }
 }
 
-fn decrease_proof(&TermDecrease { node, from, to, is_vote }: &TermDecrease, end: &Ending<'_>) -> Proof {
+fn decrease_proof(&TermDecrease { node, from, to, is_vote }: &TermDecrease, end: &HistoryEnd<'_>) -> Proof {
     let name = end.name(node);
     let shape = if is_vote { "vote-in-the-past" } else { "term-falls" };
-    let does = if is_vote { "votes in" } else { "is in" };
-    let did = if is_vote { "voted in" } else { "went back to" };
+    let present_verb = if is_vote { "votes in" } else { "is in" };
+    let past_verb = if is_vote { "voted in" } else { "went back to" };
 
     Proof {
-        sentence: format!("{name} was in term {}, but then {did} term {}", from.term, to.term),
+        sentence: format!("{name} was in term {}, but then {past_verb} term {}", from.term, to.term),
         cited_ops: vec![
             CitedOp::known(from.at, name, format!("is in term {}", from.term), "its term must never fall below this")
                 .about([Subject::Term(from.term)]),
-            CitedOp::known(to.at, name, format!("{does} term {}", to.term), "a lower term")
+            CitedOp::known(to.at, name, format!("{present_verb} term {}", to.term), "a lower term")
                 .about([Subject::Term(to.term)]),
         ],
         nodes: vec![node],
@@ -101,6 +106,7 @@ struct OneVotePerTerm {
     tally: Tally<TwoVotes>,
     /// How many votes were reported.
     reports: u64,
+    /// Whether any node voted for another node.
     has_vote_for_other: bool,
 }
 
@@ -135,26 +141,26 @@ impl Property for OneVotePerTerm {
         self.has_vote_for_other |= candidate != ledger.members.first(node);
         if first.candidate != candidate {
             let votes = [first, Vote { candidate, at }];
-            self.tally.add(None, Rank::First, at.index, || TwoVotes { node, term, votes });
+            self.tally.add(None, ViolationKind::Independent, at.index, || TwoVotes { node, term, votes });
         }
     }
 
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         // Nodes that only report their votes for themselves can't show a second candidate.
         let exercised = if self.has_vote_for_other { self.reports.saturating_sub(1) } else { 0 };
         Finding::of_safety(self.tally.map(|votes| two_votes_proof(&votes, end)), exercised)
     }
 }
 
-fn two_votes_proof(TwoVotes { node, term, votes }: &TwoVotes, end: &Ending<'_>) -> Proof {
+fn two_votes_proof(TwoVotes { node, term, votes }: &TwoVotes, end: &HistoryEnd<'_>) -> Proof {
     let name = end.name(*node);
     let [first, second] = votes.map(|vote| end.name(vote.candidate));
 
     Proof {
         sentence: format!("{name} voted for {first} and for {second} in term {term}"),
         cited_ops: vec![
-            vote_point(name, *term, votes[0], "its vote for this term", end),
-            vote_point(name, *term, votes[1], "a second vote", end),
+            cite_vote(name, *term, votes[0], "its vote for this term", end),
+            cite_vote(name, *term, votes[1], "a second vote", end),
         ],
         nodes: vec![*node],
         messages: Vec::new(),
@@ -164,7 +170,7 @@ fn two_votes_proof(TwoVotes { node, term, votes }: &TwoVotes, end: &Ending<'_>) 
 }
 
 /// A vote as an op of a witness.
-fn vote_point(voter: &str, term: u64, vote: Vote, fact: &str, end: &Ending<'_>) -> CitedOp {
+fn cite_vote(voter: &str, term: u64, vote: Vote, fact: &str, end: &HistoryEnd<'_>) -> CitedOp {
     let candidate = end.name(vote.candidate);
     CitedOp::known(vote.at, voter, format!("votes for {candidate} in term {term}"), fact)
         .about([Subject::Term(term), Subject::Node(candidate.to_owned())])

@@ -11,9 +11,9 @@ use crate::ledger::contact::Overlap;
 use crate::ledger::executions::{Executions, FailedPart, Failure};
 use crate::ledger::faults::RecordedFault;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding, Note, Property};
+use crate::property::{Finding, HistoryEnd, Note, Property};
 use crate::steps::Details;
-use crate::tally::{Rank, Tally};
+use crate::tally::{Tally, ViolationKind};
 use crate::text::{interned, on_one_line, quoted, shortened};
 use crate::unknown::{Unknown, UnknownKind};
 
@@ -28,14 +28,14 @@ pub fn tests_pass() -> Box<dyn Property> {
 }
 
 impl Property for TestsPass {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let executions = &end.ledger.executions;
         let (excused, failures): (Vec<_>, Vec<_>) =
-            executions.failures.iter().partition(|failure| is_timeout_on_busy_machine(failure, end));
+            executions.failures.iter().partition(|failure| is_timeout_on_busy_host(failure, end));
 
         let mut tally = Tally::keeping_all();
         for failure in &failures {
-            tally.add(None, Rank::First, failure.ended.index, || proof(failure, end));
+            tally.add(None, ViolationKind::Independent, failure.ended.index, || proof(failure, end));
         }
         if !failures.is_empty() {
             // The ledger keeps only the first failures, but counts all of them.
@@ -44,11 +44,12 @@ impl Property for TestsPass {
 
         // The first of these reasons for an unknown result is reported.
         let setup_mistake = executions.mistake.as_ref().map(|_| "a test failed before any fault".to_owned());
-        let busy = excused
+        let busy_host_doubt = excused
             .first()
             .map(|failure| format!("{} reached its limit while the host was busy", shortened(&failure.name)));
         // `doubt` is the harness's reason why an execution that neither passed nor failed leaves the verdict open.
-        let why_no_verdict = executions.doubt.clone().or(busy);
+        let why_no_verdict = executions.doubt.clone().or(busy_host_doubt);
+
         let faults = Vec::from_iter(end.ledger.faults.all());
         let completed_checks = count_checks_after_fault(executions, &faults);
         // The finding reports `completed_checks` as the number of times that the property could have failed.
@@ -56,8 +57,8 @@ impl Property for TestsPass {
             .unknown_if_held(setup_mistake)
             .unknown_if_held(why_no_verdict.clone());
         // If the property is promised and the run reached the heal or has a check, an OK also needs evidence.
-        let needs_evidence =
-            end.promises.contains_key(NAME) && (end.ledger.service.healed.is_some() || executions.has_judge);
+        let has_checks = executions.has_judge;
+        let needs_evidence = end.promises.contains_key(NAME) && (end.ledger.service.healed.is_some() || has_checks);
         if needs_evidence {
             finding = finding.unknown_if_held(missing_evidence(executions, completed_checks, &faults, end));
         }
@@ -72,7 +73,7 @@ impl Property for TestsPass {
 }
 
 /// Whether a test reached its time limit while the harness or a node was waiting for a processor.
-fn is_timeout_on_busy_machine(failure: &Failure, end: &Ending<'_>) -> bool {
+fn is_timeout_on_busy_host(failure: &Failure, end: &HistoryEnd<'_>) -> bool {
     // A test case that failed is not excused by a later timeout of its execution.
     if !failure.is_timeout() || matches!(failure.part, FailedPart::Case(..)) {
         return false;
@@ -90,12 +91,12 @@ fn is_timeout_on_busy_machine(failure: &Failure, end: &Ending<'_>) -> bool {
     end.ledger.service.late_ns(since_ns, failure.ended.time) > 0
 }
 
-/// How many checks ended after the first effective fault began. If no fault had an effect, the first of all is used,
-/// since the verdict reports that lack by itself.
+/// How many checks ended after the first effective fault began (`executions.judged` has the lines of their ends). If no
+/// fault had an effect, the first of all is used, since the verdict reports that lack by itself.
 fn count_checks_after_fault(executions: &Executions, faults: &[&RecordedFault]) -> u64 {
     let first_fault = faults.iter().min_by_key(|fault| (!fault.had_effect(), fault.began.index));
-    let first_line = first_fault.map_or(0, |fault| fault.began.index);
-    executions.judged.iter().filter(|ended| **ended > first_line).count() as u64
+    let first_fault_line = first_fault.map_or(0, |fault| fault.began.index);
+    executions.judged.iter().filter(|ended| **ended > first_fault_line).count() as u64
 }
 
 /// Why the executions earn no OK, if they don't.
@@ -103,9 +104,11 @@ fn missing_evidence(
     executions: &Executions,
     completed_checks: u64,
     faults: &[&RecordedFault],
-    end: &Ending<'_>,
+    end: &HistoryEnd<'_>,
 ) -> Option<Unknown> {
     let has_only_tests = end.requests.asked == 0;
+    let has_checks = executions.has_judge;
+
     // Among the executions that never ended, only checks have a name here.
     if let Some(name) = executions.unended().find_map(|(_, name)| name) {
         return Some(format!("the test {} has not ended", shortened(name)).into());
@@ -117,7 +120,7 @@ fn missing_evidence(
     }
 
     // A suite that can only show crashes is untested, but still has a verdict.
-    if executions.has_suite && !executions.has_judge {
+    if executions.has_suite && !has_checks {
         if executions.suite_ended == 0 && (executions.suite_begun > 0 || !faults.is_empty()) {
             return Some("no execution of the suite ended".to_owned().into());
         }
@@ -128,10 +131,10 @@ fn missing_evidence(
     // `executions.undecided` describes the latest check without an outcome. That matters if no other ended, or if it
     // had no second chance (`lacks_final`).
     match &executions.undecided {
-        Some(which) if completed_checks == 0 || executions.lacks_final => {
-            return Some(format!("a test that judges {which}").into());
+        Some(description) if completed_checks == 0 || executions.lacks_final => {
+            return Some(format!("a test that judges {description}").into());
         }
-        _ if completed_checks == 0 && (has_only_tests || executions.has_judge) => {
+        _ if completed_checks == 0 && (has_only_tests || has_checks) => {
             let when = if faults.is_empty() { "" } else { " after a fault had begun" };
             return Some(format!("no check ran to its end{when}").into());
         }
@@ -186,7 +189,7 @@ fn load_note(executions: &Executions) -> Option<String> {
 }
 
 /// The latest start of the test's node, which may be the restart after the last fault.
-fn latest_start(failure: &Failure, end: &Ending<'_>) -> CitedOp {
+fn cite_latest_start(failure: &Failure, end: &HistoryEnd<'_>) -> CitedOp {
     let started = end.ledger.nodes.get(failure.node).started;
     let has_later_fault = end.ledger.faults.all().any(|fault| fault.began.index > started);
     let fact = if has_later_fault { "the faults come after this" } else { "the faults began before this" };
@@ -194,7 +197,7 @@ fn latest_start(failure: &Failure, end: &Ending<'_>) -> CitedOp {
 }
 
 /// Whether a fault that may have done harm was in force while the test ran.
-fn is_under_fault(failure: &Failure, end: &Ending<'_>) -> bool {
+fn is_under_fault(failure: &Failure, end: &HistoryEnd<'_>) -> bool {
     end.ledger.faults.all().any(|fault| {
         fault.began.index < failure.ended.index
             && fault.ended.is_none_or(|ended| ended.index > failure.began.index)
@@ -203,7 +206,7 @@ fn is_under_fault(failure: &Failure, end: &Ending<'_>) -> bool {
 }
 
 /// When a test failed relative to the faults, in words.
-fn describe_timing(failure: &Failure, end: &Ending<'_>) -> &'static str {
+fn describe_timing(failure: &Failure, end: &HistoryEnd<'_>) -> &'static str {
     let follows_any_fault = failure.is_disturbed;
     let healed = end.ledger.service.healed;
     if failure.lost.is_some() && !is_under_fault(failure, end) {
@@ -221,7 +224,7 @@ fn describe_timing(failure: &Failure, end: &Ending<'_>) -> &'static str {
 }
 
 /// The lines of the history from before the failed execution that help to explain it.
-fn earlier_points(failure: &Failure, end: &Ending<'_>) -> Vec<CitedOp> {
+fn cite_earlier_context(failure: &Failure, end: &HistoryEnd<'_>) -> Vec<CitedOp> {
     let mut cited_ops = Vec::new();
 
     // A witness shows the faults between its first op and its last. If the test met none, begin earlier: at its last
@@ -233,11 +236,11 @@ fn earlier_points(failure: &Failure, end: &Ending<'_>) -> Vec<CitedOp> {
             let what = format!("starts {}", shortened(&failure.name));
             cited_ops.push(CitedOp::known(passed, end.name(failure.node), what, "this time it passes"));
         } else if failure.is_disturbed {
-            cited_ops.push(latest_start(failure, end));
+            cited_ops.push(cite_latest_start(failure, end));
         }
     }
 
-    // A streak of failed load may have left data behind that made this test fail.
+    // If load kept failing before this test, it may have left data behind that made the test fail.
     if let Some(first) = failure.streak.as_ref().filter(|first| first.ended.index < failure.began.index) {
         let later = match first.count {
             ..=1 => "it was the last execution".to_owned(),
@@ -256,13 +259,13 @@ fn earlier_points(failure: &Failure, end: &Ending<'_>) -> Vec<CitedOp> {
 }
 
 /// Builds the witness of a failure.
-fn proof(failure: &Failure, end: &Ending<'_>) -> Proof {
+fn proof(failure: &Failure, end: &HistoryEnd<'_>) -> Proof {
     let Failure { name, node, began, ended, part, .. } = failure;
     let test = shortened(name);
     let node_name = end.name(*node);
     let when = describe_timing(failure, end);
 
-    let mut cited_ops = earlier_points(failure, end);
+    let mut cited_ops = cite_earlier_context(failure, end);
     cited_ops.push(CitedOp::known(*began, node_name, format!("starts {test}"), "it has to end with code 0"));
 
     // The last op quotes the end of the test's output.
@@ -270,8 +273,9 @@ fn proof(failure: &Failure, end: &Ending<'_>) -> Proof {
         FailedPart::Case(case, message) => Some(format!("{case}: {}", message.replace(['\n', '\r'], " "))),
         _ => None,
     };
-    let lost = failure.lost.as_ref().map(|files| format!("power failures had lost changes to {files}"));
-    let output = Vec::from_iter(message.into_iter().chain(lost).chain(failure.lines.iter().cloned())).join("\n");
+    let lost_changes = failure.lost.as_ref().map(|files| format!("power failures had lost changes to {files}"));
+    let output =
+        Vec::from_iter(message.into_iter().chain(lost_changes).chain(failure.lines.iter().cloned())).join("\n");
     let details = Details {
         message: failure.message().map(|line| on_one_line(line)),
         status: Some(shortened(&failure.status)),

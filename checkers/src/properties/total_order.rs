@@ -23,8 +23,8 @@ use crate::op::{Message, Node};
 use crate::orders::merge::Edge;
 use crate::orders::{ForkSide, Inversion};
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding, Property};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Property};
+use crate::tally::{Tally, ViolationKind};
 
 /// A checker of total order among correct nodes.
 pub fn total_order() -> Box<dyn Property> {
@@ -60,11 +60,11 @@ struct OneOrder;
 struct GapFree;
 
 impl Property for Pairwise {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let mut tally = Tally::new();
         for inversion in end.orders.inversions() {
-            let (p, q) = inversion.nodes;
-            let both_correct = !end.ledger.faulty(p) && !end.ledger.faulty(q);
+            let (first_node, second_node) = inversion.nodes;
+            let both_correct = !end.ledger.faulty(first_node) && !end.ledger.faulty(second_node);
             // An inversion between correct nodes already violates plain total order, the weaker form.
             let weaker = match *self {
                 Pairwise::Correct if !both_correct => continue,
@@ -72,11 +72,13 @@ impl Property for Pairwise {
                 Pairwise::Correct | Pairwise::All => None,
             };
 
-            let rank = if weaker.is_some() { Rank::Consequence } else { Rank::First };
+            let rank = if weaker.is_some() { ViolationKind::Consequence } else { ViolationKind::Independent };
             tally.add(None, rank, inversion.at.index, || inversion_proof(inversion, weaker, end));
         }
 
         let finding = pairwise_finding(tally, end);
+
+        // With fewer than two correct nodes that deliver, plain total order can't be violated.
         let correct =
             end.ledger.nodes.iter().filter(|(node, state)| state.has_delivered() && !end.ledger.faulty(*node));
         if *self == Pairwise::Correct && correct.count() < 2 { Finding { exercised: 0, ..finding } } else { finding }
@@ -84,23 +86,23 @@ impl Property for Pairwise {
 }
 
 impl Property for OneOrder {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let mut tally = Tally::new();
 
-        // Longer cycles only matter if every two nodes agree. `circle` finds one, given a bound on message ids.
+        // Longer cycles only matter if every two nodes agree. `find_cycle` needs a bound on the message ids.
         let first = end.orders.inversions().iter().min_by_key(|inversion| inversion.at.index);
         if let Some(inversion) = first {
             let weaker = Some("uniform total order");
-            tally.add(None, Rank::Consequence, inversion.at.index, || inversion_proof(inversion, weaker, end));
+            tally.add(None, ViolationKind::Consequence, inversion.at.index, || inversion_proof(inversion, weaker, end));
         } else if let Some(cycle) = end.orders.find_cycle(end.ledger.messages.len()) {
-            tally.add(None, Rank::First, end.last.index, || cycle_proof(&cycle, end));
+            tally.add(None, ViolationKind::Independent, end.last.index, || cycle_proof(&cycle, end));
         }
         pairwise_finding(tally, end)
     }
 }
 
 impl Property for GapFree {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let mut tally = Tally::new();
         // Report the first position at which nodes delivered different messages. Each side is a node, its message, and
         // the line of that delivery, if known.
@@ -112,11 +114,11 @@ impl Property for GapFree {
             for other in others {
                 let (_, _, other_at) = *other;
                 let order = other_at.or(first_at).map_or(end.last.index, |at| at.index);
-                tally.add(None, Rank::First, order, || fork_proof(position, [*first, *other], end));
+                tally.add(None, ViolationKind::Independent, order, || fork_proof(position, [*first, *other], end));
             }
         } else if end.orders.are_partial() || end.ledger.nodes.iter().any(|(_, state)| state.first_owed_id.is_some()) {
-            // A node that joined late and need not deliver old messages (`first_owed_id`), or whose log lacks lines, has no
-            // positions to compare, but it has an order.
+            // A node that joined late and need not deliver old messages (`first_owed_id`), or whose log lacks lines,
+            // has no positions to compare, but it has an order.
             let finding = Finding { exercised: end.orders.compared_positions(), ..Box::new(OneOrder).finish(end) };
 
             // One order still lets a node skip messages. Look for skips in logs with holes (missing lines), then in
@@ -131,35 +133,41 @@ impl Property for GapFree {
 
 /// Adds what logs with holes (`logs.gaps`) show about skipped messages. Positions mean nothing in such logs, but a
 /// message must still have the same neighbours at every node.
-fn check_neighbours(mut finding: Finding, end: &Ending<'_>) -> Finding {
+fn check_neighbours(mut finding: Finding, end: &HistoryEnd<'_>) -> Finding {
     let logs = &end.ledger.logs;
     if logs.gaps.is_empty() {
         return finding;
     }
 
-    if let Some(steps) = logs.neighbours.fork
-        && finding.tally.count(|_| true) == 0
+    if let Some(successions) = logs.neighbours.fork
+        && finding.tally.total() == 0
     {
-        finding.tally.add(None, Rank::First, end.last.index, || neighbour_proof(steps, end));
+        finding.tally.add(None, ViolationKind::Independent, end.last.index, || neighbour_proof(successions, end));
     }
 
     // Other logs show which message belongs at the end of a hole (`presumed`). If the node never logged it, it may have
     // delivered or skipped it, so the result is unknown.
-    let unseen = logs.neighbours.presumed().filter(|(node, id)| !end.ledger.nodes.get(*node).has_ever_delivered(*id));
-    finding.unknown_if_held(gaps::unproven(unseen.count() as u64, "skipped deliveries"))
+    let unlogged = logs.neighbours.presumed().filter(|(node, id)| !end.ledger.nodes.get(*node).has_ever_delivered(*id));
+    finding.unknown_if_held(gaps::unproven(unlogged.count() as u64, "skipped deliveries"))
 }
 
-/// Proves that a message has different neighbours at two nodes. Each [`Succession`] is two consecutive deliveries of a node.
-fn neighbour_proof(steps: [Succession; 2], end: &Ending<'_>) -> Proof {
+/// Proves that a message has different neighbours at two nodes. Each [`Succession`] is two consecutive deliveries of a
+/// node.
+fn neighbour_proof(successions: [Succession; 2], end: &HistoryEnd<'_>) -> Proof {
     let mut cited_ops = Vec::new();
     let mut messages = Vec::new();
-    for step in &steps {
-        if let Some(from) = step.from {
-            cited_ops.push(delivery_point(from, step.node, "no line is missing after this one".to_owned(), end));
+    for succession in &successions {
+        if let Some(from) = succession.from {
+            cited_ops.push(cite_delivery(from, succession.node, "no line is missing after this one".to_owned(), end));
         }
-        cited_ops.push(delivery_point(step.to, step.node, format!("it comes {}", describe_position(step, end)), end));
+        cited_ops.push(cite_delivery(
+            succession.to,
+            succession.node,
+            format!("it comes {}", describe_position(succession, end)),
+            end,
+        ));
 
-        for id in step.from.into_iter().chain([step.to]) {
+        for id in succession.from.into_iter().chain([succession.to]) {
             let message = number(id, end);
             if !messages.contains(&message) {
                 messages.push(message);
@@ -167,30 +175,35 @@ fn neighbour_proof(steps: [Succession; 2], end: &Ending<'_>) -> Proof {
         }
     }
 
-    let [one, other] = steps.map(|step| {
-        format!("{} delivered {} {}", end.name(step.node), end.message(step.to), describe_position(&step, end))
+    let [one, other] = successions.map(|succession| {
+        format!(
+            "{} delivered {} {}",
+            end.name(succession.node),
+            end.message(succession.to),
+            describe_position(&succession, end)
+        )
     });
     Proof {
         sentence: format!("{one}, but {other}"),
         cited_ops,
         // A proof lists the node that it blames first.
-        nodes: vec![steps[1].node, steps[0].node],
+        nodes: vec![successions[1].node, successions[0].node],
         messages,
         shape: "gap",
         consequence_of: None,
     }
 }
 
-/// Describes where `step.to` comes in its node's order.
-fn describe_position(step: &Succession, end: &Ending<'_>) -> String {
-    match step.from {
+/// Describes where `succession.to` comes in its node's order.
+fn describe_position(succession: &Succession, end: &HistoryEnd<'_>) -> String {
+    match succession.from {
         Some(from) => format!("right after {}", end.message(from)),
         None => "first".to_owned(),
     }
 }
 
 /// The finding of a checker that compares pairs of nodes.
-fn pairwise_finding(tally: Tally<Proof>, end: &Ending<'_>) -> Finding {
+fn pairwise_finding(tally: Tally<Proof>, end: &HistoryEnd<'_>) -> Finding {
     // If a node joined unannounced, positions that it had to be compared with may already have been freed. The result
     // is then unknown. `left_out` is a note on the deliveries that were not compared.
     let unknown = end.orders.has_forgotten.then(|| UNANNOUNCED.to_owned());
@@ -198,61 +211,65 @@ fn pairwise_finding(tally: Tally<Proof>, end: &Ending<'_>) -> Finding {
 }
 
 /// Proves that two nodes delivered two messages in opposite orders. `weaker` is a property that this violates too.
-fn inversion_proof(inversion: &Inversion, weaker: Option<&str>, end: &Ending<'_>) -> Proof {
-    let Inversion { nodes: (p, q), early, late, .. } = *inversion;
-    let m = end.message(early);
-    let m2 = end.message(late);
-    let name_p = end.name(p);
-    let name_q = end.name(q);
+fn inversion_proof(inversion: &Inversion, weaker: Option<&str>, end: &HistoryEnd<'_>) -> Proof {
+    let Inversion { nodes: (first_node, second_node), early, late, .. } = *inversion;
+    let early_name = end.message(early);
+    let late_name = end.message(late);
+    let first = end.name(first_node);
+    let second = end.name(second_node);
 
     Proof {
-        sentence: format!("{name_p} delivered {m} before {m2}, but {name_q} delivered {m2} before {m}"),
+        sentence: format!(
+            "{first} delivered {early_name} before {late_name}, but {second} delivered {late_name} before {early_name}"
+        ),
         cited_ops: vec![
-            delivery_point(early, p, format!("{m} comes first at {name_p}"), end),
-            delivery_point(late, p, format!("then {m2}"), end),
-            delivery_point(late, q, format!("{m2} comes first at {name_q}"), end),
-            delivery_point(early, q, format!("then {m}: the opposite order"), end),
+            cite_delivery(early, first_node, format!("{early_name} comes first at {first}"), end),
+            cite_delivery(late, first_node, format!("then {late_name}"), end),
+            cite_delivery(late, second_node, format!("{late_name} comes first at {second}"), end),
+            cite_delivery(early, second_node, format!("then {early_name}: the opposite order"), end),
         ],
-        nodes: vec![q, p],
+        nodes: vec![second_node, first_node],
         messages: vec![number(early, end), number(late, end)],
         shape: "inversion",
-        consequence_of: weaker.map(|weaker| format!("{m} and {m2} already violate {weaker}")),
+        consequence_of: weaker.map(|weaker| format!("{early_name} and {late_name} already violate {weaker}")),
     }
 }
 
 /// Proves that two nodes delivered different messages at one position, counted from 0.
-fn fork_proof(position: u32, sides: [ForkSide; 2], end: &Ending<'_>) -> Proof {
+fn fork_proof(position: u32, sides: [ForkSide; 2], end: &HistoryEnd<'_>) -> Proof {
     let nth = position + 1;
-    let [(p, m, _), (q, m2, _)] = sides;
-    let name_p = end.name(p);
-    let name_q = end.name(q);
-    let m_name = end.message(m);
-    let m2_name = end.message(m2);
+    let [(first_node, first_id, _), (second_node, second_id, _)] = sides;
+    let first = end.name(first_node);
+    let second = end.name(second_node);
+    let first_message = end.message(first_id);
+    let second_message = end.message(second_id);
 
-    let both_have_both =
-        end.ledger.nodes.get(p).has_ever_delivered(m2) && end.ledger.nodes.get(q).has_ever_delivered(m);
+    let both_have_both = end.ledger.nodes.get(first_node).has_ever_delivered(second_id)
+        && end.ledger.nodes.get(second_node).has_ever_delivered(first_id);
     Proof {
-        sentence: format!("{name_p} delivered {m_name} as message number {nth}, but {name_q} delivered {m2_name}"),
+        sentence: format!(
+            "{first} delivered {first_message} as message number {nth}, but {second} delivered {second_message}"
+        ),
         cited_ops: vec![
-            fork_point(sides[0], format!("number {nth} at {name_p}; both nodes agree up to here"), end),
-            fork_point(sides[1], format!("number {nth} at {name_q} is a different message"), end),
+            cite_fork_side(sides[0], format!("number {nth} at {first}; both nodes agree up to here"), end),
+            cite_fork_side(sides[1], format!("number {nth} at {second} is a different message"), end),
         ],
-        nodes: vec![q, p],
-        messages: vec![number(m, end), number(m2, end)],
+        nodes: vec![second_node, first_node],
+        messages: vec![number(first_id, end), number(second_id, end)],
         shape: if both_have_both { "swap" } else { "gap" },
         consequence_of: None,
     }
 }
 
 /// Proves that the nodes' orders form a cycle, so that no sequence fits them all.
-fn cycle_proof(cycle: &[Edge], end: &Ending<'_>) -> Proof {
+fn cycle_proof(cycle: &[Edge], end: &HistoryEnd<'_>) -> Proof {
     let mut clauses = Vec::new();
     let mut cited_ops = Vec::new();
     for &(earlier, later, node) in cycle {
         let name = end.name(node);
         clauses.push(format!("{name} delivered {} before {}", end.message(earlier), end.message(later)));
-        cited_ops.push(delivery_point(earlier, node, format!("{} first at {name}", end.message(earlier)), end));
-        cited_ops.push(delivery_point(later, node, format!("then {}", end.message(later)), end));
+        cited_ops.push(cite_delivery(earlier, node, format!("{} first at {name}", end.message(earlier)), end));
+        cited_ops.push(cite_delivery(later, node, format!("then {}", end.message(later)), end));
     }
 
     Proof {
@@ -266,19 +283,19 @@ fn cycle_proof(cycle: &[Edge], end: &Ending<'_>) -> Proof {
 }
 
 /// The delivery on one side of a fork, as an op of a witness.
-fn fork_point((node, id, at): ForkSide, fact: String, end: &Ending<'_>) -> CitedOp {
+fn cite_fork_side((node, id, at): ForkSide, fact: String, end: &HistoryEnd<'_>) -> CitedOp {
     match at {
         Some(at) => CitedOp::delivery(at, end.name(node), number(id, end), fact),
-        None => delivery_point(id, node, fact, end),
+        None => cite_delivery(id, node, fact, end),
     }
 }
 
 /// A delivery as an op of a witness. A second pass over the history has to find its line.
-fn delivery_point(id: Id, node: Node, fact: String, end: &Ending<'_>) -> CitedOp {
+fn cite_delivery(id: Id, node: Node, fact: String, end: &HistoryEnd<'_>) -> CitedOp {
     CitedOp::find(OpRef::DeliveryAt(number(id, end), node), fact)
 }
 
 /// The number by which the history names a message.
-fn number(id: Id, end: &Ending<'_>) -> Message {
+fn number(id: Id, end: &HistoryEnd<'_>) -> Message {
     end.ledger.messages.get(id).number
 }

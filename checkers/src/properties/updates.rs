@@ -12,8 +12,8 @@ use crate::ledger::messages::Id;
 use crate::ledger::resources::{Load, Store};
 use crate::op::Kind;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding, Property};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Property};
+use crate::tally::{Tally, ViolationKind};
 
 struct NoLostUpdate;
 
@@ -33,11 +33,11 @@ pub fn no_lost_update() -> Box<dyn Property> {
 }
 
 impl Property for NoLostUpdate {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let mut tally = Tally::new();
         let first_loads = check_loads(&mut tally, end);
 
-        let mut first_by_base = BTreeMap::new();
+        let mut first_update_by_base = BTreeMap::new();
         let mut updated_keys = BTreeSet::new();
         let mut exercised = 0;
         for store in unrefused_stores(end) {
@@ -48,9 +48,10 @@ impl Property for NoLostUpdate {
                 exercised += 1;
             }
 
-            let first = *first_by_base.entry((store.key, update.base.value)).or_insert(update);
+            // A second update from the same value of a key has overwritten the first.
+            let first = *first_update_by_base.entry((store.key, update.base.value)).or_insert(update);
             if !std::ptr::eq(first.store, store) {
-                tally.add(None, Rank::First, update.line, || lost_update_proof(first, update, end));
+                tally.add(None, ViolationKind::Independent, update.line, || lost_update_proof(first, update, end));
             }
         }
         Finding::of_safety(tally, exercised)
@@ -70,13 +71,13 @@ impl<'a> Update<'a> {
 }
 
 /// The stores that may have taken effect, in the order of their requests.
-fn unrefused_stores<'a>(end: &Ending<'a>) -> impl DoubleEndedIterator<Item = &'a Store> {
+fn unrefused_stores<'a>(end: &HistoryEnd<'a>) -> impl DoubleEndedIterator<Item = &'a Store> {
     end.ledger.resources.stores.values().filter(|store| store.request.kind != Kind::Fail)
 }
 
 /// Reports loads of values that no store had written yet. Returns the line of the first load of each key
 /// and value.
-fn check_loads(tally: &mut Tally<Proof>, end: &Ending<'_>) -> BTreeMap<(Id, Id), u64> {
+fn check_loads(tally: &mut Tally<Proof>, end: &HistoryEnd<'_>) -> BTreeMap<(Id, Id), u64> {
     // In reverse, so that the earliest request for a value stays in the map.
     let first_requests: BTreeMap<(Id, Id), u64> =
         unrefused_stores(end).rev().map(|store| ((store.key, store.value), store.request.asked.index)).collect();
@@ -88,14 +89,16 @@ fn check_loads(tally: &mut Tally<Proof>, end: &Ending<'_>) -> BTreeMap<(Id, Id),
 
         let requested = first_requests.get(&(load.key, value));
         if requested.is_none_or(|line| *line > load.line) {
-            tally.add(None, Rank::First, load.line, || invented_value_proof(load, requested.is_some(), end));
+            tally.add(None, ViolationKind::Independent, load.line, || {
+                invented_value_proof(load, requested.is_some(), end)
+            });
         }
     }
     first_loads
 }
 
 /// Explains that two updates replaced the same value.
-fn lost_update_proof(first: Update<'_>, second: Update<'_>, end: &Ending<'_>) -> Proof {
+fn lost_update_proof(first: Update<'_>, second: Update<'_>, end: &HistoryEnd<'_>) -> Proof {
     let text = |id| end.ledger.resources.values.text(id);
     let base = first.base.value.map_or("null".to_owned(), text);
     let key = text(first.store.key);
@@ -121,7 +124,7 @@ fn lost_update_proof(first: Update<'_>, second: Update<'_>, end: &Ending<'_>) ->
 }
 
 /// Explains that a load returned a value which no store can have written by then.
-fn invented_value_proof(load: &Load, is_stored_later: bool, end: &Ending<'_>) -> Proof {
+fn invented_value_proof(load: &Load, is_stored_later: bool, end: &HistoryEnd<'_>) -> Proof {
     let resources = &end.ledger.resources;
     let text = |id| resources.values.text(id);
     let name = end.name(load.node);

@@ -30,8 +30,8 @@ use crate::ledger::messages::{Id, MessageFlag};
 use crate::ledger::streams::Reporting;
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding, Property};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Property};
+use crate::tally::{Tally, ViolationKind};
 
 /// Checks validity, entirely at the end.
 struct Validity;
@@ -77,7 +77,7 @@ struct Receivers {
 }
 
 impl Property for Validity {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let ledger = end.ledger;
         let receivers = Receivers::new(end);
         let mut tally = Tally::new();
@@ -92,7 +92,7 @@ impl Property for Validity {
                 Some(_) if ledger.may_be_unsent(id) => absences.add(Absence::SenderCrashed),
                 Some((violation, Absence::Proven)) => {
                     exercised += 1;
-                    tally.add(Some(sender), Rank::First, id.at() as u64, || (id, sender, violation));
+                    tally.add(Some(sender), ViolationKind::Independent, id.at() as u64, || (id, sender, violation));
                 }
                 Some((_, absence)) => absences.add(absence),
                 // Losing this message would have been excused, so its delivery does not test the property.
@@ -115,7 +115,7 @@ impl Property for Validity {
 }
 
 impl Receivers {
-    fn new(end: &Ending<'_>) -> Self {
+    fn new(end: &HistoryEnd<'_>) -> Self {
         let mut all = end.processes.to_vec();
         // A node `serves` if it gets client requests.
         all.retain(|node| end.ledger.members.serves(*node) && end.ledger.is_receiver(*node));
@@ -124,7 +124,7 @@ impl Receivers {
     }
 
     /// How certain it is that none of these nodes delivered a message; `None` if one did, in any of its incarnations.
-    fn absence(&self, nodes: &[Node], id: Id, end: &Ending<'_>) -> Option<Absence> {
+    fn absence(&self, nodes: &[Node], id: Id, end: &HistoryEnd<'_>) -> Option<Absence> {
         if nodes.iter().any(|node| end.ledger.has_received(*node, id)) {
             return None;
         }
@@ -151,8 +151,10 @@ impl Receivers {
 }
 
 /// Whether a message's acknowledgement promised its delivery, or a correct node broadcast it.
-fn is_owed(id: Id, end: &Ending<'_>) -> bool {
+fn is_owed(id: Id, end: &HistoryEnd<'_>) -> bool {
     let entry = end.ledger.messages.get(id);
+
+    // Nothing is owed for a message that was lost with its sender's memory.
     if end.ledger.is_forgotten(id, u64::MAX) {
         return false;
     }
@@ -166,7 +168,7 @@ fn is_owed(id: Id, end: &Ending<'_>) -> bool {
 }
 
 /// Finds the broadcast or delivery that a message lacks, if any, and how certain its absence is.
-fn find_violation(id: Id, receivers: &Receivers, end: &Ending<'_>) -> Option<(Violation, Absence)> {
+fn find_violation(id: Id, receivers: &Receivers, end: &HistoryEnd<'_>) -> Option<(Violation, Absence)> {
     let ledger = end.ledger;
     let entry = ledger.messages.get(id);
     let sender = entry.sender;
@@ -209,22 +211,22 @@ fn find_violation(id: Id, receivers: &Receivers, end: &Ending<'_>) -> Option<(Vi
 }
 
 /// Builds the witness of a violation.
-fn violation_proof(id: Id, sender: Node, violation: Violation, end: &Ending<'_>) -> Proof {
+fn violation_proof(id: Id, sender: Node, violation: Violation, end: &HistoryEnd<'_>) -> Proof {
     let entry = end.ledger.messages.get(id);
     let name = end.distinct_name(sender);
     let message = end.message(id);
-    // `except` is empty unless the node reported the message at a log position that already held another.
-    let except = end.except_in_conflict(&[sender], id);
+    // `conflict_caveat` is empty unless the node reported the message at a log position that already held another.
+    let conflict_caveat = end.except_in_conflict(&[sender], id);
     let sends = &end.ledger.logs.sends;
     let is_reported = entry.is(MessageFlag::Broadcast) || sends.last_attempt(id).is_some();
 
     let (sentence, fact) = match violation {
         Violation::Undelivered if is_reported => {
-            let sentence = format!("{name} broadcast {message} but never delivered it{except}");
+            let sentence = format!("{name} broadcast {message} but never delivered it{conflict_caveat}");
             (sentence, format!("{name} must deliver its own message"))
         }
         Violation::Undelivered => {
-            let sentence = format!("{name} acknowledged {message} but never delivered it{except}");
+            let sentence = format!("{name} acknowledged {message} but never delivered it{conflict_caveat}");
             (sentence, format!("{name} must deliver the message that it acknowledged"))
         }
         Violation::NotBroadcast => {

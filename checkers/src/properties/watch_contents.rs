@@ -11,14 +11,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::watch_streams::{change_point, count_delivered, unreadable};
+use super::watch_streams::{cite_change, count_delivered, unreadable};
 use crate::ledger::changes::{Change, Effect, LowRevision, Observation};
 use crate::ledger::messages::Id;
 use crate::ledger::watches::Listing;
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding, Property};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Property};
+use crate::tally::{Tally, ViolationKind};
 use crate::unknown::Unknown;
 
 /// A change, and the reply that first showed it.
@@ -36,7 +36,7 @@ pub fn consistent() -> Box<dyn Property> {
 }
 
 impl Property for Consistent {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let watches = &end.ledger.watches;
         let mut tally = Tally::new();
         let mut by_key: BTreeMap<Id, Vec<ObservedChange<'_>>> = BTreeMap::new();
@@ -51,7 +51,7 @@ impl Property for Consistent {
 
         // The ledger has already found the replies whose revision is too low.
         for low in &watches.changes.low {
-            tally.add(None, Rank::First, low.line, || low_revision_proof(low, end));
+            tally.add(None, ViolationKind::Independent, low.line, || low_revision_proof(low, end));
         }
 
         let unmatched = match_requests(&mut tally, end);
@@ -65,17 +65,17 @@ impl Property for Consistent {
 }
 
 /// All changes that any reply has shown, in the order of their revisions.
-fn observed_changes<'a>(end: &Ending<'a>) -> impl Iterator<Item = ObservedChange<'a>> {
+fn observed_changes<'a>(end: &HistoryEnd<'a>) -> impl Iterator<Item = ObservedChange<'a>> {
     end.ledger.watches.changes.known.iter().map(|(change, observation)| ObservedChange { change, observation })
 }
 
 /// Reports each revision that occurs more than once among the changes of one key.
-fn check_one_change_per_revision(changes: &[ObservedChange<'_>], tally: &mut Tally<Proof>, end: &Ending<'_>) {
-    for same in changes.chunk_by(|one, other| one.change.revision == other.change.revision) {
-        let [one, other, ..] = *same else { continue };
+fn check_one_change_per_revision(changes: &[ObservedChange<'_>], tally: &mut Tally<Proof>, end: &HistoryEnd<'_>) {
+    for same_revision in changes.chunk_by(|one, other| one.change.revision == other.change.revision) {
+        let [one, other, ..] = *same_revision else { continue };
         let (first, second) =
             if one.observation.at.index <= other.observation.at.index { (one, other) } else { (other, one) };
-        tally.add(None, Rank::First, second.observation.at.index, || conflict_proof(first, second, end));
+        tally.add(None, ViolationKind::Independent, second.observation.at.index, || conflict_proof(first, second, end));
     }
 }
 
@@ -85,19 +85,20 @@ fn check_listing(
     by_key: &BTreeMap<Id, Vec<ObservedChange<'_>>>,
     unmatched: &BTreeMap<Effect, u64>,
     tally: &mut Tally<Proof>,
-    end: &Ending<'_>,
+    end: &HistoryEnd<'_>,
 ) {
     let keys: BTreeSet<&Id> = by_key.keys().chain(listing.entries.keys()).collect();
     for key in keys {
         let value = listing.entries.get(key).copied();
         let listed = (*key, value);
         let changes = by_key.get(key).map_or(&[][..], Vec::as_slice);
-        let before = &changes[..changes.partition_point(|observed| observed.change.revision <= listing.revision)];
-        let latest = before.last().copied();
+        let earlier_changes =
+            &changes[..changes.partition_point(|observed| observed.change.revision <= listing.revision)];
+        let latest = earlier_changes.last().copied();
 
         let fits_latest = match latest {
             // Several changes at one revision are a violation already, so any of them will do here.
-            Some(latest) => before
+            Some(latest) => earlier_changes
                 .iter()
                 .rev()
                 .take_while(|observed| observed.change.revision == latest.change.revision)
@@ -106,7 +107,9 @@ fn check_listing(
         };
         let is_explained = fits_latest || unmatched.get(&listed).is_some_and(|asked| *asked < listing.line);
         if !is_explained {
-            tally.add(None, Rank::First, listing.line, || wrong_listing_proof(listing, listed, latest, end));
+            tally.add(None, ViolationKind::Independent, listing.line, || {
+                wrong_listing_proof(listing, listed, latest, end)
+            });
             return;
         }
     }
@@ -114,7 +117,7 @@ fn check_listing(
 
 /// Finds a request with an unknown outcome for each change that was not acknowledged. Returns the effects of which such
 /// a request is left over, with the line of the earliest one.
-fn match_requests(tally: &mut Tally<Proof>, end: &Ending<'_>) -> BTreeMap<Effect, u64> {
+fn match_requests(tally: &mut Tally<Proof>, end: &HistoryEnd<'_>) -> BTreeMap<Effect, u64> {
     let changes = &end.ledger.watches.changes;
     // By effect: the lines of the requests with an unknown outcome (`undecided`), in rising order.
     let mut unmatched: BTreeMap<Effect, Vec<u64>> =
@@ -124,26 +127,26 @@ fn match_requests(tally: &mut Tally<Proof>, end: &Ending<'_>) -> BTreeMap<Effect
     unacknowledged.sort_by_key(|observed| observed.observation.at.index);
 
     for observed in unacknowledged {
-        let asked = unmatched.entry(observed.change.effect).or_default();
+        let request_lines = unmatched.entry(observed.change.effect).or_default();
         let line = observed.observation.at.index;
-        // The latest request that fits leaves the most for listings to explain.
-        match asked.partition_point(|asked| *asked < line).checked_sub(1) {
-            Some(at) => {
-                asked.remove(at);
+        // Take the latest request that fits, which leaves the earlier ones to explain listings.
+        match request_lines.partition_point(|request_line| *request_line < line).checked_sub(1) {
+            Some(index) => {
+                request_lines.remove(index);
             }
-            None => tally.add(None, Rank::First, line, || unrequested_proof(observed, end)),
+            None => tally.add(None, ViolationKind::Independent, line, || unrequested_proof(observed, end)),
         }
     }
 
-    unmatched.into_iter().filter_map(|(effect, asked)| Some((effect, *asked.first()?))).collect()
+    unmatched.into_iter().filter_map(|(effect, request_lines)| Some((effect, *request_lines.first()?))).collect()
 }
 
 /// Explains a change for which no request is left: its request was refused, was applied twice, or never existed.
-fn unrequested_proof(ObservedChange { change, observation }: ObservedChange<'_>, end: &Ending<'_>) -> Proof {
+fn unrequested_proof(ObservedChange { change, observation }: ObservedChange<'_>, end: &HistoryEnd<'_>) -> Proof {
     let watches = &end.ledger.watches;
     let name = end.name(observation.node);
     let what = watches.text(change.effect);
-    let got = format!("a watcher on {name} got revision {} ({what})", change.revision);
+    let observation_text = format!("a watcher on {name} got revision {} ({what})", change.revision);
 
     // Only a put has a value of its own that tells which request is meant.
     let is_put = change.effect.1.is_some();
@@ -154,29 +157,29 @@ fn unrequested_proof(ObservedChange { change, observation }: ObservedChange<'_>,
         let refusal = CitedOp::find(OpRef::Line(line), "a refused change must not take effect");
         ("that request was refused".to_owned(), Some(refusal), "refused")
     } else if is_put && let Some(same_effect) = same_effect {
-        let cited_op = change_point(same_effect.change, same_effect.observation, end);
+        let cited_op = cite_change(same_effect.change, same_effect.observation, end);
         (format!("that request has revision {}", same_effect.change.revision), Some(cited_op), "applied-twice")
     } else {
         ("no request can have caused it".to_owned(), None, "invented")
     };
 
-    let cited_ops = cause.into_iter().chain([change_point(change, observation, end)]).collect();
-    proof(format!("{got}, though {why}"), cited_ops, observation.node, shape)
+    let cited_ops = cause.into_iter().chain([cite_change(change, observation, end)]).collect();
+    proof(format!("{observation_text}, though {why}"), cited_ops, observation.node, shape)
 }
 
 /// Explains that one revision of a key has two changes.
-fn conflict_proof(first: ObservedChange<'_>, second: ObservedChange<'_>, end: &Ending<'_>) -> Proof {
+fn conflict_proof(first: ObservedChange<'_>, second: ObservedChange<'_>, end: &HistoryEnd<'_>) -> Proof {
     let [one, other] = [first, second].map(|observed| {
         format!("{} on {}", end.ledger.watches.text(observed.change.effect), end.name(observed.observation.node))
     });
     let sentence = format!("revision {} is {one}, but {other}", first.change.revision);
     let cited_ops =
-        vec![change_point(first.change, first.observation, end), change_point(second.change, second.observation, end)];
+        vec![cite_change(first.change, first.observation, end), cite_change(second.change, second.observation, end)];
     proof(sentence, cited_ops, second.observation.node, "two-changes")
 }
 
 /// Explains a reply whose revision is too low for what had been acknowledged before its request.
-fn low_revision_proof(low: &LowRevision, end: &Ending<'_>) -> Proof {
+fn low_revision_proof(low: &LowRevision, end: &HistoryEnd<'_>) -> Proof {
     let LowRevision { line, node, revision, earlier: (earlier, acknowledged) } = *low;
     let name = end.name(node);
     let sentence =
@@ -193,7 +196,7 @@ fn wrong_listing_proof(
     listing: &Listing,
     listed: Effect,
     latest: Option<ObservedChange<'_>>,
-    end: &Ending<'_>,
+    end: &HistoryEnd<'_>,
 ) -> Proof {
     let watches = &end.ledger.watches;
     let what = match listed {
@@ -205,7 +208,7 @@ fn wrong_listing_proof(
     });
     let sentence = format!("{} listed {what} at revision {}, though {why}", end.name(listing.node), listing.revision);
 
-    let cause = latest.map(|ObservedChange { change, observation }| change_point(change, observation, end));
+    let cause = latest.map(|ObservedChange { change, observation }| cite_change(change, observation, end));
     let cited_ops =
         cause.into_iter().chain([CitedOp::find(OpRef::Line(listing.line), format!("it has {what}"))]).collect();
     proof(sentence, cited_ops, listing.node, "wrong-listing")

@@ -14,8 +14,8 @@ use crate::ledger::changes::{Change, Observation};
 use crate::ledger::messages::Id;
 use crate::ledger::watches::{Batch, Watcher};
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding, Property};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd, Property};
+use crate::tally::{Tally, ViolationKind};
 use crate::unknown::Unknown;
 
 struct WatchOrder;
@@ -33,13 +33,17 @@ pub fn complete() -> Box<dyn Property> {
 }
 
 impl Property for WatchOrder {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let mut tally = Tally::new();
         let mut reported_watchers = BTreeSet::new();
         for batch in &end.ledger.watches.batches {
             if let Some((before, revision)) = first_out_of_order(batch) {
                 // Only a watcher's first mistake is new, since a stream that went back in time sends many old changes.
-                let rank = if reported_watchers.insert(batch.watcher) { Rank::First } else { Rank::Consequence };
+                let rank = if reported_watchers.insert(batch.watcher) {
+                    ViolationKind::Independent
+                } else {
+                    ViolationKind::Consequence
+                };
                 tally.add(None, rank, batch.line, || out_of_order_proof(batch, before, revision, end));
             }
         }
@@ -48,7 +52,7 @@ impl Property for WatchOrder {
 }
 
 impl Property for WatchComplete {
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
         let watches = &end.ledger.watches;
         let mut tally = Tally::new();
         let mut reported_revisions = BTreeSet::new();
@@ -61,22 +65,28 @@ impl Property for WatchComplete {
             let mut missing = due.filter(|(change, _)| !got.contains(&revision_and_key(change)));
             if let Some(first) = missing.next() {
                 // Many watchers may miss the same change; only the first is a new violation.
-                let rank = if reported_revisions.insert(first.0.revision) { Rank::First } else { Rank::Consequence };
+                let rank = if reported_revisions.insert(first.0.revision) {
+                    ViolationKind::Independent
+                } else {
+                    ViolationKind::Consequence
+                };
                 tally.add(None, rank, batch.line, || skip_proof(batch, first, missing.count(), end));
             }
         }
 
         // A stream must also not stop short of the last change.
-        let mut unknown = unreadable(end).or_else(|| unproven_node(end));
+        let mut unknown = unreadable(end).or_else(|| node_without_caught_up_watcher(end));
         for (number, watcher) in &watches.watchers {
-            let Some(owed) = overdue(watcher, end) else { continue };
+            let Some(owed) = overdue_change(watcher, end) else { continue };
             // On a busy machine, a stream that stays empty proves neither a violation nor that the property held.
             if let Some(excuse) = end.excuse() {
                 let name = end.name(watcher.node);
                 let revision = owed.0.revision;
                 unknown.get_or_insert(format!("watcher {number} on {name} lacks revision {revision}, but {excuse}"));
             } else {
-                tally.add(None, Rank::First, watcher.replied.index, || stuck_proof(*number, watcher, owed, end));
+                tally.add(None, ViolationKind::Independent, watcher.replied.index, || {
+                    stuck_proof(*number, watcher, owed, end)
+                });
             }
         }
         Finding::of_safety(tally, count_delivered(end)).unknown_if_held(unknown)
@@ -102,7 +112,7 @@ fn revision_and_key(change: &Change) -> (u64, Id) {
 }
 
 /// Why nothing can be said of watches, if a reply has the wrong form.
-pub(super) fn unreadable(end: &Ending<'_>) -> Option<String> {
+pub(super) fn unreadable(end: &HistoryEnd<'_>) -> Option<String> {
     end.ledger
         .watches
         .unreadable
@@ -110,19 +120,19 @@ pub(super) fn unreadable(end: &Ending<'_>) -> Option<String> {
 }
 
 /// The number of changes that watchers got.
-pub(super) fn count_delivered(end: &Ending<'_>) -> u64 {
+pub(super) fn count_delivered(end: &HistoryEnd<'_>) -> u64 {
     end.ledger.watches.batches.iter().map(|batch| batch.changes.len() as u64).sum()
 }
 
 /// The reply that proves a change, as an op of a witness.
-pub(super) fn change_point(change: &Change, observation: &Observation, end: &Ending<'_>) -> CitedOp {
+pub(super) fn cite_change(change: &Change, observation: &Observation, end: &HistoryEnd<'_>) -> CitedOp {
     let fact = format!("revision {} is {}", change.revision, end.ledger.watches.text(change.effect));
     CitedOp::find(OpRef::Line(observation.acknowledged.unwrap_or(observation.at.index)), fact)
 }
 
 /// A change for which a watcher on a correct node has waited in vain, for half of the time to settle and after the
 /// heal.
-fn overdue<'a>(watcher: &Watcher, end: &Ending<'a>) -> Option<(&'a Change, &'a Observation)> {
+fn overdue_change<'a>(watcher: &Watcher, end: &HistoryEnd<'a>) -> Option<(&'a Change, &'a Observation)> {
     if end.ledger.faulty(watcher.node) {
         return None;
     }
@@ -142,45 +152,54 @@ fn overdue<'a>(watcher: &Watcher, end: &Ending<'a>) -> Option<(&'a Change, &'a O
 }
 
 /// A correct node whose watchers have not shown that it has all changes from before the heal.
-fn unproven_node(end: &Ending<'_>) -> Option<String> {
+fn node_without_caught_up_watcher(end: &HistoryEnd<'_>) -> Option<String> {
     let watches = &end.ledger.watches;
     let healed = end.ledger.service.healed?;
-    let (last, _) = watches.changes.known.iter().rfind(|(_, observation)| observation.at.index < healed.index)?;
+    let (last_change, _) =
+        watches.changes.known.iter().rfind(|(_, observation)| observation.at.index < healed.index)?;
 
     // `positions` has the line and node of each reply to a watcher, and the revision that the watcher wants next.
-    let complete = watches.positions.iter().filter(|(line, _, next)| *line > healed.index && *next > last.revision);
-    let served: BTreeSet<_> = complete.map(|(_, node, _)| *node).collect();
+    let caught_up =
+        watches.positions.iter().filter(|(line, _, next)| *line > healed.index && *next > last_change.revision);
+    let served: BTreeSet<_> = caught_up.map(|(_, node, _)| *node).collect();
     let node = end.correct().into_iter().find(|node| !served.contains(node))?;
 
     let name = end.name(node);
-    let revision = last.revision;
+    let revision = last_change.revision;
     let why = end.excuse().map_or(" (--settle gives it more time)".to_owned(), |excuse| format!(", but {excuse}"));
     Some(format!("no watcher on {name} reached revision {revision} after the heal{why}"))
 }
 
 /// Explains that a watcher got `revision` though it was too low; `before` precedes it in the batch.
-fn out_of_order_proof(batch: &Batch, before: Option<u64>, revision: u64, end: &Ending<'_>) -> Proof {
+fn out_of_order_proof(batch: &Batch, before: Option<u64>, revision: u64, end: &HistoryEnd<'_>) -> Proof {
     let got = format!("watcher {} got revision {revision} from {}", batch.watcher, end.name(batch.node));
     let (sentence, shape) = match before {
         Some(before) if before == revision => (format!("{got} twice"), "repeated"),
         Some(before) if before > revision => (format!("{got} after revision {before}"), "back-in-time"),
         _ => (format!("{got}, though the next one had to be at least {}", batch.from), "back-in-time"),
     };
-    let cited_ops =
-        vec![position_point(batch), CitedOp::find(OpRef::Line(batch.line), format!("revision {revision} is too old"))];
+    let cited_ops = vec![
+        cite_start_of_batch(batch),
+        CitedOp::find(OpRef::Line(batch.line), format!("revision {revision} is too old")),
+    ];
     Proof { sentence, cited_ops, nodes: vec![batch.node], messages: Vec::new(), shape, consequence_of: None }
 }
 
 /// Explains that a batch skipped a change, and `more` after it.
-fn skip_proof(batch: &Batch, (change, observation): (&Change, &Observation), more: usize, end: &Ending<'_>) -> Proof {
+fn skip_proof(
+    batch: &Batch,
+    (change, observation): (&Change, &Observation),
+    more: usize,
+    end: &HistoryEnd<'_>,
+) -> Proof {
     let name = end.name(batch.node);
     let revision = change.revision;
     let more = if more == 0 { String::new() } else { format!(" and {more} more") };
     let what = end.ledger.watches.text(change.effect);
     let sentence = format!("watcher {} on {name} skipped revision {revision} ({what}){more}", batch.watcher);
 
-    let gap = CitedOp::find(OpRef::Line(batch.line), format!("revision {revision} is missing"));
-    let cited_ops = vec![change_point(change, observation, end), position_point(batch), gap];
+    let skipping_reply = CitedOp::find(OpRef::Line(batch.line), format!("revision {revision} is missing"));
+    let cited_ops = vec![cite_change(change, observation, end), cite_start_of_batch(batch), skipping_reply];
     Proof { sentence, cited_ops, nodes: vec![batch.node], messages: Vec::new(), shape: "gap", consequence_of: None }
 }
 
@@ -189,7 +208,7 @@ fn stuck_proof(
     number: u64,
     watcher: &Watcher,
     (change, observation): (&Change, &Observation),
-    end: &Ending<'_>,
+    end: &HistoryEnd<'_>,
 ) -> Proof {
     let name = end.name(watcher.node);
     let what = end.ledger.watches.text(change.effect);
@@ -197,7 +216,7 @@ fn stuck_proof(
 
     let quiet_s = watcher.replied.time.saturating_sub(watcher.quiet_ns) as f64 / 1e9;
     let cited_ops = vec![
-        change_point(change, observation, end),
+        cite_change(change, observation, end),
         CitedOp::find(
             OpRef::Line(watcher.replied.index),
             format!("its stream has been open and empty for {quiet_s:.1} s"),
@@ -208,6 +227,6 @@ fn stuck_proof(
 }
 
 /// The line that shows which revision a batch had to start from: the watch request, or the previous batch.
-fn position_point(batch: &Batch) -> CitedOp {
+fn cite_start_of_batch(batch: &Batch) -> CitedOp {
     CitedOp::find(OpRef::Line(batch.previous), format!("it needs every revision from {} on, and no other", batch.from))
 }

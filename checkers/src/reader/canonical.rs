@@ -19,7 +19,7 @@ pub(super) fn read(bytes: &[u8], names: &NameTable) -> Option<(Op, usize)> {
     let mut cursor = Cursor { rest: bytes };
     let (index, time) = cursor.index_and_time()?;
     let (process, kind, event) =
-        if *cursor.rest.first()? == b'"' { node(&mut cursor, names)? } else { client(&mut cursor, names)? };
+        if *cursor.rest.first()? == b'"' { node_op(&mut cursor, names)? } else { client_op(&mut cursor, names)? };
     cursor.literal(b"}\n")?;
     Some((Op { index, time, process, kind, event }, bytes.len() - cursor.rest.len()))
 }
@@ -28,7 +28,7 @@ pub(super) fn read(bytes: &[u8], names: &NameTable) -> Option<(Op, usize)> {
 pub(super) fn read_with_string_id(line: &[u8], context: &mut Context) -> Option<Op> {
     let mut cursor = Cursor { rest: line };
     let (index, time) = cursor.index_and_time()?;
-    let node = context.table.find(cursor.text()?)?;
+    let node = context.node_table.find(cursor.text()?)?;
     cursor.literal(b",\"type\":\"info\",\"f\":\"")?;
     let is_delivery = cursor.literal(b"deliver\",\"value\":").is_some();
     if !is_delivery {
@@ -41,8 +41,9 @@ pub(super) fn read_with_string_id(line: &[u8], context: &mut Context) -> Option<
     Some(Op { index, time, process: Process::Node(node), kind: Kind::Info, event })
 }
 
+/// The rest of a node's op, from its name on.
 #[inline(always)]
-fn node(cursor: &mut Cursor<'_>, names: &NameTable) -> Option<(Process, Kind, Event)> {
+fn node_op(cursor: &mut Cursor<'_>, names: &NameTable) -> Option<(Process, Kind, Event)> {
     let node = names.find_packed(cursor.name()?)?;
     cursor.literal(b",\"type\":\"info\",\"f\":\"")?;
     let event = if cursor.literal(b"deliver\",\"value\":").is_some() {
@@ -58,6 +59,7 @@ fn node(cursor: &mut Cursor<'_>, names: &NameTable) -> Option<(Process, Kind, Ev
     Some((Process::Node(node), Kind::Info, event))
 }
 
+/// The value of a delivery: a message, with or without a position.
 #[inline(always)]
 fn deliver(cursor: &mut Cursor<'_>) -> Option<Event> {
     if cursor.literal(b"{\"message\":").is_none() {
@@ -70,8 +72,9 @@ fn deliver(cursor: &mut Cursor<'_>) -> Option<Event> {
     Some(Event::Deliver { message, pos: Some(pos) })
 }
 
+/// The rest of a client's op, from its number on.
 #[inline(always)]
-fn client(cursor: &mut Cursor<'_>, names: &NameTable) -> Option<(Process, Kind, Event)> {
+fn client_op(cursor: &mut Cursor<'_>, names: &NameTable) -> Option<(Process, Kind, Event)> {
     let client = u32::try_from(cursor.number()?).ok()?;
     cursor.literal(b",\"type\":\"")?;
     let kind = cursor.kind()?;
@@ -97,6 +100,8 @@ fn register(cursor: &mut Cursor<'_>, names: &NameTable) -> Option<Event> {
     let node = names.find_packed(cursor.name()?)?;
     cursor.literal(b",\"key\":")?;
     let key = u32::try_from(cursor.number()?).ok()?;
+
+    // A packed name is its bytes, the closing quotation mark, and zeros.
     match &f.to_le_bytes() {
         b"read\"\0\0\0" => {
             let value = if cursor.literal(b",\"value\":").is_some() { cursor.value()? } else { NULL };
@@ -143,6 +148,7 @@ impl<'a> Cursor<'a> {
         self.literal(b"]").map(|()| code)
     }
 
+    /// Consumes exactly these bytes; `None`, without moving, if others come next.
     #[inline(always)]
     fn literal<const N: usize>(&mut self, literal: &[u8; N]) -> Option<()> {
         self.rest = self.rest.strip_prefix(literal)?;
@@ -152,14 +158,14 @@ impl<'a> Cursor<'a> {
     /// A whole number in JSON: no sign, no leading zeros.
     #[inline(always)]
     fn number(&mut self) -> Option<u64> {
-        let zero = self.rest.first() == Some(&b'0');
+        let starts_with_zero = self.rest.first() == Some(&b'0');
         let mut number = 0_u64;
         let mut length = 0;
         loop {
-            let (part, digits) = digits(self.eight(length));
+            let (part, digits) = digits(self.eight_bytes(length));
             length += digits;
             // 19 digits always fit.
-            if length == 0 || length > 19 || zero && length > 1 {
+            if length == 0 || length > 19 || starts_with_zero && length > 1 {
                 return None;
             }
             number = number * POWERS_OF_TEN[digits] + part;
@@ -186,13 +192,13 @@ impl<'a> Cursor<'a> {
     #[inline(always)]
     fn name(&mut self) -> Option<u64> {
         self.literal(b"\"")?;
-        let eight = self.eight(0);
-        let length = first_quote(eight);
+        let eight_bytes = self.eight_bytes(0);
+        let length = first_quote(eight_bytes);
         if *self.rest.get(length)? != b'"' {
             return None;
         }
         self.rest = &self.rest[length + 1..];
-        Some(eight & u64::MAX >> (8 * (7 - length.min(7))))
+        Some(eight_bytes & u64::MAX >> (8 * (7 - length.min(7))))
     }
 
     /// A short string without escapes.
@@ -200,8 +206,8 @@ impl<'a> Cursor<'a> {
     fn text(&mut self) -> Option<&'a str> {
         self.literal(b"\"")?;
         let end = memchr::memchr(b'"', &self.rest[..self.rest.len().min(TEXT_MAX)])?;
-        let text;
-        (text, self.rest) = (&self.rest[..end], &self.rest[end + 1..]);
+        let text = &self.rest[..end];
+        self.rest = &self.rest[end + 1..];
         text.iter().all(|byte| (b' '..0x7f).contains(byte) && *byte != b'\\').then_some(())?;
         std::str::from_utf8(text).ok()
     }
@@ -221,10 +227,10 @@ impl<'a> Cursor<'a> {
 
     /// Eight bytes as a number, the first byte lowest, padded with NULs.
     #[inline(always)]
-    fn eight(&self, from: usize) -> u64 {
+    fn eight_bytes(&self, from: usize) -> u64 {
         let rest = &self.rest[from..];
         match rest.first_chunk() {
-            Some(eight) => u64::from_le_bytes(*eight),
+            Some(eight_bytes) => u64::from_le_bytes(*eight_bytes),
             None => rest.iter().rev().fold(0, |packed, byte| packed << 8 | u64::from(*byte)),
         }
     }
@@ -237,12 +243,12 @@ const POWERS_OF_TEN: [u64; 9] = [1, 10, 100, 1_000, 10_000, 100_000, 1_000_000, 
 
 /// The digits at the beginning of eight bytes: their value and their count.
 #[inline(always)]
-fn digits(eight: u64) -> (u64, usize) {
+fn digits(eight_bytes: u64) -> (u64, usize) {
     const ONES: u64 = u64::MAX / 0xff;
-    let values = eight ^ (ONES * u64::from(b'0'));
+    let values = eight_bytes ^ (ONES * u64::from(b'0'));
     // A byte of 10 or more carries into its own highest bit. The effect on the bytes above it does not matter.
-    let others = (values.wrapping_add(ONES * 0x76) | values) & (ONES * 0x80);
-    let count = others.trailing_zeros() as usize / 8;
+    let non_digits = (values.wrapping_add(ONES * 0x76) | values) & (ONES * 0x80);
+    let count = non_digits.trailing_zeros() as usize / 8;
     if count == 0 {
         return (0, 0);
     }
@@ -255,11 +261,11 @@ fn digits(eight: u64) -> (u64, usize) {
 
 /// The position of the first quotation mark among eight bytes; 8 if there is none.
 #[inline(always)]
-fn first_quote(eight: u64) -> usize {
+fn first_quote(eight_bytes: u64) -> usize {
     const ONES: u64 = u64::MAX / 0xff;
-    let others = eight ^ (ONES * u64::from(b'"'));
+    let differences = eight_bytes ^ (ONES * u64::from(b'"'));
     // The lowest byte that is zero borrows from its own highest bit.
-    let zeros = others.wrapping_sub(ONES) & !others & (ONES * 0x80);
+    let zeros = differences.wrapping_sub(ONES) & !differences & (ONES * 0x80);
     zeros.trailing_zeros() as usize / 8
 }
 
@@ -271,15 +277,15 @@ mod tests {
     fn digits_end_at_the_first_byte_that_is_none() {
         for byte in (0..=u8::MAX).filter(|byte| !byte.is_ascii_digit()) {
             for count in 0..=8 {
-                let mut eight = *b"98765432";
-                eight[count..].fill(byte);
-                let value = std::str::from_utf8(&eight[..count]).unwrap_or_default().parse().unwrap_or(0);
-                assert_eq!(digits(u64::from_le_bytes(eight)), (value, count), "{byte:#x}");
-                eight[count..].fill(b'9');
+                let mut eight_bytes = *b"98765432";
+                eight_bytes[count..].fill(byte);
+                let value = std::str::from_utf8(&eight_bytes[..count]).unwrap_or_default().parse().unwrap_or(0);
+                assert_eq!(digits(u64::from_le_bytes(eight_bytes)), (value, count), "{byte:#x}");
+                eight_bytes[count..].fill(b'9');
                 if count < 8 {
-                    eight[count] = byte;
+                    eight_bytes[count] = byte;
                 }
-                assert_eq!(digits(u64::from_le_bytes(eight)), (value, count), "{byte:#x}");
+                assert_eq!(digits(u64::from_le_bytes(eight_bytes)), (value, count), "{byte:#x}");
             }
         }
     }

@@ -56,20 +56,20 @@ pub(super) fn header(value: &Value) -> Result<Header, String> {
 
 /// Checks that roles and spares are nodes, and that each node has one role if any has.
 fn check_roles(header: &Header) -> Result<(), String> {
-    let shown = |name: &str| excerpt(name.as_bytes());
-    let mut roles: BTreeMap<&str, usize> = header.nodes.iter().map(|name| (name.as_str(), 0)).collect();
-    if let Some(spare) = header.spares.iter().find(|name| !roles.contains_key(name.as_str())) {
-        return Err(format!("the first line has the spare {}, which is not among its nodes", shown(spare)));
+    let quote = |name: &str| excerpt(name.as_bytes());
+    let mut role_counts: BTreeMap<&str, usize> = header.nodes.iter().map(|name| (name.as_str(), 0)).collect();
+    if let Some(spare) = header.spares.iter().find(|name| !role_counts.contains_key(name.as_str())) {
+        return Err(format!("the first line has the spare {}, which is not among its nodes", quote(spare)));
     }
 
     for (role, name) in header.roles.iter().flat_map(|role| role.nodes.iter().map(move |name| (role, name))) {
-        let unknown = || format!("the role {} has {}, which is not among the nodes", shown(&role.name), shown(name));
-        *roles.get_mut(name.as_str()).ok_or_else(unknown)? += 1;
+        let unknown = || format!("the role {} has {}, which is not among the nodes", quote(&role.name), quote(name));
+        *role_counts.get_mut(name.as_str()).ok_or_else(unknown)? += 1;
     }
 
-    match roles.into_iter().find(|(_, count)| *count != 1 && !header.roles.is_empty()) {
+    match role_counts.into_iter().find(|(_, count)| *count != 1 && !header.roles.is_empty()) {
         Some((name, count)) => {
-            Err(format!("the first line gives {} {count} roles, but each node needs one", shown(name)))
+            Err(format!("the first line gives {} {count} roles, but each node needs one", quote(name)))
         }
         None => Ok(()),
     }
@@ -91,7 +91,7 @@ fn check_integrity(value: &Value) -> Result<(), String> {
         let computed = checksum(value);
         return if written == computed { Ok(()) } else { Err(checksum_error(written, &computed)) };
     }
-    // People note the version of their system there.
+    // `version` is allowed although it resembles `versions`, because people note the version of their system under it.
     check_no_typo(value, &[&REQUIRED[..], &OPTIONAL, &["version"]].concat())?;
     check_no_typo(&value[guarantees::KEY], &guarantees::KEYS)
 }

@@ -16,8 +16,9 @@ pub(super) struct MessageIds {
     /// The number of each string id. Never iterated, so its order decides nothing.
     numbers: HashMap<String, Message>,
     /// Whether the id of the current op is a string.
-    is_string: bool,
-    has_numbers: bool,
+    is_current_id_string: bool,
+    /// Whether any id so far was a number.
+    has_numeric_ids: bool,
     senders: Senders,
 }
 
@@ -27,6 +28,7 @@ struct Senders {
     /// Indexed by message, with 0 for one that is unknown or in `sparse`.
     dense: Vec<u32>,
     sparse: BTreeMap<Message, u32>,
+    /// How many messages are recorded.
     count: usize,
 }
 
@@ -38,7 +40,7 @@ const DENSE_MIN: usize = 1 << 16;
 
 impl Senders {
     /// The first sender of a message, which is this one if it has none yet.
-    fn first(&mut self, message: Message, sender: Option<Node>) -> Option<Node> {
+    fn first_sender(&mut self, message: Message, sender: Option<Node>) -> Option<Node> {
         let at = usize::try_from(message).unwrap_or(usize::MAX);
         let known = self.dense.get(at).filter(|first| **first != 0).or_else(|| self.sparse.get(&message)).copied();
         let first = known.unwrap_or(sender.map_or(REQUESTED, |node| u32::from(node.0) + 1));
@@ -51,6 +53,8 @@ impl Senders {
                 self.sparse.insert(message, first);
             }
         }
+
+        // `REQUESTED` is too large for a node, and so gives `None`.
         u16::try_from(first - 1).ok().map(Node)
     }
 }
@@ -76,7 +80,7 @@ impl MessageIds {
 
     /// The number of the message with this string id.
     pub(super) fn number_of(&mut self, id: &str, names: &mut Names) -> Message {
-        self.is_string = true;
+        self.is_current_id_string = true;
         self.intern(id, names)
     }
 
@@ -112,8 +116,8 @@ impl MessageIds {
             _ => None,
         };
         let Some(message) = message else { return Ok(()) };
-        self.has_numbers |= !std::mem::take(&mut self.is_string);
-        if self.has_numbers && !self.numbers.is_empty() {
+        self.has_numeric_ids |= !std::mem::take(&mut self.is_current_id_string);
+        if self.has_numeric_ids && !self.numbers.is_empty() {
             return Err("message ids must be all numbers or all strings; this history has both".to_owned());
         }
 
@@ -127,7 +131,7 @@ impl MessageIds {
 
     /// Records the sender of a message. It is an error if another node has broadcast the same id.
     fn check_sender(&mut self, message: Message, sender: Option<Node>, names: &Names) -> Result<(), String> {
-        match self.senders.first(message, sender).zip(sender) {
+        match self.senders.first_sender(message, sender).zip(sender) {
             Some((first, second)) if first != second => {
                 let id = names.message(message).map_or(format!("number {message}"), |id| format!("id \"{id}\""));
                 Err(format!(

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use crate::op::Node;
 
 /// Names up to this length are packed into numbers.
-const SHORT: usize = 8;
+const PACKED_BYTES_MAX: usize = 8;
 
 /// The initial size of the table; a power of two.
 const SLOTS: usize = 256;
@@ -20,14 +20,15 @@ const EMPTY: u64 = u64::MAX;
 pub(super) struct NameTable {
     /// The slots: a power of two, at most half of them in use.
     slots: Vec<(u64, Node)>,
+    /// How many slots are in use.
     count: usize,
     /// Names that do not fit into a number.
-    long: BTreeMap<String, Node>,
+    long_names: BTreeMap<String, Node>,
 }
 
 impl Default for NameTable {
     fn default() -> Self {
-        Self { slots: vec![(EMPTY, Node(0)); SLOTS], count: 0, long: BTreeMap::new() }
+        Self { slots: vec![(EMPTY, Node(0)); SLOTS], count: 0, long_names: BTreeMap::new() }
     }
 }
 
@@ -36,13 +37,13 @@ impl NameTable {
     pub(super) fn insert(&mut self, name: &str, node: Node) {
         assert!(self.find(name).is_none(), "a name belongs to one node");
         let Some(key) = packed(name.as_bytes()) else {
-            self.long.insert(name.to_owned(), node);
+            self.long_names.insert(name.to_owned(), node);
             return;
         };
         if 2 * (self.count + 1) > self.slots.len() {
             self.grow();
         }
-        self.put(key, node);
+        self.put_packed(key, node);
         self.count += 1;
     }
 
@@ -50,7 +51,7 @@ impl NameTable {
     pub(super) fn find(&self, name: &str) -> Option<Node> {
         match packed(name.as_bytes()) {
             Some(key) => self.find_packed(key),
-            None => self.long.get(name).copied(),
+            None => self.long_names.get(name).copied(),
         }
     }
 
@@ -71,7 +72,7 @@ impl NameTable {
         }
     }
 
-    fn put(&mut self, key: u64, node: Node) {
+    fn put_packed(&mut self, key: u64, node: Node) {
         let mut slot = self.slot(key);
         while self.slots[slot].0 != EMPTY {
             slot = (slot + 1) & (self.slots.len() - 1);
@@ -83,7 +84,7 @@ impl NameTable {
         let larger = vec![(EMPTY, Node(0)); 2 * self.slots.len()];
         for (key, node) in std::mem::replace(&mut self.slots, larger) {
             if key != EMPTY {
-                self.put(key, node);
+                self.put_packed(key, node);
             }
         }
     }
@@ -97,12 +98,12 @@ impl NameTable {
 
 /// A short name as a number; `None` if JSON would escape it.
 fn packed(name: &[u8]) -> Option<u64> {
-    if name.len() > SHORT || name.iter().any(|byte| *byte < b' ' || matches!(byte, b'"' | b'\\')) {
+    if name.len() > PACKED_BYTES_MAX || name.iter().any(|byte| *byte < b' ' || matches!(byte, b'"' | b'\\')) {
         return None;
     }
-    let mut bytes = [0; SHORT];
+    let mut bytes = [0; PACKED_BYTES_MAX];
     bytes[..name.len()].copy_from_slice(name);
-    if name.len() < SHORT {
+    if name.len() < PACKED_BYTES_MAX {
         bytes[name.len()] = b'"';
     }
     Some(u64::from_le_bytes(bytes))

@@ -69,7 +69,7 @@ impl Line {
 /// Reads a line, without its LF.
 pub(super) fn read(line: &[u8], context: &mut Context) -> Result<Op, String> {
     let line = line.strip_suffix(b"\r").unwrap_or(line);
-    let text = text(line)?;
+    let text = as_json_text(line)?;
     let mut line: Line = serde_json::from_str(text).map_err(|error| malformed(&error, text))?;
 
     // Parse huge integers again with our own parser, which keeps them exact. `form(0)` reads one value at depth 0.
@@ -84,14 +84,19 @@ pub(super) fn read(line: &[u8], context: &mut Context) -> Result<Op, String> {
 
     let (process, event) = match line.process {
         ProcessKey::Client(client) => {
-            let event = request(&line.f, line.value, context)?;
+            let event = parse_request(&line.f, line.value, context)?;
             let is_refused = line.kind.0 == Kind::Fail;
-            (Process::Client(client), if is_refused { refused(event, code(&line.error), context)? } else { event })
+            (
+                Process::Client(client),
+                if is_refused { interpret_refusal(event, code_of(&line.error), context)? } else { event },
+            )
         }
-        ProcessKey::Name(name) if name == "nemesis" => (Process::Nemesis, nemesis(line.f, line.value, context)?),
+        ProcessKey::Name(name) if name == "nemesis" => {
+            (Process::Nemesis, parse_nemesis_op(line.f, line.value, context)?)
+        }
         ProcessKey::Name(name) => {
             let node = context.node(&name)?;
-            (Process::Node(node), node_event(line.f, line.value, context)?)
+            (Process::Node(node), parse_node_event(line.f, line.value, context)?)
         }
     };
     Ok(Op { index: line.index.0, time: line.time.0, process, kind: line.kind.0, event })
@@ -111,7 +116,7 @@ fn is_rounded(value: &Value) -> bool {
 
 /// Interprets a failed request. For a register, a missing key or a failed comparison says something about its value, so
 /// the op is kept. Any other error only shows that the node was unavailable.
-fn refused(mut event: Event, code: Option<u32>, context: &mut Context) -> Result<Event, String> {
+fn interpret_refusal(mut event: Event, code: Option<u32>, context: &mut Context) -> Result<Event, String> {
     // `Event::refused` handles compact events. The others keep the code in their value, since an `Op` has no error.
     let Event::Other(other) = &mut event else { return Ok(event.refused(code)) };
     if let (Some(code @ 1..), Some(value)) = (code, other.value.as_object_mut()) {
@@ -136,20 +141,20 @@ fn is_register_op(f: &str, value: &Value) -> bool {
 }
 
 /// The code in an op's `error`, which is a name or `[name, text]`. 0 if it has no known code; `None` without an error.
-fn code(error: &Value) -> Option<u32> {
+fn code_of(error: &Value) -> Option<u32> {
     let first = error.get(0).unwrap_or(error);
     (!first.is_null()).then(|| first.as_str().and_then(error_code).unwrap_or(0))
 }
 
 /// The text of a line's error, or else its code.
-pub(super) fn error(line: &[u8]) -> Option<String> {
+pub(super) fn error_text(line: &[u8]) -> Option<String> {
     let error = serde_json::from_slice::<Line>(line).ok()?.error;
     let words = [&error[1], &error[0], &error].into_iter().filter_map(Value::as_str).find(|words| !words.is_empty());
     words.map(quoted)
 }
 
 /// The line as text, if it can be a JSON object.
-fn text(line: &[u8]) -> Result<&str, String> {
+fn as_json_text(line: &[u8]) -> Result<&str, String> {
     if line.starts_with(&[0xEF, 0xBB, 0xBF]) {
         return Err("found a byte order mark; save the history as UTF-8 without one".to_owned());
     }
@@ -170,19 +175,19 @@ fn malformed(error: &serde_json::Error, text: &str) -> String {
 }
 
 /// Parses the value of a client's op.
-fn request(f: &str, mut value: Value, context: &mut Context) -> Result<Event, String> {
+fn parse_request(f: &str, mut value: Value, context: &mut Context) -> Result<Event, String> {
     // If message ids are strings, replace those in a read's `messages` with their numbers.
     context.ids.number_all(&mut value, &mut context.names);
     match f {
-        _ if context.has_custom_requests => Ok(other(f.to_owned(), value)),
-        "broadcast" => broadcast_request(&value, context),
-        "charge" | "ledger" => payment(f, value, context),
-        _ if is_register_op(f, &value) => register(f, value, context),
+        _ if context.has_custom_requests => Ok(other_event(f.to_owned(), value)),
+        "broadcast" => parse_broadcast_request(&value, context),
+        "charge" | "ledger" => parse_payment_op(f, value, context),
+        _ if is_register_op(f, &value) => parse_register_op(f, value, context),
         _ => {
             if let Some(keys) = required_keys(f, context) {
                 validate_request(f, keys, &value, context)?;
             }
-            Ok(other(f.to_owned(), value))
+            Ok(other_event(f.to_owned(), value))
         }
     }
 }
@@ -199,34 +204,35 @@ fn required_keys(f: &str, context: &Context) -> Option<&'static [&'static str]> 
     }
 }
 
-fn broadcast_request(value: &Value, context: &mut Context) -> Result<Event, String> {
+fn parse_broadcast_request(value: &Value, context: &mut Context) -> Result<Event, String> {
     let node = value.get("node").and_then(Value::as_str);
-    let node = node.ok_or_else(|| format!("a client's broadcast needs a node and a message; found {}", json(value)))?;
+    let node =
+        node.ok_or_else(|| format!("a client's broadcast needs a node and a message; found {}", json_excerpt(value)))?;
     let message = context.ids.number(value.get("message"), "a client's broadcast", &mut context.names)?;
     Ok(Event::Request { node: context.node(node)?, message })
 }
 
-/// Whether a checked property needs the requests that were added to the format later (`Needs::OneOfOrCustom`), such as `put`.
-/// Only then are those validated.
+/// Whether a checked property needs the requests that were added to the format later (`Needs::OneOfOrCustom`), such as
+/// `put`. Only then are those validated.
 fn needs_later_objects(header: &Header) -> bool {
     let mut judged = header.promises.keys().chain(header.require.iter().flatten());
     judged.any(|name| name.starts_with("watch-") || name == "no-lost-update")
 }
 
 /// An operation on a register. If key and values are numbers, as nearly always, no JSON is kept.
-fn register(f: &str, value: Value, context: &mut Context) -> Result<Event, String> {
+fn parse_register_op(f: &str, value: Value, context: &mut Context) -> Result<Event, String> {
     let name = value.get("node").and_then(Value::as_str);
-    let name = name.ok_or_else(|| format!("a client's {f} needs a node; found {}", json(&value)))?;
+    let name = name.ok_or_else(|| format!("a client's {f} needs a node; found {}", json_excerpt(&value)))?;
     let node = context.node(name)?;
 
     // `Access::of` asks for each operand that `f` needs, and stops at the first missing one.
-    let mut absent = "";
+    let mut missing_operand = "";
     let access = Access::of(f, |name| {
-        absent = name;
+        missing_operand = name;
         value.get(name).map(|_| 0)
     });
     if access.is_none() {
-        return Err(format!("a client's {f} of a key needs {absent}; found {}", json(&value)));
+        return Err(format!("a client's {f} of a key needs {missing_operand}; found {}", json_excerpt(&value)));
     }
 
     let event = match (f, u32_in(&value, "key")) {
@@ -237,7 +243,7 @@ fn register(f: &str, value: Value, context: &mut Context) -> Result<Event, Strin
             .map(|(from, to)| Event::Cas { node, key, from, to }),
         _ => None,
     };
-    Ok(event.unwrap_or_else(|| other(f.to_owned(), value)))
+    Ok(event.unwrap_or_else(|| other_event(f.to_owned(), value)))
 }
 
 /// A field as the number that a compact event holds, if it fits. A missing field is null.
@@ -258,25 +264,25 @@ fn validate_request(f: &str, needs: &[&str], value: &Value, context: &mut Contex
     }
 
     let more = if needs == ["node"] { String::new() } else { format!(" and {}", needs.join(" or ")) };
-    Err(format!("a client's {f} needs a node{more}; found {}", json(value)))
+    Err(format!("a client's {f} needs a node{more}; found {}", json_excerpt(value)))
 }
 
 /// A client's charge, or its read of the ledger.
-fn payment(f: &str, value: Value, context: &mut Context) -> Result<Event, String> {
+fn parse_payment_op(f: &str, value: Value, context: &mut Context) -> Result<Event, String> {
     let node = value.get("node").and_then(Value::as_str);
-    let node = node.ok_or_else(|| format!("a client's {f} needs a node; found {}", json(&value)))?;
+    let node = node.ok_or_else(|| format!("a client's {f} needs a node; found {}", json_excerpt(&value)))?;
     context.node(node)?;
 
     let is_text = |key: &str| value.get(key).is_some_and(Value::is_string);
     let is_number = |key: &str| value.get(key).is_some_and(Value::is_u64);
     if f == "charge" && !(is_text("card") && is_number("charge") && is_number("amount")) {
-        return Err(format!("a charge needs a charge, a card and an amount; found {}", json(&value)));
+        return Err(format!("a charge needs a charge, a card and an amount; found {}", json_excerpt(&value)));
     }
-    Ok(other(f.to_owned(), value))
+    Ok(other_event(f.to_owned(), value))
 }
 
 /// Parses an event that a node reports. It may name a group, which is stored in the context.
-fn node_event(f: String, mut value: Value, context: &mut Context) -> Result<Event, String> {
+fn parse_node_event(f: String, mut value: Value, context: &mut Context) -> Result<Event, String> {
     let mut has_group = false;
     if messaging::takes_group(&f) {
         // `session` marks a reconnection, but a node may use that name for an event of its own. So an invalid group is
@@ -293,7 +299,7 @@ fn node_event(f: String, mut value: Value, context: &mut Context) -> Result<Even
         _ if crate::logs::is_of_send(&f) => {
             let number = message(value.get("message"), "a send")?;
             value["message"] = number.into();
-            Ok(other(f, value))
+            Ok(other_event(f, value))
         }
         // The op names an index of a replicated log.
         _ if applied::has_index(&f, &value) => {
@@ -301,7 +307,7 @@ fn node_event(f: String, mut value: Value, context: &mut Context) -> Result<Even
             if f == "deliver" && !value["message"].is_null() {
                 value["message"] = context.ids.number(value.get("message"), "a delivery", &mut context.names)?.into();
             }
-            Ok(other(f, value))
+            Ok(other_event(f, value))
         }
         "deliver" if value.is_object() && value.get("pos").is_none() => {
             Ok(Event::Deliver { message: message(value.get("message"), "a delivery")?, pos: None })
@@ -310,7 +316,7 @@ fn node_event(f: String, mut value: Value, context: &mut Context) -> Result<Even
             let message = message(value.get("message"), "a delivery")?;
             let pos = u32_in(&value, "pos").and_then(NonZeroU32::new);
             let needed = "a delivery with a position needs pos, a whole number from 1 to 2^32 - 1";
-            let pos = pos.ok_or_else(|| format!("{needed}; found {}", json(&value)))?;
+            let pos = pos.ok_or_else(|| format!("{needed}; found {}", json_excerpt(&value)))?;
             Ok(Event::Deliver { message, pos: Some(pos) })
         }
         "deliver" => Ok(Event::Deliver { message: message(Some(&value), "a delivery")?, pos: None }),
@@ -319,25 +325,26 @@ fn node_event(f: String, mut value: Value, context: &mut Context) -> Result<Even
             context.has_changing_nodes |= value.get("version").is_some();
             let needed = "a start needs an incarnation, a whole number up to 2^32 - 1";
             let incarnation = u32_in(&value, "incarnation");
-            let incarnation = incarnation.ok_or_else(|| format!("{needed}; found {}", json(&value)))?;
+            let incarnation = incarnation.ok_or_else(|| format!("{needed}; found {}", json_excerpt(&value)))?;
             Ok(Event::Start { incarnation })
         }
         // `Event::Leader` needs a term of the whole system. A claim taken from a log line may have no term, and one
         // with a group has only that group's term.
         "leader" if value.as_object().is_some_and(|claim| claim.is_empty() || claim.contains_key("group")) => {
-            Ok(other(f, value))
+            Ok(other_event(f, value))
         }
         "leader" => {
             let term = value.get("term").and_then(Value::as_u64);
-            let term = term.ok_or_else(|| format!("a leader needs a term, a whole number; found {}", json(&value)))?;
+            let term =
+                term.ok_or_else(|| format!("a leader needs a term, a whole number; found {}", json_excerpt(&value)))?;
             Ok(Event::Leader { term })
         }
-        _ => Ok(other(f, value)),
+        _ => Ok(other_event(f, value)),
     }
 }
 
 /// Parses an op of the nemesis. The context records the header, and whether the membership ever changes.
-fn nemesis(f: String, value: Value, context: &mut Context) -> Result<Event, String> {
+fn parse_nemesis_op(f: String, value: Value, context: &mut Context) -> Result<Event, String> {
     context.has_changing_nodes |= value["class"] == "membership";
     if f == "run" {
         if context.index > 0 {
@@ -345,10 +352,10 @@ fn nemesis(f: String, value: Value, context: &mut Context) -> Result<Event, Stri
         }
         context.set_header(first_line::header(&value)?)?;
     }
-    Ok(other(f, value))
+    Ok(other_event(f, value))
 }
 
-fn other(f: String, value: Value) -> Event {
+fn other_event(f: String, value: Value) -> Event {
     Event::Other(Box::new(Other { f, value }))
 }
 
@@ -356,7 +363,7 @@ fn u32_in(value: &Value, key: &str) -> Option<u32> {
     value.get(key).and_then(Value::as_u64).and_then(|number| u32::try_from(number).ok())
 }
 
-fn json(value: &Value) -> String {
+fn json_excerpt(value: &Value) -> String {
     excerpt(value.to_string().as_bytes())
 }
 

@@ -3,6 +3,7 @@
 /// What a history must have before a property can hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feed {
+    /// The start of a node.
     Start,
     Deliveries,
     /// Deliveries, and the broadcasts to compare them with.
@@ -20,11 +21,14 @@ pub enum Feed {
     Requests(&'static [&'static str]),
     /// Operations on registers. This and the next two variants share the request `read`.
     Registers,
+    /// Reads of a set or of messages.
     Elements,
+    /// Reads of a counter.
     Sums,
     AnyRequest,
     Tests,
     Assertions,
+    /// A comparison of the replicas' copies.
     Copies,
 }
 
@@ -42,6 +46,7 @@ impl Feed {
         }
     }
 
+    /// Whether these are broadcasts or deliveries.
     pub fn is_of_messages(self) -> bool {
         matches!(self, Self::Deliveries | Self::Broadcasts | Self::DeliveryOrder | Self::SenderOrder)
     }
@@ -51,6 +56,7 @@ impl Feed {
         matches!(self, Self::DeliveryOrder | Self::SenderOrder)
     }
 
+    /// Whether these are claims to lead, terms or votes.
     pub fn is_of_elections(self) -> bool {
         matches!(self, Self::Leaders | Self::Terms | Self::Votes)
     }

@@ -156,26 +156,26 @@ struct AddedFlags {
 impl AddedFlags {
     /// The added flags of a subcommand without the search flags (`--for` and the like).
     fn parse(matches: &clap::ArgMatches) -> Self {
-        let Some((verb, given)) = matches.subcommand() else { return Self::default() };
-        let mut flags = Self { is_verbose: is_set(given, "verbose"), ..Self::default() };
+        let Some((verb, verb_matches)) = matches.subcommand() else { return Self::default() };
+        let mut flags = Self { is_verbose: is_set(verb_matches, "verbose"), ..Self::default() };
         match verb {
             "new" => {
-                if let Some((_, nested)) = given.subcommand() {
+                if let Some((_, nested)) = verb_matches.subcommand() {
                     flags.system = args::new::SystemFlags::of(nested);
                 }
-                flags.creates_election = args::new::is_election(given);
+                flags.creates_election = args::new::is_election(verb_matches);
             }
             "check" => {
-                flags.fails_untested = is_set(given, "fail_untested");
-                flags.fails_unexercised = is_set(given, "fail_unexercised");
+                flags.fails_untested = is_set(verb_matches, "fail_untested");
+                flags.fails_unexercised = is_set(verb_matches, "fail_unexercised");
             }
             "regressions" => {
                 flags.closes_unverified =
-                    given.subcommand_matches("verify").is_some_and(|verify| is_set(verify, "force"));
+                    verb_matches.subcommand_matches("verify").is_some_and(|verify| is_set(verify, "force"));
             }
-            "prune" => flags.prunes_images = is_set(given, "images"),
-            "export" => flags.exports_markdown = args::report::is_markdown(given),
-            "schema" => flags.schema = args::added_values::typed(given, "what").and_then(Output::find),
+            "prune" => flags.prunes_images = is_set(verb_matches, "images"),
+            "export" => flags.exports_markdown = args::report::is_markdown(verb_matches),
+            "schema" => flags.schema = args::added_values::typed(verb_matches, "what").and_then(Output::find),
             _ => {}
         }
         flags
@@ -197,14 +197,14 @@ const MAIN_SUBCOMMANDS: &[&str] =
 /// The clap command. Its help begins with the main subcommands.
 pub fn command() -> clap::Command {
     // The subcommands with many flags list them under headings.
-    ordered(extended().mut_subcommands(|verb| match verb.get_name() {
+    with_grouped_help(command_with_additions().mut_subcommands(|verb| match verb.get_name() {
         "run" | "test" | "plan" => args::headings::grouped(verb),
         _ => verb,
     }))
 }
 
 /// The command line with the subcommands and flags that [`Cli`] lacks.
-fn extended() -> clap::Command {
+fn command_with_additions() -> clap::Command {
     let command = augmented(Cli::command(), AddedVerb::augment_subcommands);
     command.mut_subcommands(|verb| match verb.get_name() {
         name if args::search::VERBS.contains(&name) => augmented(verb, SearchArgs::augment_args),
@@ -231,14 +231,14 @@ fn augmented(command: clap::Command, augment: fn(clap::Command) -> clap::Command
 }
 
 /// Splits the subcommands in the help into the [`MAIN_SUBCOMMANDS`] ones and the rest.
-fn ordered(command: clap::Command) -> clap::Command {
-    let first: String =
+fn with_grouped_help(command: clap::Command) -> clap::Command {
+    let main_lines: String =
         MAIN_SUBCOMMANDS.iter().filter_map(|name| command.find_subcommand(name)).map(help_line).collect();
     let others =
         command.get_subcommands().filter(|verb| !verb.is_hide_set() && !MAIN_SUBCOMMANDS.contains(&verb.get_name()));
     let others: String = others.map(help_line).collect();
     let template = format!(
-        "{{about}}\n\n{{usage-heading}} {{usage}}\n\nCommands:\n{first}\nMore commands:\n{others}\n\
+        "{{about}}\n\n{{usage-heading}} {{usage}}\n\nCommands:\n{main_lines}\nMore commands:\n{others}\n\
          Options:\n{{options}}{{after-help}}"
     );
     command.help_template(template)
@@ -255,17 +255,17 @@ pub fn main() -> ExitCode {
             Cli { verb: Verb::Node(node) } => temblor_node::main(&node),
             cli => ExitCode::from(commands::begin_with(cli, &flags)),
         },
-        other => ExitCode::from(begin(other)),
+        other => ExitCode::from(execute(other)),
     }
 }
 
 /// Like [`main`], for a test binary that acts as temblor before its own `main`. Returns the exit code.
 pub(crate) fn main_in_test_binary() -> u8 {
-    begin(parse_with(command))
+    execute(parse_with(command))
 }
 
 /// Runs a parsed command, or prints clap's help or error. Returns the exit code.
-fn begin(parsed: Result<Parsed, clap::Error>) -> u8 {
+fn execute(parsed: Result<Parsed, clap::Error>) -> u8 {
     match parsed {
         Ok(Parsed::Verb(cli, flags)) => commands::begin_with(*cli, &flags),
         Ok(Parsed::Added(verb)) => commands::begin_added_verb(&verb),
@@ -278,7 +278,7 @@ fn begin(parsed: Result<Parsed, clap::Error>) -> u8 {
 /// # Errors
 /// The command line is invalid, or it asks for help or the version, which is then the text of the error.
 pub fn read() -> Result<Cli, clap::Error> {
-    match parse_with(|| ordered(Cli::command()))? {
+    match parse_with(|| with_grouped_help(Cli::command()))? {
         Parsed::Verb(cli, _) => Ok(*cli),
         Parsed::Added(_) => unreachable!("this command line has no such verb"),
     }
@@ -307,8 +307,8 @@ fn parse_with(command: fn() -> clap::Command) -> Result<Parsed, clap::Error> {
     }
 
     let mut cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
-    if let Some((_, given)) = matches.subcommand() {
-        complete_verb(&mut cli.verb, given);
+    if let Some((_, verb_matches)) = matches.subcommand() {
+        complete_verb(&mut cli.verb, verb_matches);
     }
     let flags = match search_args(&command, &matches)? {
         Some(search) => AddedFlags { search, ..AddedFlags::default() },
@@ -318,15 +318,15 @@ fn parse_with(command: fn() -> clap::Command) -> Result<Parsed, clap::Error> {
 }
 
 /// Fills in what the derived parser can't: a system's default rate, and further paths of log files.
-fn complete_verb(verb: &mut Verb, given: &clap::ArgMatches) {
+fn complete_verb(verb: &mut Verb, verb_matches: &clap::ArgMatches) {
     match verb {
         Verb::Run(RunArgs { system, wishes: options, .. }) | Verb::Plan(PlanArgs { system, wishes: options, .. })
-            if given.value_source("rate") == Some(ValueSource::DefaultValue) =>
+            if verb_matches.value_source("rate") == Some(ValueSource::DefaultValue) =>
         {
             options.rate = described_rate(system, options.workload.as_deref()).unwrap_or(options.rate);
         }
         Verb::Explain(ExplainArgs { foreign, .. }) | Verb::Report(ReportArgs { foreign, .. }) => {
-            foreign.logs.more = args::log_files::more_paths(given);
+            foreign.logs.more = args::log_files::more_paths(verb_matches);
         }
         _ => {}
     }
@@ -334,7 +334,7 @@ fn complete_verb(verb: &mut Verb, given: &clap::ArgMatches) {
 
 /// The search flags, with the names of all flags that the user typed; `None` if the subcommand can't search.
 fn search_args(command: &clap::Command, matches: &clap::ArgMatches) -> Result<Option<SearchArgs>, clap::Error> {
-    let Some((name, given)) = matches.subcommand() else { return Ok(None) };
+    let Some((name, verb_matches)) = matches.subcommand() else { return Ok(None) };
     let Some(verb) = command.find_subcommand(name) else { return Ok(None) };
     // A subcommand has either all search flags or none, so one stands for the rest.
     if !verb.get_arguments().any(|flag| flag.get_id() == "no_feedback") {
@@ -343,9 +343,9 @@ fn search_args(command: &clap::Command, matches: &clap::ArgMatches) -> Result<Op
 
     let typed = verb
         .get_arguments()
-        .filter(|flag| given.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine));
+        .filter(|flag| verb_matches.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine));
     let typed = typed.filter_map(clap::Arg::get_long).map(str::to_owned).collect();
-    Ok(Some(SearchArgs { typed, ..SearchArgs::from_arg_matches(given)? }))
+    Ok(Some(SearchArgs { typed, ..SearchArgs::from_arg_matches(verb_matches)? }))
 }
 
 /// The request rate in a system's description, if any. Errors are ignored here, because the subcommand reports them

@@ -18,9 +18,10 @@ fn create(path: &Path) -> io::Result<File> {
     File::options().write(true).create_new(true).open(path)
 }
 
-/// Applies a disk fault to the files of a node. Returns the evidence, and records in `synced` what is durable
-/// afterwards.
+/// Applies a disk fault to the files of a node that has no served disk. Returns the evidence, and records in `synced`
+/// what is durable afterwards.
 fn inflict(kind: &Kind, disk: &mut dyn Disk, synced: &mut Synced) -> Vec<Value> {
+    // A file's durable length is known if its syncs are reported, or if the node reports all syncs.
     let is_reported = |file: &str| synced.is_complete || synced.reported.contains(file);
     faults::inflict(kind, disk, Syncs { durable: &mut synced.bytes, is_reported: &is_reported })
 }

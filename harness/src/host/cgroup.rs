@@ -28,22 +28,22 @@ impl Cgroups {
 
     /// The bytes that the strictest limit leaves; `None` if there is no limit.
     pub fn available_memory(&self) -> Option<u64> {
-        // The kernel can drop the rest of what a group uses, which are copies of files.
+        // Count only the memory that the kernel can't reclaim. The rest is cached files.
         let counters = ["anon", "shmem", "kernel_stack", "pagetables", "slab_unreclaimable"];
         // Above `memory.high`, the kernel slows a group down until nothing meets its deadlines.
-        let of_v2 =
+        let in_v2 =
             self.with_ancestors("").filter_map(|group| memory_left(&group, &["memory.max", "memory.high"], &counters));
-        let of_v1 = self
+        let in_v1 = self
             .with_ancestors("memory")
             .filter_map(|group| memory_left(&group, &["memory.limit_in_bytes"], &["total_rss", "total_shmem"]));
-        of_v2.chain(of_v1).min()
+        in_v2.chain(in_v1).min()
     }
 
     /// How many processes of the group the kernel has killed for lack of memory; `None` if no group counts that.
     pub fn oom_kills(&self) -> Option<u64> {
-        let of_v2 = self.with_ancestors("").map(|group| group.join("memory.events"));
-        let of_v1 = self.with_ancestors("memory").map(|group| group.join("memory.oom_control"));
-        of_v2.chain(of_v1).find_map(|file| field(&read(&file), "oom_kill"))
+        let in_v2 = self.with_ancestors("").map(|group| group.join("memory.events"));
+        let in_v1 = self.with_ancestors("memory").map(|group| group.join("memory.oom_control"));
+        in_v2.chain(in_v1).find_map(|file| field(&read(&file), "oom_kill"))
     }
 
     /// The threads and processes that the strictest limit leaves; `None` if there is no limit.
@@ -74,9 +74,9 @@ impl Cgroups {
     }
 
     pub fn cpu_quota(&self) -> Option<CpuQuota> {
-        let of_v2 = self.with_ancestors("").filter_map(|group| quota_of_v2(&group));
-        let of_v1 = self.with_ancestors("cpu").filter_map(|group| self.quota_of_v1(&group));
-        of_v2.chain(of_v1).min_by(|one, other| one.cores.total_cmp(&other.cores))
+        let in_v2 = self.with_ancestors("").filter_map(|group| quota_of_v2(&group));
+        let in_v1 = self.with_ancestors("cpu").filter_map(|group| self.quota_of_v1(&group));
+        in_v2.chain(in_v1).min_by(|one, other| one.cores.total_cmp(&other.cores))
     }
 
     fn quota_of_v1(&self, group: &Path) -> Option<CpuQuota> {

@@ -68,15 +68,16 @@ impl Meter {
     }
 
     pub fn measure(&mut self) -> Room {
-        let of_host = memory_of_host();
-        let of_group = self.cgroups.available_memory();
-        self.has_memory_limit = of_group.is_some_and(|of_group| of_host.is_none_or(|of_host| of_group < of_host));
-        let of_user = self.user_limit.as_mut().map(UserLimit::available);
-        let tasks = self.cgroups.available_tasks().into_iter().chain(of_user).min();
+        let host_memory = memory_of_host();
+        let cgroup_memory = self.cgroups.available_memory();
+        self.has_memory_limit = cgroup_memory
+            .is_some_and(|cgroup_memory| host_memory.is_none_or(|host_memory| cgroup_memory < host_memory));
+        let user_tasks = self.user_limit.as_mut().map(UserLimit::available);
+        let tasks = self.cgroups.available_tasks().into_iter().chain(user_tasks).min();
 
         let is_limited = self.has_memory_limit || tasks.is_some();
         self.next_measurement = Instant::now() + if is_limited { INTERVAL_UNDER_LIMIT } else { INTERVAL };
-        Room { memory: of_host.into_iter().chain(of_group).min(), tasks }
+        Room { memory: host_memory.into_iter().chain(cgroup_memory).min(), tasks }
     }
 }
 
@@ -89,7 +90,7 @@ pub(super) fn memory_of_host() -> Option<u64> {
 pub(crate) struct TaskWatch {
     cgroups: Cgroups,
     /// How many tasks the control groups had refused at first, if they have a limit.
-    refusals: Option<u64>,
+    initial_refusals: Option<u64>,
     user_limit: Option<UserLimit>,
 }
 
@@ -99,12 +100,12 @@ impl TaskWatch {
         let cgroups = Cgroups::own();
         let refusals = cgroups.task_limit().map(|_| cgroups.refused_tasks());
         let user_limit = UserLimit::find();
-        (refusals.is_some() || user_limit.is_some()).then_some(Self { cgroups, refusals, user_limit })
+        (refusals.is_some() || user_limit.is_some()).then_some(Self { cgroups, initial_refusals: refusals, user_limit })
     }
 
     /// Describes the limit that was reached since the previous call, if any.
     pub fn look(&mut self) -> Option<String> {
-        if self.refusals.is_some_and(|earlier| self.cgroups.refused_tasks() > earlier) {
+        if self.initial_refusals.is_some_and(|earlier| self.cgroups.refused_tasks() > earlier) {
             return Some(format!("the control group's limit of {} tasks (pids.max)", self.cgroups.task_limit()?));
         }
 
@@ -126,8 +127,8 @@ struct UserLimit {
 /// The tasks on the host at one time.
 #[derive(Clone, Copy)]
 struct TaskCount {
-    of_user: u64,
-    of_others: u64,
+    user_tasks: u64,
+    other_tasks: u64,
     /// How many the host had created since it booted.
     forks: u64,
 }
@@ -137,6 +138,7 @@ impl UserLimit {
     /// of a container without one.
     fn find() -> Option<Self> {
         let (max, _) = getrlimit(Resource::RLIMIT_NPROC).ok()?;
+        // Only the initial user namespace maps all 2^32 - 1 ids.
         let is_host_root = || getuid().is_root() && read(Path::new("/proc/self/uid_map")).contains(" 4294967295");
         (max < USER_LIMIT_MAX && !is_host_root()).then(|| Self {
             max,
@@ -147,13 +149,13 @@ impl UserLimit {
 
     fn available(&mut self) -> u64 {
         self.recount_if_due();
-        self.max.saturating_sub(self.count.of_user)
+        self.max.saturating_sub(self.count.user_tasks)
     }
 
     /// Counting reads every process in /proc, so it is only repeated once new tasks may have used much of what was
     /// left.
     fn recount_if_due(&mut self) {
-        let left = self.max.saturating_sub(self.count.of_user);
+        let left = self.max.saturating_sub(self.count.user_tasks);
         if forks().saturating_sub(self.count.forks) >= left / RECOUNT_DIVISOR || self.counted_at.elapsed() >= INTERVAL {
             self.count = TaskCount::take();
             self.counted_at = Instant::now();
@@ -163,12 +165,12 @@ impl UserLimit {
 
 impl TaskCount {
     fn take() -> Self {
-        let mut count = Self { of_user: 0, of_others: 0, forks: forks() };
+        let mut count = Self { user_tasks: 0, other_tasks: 0, forks: forks() };
         let user = getuid().as_raw();
         for process in fs::read_dir(outer_proc()).into_iter().flatten().flatten() {
             let is_process = process.file_name().to_str().is_some_and(|name| name.parse::<u32>().is_ok());
             if is_process && let Ok(threads) = fs::metadata(process.path().join("task")) {
-                let sum = if threads.uid() == user { &mut count.of_user } else { &mut count.of_others };
+                let sum = if threads.uid() == user { &mut count.user_tasks } else { &mut count.other_tasks };
                 // A folder has two links, and one more for each folder in it.
                 *sum += threads.nlink().saturating_sub(2);
             }
@@ -179,9 +181,9 @@ impl TaskCount {
     /// The most tasks that the user may have had since an earlier count. The kernel counts no refusals under this
     /// limit, and a program that reaches it may be gone before the next count.
     fn peak_since(&self, earlier: &Self) -> u64 {
-        let new_of_others = self.of_others.saturating_sub(earlier.of_others);
-        let new_of_user = self.forks.saturating_sub(earlier.forks).saturating_sub(new_of_others);
-        self.of_user.max(earlier.of_user + new_of_user)
+        let new_other_tasks = self.other_tasks.saturating_sub(earlier.other_tasks);
+        let new_user_tasks = self.forks.saturating_sub(earlier.forks).saturating_sub(new_other_tasks);
+        self.user_tasks.max(earlier.user_tasks + new_user_tasks)
     }
 }
 
@@ -196,14 +198,14 @@ mod tests {
 
     #[test]
     fn only_new_tasks_that_may_be_the_users_own_count_towards_its_limit() {
-        let earlier = TaskCount { of_user: 150, of_others: 500, forks: 9_000 };
-        for (what, of_user, of_others, forks, expected) in [
+        let earlier = TaskCount { user_tasks: 150, other_tasks: 500, forks: 9_000 };
+        for (what, user_tasks, other_tasks, forks, expected) in [
             ("a server starts 50 threads and crashes", 149, 500, 9_050, 200),
             ("the same while threads of others end", 149, 440, 9_050, 200),
             ("another user starts 350 threads", 150, 850, 9_350, 150),
             ("both start threads", 149, 850, 9_400, 200),
         ] {
-            assert_eq!(TaskCount { of_user, of_others, forks }.peak_since(&earlier), expected, "{what}");
+            assert_eq!(TaskCount { user_tasks, other_tasks, forks }.peak_since(&earlier), expected, "{what}");
         }
     }
 }

@@ -36,17 +36,17 @@ impl Load {
         let before = std::mem::replace(self, Self { percent: self.percent, ..Self::begin() });
         let seconds = (self.since - before.since).as_secs_f64().max(0.01);
 
-        let of_processors = match (self.ticks, before.ticks) {
+        let processor_share = match (self.ticks, before.ticks) {
             (Some(now), Some(then)) => {
                 now.saturating_sub(then) as f64 / (seconds * TICKS_PER_SECOND * processors() as f64)
             }
             _ => 1.0,
         };
-        let of_quota = match (self.quota, before.quota) {
+        let quota_share = match (self.quota, before.quota) {
             (Some(now), Some(then)) => now.used.saturating_sub(then.used).as_secs_f64() / (seconds * now.cores),
             _ => 0.0,
         };
-        (100.0 * of_processors.max(of_quota)) as u64
+        (100.0 * processor_share.max(quota_share)) as u64
     }
 }
 
@@ -59,12 +59,12 @@ fn processors() -> usize {
 fn busy_ticks() -> Option<u64> {
     let allowed = sched_getaffinity(Pid::from_raw(0)).ok()?;
     let text = std::fs::read_to_string("/proc/stat").ok()?;
-    let of_line = |line: &str| {
+    let busy_ticks_of_cpu = |line: &str| {
         let mut words = line.strip_prefix("cpu")?.split(' ');
         allowed.is_set(words.next()?.parse().ok()?).ok().filter(|is_allowed| *is_allowed)?;
         // The fourth and fifth numbers are idle time, and those after the eighth repeat others.
         let busy = words.take(8).enumerate().filter(|(at, _)| !matches!(at, 3 | 4));
         busy.map(|(_, ticks)| ticks.parse::<u64>().ok()).sum::<Option<u64>>()
     };
-    text.lines().filter_map(of_line).reduce(u64::saturating_add)
+    text.lines().filter_map(busy_ticks_of_cpu).reduce(u64::saturating_add)
 }

@@ -12,7 +12,7 @@ pub(crate) use frames::is_stack_frame;
 use super::wildcard::Wildcard;
 
 /// Where the template of a structured line ends, unless its message goes on, in bytes. Later fields are mostly data.
-const FIELDS_MAX: usize = 160;
+const STRUCTURED_LINE_MAX: usize = 160;
 /// How much of its beginning and of its end a long template keeps, in bytes.
 const HEAD_BYTES: usize = 200;
 const TAIL_BYTES: usize = 400;
@@ -24,7 +24,8 @@ const MESSAGE_KEYS: [&str; 6] =
 /// becomes one `*`.
 pub(crate) fn template(text: &str) -> String {
     let template = shortened(masked(text.trim()));
-    // A pattern that has lost its last slash is only for the name of a file.
+    // If a `*` has swallowed the last slash of a path, the template would be matched against the file name alone. Then
+    // mask the folder and the name separately.
     match text.rsplit_once('/').filter(|_| !template.contains('/') && !text.contains([' ', '"'])) {
         Some((folder, name)) if !Wildcard::new(&template).matches_file(text) => {
             format!("{}/{}", shortened(masked(folder)), shortened(masked(name)))
@@ -39,6 +40,7 @@ pub(crate) fn template_of_path(path: &str) -> String {
     template(&Vec::from_iter(path.split('/').map(template)).join("/"))
 }
 
+/// Replaces the variable words of a text with `*`. Neighbouring ones share a single `*`.
 fn masked(text: &str) -> String {
     let mut template = String::new();
     let mut at = 0;
@@ -65,9 +67,10 @@ fn masked(text: &str) -> String {
     template
 }
 
+/// Drops the late fields of a structured line, and the middle of a template that is still too long.
 fn shortened(mut template: String) -> String {
     if let Some(end) = message_end(&template) {
-        let cut = template.char_indices().find(|(at, c)| *at >= end.max(FIELDS_MAX) && !c.is_alphanumeric());
+        let cut = template.char_indices().find(|(at, c)| *at >= end.max(STRUCTURED_LINE_MAX) && !c.is_alphanumeric());
         template.truncate(cut.map_or(template.len(), |(at, _)| at));
     }
     if template.len() > HEAD_BYTES + TAIL_BYTES {

@@ -53,8 +53,15 @@ pub(crate) fn flush_logs() {
 struct Output {
     from: File,
     log: Option<File>,
-    /// How many bytes have been read, and those that the user has not got yet.
-    progress: Mutex<(u64, Vec<u8>)>,
+    progress: Mutex<Progress>,
+}
+
+#[derive(Default)]
+struct Progress {
+    /// How many bytes have been read.
+    total: u64,
+    /// The bytes that have been read and logged, but not yet shown to the user.
+    pending: Vec<u8>,
 }
 
 impl Output {
@@ -64,7 +71,7 @@ impl Output {
 
     /// Reads and logs a chunk, without blocking. Returns its length, or `None` at the end.
     fn read(&self) -> Option<usize> {
-        let (total, pending) = &mut *self.progress.lock().unwrap_or_else(PoisonError::into_inner);
+        let Progress { total, pending } = &mut *self.progress.lock().unwrap_or_else(PoisonError::into_inner);
         if !self.is_readable_within(0) {
             return Some(0);
         }
@@ -81,7 +88,7 @@ impl Output {
     }
 
     fn take_pending(&self) -> Vec<u8> {
-        std::mem::take(&mut self.progress.lock().unwrap_or_else(PoisonError::into_inner).1)
+        std::mem::take(&mut self.progress.lock().unwrap_or_else(PoisonError::into_inner).pending)
     }
 }
 
@@ -96,16 +103,23 @@ pub(crate) struct Relay {
     /// The original settings of the user's terminal, once they have been changed.
     saved_termios: Arc<Mutex<Option<Termios>>>,
     /// Each thread that copies an output holds a sender, so the channel closes when the last one ends.
-    readers: (Option<mpsc::Sender<()>>, mpsc::Receiver<()>),
+    reader_token: Option<mpsc::Sender<()>>,
+    /// The receiving end of that channel. Nothing is ever sent.
+    readers_done: mpsc::Receiver<()>,
 }
 
 impl Relay {
     /// Creates a relay, with a pseudo-terminal if this process is interactive.
     pub fn new() -> io::Result<Self> {
         let (sender, receiver) = mpsc::channel();
-        let readers = (Some(sender), receiver);
-        let mut relay =
-            Self { terminal: None, write_ends: Vec::new(), pipes: None, saved_termios: Arc::default(), readers };
+        let mut relay = Self {
+            terminal: None,
+            write_ends: Vec::new(),
+            pipes: None,
+            saved_termios: Arc::default(),
+            reader_token: Some(sender),
+            readers_done: receiver,
+        };
         if is_interactive() {
             let master = posix_openpt(OFlag::O_RDWR | OFlag::O_NOCTTY | OFlag::O_CLOEXEC)?;
             let name = grantpt(&master).and_then(|()| unlockpt(&master)).and_then(|()| ptsname_r(&master))?;
@@ -133,7 +147,7 @@ impl Relay {
             let keys = master.try_clone()?;
             let saved_termios = Arc::clone(&self.saved_termios);
             let _ = tcgetwinsize(io::stdin()).map(|size| tcsetwinsize(master, size));
-            self.copy(master.try_clone()?, stdout, log()?, move || forward_keys(keys, &saved_termios));
+            self.spawn_reader(master.try_clone()?, stdout, log()?, move || forward_keys(keys, &saved_termios));
             return Ok(());
         }
 
@@ -142,7 +156,7 @@ impl Relay {
         ["0", "1", "2"].into_iter().try_for_each(|name| mkfifo(&pipes.join(name), Mode::S_IRUSR | Mode::S_IWUSR))?;
         for (name, output) in [("1", stdout), ("2", stderr)] {
             self.write_ends.push(File::options().read(true).write(true).open(pipes.join(name))?);
-            self.copy(File::open(pipes.join(name))?, output, log()?, || ());
+            self.spawn_reader(File::open(pipes.join(name))?, output, log()?, || ());
         }
 
         let input = pipes.join("0");
@@ -151,15 +165,16 @@ impl Relay {
         Ok(())
     }
 
-    fn copy(
+    /// Starts a thread that copies one output of the command to `to` and to the log.
+    fn spawn_reader(
         &self,
         from: File,
         mut to: Box<dyn Write + Send>,
         log: Option<File>,
-        first: impl FnOnce() + Send + 'static,
+        on_first_output: impl FnOnce() + Send + 'static,
     ) {
-        let alive = self.readers.0.clone();
-        let mut first = Some(first);
+        let token = self.reader_token.clone();
+        let mut on_first_output = Some(on_first_output);
         let output = Arc::new(Output { from, log, progress: Mutex::default() });
         OUTPUTS.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&output));
 
@@ -169,12 +184,14 @@ impl Relay {
                 is_open = !output.is_readable_within(POLL_MS) || output.read().is_some();
                 let pending = output.take_pending();
                 if !pending.is_empty() {
-                    first.take().into_iter().for_each(|first| first());
+                    if let Some(callback) = on_first_output.take() {
+                        callback();
+                    }
                     // A reader that has gone away must not hold the command up.
                     let _ = to.write_all(&pending).and_then(|()| to.flush());
                 }
             }
-            drop(alive);
+            drop(token);
         });
     }
 }
@@ -190,10 +207,10 @@ fn forward_keys(master: File, saved_termios: &Mutex<Option<Termios>>) {
         let _ = tcsetattr(io::stdin(), SetArg::TCSANOW, &raw);
     }
     let master = Arc::new(master);
-    let sized = Arc::clone(&master);
+    let master_for_resizes = Arc::clone(&master);
     thread::spawn(move || io::copy(&mut io::stdin(), &mut &*master));
     thread::spawn(move || {
-        while tcgetwinsize(io::stdin()).and_then(|size| tcsetwinsize(&sized, size)).is_ok() {
+        while tcgetwinsize(io::stdin()).and_then(|size| tcsetwinsize(&master_for_resizes, size)).is_ok() {
             thread::sleep(RESIZE_INTERVAL);
         }
     });
@@ -202,9 +219,9 @@ fn forward_keys(master: File, saved_termios: &Mutex<Option<Termios>>) {
 impl Drop for Relay {
     fn drop(&mut self) {
         self.write_ends.clear();
-        self.readers.0 = None;
+        self.reader_token = None;
         // This returns when the last reader has ended.
-        let _ = self.readers.1.recv_timeout(LAST_OUTPUT_TIMEOUT);
+        let _ = self.readers_done.recv_timeout(LAST_OUTPUT_TIMEOUT);
         if let Some(before) = self.saved_termios.lock().unwrap_or_else(PoisonError::into_inner).take() {
             let _ = tcsetattr(io::stdin(), SetArg::TCSANOW, &before);
         }

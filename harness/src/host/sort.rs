@@ -2,13 +2,13 @@
 
 use std::cmp::Ordering;
 
-pub(crate) trait SortCold<T> {
+pub(crate) trait StableSort<T> {
     /// Like `sort_by_key`, and stable too, but slower. It is for code that runs rarely, or on short lists.
-    fn sort_cold_by_key<K: Ord>(&mut self, key: impl FnMut(&T) -> K);
+    fn stable_sort_by_key<K: Ord>(&mut self, key: impl FnMut(&T) -> K);
 }
 
-impl<T> SortCold<T> for [T] {
-    fn sort_cold_by_key<K: Ord>(&mut self, mut key: impl FnMut(&T) -> K) {
+impl<T> StableSort<T> for [T] {
+    fn stable_sort_by_key<K: Ord>(&mut self, mut key: impl FnMut(&T) -> K) {
         for (one, other) in swaps(self.len(), &mut |one, other| key(&self[one]).cmp(&key(&self[other]))) {
             self.swap(one, other);
         }
@@ -35,13 +35,13 @@ fn swaps(length: usize, compare: &mut dyn FnMut(usize, usize) -> Ordering) -> Ve
 
 #[cfg(test)]
 mod tests {
-    use super::SortCold;
+    use super::StableSort;
 
     proptest::proptest! {
         #[test]
         fn it_agrees_with_the_standard_library(items: Vec<u8>) {
             let (mut ours, mut theirs) = (items.clone(), items);
-            ours.sort_cold_by_key(|item| item % 7);
+            ours.stable_sort_by_key(|item| item % 7);
             theirs.sort_by_key(|item| item % 7);
             assert_eq!(ours, theirs);
         }

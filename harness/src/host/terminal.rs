@@ -77,6 +77,7 @@ pub(crate) fn print_run_event(text: &str) {
 /// Prints every few seconds what a long step is doing, until it is dropped.
 pub(crate) struct Ticker {
     activity: Arc<Mutex<String>>,
+    /// Dropping this ends the thread.
     _alive: mpsc::Sender<()>,
 }
 
@@ -88,7 +89,7 @@ impl Ticker {
         let (_alive, dropped) = mpsc::channel();
         let shown = Arc::clone(&activity);
         let began = Instant::now();
-        // Without a thread there is only no progress.
+        // If no thread can be started, the step just runs without progress lines.
         let _ = thread::Builder::new().name("progress".to_owned()).spawn(move || {
             while dropped.recv_timeout(Self::INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
                 let activity = shown.lock().unwrap_or_else(PoisonError::into_inner).clone();
@@ -127,15 +128,15 @@ pub fn answer(text: &str) -> Result<()> {
 /// Prints a command's result with colours. Only the escape sequences of [`Paint`] pass.
 pub fn answer_in_colours(text: &str) -> Result<()> {
     let mut pieces = text.split('\u{1b}');
-    let mut plain = escaped(pieces.next().unwrap_or_default());
+    let mut output = escaped(pieces.next().unwrap_or_default());
     for piece in pieces {
         let colour = Paint::ALL.iter().map(|paint| format!("[{}m", paint.code())).find(|code| piece.starts_with(code));
-        let code = colour.as_ref().map_or(0, String::len);
-        plain.push_str(if code > 0 { "\u{1b}" } else { "\\u{1b}" });
-        plain.push_str(&piece[..code]);
-        plain.push_str(&escaped(&piece[code..]));
+        let code_length = colour.as_ref().map_or(0, String::len);
+        output.push_str(if code_length > 0 { "\u{1b}" } else { "\\u{1b}" });
+        output.push_str(&piece[..code_length]);
+        output.push_str(&escaped(&piece[code_length..]));
     }
-    print(&plain)
+    print(&output)
 }
 
 /// Prints JSON on stdout, with a newline. Escaping does not change its meaning.

@@ -21,16 +21,18 @@ pub fn harmless(text: &str) -> String {
 /// Whether a character is dangerous or invisible on a terminal: control characters, direction marks, and others without
 /// a shape.
 pub fn is_harmful(c: char) -> bool {
-    let marks = matches!(c, '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}');
-    let more = matches!(c, '\u{2060}'..='\u{206f}' | '\u{feff}' | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}');
-    c.is_control() || marks || more
+    let is_direction_mark =
+        matches!(c, '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}');
+    let is_other_invisible =
+        matches!(c, '\u{2060}'..='\u{206f}' | '\u{feff}' | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}');
+    c.is_control() || is_direction_mark || is_other_invisible
 }
 
 /// The suffix `; did you mean fifo?` if a known name is similar to `word` or contains it; otherwise an empty string.
 pub fn suggested<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> String {
     let known: Vec<&str> = known.collect();
-    let part = || known.iter().copied().find(|name| word.len() >= 4 && name.contains(word));
-    let meant = nearest(word, known.iter().copied()).or_else(part);
+    let containing_word = || known.iter().copied().find(|name| word.len() >= 4 && name.contains(word));
+    let meant = nearest(word, known.iter().copied()).or_else(containing_word);
     meant.map_or(String::new(), |meant| format!("; did you mean {meant}?"))
 }
 
@@ -67,6 +69,7 @@ pub fn clipped(text: &str, width: usize) -> String {
         return text.to_owned();
     }
     let mut short = String::new();
+    // One column is for the mark.
     let mut used = 1;
     for c in text.chars() {
         used += columns_of(c);
@@ -133,17 +136,18 @@ pub fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
 
 /// The names, with three or more consecutive ones merged into a range.
 fn with_ranges<'a>(names: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let mut runs: Vec<(&str, &str, u64)> = Vec::new();
+    // Each range has its first name, its last name and its length.
+    let mut ranges: Vec<(&str, &str, u64)> = Vec::new();
     for name in names {
-        match runs.last_mut() {
+        match ranges.last_mut() {
             Some((_, last, count)) if follows(last, name) => {
                 *last = name;
                 *count += 1;
             }
-            _ => runs.push((name, name, 1)),
+            _ => ranges.push((name, name, 1)),
         }
     }
-    let words = runs.iter().flat_map(|(first, last, count)| match count {
+    let words = ranges.iter().flat_map(|(first, last, count)| match count {
         1 => vec![(*first).to_owned()],
         2 => vec![(*first).to_owned(), (*last).to_owned()],
         _ => vec![format!("{first}-{last}")],
@@ -167,7 +171,9 @@ fn follows(name: &str, next: &str) -> bool {
         number.map(|number| (name[..word].to_owned(), number))
     };
     match (split(name), split(next)) {
-        (Some((word, number)), Some((same, greater))) => word == same && number.checked_add(1) == Some(greater),
+        (Some((word, number)), Some((next_word, next_number))) => {
+            word == next_word && number.checked_add(1) == Some(next_number)
+        }
         _ => false,
     }
 }

@@ -18,7 +18,8 @@ use crate::store::history::History;
 use crate::store::record::facts::{RunFile, SystemIdentity};
 use crate::store::replays::{Count, Replays};
 
-/// The report on one violation of the run in this folder. `started` says what ran, and `commands` repeat it.
+/// The report on one violation of the run in this folder. `started` has lines on the programs that ran, and `commands`
+/// repeat it.
 pub(crate) fn markdown(
     folder: &Path,
     (history, verdict): (&History, &Verdict),
@@ -29,10 +30,12 @@ pub(crate) fn markdown(
     let plan = read_within(folder, "plan.json").ok().and_then(|text| serde_json::from_str::<Value>(&text).ok());
     let plan = plan.unwrap_or_default();
     let run_file = RunFile::read(folder);
-    let name = &violation.0.property;
+    let (property, _) = violation;
+    let name = &property.property;
     let definition = history.definition(name);
     let promise = format!("{name}: {}", definition.unwrap_or("a property defined by the system's own checker"));
     let style = Style { charset: Charset::Ascii, colours: Colours::Without };
+
     let mut text = String::from(
         "temblor, a fault-injection test harness, found a violation of one of this system's guarantees.\n",
     );

@@ -4,7 +4,8 @@ use temblor_checkers::verdict::{Judgement, Outcome, PropertyVerdict, Standing, V
 
 use crate::host::text::{counted, listed};
 
-/// Where this property holds, it has a reason only if dequeues without a reply may have taken missing elements.
+/// If this property held and still has a `reason`, then elements are missing that dequeues without a reply may have
+/// taken.
 const QUEUE_PROPERTY: &str = "acknowledged-survives";
 
 /// The sentence that qualifies the OK of a run with an unproven promise; `None` for any other run.
@@ -20,6 +21,7 @@ pub(crate) fn of_run(verdict: &Verdict) -> Option<String> {
     Some(format!("{} {verb} not proven: {why}", listed(unproven.iter().map(|(name, _)| *name))))
 }
 
+/// Why a property that held is not proven, if it isn't.
 fn excuse(property: &PropertyVerdict) -> Option<&str> {
     if property.property == QUEUE_PROPERTY && property.judgement == Judgement::Valid {
         return property.reason.as_deref();

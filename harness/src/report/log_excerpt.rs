@@ -17,7 +17,7 @@ use temblor_checkers::verdict::Witness;
 
 use self::selection::{Importance, Selection};
 use crate::host::files::open_within;
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::store::event_logs::reader::without_colours;
 use crate::store::history::History;
 use crate::store::logs;
@@ -57,7 +57,7 @@ pub(crate) struct Focus {
 #[derive(Clone, Copy)]
 struct Clock {
     /// What the clock showed when the run began, in ms since 1970.
-    began: i64,
+    began_unix_ms: i64,
     /// Whether a fault changed the clock.
     was_wrong: bool,
     /// The offset of the log's time zone, once a line with a time has shown it.
@@ -65,22 +65,27 @@ struct Clock {
 }
 
 impl Clock {
-    /// Converts the time of day in a line to ms since the run began. `grown_ms` is the earliest time at which the line
-    /// can have been written, going by the log's length.
-    fn run_time_ms(&mut self, time_of_day_ms: i64, grown_ms: Option<i64>) -> i64 {
+    /// Converts the time of day in a line to ms since the run began. `earliest_ms` is the earliest time at which the
+    /// line can have been written, going by the samples of the log's length.
+    fn run_time_ms(&mut self, time_of_day_ms: i64, earliest_ms: Option<i64>) -> i64 {
         // The first line is about as old as the run, so any difference of more than a few minutes is the time zone.
-        let since = time_of_day_ms - self.began.rem_euclid(DAY_MS);
-        let zone = *self.zone_ms.get_or_insert((since + ZONE_MS / 2).div_euclid(ZONE_MS) * ZONE_MS);
+        let elapsed_ms = time_of_day_ms - self.began_unix_ms.rem_euclid(DAY_MS);
+        let zone = *self.zone_ms.get_or_insert((elapsed_ms + ZONE_MS / 2).div_euclid(ZONE_MS) * ZONE_MS);
         // Wrap to within half a day, in case the run crossed midnight.
-        let mut logged_ms = (since - zone + DAY_MS / 2).rem_euclid(DAY_MS) - DAY_MS / 2;
-        let Some(grown_ms) = grown_ms else { return logged_ms };
+        let mut logged_ms = (elapsed_ms - zone + DAY_MS / 2).rem_euclid(DAY_MS) - DAY_MS / 2;
+        let Some(earliest_ms) = earliest_ms else { return logged_ms };
 
-        // Many loggers only write whole seconds. The log's growth gives the place within that second.
+        // Many loggers only write whole seconds. The samples give the place within that second.
         if time_of_day_ms % 1_000 == 0 {
-            logged_ms = grown_ms.clamp(logged_ms, logged_ms + 999);
+            logged_ms = earliest_ms.clamp(logged_ms, logged_ms + 999);
         }
 
-        if self.was_wrong && !(grown_ms..=grown_ms + SAMPLING_MS).contains(&logged_ms) { grown_ms } else { logged_ms }
+        // Trust a clock that a fault has changed only if it agrees with the samples.
+        if self.was_wrong && !(earliest_ms..=earliest_ms + SAMPLING_MS).contains(&logged_ms) {
+            earliest_ms
+        } else {
+            logged_ms
+        }
     }
 }
 
@@ -99,18 +104,18 @@ pub(crate) fn around_typed(
     focus: Focus,
 ) -> Vec<Logged> {
     let RunFile { run: Some(facts), system, .. } = RunFile::read(run) else { return Vec::new() };
-    let Some(began) = facts.began_unix_ms else { return Vec::new() };
+    let Some(began_unix_ms) = facts.began_unix_ms else { return Vec::new() };
     // The main phase, with the workload and the faults, begins once the cluster has started.
-    let started_ms = (facts.main_phase_ns.unwrap_or(0) / 1_000_000) as i64;
+    let main_phase_ms = (facts.main_phase_ns.unwrap_or(0) / 1_000_000) as i64;
     let folder = run.join("nodes");
     let names = logs::names(&folder);
 
     let mut all = Vec::new();
     for node in nodes {
         // There is no selection if the witness has no steps.
-        let Some(mut selection) = Selection::new(witness, steps, started_ms, focus) else { break };
+        let Some(mut selection) = Selection::new(witness, steps, main_phase_ms, focus) else { break };
         let was_wrong = facts.wrong_clocks.contains(node);
-        let clock = Clock { began, was_wrong, zone_ms: None };
+        let clock = Clock { began_unix_ms, was_wrong, zone_ms: None };
 
         // A node's logs are named `NODE.REST`.
         for (name, rest) in names.iter().filter_map(|name| Some((name, name.strip_prefix(node)?.strip_prefix('.')?))) {
@@ -135,7 +140,7 @@ pub(crate) fn around_typed(
     }
 
     // The sort is stable, so lines with equal times keep their order.
-    all.sort_cold_by_key(|line| line.time_ms);
+    all.stable_sort_by_key(|line| line.time_ms);
     all
 }
 
@@ -152,18 +157,18 @@ fn read(folder: &Path, name: &str, mut clock: Clock, mut visit: impl FnMut(i64, 
         let line = without_colours(&line);
         // The line was written in the interval before the first sample that includes it.
         let sample = samples.get(samples.partition_point(|(_, bytes)| *bytes < length));
-        let grown_ms = sample.map(|(ms, _)| (ms - SAMPLING_MS).max(0));
+        let earliest_ms = sample.map(|(ms, _)| (ms - SAMPLING_MS).max(0));
 
         // Lines without a time only count until the log has shown that it has times.
         if let Some((time_of_day_ms, text)) = split_time_of_day(&line) {
-            visit(clock.run_time_ms(time_of_day_ms, grown_ms), text, &line);
-        } else if let Some(grown_ms) = grown_ms
+            visit(clock.run_time_ms(time_of_day_ms, earliest_ms), text, &line);
+        } else if let Some(earliest_ms) = earliest_ms
             && clock.zone_ms.is_none()
             && !line.trim().is_empty()
         {
             let text = message(&line).unwrap_or_else(|| line.to_string());
             // The output of a test reaches its log only when the test ends.
-            visit(grown_ms, if name.contains(".test-") { format!("(or earlier) {text}") } else { text }, &line);
+            visit(earliest_ms, if name.contains(".test-") { format!("(or earlier) {text}") } else { text }, &line);
         }
     }
 }

@@ -18,7 +18,7 @@ pub fn mermaid(sentence: &str, diagram: &Diagram) -> String {
         if let Some(gap_ns) = diagram.gap_before(at) {
             note_over_all_lanes(&mut text, diagram, &format!("{} ms later", gap_ns / 1_000_000));
         }
-        for arrow in diagram.arrows.iter().filter(|arrow| arrow.to.1 == at) {
+        for arrow in diagram.arrows.iter().filter(|arrow| arrow.last_row() == at) {
             self::arrow(&mut text, arrow);
         }
         self::row(&mut text, diagram, at, row);
@@ -46,6 +46,7 @@ fn participants(text: &mut String, diagram: &Diagram) {
     }
 }
 
+/// Writes an arrow, with the frame's content and what disturbed it.
 fn arrow(text: &mut String, arrow: &Arrow) {
     let shaft = match arrow.fate {
         Fate::Arrived => "->>",
@@ -54,9 +55,10 @@ fn arrow(text: &mut String, arrow: &Arrow) {
     };
     let words = escaped(format!("{} {}", arrow.carries, arrow.why).trim());
     let words = if words.is_empty() { "message".to_owned() } else { words };
-    let _ = writeln!(text, "    L{}{shaft}L{}: {words}", arrow.from.0, arrow.to.0);
+    let _ = writeln!(text, "    L{}{shaft}L{}: {words}", arrow.sender_lane(), arrow.receiver_lane());
 }
 
+/// Writes a row's note over the lanes that it marks, or else over all. The row of an arrow needs none.
 fn row(text: &mut String, diagram: &Diagram, at: usize, row: &Row) {
     let number = row.step.map_or(String::new(), |step| format!("({step}) "));
     let wrong = if row.wrong { "WRONG: " } else { "" };
@@ -65,7 +67,7 @@ fn row(text: &mut String, diagram: &Diagram, at: usize, row: &Row) {
     let words = format!("{number}{wrong}{}", row.note);
     match (lanes.as_slice(), begins_link_fault) {
         (_, true) => note_over_all_lanes(text, diagram, &words),
-        ([], false) if row.note.is_empty() || diagram.arrows.iter().any(|arrow| arrow.to.1 == at) => {}
+        ([], false) if row.note.is_empty() || diagram.arrows.iter().any(|arrow| arrow.last_row() == at) => {}
         ([], false) => note_over_all_lanes(text, diagram, &words),
         (lanes, false) => lanes.iter().for_each(|lane| {
             let _ = writeln!(text, "    Note over L{lane}: {}", escaped(&words));

@@ -17,10 +17,14 @@ pub(crate) fn longest(outages: &[Outage]) -> String {
 
 /// The lines for a summary: the longest outage for each kind of fault, and the longest of all.
 pub(super) fn figures(outages: &[Outage]) -> Vec<String> {
+    // The outages are sorted, so the first of each fault is its longest.
     let mut by_fault = BTreeMap::new();
     for outage in outages {
-        outage.fault.iter().for_each(|fault| _ = by_fault.entry(fault).or_insert(outage));
+        if let Some(fault) = &outage.fault {
+            by_fault.entry(fault).or_insert(outage);
+        }
     }
+
     let each = by_fault.into_iter().map(|(fault, outage)| match outage.has_ended {
         true => format!("{fault} {}", ms(outage.length_us)),
         false => format!("{fault} never"),

@@ -76,6 +76,7 @@ pub(crate) fn json(history: &History, verdict: &Verdict) -> Result<String> {
     Ok(value.to_string())
 }
 
+/// The items of the array under this key; none if there is no such array.
 fn items<'a>(object: &'a mut Value, key: &str) -> impl Iterator<Item = &'a mut Value> + use<'a> {
     object.get_mut(key).and_then(Value::as_array_mut).into_iter().flatten()
 }

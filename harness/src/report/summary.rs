@@ -34,20 +34,26 @@ pub fn verdict(verdict: &Verdict) -> String {
 }
 
 /// Like [`verdict`]. `setup` has lines on the nodes, and `outages` the times during which a real system did not serve.
-/// `promising` is the line of a description that would promise the properties that did not hold.
-pub(crate) fn in_full(verdict: &Verdict, setup: &str, outages: Option<&[Outage]>, promising: Option<&str>) -> String {
-    let body = properties::all(verdict) + &how_to_require(verdict, promising) + &witnesses::of_each_property(verdict);
-    framed(verdict, setup, outages, &body)
+/// `promises_line` is the line that the user could add to a description, to promise the properties that did not hold.
+pub(crate) fn in_full(
+    verdict: &Verdict,
+    setup: &str,
+    outages: Option<&[Outage]>,
+    promises_line: Option<&str>,
+) -> String {
+    let body =
+        properties::all(verdict) + &how_to_require(verdict, promises_line) + &witnesses::of_each_property(verdict);
+    with_verdict_and_figures(verdict, setup, outages, &body)
 }
 
 /// The verdict at the end of a run: one line for what nobody promised, and only the first violation's witness.
 pub(crate) fn in_brief(verdict: &Verdict, setup: &str, outages: Option<&[Outage]>) -> String {
     let body = properties::promised(verdict) + &witnesses::first(verdict);
-    framed(verdict, setup, outages, &body)
+    with_verdict_and_figures(verdict, setup, outages, &body)
 }
 
 /// Puts the verdict and the run's figures above `body`.
-fn framed(verdict: &Verdict, setup: &str, outages: Option<&[Outage]>, body: &str) -> String {
+fn with_verdict_and_figures(verdict: &Verdict, setup: &str, outages: Option<&[Outage]>, body: &str) -> String {
     let mut text = setup.to_owned();
     for figure in figures_with(verdict, outages) {
         push_line(&mut text, &figure);
@@ -56,12 +62,12 @@ fn framed(verdict: &Verdict, setup: &str, outages: Option<&[Outage]>, body: &str
 }
 
 /// How to turn the properties that did not hold, and that nobody promised, into violations. Empty if there are none.
-fn how_to_require(verdict: &Verdict, promising: Option<&str>) -> String {
+fn how_to_require(verdict: &Verdict, promises_line: Option<&str>) -> String {
     let unpromised = unpromised(verdict);
     if unpromised.is_empty() {
         return String::new();
     }
-    if let Some(setting) = promising {
+    if let Some(setting) = promises_line {
         return format!("\nTo treat these as violations, set this under [promises]:\n  {}\n", wrap(setting, 4));
     }
     let flags: String = unpromised.chunks(3).map(|names| format!("  --require {}\n", names.join(","))).collect();
@@ -73,8 +79,8 @@ pub(crate) fn unpromised(verdict: &Verdict) -> Vec<&str> {
     let broken = verdict
         .properties
         .iter()
-        .filter(|judged| judged.standing == Standing::NotPromised && judged.judgement == Judgement::Invalid);
-    broken.filter(|judged| is_worth_a_line(judged, &verdict.counts)).map(|judged| &*judged.property).collect()
+        .filter(|property| property.standing == Standing::NotPromised && property.judgement == Judgement::Invalid);
+    broken.filter(|property| is_worth_a_line(property, &verdict.counts)).map(|property| &*property.property).collect()
 }
 
 /// The run in figures: requests, faults, recovery, and what became of the clients' data.
@@ -84,25 +90,25 @@ pub fn figures(verdict: &Verdict) -> Vec<String> {
 
 /// Like [`figures`], with the times during which a real system did not serve.
 pub(crate) fn figures_with(verdict: &Verdict, outages: Option<&[Outage]>) -> Vec<String> {
-    let mut figures = Vec::from_iter(activity(verdict));
-    figures.push(faults(&verdict.counts));
+    let mut figures = Vec::from_iter(activity_line(verdict));
+    figures.push(effective_faults_line(&verdict.counts));
     if let Some(profile) = verdict.disk_profile() {
         figures.push(format!("disks: served by temblor, with the guarantees of {profile}"));
     }
 
     match outages {
         Some(outages) if verdict.counts.invoked > 0 => figures.extend(super::outages::figures(outages)),
-        _ => figures.extend(recoveries(&verdict.counts)),
+        _ => figures.extend(recovery_line(&verdict.counts)),
     }
 
-    figures.extend(visibility(verdict));
-    figures.extend(unseen(verdict));
+    figures.extend(visibility_line(verdict));
+    figures.extend(unpolled_messages(verdict));
     figures.extend(strongest_isolation(verdict));
     figures
 }
 
 /// How many requests or messages the run had; `None` if it needed none.
-fn activity(verdict: &Verdict) -> Option<String> {
+fn activity_line(verdict: &Verdict) -> Option<String> {
     let counts = &verdict.counts;
     if counts.invoked > 0 {
         return Some(request_counts(counts));
@@ -114,7 +120,8 @@ fn activity(verdict: &Verdict) -> Option<String> {
 
     // "0 requests" is only worth saying of a history that is cut short or has nothing to judge, and never if the run
     // consists of the user's own tests.
-    let has_tests = verdict.properties.iter().any(|judged| judged.property == TESTS_PASS && judged.promised.is_some());
+    let has_tests =
+        verdict.properties.iter().any(|property| property.property == TESTS_PASS && property.promised.is_some());
     let is_incomplete = counts.cut_short || matches!(verdict.outcome, Outcome::Nothing(_));
     (is_incomplete && !has_tests).then(|| request_counts(counts))
 }
@@ -152,13 +159,15 @@ pub fn is_worth_a_line(property: &PropertyVerdict, counts: &Counts) -> bool {
 pub fn closing(verdict: &Verdict) -> String {
     let text = match &verdict.outcome {
         Outcome::Clean if !is_tested(verdict) => {
-            format!("OK, but untested: nothing in this history could have violated {}.", promised(verdict))
+            format!("OK, but untested: nothing in this history could have violated {}.", promise_names(verdict))
         }
         Outcome::Clean => match excused_losses::of_run(verdict) {
-            Some(caveat) => format!("OK, but {caveat}. Every other promised property held{}.", unexercised(verdict)),
+            Some(caveat) => {
+                format!("OK, but {caveat}. Every other promised property held{}.", unexercised_clause(verdict))
+            }
             None => format!(
                 "OK: every promised property held{}.{}",
-                unexercised(verdict),
+                unexercised_clause(verdict),
                 broadcast_classification(verdict)
             ),
         },
@@ -185,12 +194,12 @@ fn broadcast_classification(verdict: &Verdict) -> String {
 pub(crate) fn fail_if_untested(verdict: &mut Verdict) {
     if verdict.outcome == Outcome::Clean && !is_tested(verdict) {
         verdict.outcome =
-            Outcome::Nothing(format!("nothing in this history could have violated {}", promised(verdict)));
+            Outcome::Nothing(format!("nothing in this history could have violated {}", promise_names(verdict)));
     }
 }
 
 /// The end of an OK's sentence, which names the promises that nothing could have violated.
-fn unexercised(verdict: &Verdict) -> String {
+fn unexercised_clause(verdict: &Verdict) -> String {
     match Promises::of(verdict).unexercised()[..] {
         [] => String::new(),
         [name @ copies::PROPERTY] => format!(", but {name} was not exercised: no compared copy had changed"),
@@ -209,7 +218,7 @@ pub(crate) fn is_tested(verdict: &Verdict) -> bool {
     meaningful_promises(verdict).any(|property| property.exercised > 0) || meaningful_promises(verdict).next().is_none()
 }
 
-fn promised(verdict: &Verdict) -> String {
+fn promise_names(verdict: &Verdict) -> String {
     listed(meaningful_promises(verdict).map(|property| property.property.as_str()))
 }
 
@@ -217,7 +226,7 @@ fn promised(verdict: &Verdict) -> String {
 fn meaningful_promises(verdict: &Verdict) -> impl Iterator<Item = &PropertyVerdict> {
     let promised = verdict.properties.iter().filter(|property| property.standing == Standing::Promised);
     promised.filter(|property| match property.property.as_str() {
-        // This needs a fault to count. Without one, any first election gives a leader in the end.
+        // This only counts if a fault took effect. Otherwise the first election gives a leader in any case.
         "eventual-leadership" => !verdict.counts.bites.is_empty(),
         // Every system implicitly promises not to crash (`survives`) and to serve again after faults (`recovers`).
         name => !IMPLIED.contains(&name),
@@ -241,19 +250,19 @@ fn request_counts(counts: &Counts) -> String {
     wrap(&text, 0)
 }
 
-/// A copy of the verdict that counts some faults by name, where its file counts all by class. `effects` has the counts
-/// by class and name.
+/// A copy of the verdict for display. The stored one counts the faults that took effect by class, such as `disk`. The
+/// copy moves some of them to their own names, such as `power-failure`. `effects` has the counts by class and name.
 pub(crate) fn with_named_faults(verdict: &Verdict, effects: &BTreeMap<(String, String), u64>) -> Verdict {
     let mut shown = verdict.clone();
-    let counts = &mut shown.counts.bites;
+    let effective_faults = &mut shown.counts.bites;
     for fault in FAULTS.iter().filter(|fault| has_own_count(fault)) {
-        let own = effects.get(&(fault.class.to_owned(), fault.name.to_owned()));
-        if let Some((own, of_class)) = own.zip(counts.get_mut(fault.class)) {
-            *of_class = of_class.saturating_sub(*own);
-            *counts.entry(fault.name.to_owned()).or_default() += own;
+        let own_count = effects.get(&(fault.class.to_owned(), fault.name.to_owned()));
+        if let Some((own_count, class_count)) = own_count.zip(effective_faults.get_mut(fault.class)) {
+            *class_count = class_count.saturating_sub(*own_count);
+            *effective_faults.entry(fault.name.to_owned()).or_default() += own_count;
         }
     }
-    counts.retain(|_, count| *count > 0);
+    effective_faults.retain(|_, count| *count > 0);
     shown
 }
 
@@ -263,39 +272,42 @@ fn has_own_count(fault: &FaultEntry) -> bool {
     fault.name != fault.class && (fault.is_added() || ["disk", "kill", "io", "clock"].contains(&fault.class))
 }
 
-fn faults(counts: &Counts) -> String {
-    if counts.bites.is_empty() {
+fn effective_faults_line(counts: &Counts) -> String {
+    let effective_faults = &counts.bites;
+    if effective_faults.is_empty() {
         return "faults that took effect: none recorded".to_owned();
     }
-    let parts: Vec<String> = counts.bites.iter().map(|(name, count)| format!("{name} {count}")).collect();
+    let parts: Vec<String> = effective_faults.iter().map(|(name, count)| format!("{name} {count}")).collect();
     wrap(&format!("faults that took effect: {}", parts.join(", ")), 0)
 }
 
 /// How long the service needed to recover after each fault.
-fn recoveries(counts: &Counts) -> Option<String> {
+fn recovery_line(counts: &Counts) -> Option<String> {
     if counts.invoked < REQUESTS_MIN {
         return None;
     }
 
-    let seen: Vec<_> = counts.recoveries.iter().filter(|(_, recoveries)| recoveries.seen > 0).collect();
-    let longest = seen.iter().map(|(_, recoveries)| recoveries.longest_us).max()?;
-    let medians: Vec<String> = seen.iter().map(|(fault, times)| format!("{fault} {}", ms(times.median_us))).collect();
+    // `seen` counts the recoveries that were measured after each kind of fault.
+    let measured: Vec<_> = counts.recoveries.iter().filter(|(_, recoveries)| recoveries.seen > 0).collect();
+    let longest = measured.iter().map(|(_, recoveries)| recoveries.longest_us).max()?;
+    let medians: Vec<String> =
+        measured.iter().map(|(fault, times)| format!("{fault} {}", ms(times.median_us))).collect();
     let mut text = format!("back in service after: {}", medians.join(", "));
-    if seen.iter().any(|(_, recoveries)| recoveries.seen > 1) {
+    if measured.iter().any(|(_, recoveries)| recoveries.seen > 1) {
         let _ = write!(text, " (medians; at most {})", ms(longest));
     }
     Some(wrap(&text, 0))
 }
 
 /// How long the clients' elements or messages took to become visible everywhere.
-fn visibility(verdict: &Verdict) -> Option<String> {
+fn visibility_line(verdict: &Verdict) -> Option<String> {
     let visibility = verdict.statistics.as_ref()?.visibility.as_ref()?;
     let Visibility { stale, duplicated, stable_latencies, .. } = visibility;
     // Leave out the latencies if a node lacks an element in the end, since that never became visible everywhere.
     let is_incomplete = verdict
         .properties
         .iter()
-        .any(|judged| judged.property == "reads-complete" && judged.judgement == Judgement::Invalid);
+        .any(|property| property.property == "reads-complete" && property.judgement == Judgement::Invalid);
     let mut text = String::new();
     if !is_incomplete && let Some(latencies) = stable_latencies {
         let Quantiles { median_us, p95_us, p99_us, longest_us, .. } = latencies;
@@ -303,12 +315,12 @@ fn visibility(verdict: &Verdict) -> Option<String> {
         text = format!("visible everywhere after: {median} (median), {p95} (95 %), {p99} (99 %), {longest} at most; ");
     }
 
-    text += &format!("{}, {stale} stale, {duplicated} duplicated", lost(visibility));
+    text += &format!("{}, {stale} stale, {duplicated} duplicated", lost_elements(visibility));
     Some(wrap(&text, 0))
 }
 
 /// How many elements are gone, and how many only some nodes have.
-fn lost(visibility: &Visibility) -> String {
+fn lost_elements(visibility: &Visibility) -> String {
     let Visibility { lost, gone, partly_missing, missing_at, .. } = visibility;
     let nodes = listed(missing_at.iter().map(String::as_str));
     match (gone, partly_missing) {
@@ -320,7 +332,7 @@ fn lost(visibility: &Visibility) -> String {
 }
 
 /// The acknowledged messages of logs that no poll returned.
-fn unseen(verdict: &Verdict) -> Option<String> {
+fn unpolled_messages(verdict: &Verdict) -> Option<String> {
     let Polled { acknowledged, unseen } = verdict.statistics.as_ref()?.logs?;
     let messages = counted(acknowledged, "acknowledged message", "acknowledged messages");
     Some(wrap(&format!("never returned by a poll: {unseen} of {messages}"), 0))
@@ -358,7 +370,7 @@ mod tests {
         let line = |seen, longest_us| {
             let kill = Recoveries { seen, unseen: 0, median_us: 20_000, longest_us };
             let counts = Counts { invoked: 100, recoveries: [("kill".to_owned(), kill)].into(), ..Counts::default() };
-            super::recoveries(&counts).unwrap()
+            super::recovery_line(&counts).unwrap()
         };
         assert_eq!(line(1, 20_000), "back in service after: kill 20 ms");
         assert_eq!(line(3, 50_000), "back in service after: kill 20 ms (medians; at most 50 ms)");

@@ -13,7 +13,9 @@ pub(crate) const IMPLIED: [&str; 2] = ["survives", "recovers"];
 
 /// Whether each promise was checked, in one run or in several.
 #[derive(Debug, Default)]
-pub(crate) struct Promises(BTreeMap<String, bool>);
+pub(crate) struct Promises {
+    is_exercised: BTreeMap<String, bool>,
+}
 
 impl Promises {
     pub fn of(verdict: &Verdict) -> Self {
@@ -31,13 +33,13 @@ impl Promises {
     /// Records that a promise was exercised `checks` times.
     pub fn add(&mut self, property: &str, checks: u64) {
         if !IMPLIED.contains(&property) {
-            *self.0.entry(property.to_owned()).or_default() |= checks > 0;
+            *self.is_exercised.entry(property.to_owned()).or_default() |= checks > 0;
         }
     }
 
     /// The names of the promises without a check.
     pub fn unexercised(&self) -> Vec<&str> {
-        self.0.iter().filter(|(_, is_checked)| !**is_checked).map(|(name, _)| name.as_str()).collect()
+        self.is_exercised.iter().filter(|(_, is_checked)| !**is_checked).map(|(name, _)| name.as_str()).collect()
     }
 
     /// Names all promises without a check, if there are any.

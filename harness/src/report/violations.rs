@@ -17,7 +17,7 @@ use temblor_checkers::verdict::{Verdict, Witness};
 use crate::host::terminal::Paint;
 use crate::host::text::{clipped, columns, folded, harmless, wrap};
 use crate::report::diagram::diagnosis::{Control, Diagnosis, Observations};
-use crate::report::diagram::evidence::{self, Evidence};
+use crate::report::diagram::evidence::{self, HistoryExcerpt};
 use crate::report::diagram::frames::{self, Frames, Sought};
 use crate::report::diagram::message_ids::MessageIds;
 use crate::report::diagram::text::{Style, WIDTH};
@@ -104,10 +104,10 @@ pub(crate) fn hit_calls(run: &Path, verdict: &Verdict) -> Result<Vec<String>> {
     let Some((_, witness)) = violations(verdict).first().copied() else { return Ok(Vec::new()) };
 
     let history = History::open(run)?;
-    // Typed steps would mean checking the history again, and faults can be described without them.
-    let evidence = evidence::read_typed(history.bytes()?, witness, TypedSteps::default())?;
+    // The checker's data on the steps would take another check of the history, and faults can be described without.
+    let excerpt = evidence::read_typed(history.bytes()?, witness, TypedSteps::default())?;
     // With an empty list of blamed faults, only those that are steps of the witness are described.
-    Ok(calls::sentences(&calls::shown(witness, &evidence, &[])))
+    Ok(calls::sentences(&calls::shown(witness, &excerpt, &[])))
 }
 
 /// A sentence with the error of a node that has crashed, if the witness lacks it.
@@ -187,8 +187,7 @@ pub fn diagram(history: &History, (property, witness): Violation<'_>) -> Result<
     let mut data = ViolationData::read(history, (property, witness))?;
     let diagnosis = data.diagnose(history, history.shrunk(witness))?;
     if let Some(traffic) = &mut data.traffic {
-        // The `followed` suspects are those that shrinking has left, or else the likeliest one.
-        traffic.blame(diagnosis.followed().iter().map(|suspect| suspect.id).collect());
+        traffic.blame(diagnosis.blamed_suspects().iter().map(|suspect| suspect.id).collect());
     }
 
     let mut diagram = diagram::compose_with(data.inputs(), &diagnosis);
@@ -219,7 +218,7 @@ pub(crate) fn diagnosis(history: &History, violation: Violation<'_>) -> Result<D
 /// The diagnosis that the explanation of a violation opens with, as JSON.
 pub(crate) fn diagnosis_json(history: &History, (property, witness): Violation<'_>) -> Result<serde_json::Value> {
     let data = ViolationData::read(history, (property, witness))?;
-    Ok(data.diagnose(history, history.shrunk(witness))?.to_json(&property.property, &data.evidence))
+    Ok(data.diagnose(history, history.shrunk(witness))?.to_json(&property.property, &data.excerpt))
 }
 
 /// What the files of a run say about one violation.
@@ -227,9 +226,13 @@ struct ViolationData<'a> {
     violation: Violation<'a>,
     /// The roles of the nodes, and when they were members.
     roster: &'a Roster,
-    evidence: Evidence,
+    /// The ops and faults around the witness.
+    excerpt: HistoryExcerpt,
+    /// The ids by which the system itself names the messages.
     ids: MessageIds,
+    /// The frames that carried the witness's messages.
     frames: Frames,
+    /// The totals of each link, if no such frames are known.
     traffic: Option<Traffic>,
 }
 
@@ -237,19 +240,26 @@ impl<'a> ViolationData<'a> {
     fn read(history: &'a History, violation: Violation<'a>) -> Result<Self> {
         let (property, witness) = violation;
         let steps = history.steps_of(witness)?;
-        let (evidence, ids) =
+        let (excerpt, ids) =
             evidence::read_with_ids(history.bytes()?, witness, steps).with_context(|| history.failed())?;
 
         // If no frame names a message of the witness, fall back on the totals of each link, except for a crash.
-        let frames = frames(history, witness, &evidence)?;
-        let is_unnamed = frames.arrived.is_empty() && frames.lost.is_empty() && property.property != "survives";
-        let traffic = if is_unnamed { traffic(history, witness, &evidence)? } else { None };
-        Ok(Self { violation, roster: history.roster()?, evidence, ids, frames, traffic })
+        let frames = frames(history, witness, &excerpt)?;
+        let has_no_frames = frames.arrived.is_empty() && frames.lost.is_empty() && property.property != "survives";
+        let traffic = if has_no_frames { traffic(history, witness, &excerpt)? } else { None };
+        Ok(Self { violation, roster: history.roster()?, excerpt, ids, frames, traffic })
     }
 
     fn inputs(&self) -> DiagramInputs<'_> {
-        let Self { violation: (property, witness), roster, evidence, frames, traffic, .. } = self;
-        DiagramInputs { property: &property.property, witness, evidence, frames, traffic: traffic.as_ref(), roster }
+        let Self { violation: (property, witness), roster, excerpt, frames, traffic, .. } = self;
+        DiagramInputs {
+            property: &property.property,
+            witness,
+            history: excerpt,
+            frames,
+            traffic: traffic.as_ref(),
+            roster,
+        }
     }
 
     fn diagnose(&self, history: &History, shrunk: Option<Shrunk>) -> Result<Diagnosis> {
@@ -258,8 +268,9 @@ impl<'a> ViolationData<'a> {
             return Ok(Diagnosis::default());
         }
 
-        let observations = Observations::read(history.bytes()?, self.violation.1).with_context(|| history.failed())?;
-        Ok(Diagnosis::new(self.inputs(), &observations, shrunk).with_control(control(history, self.violation.1)))
+        let (_, witness) = self.violation;
+        let observations = Observations::read(history.bytes()?, witness).with_context(|| history.failed())?;
+        Ok(Diagnosis::new(self.inputs(), &observations, shrunk).with_control(control(history, witness)))
     }
 }
 
@@ -275,57 +286,62 @@ fn control(history: &History, witness: &Witness) -> Control {
 }
 
 /// The traffic between the steps of a witness, if there is a trace.
-fn traffic(history: &History, witness: &Witness, evidence: &Evidence) -> Result<Option<Traffic>> {
-    let (Some(path), Some(traffic)) = (history.trace(), Traffic::of(witness, evidence)) else { return Ok(None) };
+fn traffic(history: &History, witness: &Witness, excerpt: &HistoryExcerpt) -> Result<Option<Traffic>> {
+    let (Some(path), Some(traffic)) = (history.trace(), Traffic::of(witness, excerpt)) else { return Ok(None) };
     // Include the traffic of backends: the nodes that get no client requests.
-    let traffic = traffic.with_backends(history.roster()?, evidence);
-    read_traffic(path, traffic, witness, evidence).with_context(|| format!("failed to read {}", path.display()))
+    let traffic = traffic.with_backends(history.roster()?, excerpt);
+    read_traffic(path, traffic, witness, excerpt).with_context(|| format!("failed to read {}", path.display()))
 }
 
-fn read_traffic(trace: &Path, traffic: Traffic, witness: &Witness, evidence: &Evidence) -> io::Result<Option<Traffic>> {
+fn read_traffic(
+    trace: &Path,
+    traffic: Traffic,
+    witness: &Witness,
+    excerpt: &HistoryExcerpt,
+) -> io::Result<Option<Traffic>> {
     let file = File::open(trace)?;
     // A compressed trace can only be read from its beginning.
     if is_packed(&file)? {
-        return traffic.read(unpacked(&file)?, witness, evidence);
+        return traffic.read(unpacked(&file)?, witness, excerpt);
     }
 
     // Find the byte offset of the first relevant frame, by a binary search on time.
     let at = frames::begin(&file, traffic.begin_ns())?;
-    traffic.read(FromStart { file: &file, at }, witness, evidence)
+    traffic.read(FromStart { file: &file, at }, witness, excerpt)
 }
 
 /// The frames of a witness; none where there is no trace.
 ///
 /// # Errors
 /// The trace can't be read.
-pub fn frames(history: &History, witness: &Witness, evidence: &Evidence) -> Result<Frames> {
+pub fn frames(history: &History, witness: &Witness, excerpt: &HistoryExcerpt) -> Result<Frames> {
     let Some(path) = history.trace() else { return Ok(Frames::default()) };
     let sought = Sought {
         messages: messages_of(witness),
         // A step without a visible cause, such as an exit, may be due to the last frame that reached its node.
-        last_before: evidence.unexplained(witness),
+        last_before: excerpt.unexplained(witness),
         // A lost acknowledgement can explain a duplicate, since the sender can't know that its message arrived.
         acknowledgements: witness.shape == "duplicate",
         until: witness.steps.iter().map(|step| step.time).max().unwrap_or(0),
     };
-    read_frames(path, &sought, evidence).with_context(|| format!("failed to read {}", path.display()))
+    read_frames(path, &sought, excerpt).with_context(|| format!("failed to read {}", path.display()))
 }
 
-fn read_frames(trace: &Path, sought: &Sought, evidence: &Evidence) -> io::Result<Frames> {
+fn read_frames(trace: &Path, sought: &Sought, excerpt: &HistoryExcerpt) -> io::Result<Frames> {
     let file = File::open(trace)?;
 
     // Skip ahead to the first broadcast of the messages, since no earlier frame carried them.
     if !is_packed(&file)?
-        && let Some(from) = evidence.first(&sought.messages)
+        && let Some(first_broadcast_ns) = excerpt.first(&sought.messages)
     {
-        let at = frames::begin(&file, from)?;
-        let from_offset = frames::read(FromStart { file: &file, at }, &evidence.nodes, sought)?;
+        let at = frames::begin(&file, first_broadcast_ns)?;
+        let from_offset = frames::read(FromStart { file: &file, at }, &excerpt.nodes, sought)?;
         // If the last arrival before an unexplained step is missing, it may be in the skipped part.
         if at == 0 || from_offset.last_before.iter().all(Option::is_some) {
             return Ok(from_offset);
         }
     }
-    frames::read(unpacked(&file)?, &evidence.nodes, sought)
+    frames::read(unpacked(&file)?, &excerpt.nodes, sought)
 }
 
 /// The first violation as a sequence diagram; `None` if there is none.

@@ -59,17 +59,25 @@ pub struct Task<'a> {
 
 /// The state of one run.
 pub struct Conductor<'a> {
+    /// The run's input: the plan, the history's header and the time limits.
     pub(super) task: Task<'a>,
+    /// The time of the executor's latest input.
     pub(super) now_ns: u64,
     /// Writes the history.
     pub(super) recorder: Recorder,
+    /// The state of each node, by its position in the plan.
     pub(super) nodes: Vec<ClusterNode>,
+    /// The current phase, such as the heal or the drain, and the progress of each.
     pub(super) phases: Phases,
+    /// The clients, and their open requests.
     pub(super) requests: Requests,
     /// The user's own test commands.
     pub(super) user_tests: UserTests,
+    /// The running faults.
     pub(super) nemesis: Nemesis,
+    /// The definition of the plan's workload, which builds its requests.
     pub(super) workload: &'static Workload,
+    /// The queue of timers: the plan's operations and faults, and time-outs.
     pub(super) schedule: Schedule,
     /// What the nodes must still deliver or show before the drain can end.
     pub(super) obligations: Obligations,
@@ -77,6 +85,7 @@ pub struct Conductor<'a> {
     pub(super) guarantees: Guarantees,
     /// The operations and faults that wait for an event instead of a time.
     pub(super) triggers: Triggers,
+    /// The network connections that a real system's nodes have opened.
     pub(super) connections: Connections,
     /// Counts of the elections, restarts, actions and named events, which show whether the faults tested anything.
     pub(super) reached: Reached,
@@ -97,11 +106,12 @@ pub struct Conductor<'a> {
     /// The roles, set-up steps and tests of the system.
     pub(super) layout: Layout,
     /// The cluster's membership as it is shown to the system's commands.
-    pub(super) view: MemberView,
-    /// The latest claim to lead each role, as `(rank, node)`. Claims are ranked by their terms, or else by their order.
+    pub(super) member_view: MemberView,
+    /// The latest claim to lead each role, as `(term, node)`. Claims without a term are numbered in their order.
     pub(super) leaders: BTreeMap<usize, (u64, usize)>,
-    /// The orders that the executor has yet to fetch.
-    pub(super) orders: Outbox,
+    /// The commands that the executor has yet to fetch.
+    pub(super) outbox: Outbox,
+    /// The notes and facts that `into_parts` returns besides the history.
     pub(super) report: Report,
 }
 
@@ -120,11 +130,18 @@ pub struct Report {
     pub failure: Option<String>,
 }
 
+impl Task<'_> {
+    /// The time that the system may take to settle after the heal, in ns.
+    pub(crate) fn settle_ns(&self) -> u64 {
+        self.bound_ms * 1_000_000
+    }
+}
+
 impl<'a> Conductor<'a> {
     /// Creates the conductor of a run that has not started yet.
     pub fn new(task: Task<'a>, mut recorder: Recorder) -> Self {
         // Only runs of real systems track which faults have had an effect.
-        recorder.effective = task.is_real.then(BTreeSet::new);
+        recorder.effective_faults = task.is_real.then(BTreeSet::new);
         let nodes = task.plan.nodes.len();
         let workload = workloads::of_plan(task.plan);
 
@@ -152,9 +169,9 @@ impl<'a> Conductor<'a> {
             command_timers: CommandTimers::default(),
             input_log: InputLog::default(),
             layout: Layout::uniform(nodes),
-            view: MemberView::default(),
+            member_view: MemberView::default(),
             leaders: BTreeMap::new(),
-            orders: Outbox::default(),
+            outbox: Outbox::default(),
             report: Report::default(),
         }
     }
@@ -325,8 +342,8 @@ impl<'a> Conductor<'a> {
                 self.send_request(position(plan, &rule.node), Asked::Broadcast(rule.broadcast));
             }
 
-            ScheduleEntry::Probe(node) => self.probe(node),
-            ScheduleEntry::Read(node, asked) => self.read(node, asked),
+            ScheduleEntry::Probe(node) => self.send_probe(node),
+            ScheduleEntry::Read(node, asked) => self.send_read(node, asked),
             ScheduleEntry::Release(client) => self.resume_client(client),
             // A long-running client, such as a watcher, takes its next step.
             ScheduleEntry::Watch(task) => self.wake_task(task),

@@ -1,4 +1,7 @@
 //! Tracks the connections between the nodes of a real system: which kinds there are, and when a client has reconnected.
+//!
+//! A [`Route`] is a client node, a server node and, for TCP, the server's port. A plan may wait until a node has
+//! reconnected after a link fault, and a search aims faults at each kind of connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,34 +19,38 @@ const PORTS_MAX: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct Connections {
     /// When a connection on each route was last opened or resumed, in ns.
-    latest_ns: BTreeMap<Route, u64>,
+    last_used_ns: BTreeMap<Route, u64>,
     /// When the latest fault of links began, in ns.
-    pub disturbed_ns: u64,
+    pub link_fault_ns: u64,
     /// The ids of the faults that have lost data, or reset a connection with data in flight.
-    pub met_data: BTreeSet<u32>,
+    pub faults_that_hit_data: BTreeSet<u32>,
 }
 
 impl Connections {
+    /// Adds the network's latest report. If the table is full, routes unused since the latest link fault make room.
     pub fn add(&mut self, report: ConnectionReport) {
-        if self.latest_ns.len() >= ROUTES_MAX {
-            self.latest_ns.retain(|_, time_ns| *time_ns >= self.disturbed_ns);
+        if self.last_used_ns.len() >= ROUTES_MAX {
+            self.last_used_ns.retain(|_, time_ns| *time_ns >= self.link_fault_ns);
         }
-        self.latest_ns.extend(report.used.into_iter().take(ROUTES_MAX.saturating_sub(self.latest_ns.len())));
-        self.met_data.extend(report.met_data);
+        self.last_used_ns.extend(report.used.into_iter().take(ROUTES_MAX.saturating_sub(self.last_used_ns.len())));
+        self.faults_that_hit_data.extend(report.met_data);
     }
 
-    /// Whether a node has opened or resumed a TCP connection since the latest fault of links began.
+    /// Whether a node has opened or resumed a TCP connection since the latest link fault began. With a `port`, only
+    /// connections to that port count.
     pub fn has_connected(&self, node: usize, port: Option<u16>) -> bool {
-        let is_meant =
+        let is_from_node =
             |route: &Route| route.client == node && route.port.is_some() && (port.is_none() || route.port == port);
-        self.latest_ns.iter().any(|(route, time_ns)| is_meant(route) && *time_ns >= self.disturbed_ns)
+        self.last_used_ns.iter().any(|(route, time_ns)| is_from_node(route) && *time_ns >= self.link_fault_ns)
     }
 
-    /// The kinds of connection that the run has had.
+    /// The kinds of connection that the run has had: the roles of client and server, and the port.
     pub fn kinds(&self, layout: &Layout) -> BTreeSet<ConnectionKind> {
         let mut ports: BTreeMap<(&str, &str), BTreeSet<Option<u16>>> = BTreeMap::new();
-        for route in self.latest_ns.keys() {
+        for route in self.last_used_ns.keys() {
             let [client, server] = [route.client, route.server].map(|node| layout.role(node));
+
+            // No fault hits a spared role, which only sends background requests.
             if !client.is_spared && !server.is_spared {
                 ports.entry((&client.name, &server.name)).or_default().insert(route.port);
             }

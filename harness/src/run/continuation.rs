@@ -1,5 +1,7 @@
 //! Resumes a run from a crash point of an earlier one. The conductor replays the earlier run's inputs, under a plan
 //! with one more fault, which waits for the disk call at that point.
+//!
+//! These methods shorten or restore the conductor's time limits in `task`, and restart the nodes on the new executor.
 
 use serde_json::Value;
 
@@ -15,10 +17,12 @@ const PROBES_FROM: u64 = 10_000;
 /// A crash at a call, as an executor would report it.
 #[derive(Clone, Debug)]
 pub(crate) struct CrashReport {
+    /// The id of the fault that crashes the node.
     pub fault: u32,
     pub node: usize,
-    /// The evidence of the call, and of a loss of power.
+    /// The description of the disk call, for the history.
     pub call: Value,
+    /// What a power failure did to each file; `None` if the node was only killed.
     pub files: Option<Vec<Value>>,
 }
 
@@ -28,7 +32,9 @@ impl CrashReport {
         let Self { fault, node, call, files } = self;
         let status = "signal 9".to_owned();
 
-        let mut inputs = vec![Input::WakeAll, Input::Event(Event::Caught { fault, evidence: call })];
+        // The fault begins and catches its call, the node is killed, and its files are damaged. Each `Dispatch` stands
+        // for the executor fetching the order in between.
+        let mut inputs = vec![Input::HandleAllDue, Input::Event(Event::Caught { fault, evidence: call })];
         inputs.extend([Input::Dispatch, Input::Event(Event::Exited { node, status, why: None })]);
         if let Some(files) = files {
             inputs.extend([Input::Dispatch, Input::Event(Event::Damaged { fault, node, files, synced: [].into() })]);
@@ -44,14 +50,15 @@ impl Conductor<'_> {
         self.now_ns
     }
 
-    /// Makes the run end as soon as nothing is owed, and give up early. What is missing then proves nothing.
+    /// Makes the run end as soon as nothing is owed, and shortens its time limits. A missing reply then proves nothing.
+    /// `ready_us` is the time that a node has to get ready.
     pub(crate) fn use_short_timeouts(&mut self, ready_us: u64) {
         self.phases.set_ends_early(true);
         self.task.bound_ms = self.task.bound_ms.min(SHORT_SETTLE_MS);
         self.task.init_timeout_us = ready_us;
     }
 
-    /// Makes the writes after the heal the same in plans of any length.
+    /// Makes probes count their values from a fixed number, so that they are the same in plans of any length.
     pub(crate) fn fix_probe_values(&mut self) {
         self.phases.number_probes_from(PROBES_FROM);
     }
@@ -63,20 +70,20 @@ impl Conductor<'_> {
         self.task.init_timeout_us = ready_us;
     }
 
-    /// Restarts the other nodes on a new executor. The machines of clients keep nothing, so they get no new
-    /// incarnation.
+    /// Starts the nodes that did not crash, since a new executor has no processes. These are the machines of clients,
+    /// which keep no state, so they get no new incarnation.
     pub(super) fn restart_other_nodes(&mut self) {
         let is_starting = |node| {
-            self.orders.iter().any(|order| matches!(order, Order::Start { node: started, .. } if *started == node))
+            self.outbox.orders().any(|order| matches!(order, Order::Start { node: started, .. } if *started == node))
         };
-        for node in
-            Vec::from_iter((0..self.nodes.len()).filter(|node| self.nodes[*node].is_up() && !is_starting(*node)))
-        {
+        let others = (0..self.nodes.len()).filter(|node| self.nodes[*node].is_up() && !is_starting(*node));
+
+        for node in Vec::from_iter(others) {
             self.abandon_requests(Some(node), ("crashed", "the store crashed before it answered"));
             self.end_executions(Some(node), "the store crashed");
             let life = Life { incarnation: self.nodes[node].incarnation, seed: self.task.plan.seed };
-            self.orders.push(Order::Start { node, life });
+            self.outbox.push(Order::Start { node, life });
         }
-        self.advance_loop();
+        self.advance_closed_loop();
     }
 }

@@ -1,5 +1,8 @@
 //! The inputs that an executor gives the conductor. Nothing else changes its state, so a new conductor that gets the
 //! same inputs writes the same history.
+//!
+//! Each public method here wraps one [`Input`]. `apply` records it, if the run keeps an input log, and calls its
+//! handler.
 
 use temblor_checkers::logs::Owed;
 use temblor_workloads::plan::Call;
@@ -18,131 +21,84 @@ use crate::testbed::machines::traffic::{ConnectionReport, Exchange};
 /// Everything that can change the state of a run.
 #[derive(Clone, Debug)]
 pub(crate) enum Input {
+    /// Begin the run by starting the first nodes.
     Begin,
     /// In place of `Begin`: the launcher has not started the servers, for this reason.
     LaunchFailed(String),
+    /// An event of the public interface, such as a node's output or exit.
     Event(Event),
     /// Handle one entry that is due.
-    Wake,
+    HandleNextDue,
     /// Handle all entries that are due.
-    WakeAll,
+    HandleAllDue,
     /// End the phase if it is over.
-    Look,
+    AdvancePhase,
+    /// The user has sent this signal to stop the run.
     Interrupt(String),
+    /// End the run at once.
     Abort,
     /// The host can no longer give the system what it needs, for this reason.
     HostFailed(String),
     /// The harness or a node waited this long for a core, in ns.
     Delayed(u64),
     /// A node has answered `init` with these reports under `observe`.
-    Offered {
-        node: usize,
-        reports: Vec<String>,
-    },
+    Offered { node: usize, reports: Vec<String> },
     /// The adapter of a node has read its log again, or can't.
     Reread(usize),
     /// What the demand still waits for; `None` if the history is too long to judge it now.
     Owed(Option<Owed>),
     /// The node whose exit comes next never read these requests: each has its client and its `msg_id`.
-    Unread {
-        node: usize,
-        requests: Vec<(u32, u64)>,
-    },
+    Unread { node: usize, requests: Vec<(u32, u64)> },
     /// The executor is about to take the commands.
     Dispatch,
     /// The executor is a new one, on which no process runs yet.
     NewExecutor,
     /// In virtual time, a node takes its `count`-th input.
-    NodeStep {
-        node: usize,
-        count: u64,
-    },
-    /// An entry that waited for a node's n-th input is due after this delay.
-    Follow {
-        delay_ns: u64,
-        due: ScheduleEntry,
-    },
-    CommandEnded {
-        job: CommandId,
-        outcome: Outcome,
-    },
+    NodeStep { node: usize, count: u64 },
+    /// Schedule an entry that `NodeStep` has returned, after this delay.
+    ScheduleInterruption { delay_ns: u64, due: ScheduleEntry },
+    /// A command on a machine, such as a set-up step or a test, has ended.
+    CommandEnded { job: CommandId, outcome: Outcome },
     /// The result files of the execution whose end comes next.
-    TestFiles {
-        execution: u32,
-        junit: Option<Box<Junit>>,
-        has_torn_assertion: bool,
-    },
+    TestFiles { execution: u32, junit: Option<Box<Junit>>, has_torn_assertion: bool },
+    /// A user's test suite has started or stopped a server, or has finished a case.
     Suite(SuiteEvent),
+    /// Machines have exchanged packets.
     Traffic(Vec<Exchange>),
     /// Machines have opened or resumed connections, or faults have met data in flight.
     Connections(ConnectionReport),
+    /// The call proxy has seen, held or hit a remote call.
     Call(CallNotice),
     /// A server listens on a Unix socket that tests can reach.
     SharedSocket,
-    LogLine {
-        node: usize,
-        line: String,
-    },
-    ForbiddenLine {
-        node: usize,
-        hit: ForbiddenMatch,
-    },
+    /// A node has logged a line.
+    LogLine { node: usize, line: String },
+    /// A node has logged a crash, or a line that the description forbids.
+    ForbiddenLine { node: usize, hit: ForbiddenMatch },
     /// The stack trace of a programming error that is no crash.
-    LoggedError {
-        node: usize,
-        error: LoggedError,
-    },
+    LoggedError { node: usize, error: LoggedError },
     /// The latest error in the logs of a node that is not ready.
-    LastError {
-        node: usize,
-        error: Option<String>,
-    },
-    SdkLine {
-        node: usize,
-        process: String,
-        line: Vec<u8>,
-    },
+    LastError { node: usize, error: Option<String> },
+    /// A process has written a line through the Antithesis SDK, such as an assertion.
+    SdkLine { node: usize, process: String, line: Vec<u8> },
     /// The failed calls of this node have left none of its files incomplete.
     FilesIntact(usize),
-    DiskCalls {
-        node: usize,
-        call: Call,
-        path: String,
-        times: u64,
-    },
+    /// A node has made this call on its served disk so many times.
+    DiskCalls { node: usize, call: Call, path: String, times: u64 },
     /// The daemon that caused the node's next exit, if one did.
-    ExitCause {
-        node: usize,
-        daemon: Option<String>,
-    },
-    /// A daemon has exited under its restart policy, or runs again.
-    DaemonExited {
-        node: usize,
-        exit: super::nodes::restarts::DaemonExit,
-    },
-    DaemonRestarted {
-        node: usize,
-        daemon: String,
-    },
+    ExitCause { node: usize, daemon: Option<String> },
+    /// A daemon has exited, and its restart policy will restart it.
+    DaemonExited { node: usize, exit: super::nodes::restarts::DaemonExit },
+    /// A daemon runs again after such an exit.
+    DaemonRestarted { node: usize, daemon: String },
     /// The `ready` command of a node that is starting has failed, perhaps after all its retries.
-    CheckFailed {
-        node: usize,
-        how: String,
-        is_unhealthy: bool,
-    },
-    DaemonTerminated {
-        node: usize,
-        daemon: String,
-        status: String,
-    },
+    CheckFailed { node: usize, how: String, is_unhealthy: bool },
+    /// A daemon has ended after SIGTERM.
+    DaemonTerminated { node: usize, daemon: String, status: String },
     /// A line from a script on the control socket.
-    Request {
-        connection: u64,
-        line: Vec<u8>,
-    },
-    Disconnected {
-        connection: u64,
-    },
+    Request { connection: u64, line: Vec<u8> },
+    /// A script has closed its connection to the control socket.
+    Disconnected { connection: u64 },
 }
 
 /// An input as it is recorded.
@@ -157,8 +113,8 @@ pub(crate) struct TimedInput {
 pub(crate) struct Applied {
     /// Whether an entry was due, or a phase was over.
     has_advanced: bool,
-    /// The entries that waited for a node's input.
-    cuts: Vec<(u32, u64, ScheduleEntry)>,
+    /// The plan's entries that interrupt a node's step, as `(outputs before the interruption, delay_ns, entry)`.
+    interruptions: Vec<(u32, u64, ScheduleEntry)>,
 }
 
 /// The inputs so far, if the run records them.
@@ -178,12 +134,12 @@ impl Conductor<'_> {
 
     /// Handles one entry that is due. Returns whether there was one.
     pub fn wake(&mut self, now_ns: u64) -> bool {
-        self.apply(now_ns, Input::Wake).has_advanced
+        self.apply(now_ns, Input::HandleNextDue).has_advanced
     }
 
     /// Continues with the next phase if this one is over. Returns whether anything has changed.
     pub fn look(&mut self, now_ns: u64) -> bool {
-        self.apply(now_ns, Input::Look).has_advanced
+        self.apply(now_ns, Input::AdvancePhase).has_advanced
     }
 
     /// Handles an interrupt. The first one heals the run, so that the history can be judged; the next one ends it at
@@ -197,14 +153,15 @@ impl Conductor<'_> {
         self.apply(self.now_ns, Input::Abort);
     }
 
-    /// The events within the `count`-th input of a node: after how many outputs, how much later, in ns, and which.
+    /// Counts the `count`-th input of a node in virtual time. Returns the plan's entries that interrupt it, each with
+    /// the number of outputs that precede it, and its delay in ns.
     pub fn within_input(&mut self, now_ns: u64, node: usize, count: u64) -> Vec<(u32, u64, ScheduleEntry)> {
-        self.apply(now_ns, Input::NodeStep { node, count }).cuts
+        self.apply(now_ns, Input::NodeStep { node, count }).interruptions
     }
 
     /// Schedules an entry that [`Self::within_input`] has returned, after its delay in ns.
     pub fn follow(&mut self, now_ns: u64, delay_ns: u64, due: ScheduleEntry) {
-        self.apply(now_ns, Input::Follow { delay_ns, due });
+        self.apply(now_ns, Input::ScheduleInterruption { delay_ns, due });
     }
 
     /// Records an input, and handles it.
@@ -212,16 +169,16 @@ impl Conductor<'_> {
         if let Some(log) = &mut self.input_log.0 {
             log.push(TimedInput { now_ns, input: input.clone() });
         }
-        let recorded = self.input_count();
+        let inputs_before = self.input_count();
 
         let mut applied = Applied::default();
         match input {
             Input::Begin => self.begin_run(now_ns),
-            Input::LaunchFailed(reason) => self.launch_failed(now_ns, &reason),
+            Input::LaunchFailed(reason) => self.handle_failed_launch(now_ns, &reason),
             Input::Event(event) => self.handle_event(now_ns, event),
-            Input::Wake => applied.has_advanced = self.handle_due(now_ns),
-            Input::WakeAll => while self.handle_due(now_ns) {},
-            Input::Look => applied.has_advanced = self.advance_phase(now_ns),
+            Input::HandleNextDue => applied.has_advanced = self.handle_due(now_ns),
+            Input::HandleAllDue => while self.handle_due(now_ns) {},
+            Input::AdvancePhase => applied.has_advanced = self.advance_phase(now_ns),
             Input::Interrupt(reason) => self.handle_interrupt(now_ns, &reason),
             Input::Abort => self.end_at_once(),
             Input::HostFailed(reason) => {
@@ -236,9 +193,9 @@ impl Conductor<'_> {
             Input::NewExecutor => self.restart_other_nodes(),
             Input::NodeStep { node, count } => {
                 let leads = self.cluster().leader_of(0) == Some(node);
-                applied.cuts = self.schedule.within_input(now_ns, node, count, leads);
+                applied.interruptions = self.schedule.within_input(now_ns, node, count, leads);
             }
-            Input::Follow { delay_ns, due } => self.follow_input(now_ns, delay_ns, due),
+            Input::ScheduleInterruption { delay_ns, due } => self.follow_input(now_ns, delay_ns, due),
             Input::CommandEnded { job, outcome } => self.handle_command_outcome(now_ns, job, outcome),
             Input::TestFiles { execution, junit, has_torn_assertion } => {
                 self.user_tests.add_files(execution, junit, has_torn_assertion)
@@ -254,16 +211,16 @@ impl Conductor<'_> {
             }
             Input::ForbiddenLine { node, hit } => self.handle_forbidden_line(now_ns, node, hit),
             Input::LoggedError { node, error } => self.handle_logged_error(now_ns, node, error),
-            Input::LastError { node, error } => self.set_error(node, error),
+            Input::LastError { node, error } => self.set_last_error(node, error),
             Input::SdkLine { node, process, line } => self.handle_sdk_line(now_ns, node, &process, &line),
             Input::DiskCalls { node, call, path, times } => self.handle_disk_calls(now_ns, node, (call, &path), times),
             Input::FilesIntact(node) => self.record_files_intact(now_ns, node),
-            Input::Unread { node, requests } => self.nodes[node].unread = requests,
+            Input::Unread { node, requests } => self.nodes[node].unread_requests = requests,
             Input::ExitCause { node, daemon } => self.set_exit_cause(node, daemon),
-            Input::DaemonExited { node, exit } => self.daemon_exited(now_ns, node, exit),
-            Input::DaemonRestarted { node, daemon } => self.daemon_restarted(now_ns, node, daemon),
-            Input::CheckFailed { node, how, is_unhealthy: false } => self.check_failed(now_ns, node, how),
-            Input::CheckFailed { node, how, .. } => self.became_unhealthy(now_ns, node, how),
+            Input::DaemonExited { node, exit } => self.handle_daemon_exit(now_ns, node, exit),
+            Input::DaemonRestarted { node, daemon } => self.handle_daemon_restart(now_ns, node, daemon),
+            Input::CheckFailed { node, how, is_unhealthy: false } => self.handle_failed_check(now_ns, node, how),
+            Input::CheckFailed { node, how, .. } => self.handle_unhealthy_node(now_ns, node, how),
             Input::DaemonTerminated { node, daemon, status } => {
                 self.nemesis.on_daemon_terminated(node, &daemon, &status);
                 self.note_termination(node, &daemon, &status);
@@ -271,8 +228,9 @@ impl Conductor<'_> {
             Input::Request { connection, line } => self.handle_script_line(now_ns, connection, &line),
             Input::Disconnected { connection } => self.handle_disconnect(now_ns, connection),
         }
+
         self.track_fault_free_period();
-        assert_eq!(self.input_count(), recorded, "an input within another would be replayed twice");
+        assert_eq!(self.input_count(), inputs_before, "an input within another would be replayed twice");
         applied
     }
 
@@ -291,17 +249,17 @@ impl Conductor<'_> {
         self.input_log.0.take()
     }
 
-    /// Replays earlier inputs, and discards their commands, which were carried out then. Returns how often those have
-    /// cut the power.
+    /// Replays the inputs of an earlier run. The resulting commands are discarded, because that run has carried them
+    /// out. Returns the number of power cuts among them.
     pub(crate) fn replay(&mut self, inputs: &[TimedInput]) -> u64 {
-        let mut cuts = 0;
+        let mut power_cuts = 0;
         for TimedInput { now_ns, input } in inputs {
             self.apply(*now_ns, input.clone());
             if let Input::Dispatch = input {
-                let done = std::mem::take(&mut self.orders);
-                cuts += done.iter().filter(|order| matches!(order, Order::CutPower(_))).count() as u64;
+                let discarded = std::mem::take(&mut self.outbox);
+                power_cuts += discarded.orders().filter(|order| matches!(order, Order::CutPower(_))).count() as u64;
             }
         }
-        cuts
+        power_cuts
     }
 }

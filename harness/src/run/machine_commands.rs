@@ -1,5 +1,8 @@
 //! Tracks the commands that the conductor runs on machines, such as set-up steps and tests. A command's id determines
 //! which handler gets its outcome and its timer.
+//!
+//! The executor reports an outcome to `handle_command_outcome`. A handler that wants to retry sets a timer in
+//! `command_timers`, and the conductor calls `fire_command_timer` when it is due.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +25,7 @@ impl CommandTimers {
         self.0.values().copied().min()
     }
 
+    /// Removes a timer that is due, and returns its command.
     fn pop(&mut self, now_ns: u64) -> Option<CommandId> {
         let (&job, _) = self.0.iter().find(|(_, at_ns)| **at_ns <= now_ns)?;
         self.0.remove(&job).map(|_| job)
@@ -31,9 +35,10 @@ impl CommandTimers {
 impl Conductor<'_> {
     /// Starts or cancels a command on the machine of a node.
     pub(super) fn order_machine_command(&mut self, job: CommandId, node: usize, admin: Admin) {
-        self.orders.push(Command::OnMachine { job, node, admin });
+        self.outbox.push(Command::OnMachine { job, node, admin });
     }
 
+    /// Passes the outcome of a command to the code that started it.
     pub(super) fn handle_command_outcome(&mut self, now_ns: u64, job: CommandId, outcome: Outcome) {
         self.set_time(now_ns);
         match job {
@@ -43,9 +48,11 @@ impl Conductor<'_> {
             CommandId::Test(execution) => self.handle_execution_outcome(execution, &outcome),
             CommandId::Upgrade => self.with_nemesis(|nemesis, cx| nemesis.on_upgrade_result(&outcome, cx)),
             CommandId::Copy(id) => self.handle_copy_outcome(id, &outcome),
-            CommandId::Background(id) => self.background_ended(id, &outcome),
+            CommandId::Background(id) => self.handle_background_outcome(id, &outcome),
             CommandId::Probe(_) => unreachable!("the executor records probes with the logs"),
         }
+
+        // The outcome may have unblocked the next step of the start, or freed a client for a queued operation.
         self.advance_start();
         self.dispatch_queued_operations();
     }

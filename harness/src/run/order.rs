@@ -156,7 +156,7 @@ pub enum Order {
     Weigh,
 }
 
-/// What an operator does on a machine.
+/// A command to run on a node's machine, or a signal for its daemons.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Admin {
@@ -430,6 +430,25 @@ pub struct Lateness {
     pub crowd_ns: u64,
 }
 
+impl Order {
+    /// The order to begin a fault on these links.
+    pub(crate) fn begin_link_fault(fault: u32, kind: Kind, links: Places) -> Self {
+        Self::Disturb { fault, kind, links }
+    }
+
+    /// The order to heal a fault on these links. The executor answers with [`Event::link_hits`].
+    pub(crate) fn heal_link_fault(fault: u32, links: Places) -> Self {
+        Self::Calm { fault, links }
+    }
+}
+
+impl Event {
+    /// The event that reports what a link fault or a reset has hit on each of its links.
+    pub(crate) fn link_hits(fault: u32, impacts: Vec<FaultImpact>) -> Self {
+        Self::Bitten { fault, bites: impacts }
+    }
+}
+
 impl Lateness {
     /// Whether missing events within `span_ns` prove nothing, because the harness was late by a tenth of that time, or
     /// a node could not run for a third of it.
@@ -440,6 +459,11 @@ impl Lateness {
     /// The lag without `crowd_ns`, for nodes that have been up for a while: all their processes can be measured.
     pub fn of_settled_nodes(self) -> Self {
         Self { crowd_ns: 0, ..self }
+    }
+
+    /// The lag of the harness and the nodes alone, without the waits of the host's other processes.
+    pub(crate) fn without_host_wait(self) -> Self {
+        self.of_settled_nodes()
     }
 
     /// The longer wait of each kind.

@@ -24,19 +24,27 @@ pub struct Recorder {
     file: Option<Box<dyn Write>>,
     /// The most bytes that may wait in the buffer.
     piece: usize,
+    /// The ops that have not been written yet, as lines of JSON.
     buffer: Vec<u8>,
-    index: u64,
+    /// The index of the next op, which is also the number of ops so far.
+    next_index: u64,
+    /// The time that the caller has set for the following ops.
     now_ns: u64,
-    last_ns: u64,
+    /// The time of the latest op. No later op gets an earlier one.
+    last_op_ns: u64,
+    /// The first error in writing the file.
     failure: Option<io::Error>,
     /// The node that served the request whose completion is next.
-    server: Option<String>,
+    served_by: Option<String>,
     /// Whether an op of the nemesis has ended as `ok`.
-    pub(super) has_effect: bool,
+    pub(super) has_any_fault_hit: bool,
     /// The ids of the faults that had an effect. Only the runs of real systems track them.
-    pub(super) effective: Option<std::collections::BTreeSet<u32>>,
+    pub(super) effective_faults: Option<std::collections::BTreeSet<u32>>,
+    /// The nodes that each fault has hit, for the statistics by role.
     pub(super) hits: Hits,
+    /// Whether the history has a `late-reply`, which must be merged with its request after the run.
     pub(crate) has_late_replies: bool,
+    /// What kept the run from ending properly, such as a busy host. It goes into `run.json`.
     pub(crate) blame: Option<crate::store::record::facts::Blame>,
 }
 
@@ -91,13 +99,13 @@ impl Recorder {
             file,
             piece,
             buffer: Vec::with_capacity(64 << 10),
-            index: 0,
+            next_index: 0,
             now_ns: 0,
-            last_ns: 0,
+            last_op_ns: 0,
             failure: None,
-            server: None,
-            has_effect: false,
-            effective: None,
+            served_by: None,
+            has_any_fault_hit: false,
+            effective_faults: None,
             hits: Hits::default(),
             has_late_replies: false,
             blame: None,
@@ -119,17 +127,23 @@ impl Recorder {
 
     /// Names the node that served the request whose completion is recorded next.
     pub(super) fn set_server(&mut self, node: Option<&str>) {
-        self.server = node.map(str::to_owned);
+        self.served_by = node.map(str::to_owned);
     }
 
     /// Records a client's op; `error` says why it failed or why its outcome is unknown.
     pub fn client(&mut self, kind: Type, request: ClientOp<'_>, error: Option<(&str, &str)>) {
-        self.client_in(&Plan::default(), kind, request, error);
+        self.client_op_in_plan(&Plan::default(), kind, request, error);
     }
 
-    /// Like [`Self::client`], for a run whose plan has the fields of some requests.
-    pub(super) fn client_in(&mut self, plan: &Plan, kind: Type, request: ClientOp<'_>, error: Option<(&str, &str)>) {
-        self.begin_client(plan, kind, &Map::new(), request);
+    /// Like [`Self::client`], but takes the plan, which holds the arguments of some requests, such as transactions.
+    pub(super) fn client_op_in_plan(
+        &mut self,
+        plan: &Plan,
+        kind: Type,
+        request: ClientOp<'_>,
+        error: Option<(&str, &str)>,
+    ) {
+        self.begin_client_line(plan, kind, &Map::new(), request);
         self.write_raw("}");
         if let Some((code, text)) = error {
             self.write_raw(",\"error\":[");
@@ -138,15 +152,23 @@ impl Recorder {
             self.write_string(&truncate::text(text));
             self.write_raw("]");
         }
-        self.end_client();
+        self.end_client_line();
     }
 
-    /// Records an op of a client that sends none of the plan's requests. Its value fits in a line.
-    pub(super) fn any_client(&mut self, client: u32, kind: Type, f: &str, value: &Value, error: Option<(&str, &str)>) {
+    /// Records an op of a user's test or script, with any `f`. The caller ensures that the value fits in a line.
+    pub(super) fn custom_client_op(
+        &mut self,
+        client: u32,
+        kind: Type,
+        f: &str,
+        value: &Value,
+        error: Option<(&str, &str)>,
+    ) {
         self.begin_op();
         self.write_integer(client.into());
         self.finish_line(kind, f, value);
         if let Some((code, text)) = error {
+            // Reopen the finished line to append the error.
             self.buffer.truncate(self.buffer.len() - "}\n".len());
             self.write_field("error", &serde_json::json!([code, truncate::text(text)]));
             self.write_raw("}\n");
@@ -155,15 +177,16 @@ impl Recorder {
 
     /// Records a reply with a named value. The first parts of a long list have their own lines.
     pub fn returned(&mut self, request: ClientOp<'_>, name: &str, value: &Value) {
-        self.returned_in(&Plan::default(), request, Some(name), value);
+        self.result_in_plan(&Plan::default(), request, Some(name), value);
     }
 
-    /// Like [`Self::returned`], for a run whose plan has the fields of some requests. Without a name, the value is an
-    /// object whose fields all are results.
-    pub(super) fn returned_in(&mut self, plan: &Plan, request: ClientOp<'_>, name: Option<&str>, value: &Value) {
+    /// Like [`Self::returned`], but takes the plan, which holds the arguments of some requests. Without a `name`, the
+    /// value is an object, and each of its fields is a result.
+    pub(super) fn result_in_plan(&mut self, plan: &Plan, request: ClientOp<'_>, name: Option<&str>, value: &Value) {
+        // The type of the request says how its result is kept within the maximum length of a line.
         let value = match (request.asked.request_type().record, value, name) {
-            (Record::List, Value::Array(list), Some(name)) => self.last_part(request, name, list),
-            (Record::Rows(rows, number), ..) => self.last_rows(request, value, rows, number),
+            (Record::List, Value::Array(list), Some(name)) => self.write_leading_parts(request, name, list),
+            (Record::Rows(rows, number), ..) => self.write_leading_rows(request, value, rows, number),
             (Record::Exact | Record::Reply, ..) => value.clone(),
             _ => truncate::whole(value),
         };
@@ -173,33 +196,35 @@ impl Recorder {
             (None, _) => Map::new(),
         };
 
-        self.begin_client(plan, Type::Ok, &results, request);
+        self.begin_client_line(plan, Type::Ok, &results, request);
         results.iter().for_each(|(name, value)| self.write_field(name, value));
         self.write_raw("}");
-        self.end_client();
+        self.end_client_line();
     }
 
-    /// Like [`Recorder::last_part`], for a result with a list of rows and a number. A long value leaves its row
-    /// readable.
-    fn last_rows(&mut self, request: ClientOp<'_>, result: &Value, rows: &str, number: &str) -> Value {
+    /// Like [`Recorder::write_leading_parts`], for a result with two fields: `rows` names a list of rows, and `number`
+    /// an integer. Long cells are shortened one by one, so that the rest of their row stays readable.
+    fn write_leading_rows(&mut self, request: ClientOp<'_>, result: &Value, rows: &str, number: &str) -> Value {
         let mut fields = Map::from_iter(result[number].as_u64().map(|value| (number.to_owned(), value.into())));
         if let Some(list) = result[rows].as_array() {
             let list: Vec<Value> = list.iter().map(truncate::row).collect();
-            fields.insert(rows.to_owned(), self.last_part(request, rows, &list));
+            fields.insert(rows.to_owned(), self.write_leading_parts(request, rows, &list));
         }
         Value::Object(fields)
     }
 
-    fn end_client(&mut self) {
-        if let Some(node) = self.server.take() {
+    /// Ends a client's line, with the node that served the request if that is known.
+    fn end_client_line(&mut self) {
+        if let Some(node) = self.served_by.take() {
             self.write_raw(",\"served_by\":");
             self.write_string(&node);
         }
         self.write_raw("}\n");
     }
 
-    /// Writes all parts of a list except the last, which it returns.
-    fn last_part(&mut self, request: ClientOp<'_>, name: &str, list: &[Value]) -> Value {
+    /// Splits a long list into parts that fit in a line. Writes a `part` op for each but the last, and returns the
+    /// last, which belongs in the reply's own op.
+    fn write_leading_parts(&mut self, request: ClientOp<'_>, name: &str, list: &[Value]) -> Value {
         let mut rest = list;
         loop {
             let part;
@@ -216,7 +241,7 @@ impl Recorder {
     }
 
     /// Writes the first part of a client's line, up to the fields of the reply.
-    fn begin_client(&mut self, plan: &Plan, kind: Type, results: &Map<String, Value>, request: ClientOp<'_>) {
+    fn begin_client_line(&mut self, plan: &Plan, kind: Type, results: &Map<String, Value>, request: ClientOp<'_>) {
         self.begin_op();
         self.write_integer(u64::from(request.client));
         self.write_raw(",\"type\":\"");
@@ -231,6 +256,7 @@ impl Recorder {
                 self.write_integer(message);
             }
             None => {
+                // Repeat the request's arguments, except for those that a result of the same name replaces.
                 let value = request.asked.value_in(plan);
                 let asked = value.as_object().into_iter().flatten().filter(|(key, _)| !results.contains_key(*key));
                 asked.for_each(|(key, value)| self.write_field(key, value));
@@ -282,7 +308,7 @@ impl Recorder {
         self.begin_op();
         self.write_string("nemesis");
         // A `resume` succeeds also after a pause that stopped nothing.
-        self.has_effect |= kind == Type::Ok && f != "resume";
+        self.has_any_fault_hit |= kind == Type::Ok && f != "resume";
         self.finish_line_shortened(kind, f, value);
     }
 
@@ -290,11 +316,11 @@ impl Recorder {
     pub(super) fn fault(&mut self, kind: Type, op: &FaultOp, evidence: Value, reason: Option<&str>) {
         if kind == Type::Ok
             && op.kind().is_fault()
-            && let Some(effective) = &mut self.effective
+            && let Some(effective_faults) = &mut self.effective_faults
         {
-            effective.extend(op.id.and_then(|id| u32::try_from(id).ok()));
+            effective_faults.extend(op.id.and_then(|id| u32::try_from(id).ok()));
         }
-        if self.effective.is_some() {
+        if self.effective_faults.is_some() {
             self.hits.note(kind, op, &evidence);
         }
         self.nemesis(kind, &op.f, &op.to_value(evidence, reason));
@@ -302,7 +328,7 @@ impl Recorder {
 
     /// Whether the fault with this id has completed with `ok`. Only the runs of real systems keep track.
     pub(super) fn had_effect(&self, id: u32) -> bool {
-        self.effective.as_ref().is_some_and(|ids| ids.contains(&id))
+        self.effective_faults.as_ref().is_some_and(|ids| ids.contains(&id))
     }
 
     /// Records a reply that came after its time-out. Its value fits in a line.
@@ -348,19 +374,21 @@ impl Recorder {
 
     /// The number of ops.
     pub fn ops(&self) -> u64 {
-        self.index
+        self.next_index
     }
 
+    /// Writes the beginning of a line, up to the value of `process`.
     fn begin_op(&mut self) {
-        self.last_ns = self.last_ns.max(self.now_ns);
+        self.last_op_ns = self.last_op_ns.max(self.now_ns);
         self.write_raw("{\"index\":");
-        self.write_integer(self.index);
+        self.write_integer(self.next_index);
         self.write_raw(",\"time\":");
-        self.write_integer(self.last_ns);
+        self.write_integer(self.last_op_ns);
         self.write_raw(",\"process\":");
-        self.index += 1;
+        self.next_index += 1;
     }
 
+    /// Like `finish_line`, but writes the value again in a shortened form if it is too long or too deep.
     fn finish_line_shortened(&mut self, kind: Type, f: &str, value: &impl Serialize) {
         let begin = self.buffer.len();
         let value_begin = self.finish_line(kind, f, value);

@@ -68,24 +68,24 @@ pub struct Schedule {
     /// The queued entries as `(due_ns, sequence number, entry)`, the earliest first.
     queue: BinaryHeap<Reverse<(u64, u64, ScheduleEntry)>>,
     /// The last sequence number, which keeps entries with the same time in order.
-    pushed: u64,
+    last_sequence: u64,
     /// The entries of each scene that has not begun.
     scenes: VecDeque<Waiting>,
     /// The entries that wait for a node's nth delivery.
-    deliveries: BTreeMap<NodeNumber, Waiting>,
+    on_delivery_count: BTreeMap<NodeNumber, Waiting>,
     /// The entries that wait for a node to deliver a message. This is a hash map because every delivery looks here, a
     /// plan may have a million rules, and nothing depends on their order.
-    deliver: HashMap<NodeNumber, Waiting>,
+    on_message: HashMap<NodeNumber, Waiting>,
     /// The entries that wait for a leader, as `(lowest term, delay_ns, entry)`.
-    leaders: Vec<(u64, u64, ScheduleEntry)>,
+    on_leader: Vec<(u64, u64, ScheduleEntry)>,
     /// The entries that wait for the end of the fault with this id.
-    faults: BTreeMap<u32, Waiting>,
+    on_fault_end: BTreeMap<u32, Waiting>,
     /// The entries that wait for a frame, with their delays in ns. An anchor that has fired has `nth == 0`.
-    frames: Vec<(FrameAnchor, u64, ScheduleEntry)>,
+    on_frame: Vec<(FrameAnchor, u64, ScheduleEntry)>,
     /// The entries that wait for a node's nth input, as `(cut, delay_ns, entry)`; see `LaterInput` for the cut.
-    inputs: BTreeMap<NodeNumber, Vec<(u32, u64, ScheduleEntry)>>,
+    on_input: BTreeMap<NodeNumber, Vec<(u32, u64, ScheduleEntry)>>,
     /// Anchors for inputs that are counted from some time on.
-    later_inputs: Vec<LaterInput>,
+    on_later_input: Vec<LaterInput>,
     /// The entries with a `Seen::Next` anchor ("the next event of a kind after some time") that have begun to wait.
     /// They come due twice: at that time, and after the wait. The caller maintains this set.
     pub(super) waited: BTreeSet<ScheduleEntry>,
@@ -98,11 +98,18 @@ struct LaterInput {
     node: Option<usize>,
     since_ns: u64,
     /// The number of remaining inputs, including this one.
-    left: u64,
+    inputs_left: u64,
     /// How many outputs the node produces for the input before the anchor fires.
     cut: u32,
     delay_ns: u64,
     due: ScheduleEntry,
+}
+
+impl ScheduleEntry {
+    /// A timer of the running fault with this id, at which it changes its state.
+    pub(crate) fn fault_timer(id: u32) -> Self {
+        Self::Turn(id)
+    }
 }
 
 impl Schedule {
@@ -113,29 +120,29 @@ impl Schedule {
         // In a closed loop, operations follow each other instead of the clock.
         if !plan.surroundings.closed_loop {
             for (at, operation) in plan.operations.iter().enumerate() {
-                schedule.enter(plan, &operation.when, start_ns, ScheduleEntry::Operation(at));
+                schedule.add_planned(plan, &operation.when, start_ns, ScheduleEntry::Operation(at));
             }
         }
         for (at, fault) in plan.faults.iter().enumerate() {
-            schedule.enter(plan, &fault.when, start_ns, ScheduleEntry::Fault(at));
+            schedule.add_planned(plan, &fault.when, start_ns, ScheduleEntry::Fault(at));
         }
         for (at, rule) in plan.rules.iter().enumerate() {
             let node = position(plan, &rule.node);
-            schedule.deliver.entry((node, rule.on_deliver)).or_default().push((0, ScheduleEntry::Rule(at)));
+            schedule.on_message.entry((node, rule.on_deliver)).or_default().push((0, ScheduleEntry::Rule(at)));
         }
         schedule
     }
 
     /// Adds an entry at `at_ns`. Entries with the same time keep their order.
     pub fn push(&mut self, at_ns: u64, due: ScheduleEntry) {
-        self.pushed += 1;
-        self.queue.push(Reverse((at_ns, self.pushed, due)));
+        self.last_sequence += 1;
+        self.queue.push(Reverse((at_ns, self.last_sequence, due)));
     }
 
     /// Begins the next scene.
     pub(super) fn begin_scene(&mut self, now_ns: u64) {
         let waiting = self.scenes.pop_front();
-        self.fire(now_ns, waiting);
+        self.queue_waiting(now_ns, waiting);
     }
 
     /// When the next entry is due.
@@ -173,7 +180,7 @@ impl Schedule {
         self.queue.retain(|Reverse((_, _, due))| {
             matches!(due, ScheduleEntry::Timeout(..) | ScheduleEntry::Release(_) | ScheduleEntry::Watch(_))
         });
-        *self = Self { queue: std::mem::take(&mut self.queue), pushed: self.pushed, ..Self::default() };
+        *self = Self { queue: std::mem::take(&mut self.queue), last_sequence: self.last_sequence, ..Self::default() };
 
         let mut notes = Vec::new();
         for (count, why) in [
@@ -189,10 +196,10 @@ impl Schedule {
 
     /// The number of operations and faults whose anchors have not fired.
     fn count_untriggered(&self) -> usize {
-        let waiting = self.deliveries.values().chain(self.deliver.values()).chain(self.faults.values());
+        let waiting = self.on_delivery_count.values().chain(self.on_message.values()).chain(self.on_fault_end.values());
         let without_rules = waiting.flatten().filter(|(_, due)| !matches!(due, ScheduleEntry::Rule(_))).count();
-        let on_inputs = self.inputs.values().map(Vec::len).sum::<usize>() + self.later_inputs.len();
-        without_rules + on_inputs + self.leaders.len() + self.unseen_frames()
+        let awaiting_inputs = self.on_input.values().map(Vec::len).sum::<usize>() + self.on_later_input.len();
+        without_rules + awaiting_inputs + self.on_leader.len() + self.unseen_frames()
     }
 
     /// The number of operations and faults whose time or scene has not come. Ends of faults and changes of their states
@@ -205,24 +212,24 @@ impl Schedule {
 
     /// The frame anchors that were not seen.
     fn unseen_frames(&self) -> usize {
-        self.frames.iter().filter(|(anchor, ..)| anchor.nth > 0).count()
+        self.on_frame.iter().filter(|(anchor, ..)| anchor.nth > 0).count()
     }
 
     /// Records that `node` delivered `message`, its `count`-th delivery.
     pub fn delivered(&mut self, now_ns: u64, node: usize, count: u64, message: u64) {
-        if !self.deliveries.is_empty() {
-            let waiting = self.deliveries.remove(&(node, count));
-            self.fire(now_ns, waiting);
+        if !self.on_delivery_count.is_empty() {
+            let waiting = self.on_delivery_count.remove(&(node, count));
+            self.queue_waiting(now_ns, waiting);
         }
-        if !self.deliver.is_empty() {
-            let waiting = self.deliver.remove(&(node, message));
-            self.fire(now_ns, waiting);
+        if !self.on_message.is_empty() {
+            let waiting = self.on_message.remove(&(node, message));
+            self.queue_waiting(now_ns, waiting);
         }
     }
 
     /// Records that a node claims to lead `term`.
     pub fn led(&mut self, now_ns: u64, term: u64) {
-        let fired = Vec::from_iter(self.leaders.extract_if(.., |(lowest_term, _, _)| *lowest_term <= term));
+        let fired = Vec::from_iter(self.on_leader.extract_if(.., |(lowest_term, _, _)| *lowest_term <= term));
         for (_, delay, due) in fired {
             self.push(now_ns + delay, due);
         }
@@ -230,18 +237,18 @@ impl Schedule {
 
     /// Records the end of the fault with this id.
     pub fn fault_ended(&mut self, now_ns: u64, id: u32) {
-        let waiting = self.faults.remove(&id);
-        self.fire(now_ns, waiting);
+        let waiting = self.on_fault_end.remove(&id);
+        self.queue_waiting(now_ns, waiting);
     }
 
     /// The frame anchors for the proxy; [`Schedule::frame_seen`] takes their positions.
     pub fn frame_anchors(&self) -> impl Iterator<Item = &FrameAnchor> {
-        self.frames.iter().map(|(anchor, _, _)| anchor)
+        self.on_frame.iter().map(|(anchor, _, _)| anchor)
     }
 
     /// Records that the frame for the anchor at this position was seen.
     pub fn frame_seen(&mut self, now_ns: u64, at: usize) {
-        if let Some((anchor, delay, due)) = self.frames.get_mut(at) {
+        if let Some((anchor, delay, due)) = self.on_frame.get_mut(at) {
             // Mark the anchor as fired. It stays in the list, because the proxy refers to anchors by position.
             anchor.nth = 0;
             let at_ns = now_ns + *delay;
@@ -259,67 +266,77 @@ impl Schedule {
         count: u64,
         leads: bool,
     ) -> Vec<(u32, u64, ScheduleEntry)> {
-        let mut points =
-            if self.inputs.is_empty() { Vec::new() } else { self.inputs.remove(&(node, count)).unwrap_or_default() };
+        let mut triggered = if self.on_input.is_empty() {
+            Vec::new()
+        } else {
+            self.on_input.remove(&(node, count)).unwrap_or_default()
+        };
 
-        self.later_inputs.retain_mut(|later| {
+        self.on_later_input.retain_mut(|later| {
             if later.since_ns <= now_ns && later.node.map_or(leads, |awaited| awaited == node) {
-                later.left -= 1;
+                later.inputs_left -= 1;
             }
-            if later.left == 0 {
-                points.push((later.cut, later.delay_ns, later.due));
+            if later.inputs_left == 0 {
+                triggered.push((later.cut, later.delay_ns, later.due));
             }
-            later.left > 0
+            later.inputs_left > 0
         });
-        points
+        triggered
     }
 
     /// Queues the entries that have waited for an event, each after its delay.
-    fn fire(&mut self, now_ns: u64, waiting: Option<Waiting>) {
+    fn queue_waiting(&mut self, now_ns: u64, waiting: Option<Waiting>) {
         for (delay, due) in waiting.into_iter().flatten() {
             self.push(now_ns + delay, due);
         }
     }
 
     /// Adds an entry of the plan to the queue, to its scene, or to its anchor.
-    fn enter(&mut self, plan: &Plan, when: &When, start_ns: u64, due: ScheduleEntry) {
+    fn add_planned(&mut self, plan: &Plan, when: &When, start_ns: u64, due: ScheduleEntry) {
         match when {
             // `scenes_until` counts the scenes that begin by then. The entry is timed from the start of the last one.
             When::AtUs(at_us) => match plan.scenes_until(*at_us).checked_sub(1) {
                 Some(scene) => self.scenes[scene].push(((at_us - plan.scenes[scene].at_us) * 1_000, due)),
                 None => self.push(start_ns + at_us * 1_000, due),
             },
-            When::After(anchor) => self.wait(plan, anchor, start_ns, due),
+            When::After(anchor) => self.add_anchored(plan, anchor, start_ns, due),
         }
     }
 
     /// Lets an entry wait for its anchor.
-    fn wait(&mut self, plan: &Plan, anchor: &Anchor, start_ns: u64, due: ScheduleEntry) {
+    fn add_anchored(&mut self, plan: &Plan, anchor: &Anchor, start_ns: u64, due: ScheduleEntry) {
         let delay = anchor.delay_us * 1_000;
         match &anchor.seen {
             Seen::Deliveries { node, count } => {
-                self.deliveries.entry((position(plan, node), *count)).or_default().push((delay, due));
+                self.on_delivery_count.entry((position(plan, node), *count)).or_default().push((delay, due));
             }
             Seen::Deliver { node, message } => {
-                self.deliver.entry((position(plan, node), *message)).or_default().push((delay, due));
+                self.on_message.entry((position(plan, node), *message)).or_default().push((delay, due));
             }
-            Seen::Leader { term } => self.leaders.push((*term, delay, due)),
+            Seen::Leader { term } => self.on_leader.push((*term, delay, due)),
             // The name `LEADER` stands for whichever node leads at the time.
             Seen::Input { node, count, cut, since_us } if *since_us > 0 || node == LEADER => {
                 let node = (node != LEADER).then(|| position(plan, node));
                 let since_ns = start_ns + since_us * 1_000;
-                self.later_inputs.push(LaterInput { node, since_ns, left: *count, cut: *cut, delay_ns: delay, due });
+                self.on_later_input.push(LaterInput {
+                    node,
+                    since_ns,
+                    inputs_left: *count,
+                    cut: *cut,
+                    delay_ns: delay,
+                    due,
+                });
             }
             Seen::Input { node, count, cut, .. } => {
-                self.inputs.entry((position(plan, node), *count)).or_default().push((*cut, delay, due));
+                self.on_input.entry((position(plan, node), *count)).or_default().push((*cut, delay, due));
             }
             // This entry is queued for `from_us`, and only then begins to wait for the next such event.
-            Seen::Next { from_us, .. } => self.enter(plan, &When::AtUs(*from_us), start_ns, due),
-            Seen::Fault { id } => self.faults.entry(*id).or_default().push((delay, due)),
+            Seen::Next { from_us, .. } => self.add_planned(plan, &When::AtUs(*from_us), start_ns, due),
+            Seen::Fault { id } => self.on_fault_end.entry(*id).or_default().push((delay, due)),
             Seen::Frame { from, to, key, nth } => {
                 let from = position(plan, from);
                 let to = position(plan, to);
-                self.frames.push((FrameAnchor { from, to, key: key.clone(), nth: *nth }, delay, due));
+                self.on_frame.push((FrameAnchor { from, to, key: key.clone(), nth: *nth }, delay, due));
             }
         }
     }

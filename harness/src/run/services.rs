@@ -35,20 +35,24 @@ pub struct Services {
     seed: u64,
     /// The number of requests so far.
     pub requests: u64,
+    /// The data of `lin-kv`.
     linearizable: Store,
+    /// The data of `seq-kv`.
     sequential: Store,
     /// The last state of `seq-kv` that each node has seen.
-    seen: BTreeMap<usize, u64>,
-    copies: [Store; COPIES as usize],
-    time: u64,
+    last_state_by_node: BTreeMap<usize, u64>,
+    /// The copies of `lww-kv`.
+    lww_copies: [Store; COPIES as usize],
+    /// The latest timestamp of `lin-tso`.
+    last_timestamp: u64,
 }
 
-/// Values by their keys, with their old values.
+/// A key-value store that remembers its recent states. Each write creates a state with a higher number.
 #[derive(Clone, Debug, Default)]
 struct Store {
-    /// The number of states so far.
+    /// The number of the latest state.
     state: u64,
-    /// The key as JSON, with its values and their first states.
+    /// For each key, as JSON: its recent values, each with the number of the state that introduced it.
     values: BTreeMap<String, Vec<(u64, Value)>>,
 }
 
@@ -71,56 +75,64 @@ impl Services {
     /// The reply of the service with this name to a node; `None` if it needs none.
     pub fn answer(&mut self, service: &str, node: usize, body: &Value) -> Option<Value> {
         self.requests += 1;
-        let chance = mix(self.seed, &[self.requests]);
+        let random = mix(self.seed, &[self.requests]);
         let kind = body.get("type").and_then(Value::as_str).unwrap_or_default();
         let key = body.get("key").map(Value::to_string).unwrap_or_default();
         let request = Request { kind, key, body };
 
-        let answered = match service {
+        let result = match service {
             "lin-kv" => self.linearizable.apply(&request, self.requests),
-            "seq-kv" => self.sequentially(node, &request, chance),
-            "lww-kv" => self.eventually(&request, chance),
-            _ => self.timestamp(&request, chance),
+            "seq-kv" => self.answer_seq_kv(node, &request, random),
+            "lww-kv" => self.answer_lww_kv(&request, random),
+            _ => self.answer_lin_tso(&request, random),
         };
 
         let in_reply_to = body.get("msg_id")?.clone();
-        let mut reply = answered.unwrap_or_else(|(code, text)| json!({ "type": "error", "code": code, "text": text }));
+        let mut reply = result.unwrap_or_else(|(code, text)| json!({ "type": "error", "code": code, "text": text }));
         reply["in_reply_to"] = in_reply_to;
         Some(reply)
     }
 
-    fn timestamp(&mut self, request: &Request<'_>, chance: u64) -> Result<Value, Refusal> {
+    fn answer_lin_tso(&mut self, request: &Request<'_>, random: u64) -> Result<Value, Refusal> {
         if request.kind != "ts" {
             return Err(unsupported(request));
         }
-        self.time += 1 + chance % 3;
-        Ok(json!({ "type": "ts_ok", "ts": self.time }))
+        self.last_timestamp += 1 + random % 3;
+        Ok(json!({ "type": "ts_ok", "ts": self.last_timestamp }))
     }
 
-    fn sequentially(&mut self, node: usize, request: &Request<'_>, chance: u64) -> Result<Value, Refusal> {
+    /// Answers from a random recent state, which is never older than one that the node has seen.
+    fn answer_seq_kv(&mut self, node: usize, request: &Request<'_>, random: u64) -> Result<Value, Refusal> {
         let store = &mut self.sequential;
-        let oldest = self.seen.get(&node).copied().unwrap_or(0).max(store.state.saturating_sub(VISIBLE_STATES - 1));
-        let state = oldest + chance % (store.state - oldest + 1);
-        // Whatever leaves an old state as it is can be ordered there, even a write or a cas that succeeds.
-        let past = store.reply_at_state(request, state);
-        let changes =
-            past.is_ok() && request.written().is_some_and(|new| store.value(&request.key, state) != Some(new));
-        let answered = if changes { store.apply(request, self.requests) } else { past };
-        self.seen.insert(node, if changes { store.state } else { state });
-        answered
+        let oldest = self
+            .last_state_by_node
+            .get(&node)
+            .copied()
+            .unwrap_or(0)
+            .max(store.state.saturating_sub(VISIBLE_STATES - 1));
+        let state = oldest + random % (store.state - oldest + 1);
+        // A request that changes nothing in the old state can be ordered there, even a successful write or cas. Any
+        // other is applied to the latest state.
+        let reply_in_past = store.reply_at_state(request, state);
+        let changes_state =
+            reply_in_past.is_ok() && request.written().is_some_and(|new| store.value(&request.key, state) != Some(new));
+        let result = if changes_state { store.apply(request, self.requests) } else { reply_in_past };
+        self.last_state_by_node.insert(node, if changes_state { store.state } else { state });
+        result
     }
 
-    fn eventually(&mut self, request: &Request<'_>, chance: u64) -> Result<Value, Refusal> {
-        if (chance >> 32).is_multiple_of(MERGE_INTERVAL) {
-            self.merge();
+    /// Answers from a random copy, after merging the copies now and then.
+    fn answer_lww_kv(&mut self, request: &Request<'_>, random: u64) -> Result<Value, Refusal> {
+        if (random >> 32).is_multiple_of(MERGE_INTERVAL) {
+            self.merge_lww_copies();
         }
-        self.copies[(chance % COPIES) as usize].apply(request, self.requests)
+        self.lww_copies[(random % COPIES) as usize].apply(request, self.requests)
     }
 
     /// Each copy gets the latest value of each key.
-    fn merge(&mut self) {
+    fn merge_lww_copies(&mut self) {
         let mut merged = Store::default();
-        for copy in &self.copies {
+        for copy in &self.lww_copies {
             merged.state = merged.state.max(copy.state);
             for (key, values) in &copy.values {
                 let merged_state =
@@ -130,7 +142,7 @@ impl Services {
                 }
             }
         }
-        self.copies.fill(merged);
+        self.lww_copies.fill(merged);
     }
 }
 
@@ -146,11 +158,12 @@ impl Request<'_> {
 }
 
 impl Store {
+    /// The value of a key in the state with this number.
     fn value(&self, key: &str, state: u64) -> Option<&Value> {
         self.values.get(key)?.iter().rev().find(|(since, _)| *since <= state).map(|(_, value)| value)
     }
 
-    /// The reply from the state with this number, which does not change.
+    /// The reply that a request would get in the state with this number. Nothing is written.
     fn reply_at_state(&self, request: &Request<'_>, state: u64) -> Result<Value, Refusal> {
         let value = self.value(&request.key, state);
         let absent = || (20, format!("there is no key {}", request.key));
@@ -158,9 +171,9 @@ impl Store {
             "read" => Ok(json!({ "type": "read_ok", "value": value.ok_or_else(absent)? })),
             "write" => Ok(json!({ "type": "write_ok" })),
             "cas" => {
-                let creates = request.body.get("create_if_not_exists").and_then(Value::as_bool) == Some(true);
+                let may_create = request.body.get("create_if_not_exists").and_then(Value::as_bool) == Some(true);
                 match value {
-                    None if !creates => Err(absent()),
+                    None if !may_create => Err(absent()),
                     Some(value) if Some(value) != request.body.get("from") => {
                         Err((22, format!("{} is {value}, and not what was expected", request.key)))
                     }
@@ -171,16 +184,18 @@ impl Store {
         }
     }
 
-    /// The reply from the last state, and the next state if the request creates one; its number is at least `next`.
+    /// Applies a request to the latest state, and returns its reply. A write creates a state whose number is at least
+    /// `next`.
     fn apply(&mut self, request: &Request<'_>, next: u64) -> Result<Value, Refusal> {
         let answer = self.reply_at_state(request, self.state)?;
         let Some(written) = request.written() else { return Ok(answer) };
         self.state = next.max(self.state + 1);
         let values = self.values.entry(request.key.clone()).or_default();
         values.push((self.state, written.clone()));
-        // The last old value may still be visible.
-        let over = values.iter().filter(|(since, _)| since + VISIBLE_STATES <= self.state).count();
-        values.drain(..over.saturating_sub(1));
+        // Drop the values from before the visible states, except for the newest, which the oldest visible state still
+        // has.
+        let invisible = values.iter().filter(|(since, _)| since + VISIBLE_STATES <= self.state).count();
+        values.drain(..invisible.saturating_sub(1));
         Ok(answer)
     }
 }

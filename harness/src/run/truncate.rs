@@ -23,12 +23,12 @@ pub fn text(text: &str) -> String {
     if text.len() <= VALUE_MAX { text.to_owned() } else { excerpt(text) }
 }
 
-/// The whole value or, if it is too long, a unique text in its place.
+/// The whole value or, if it is too long or too deep, an excerpt with a hash that keeps different values apart.
 pub fn whole(value: &Value) -> Value {
-    if fits(value) { value.clone() } else { Value::String(excerpt(&value.to_string())) }
+    if fits_in_line(value) { value.clone() } else { Value::String(excerpt(&value.to_string())) }
 }
 
-/// A short list, such as an event of a watch, with a unique text in place of each value that is long or nested.
+/// Shortens each long or nested cell of a row, such as an event of a watch, to an excerpt with a hash.
 pub fn row(row: &Value) -> Value {
     let is_plain = |value: &Value| value.is_number() || size(value) <= EXCERPT_CHARS && depth(value) == 0;
     let cell = |value: &Value| if is_plain(value) { value.clone() } else { excerpt(&value.to_string()).into() };
@@ -53,11 +53,11 @@ pub fn part(items: &[Value]) -> usize {
     fit.count().max(1).min(items.len())
 }
 
-/// An op's value with shortened lists.
+/// Shortens the fields of an op's value. A list loses its last items, and any other long field becomes an excerpt.
 pub fn shortened(mut value: Value) -> Value {
     for entry in value.as_object_mut().into_iter().flat_map(|object| object.values_mut()) {
         match entry {
-            Value::Array(items) if items.iter().all(fits) => {
+            Value::Array(items) if items.iter().all(fits_in_line) => {
                 let mut bytes = 0;
                 items.retain(|item| {
                     bytes += size(item) + 1;
@@ -73,16 +73,20 @@ pub fn shortened(mut value: Value) -> Value {
 /// Whether a value in JSON is short and flat enough for a line.
 pub fn is_plain(json: &[u8]) -> bool {
     let is_opening = |byte: &&u8| matches!(byte, b'[' | b'{');
+
+    // The number of opening brackets bounds the depth, so no parsing is needed.
     json.len() <= VALUE_MAX && (json.len() < 2 * DEPTH_MAX || json.iter().filter(is_opening).count() <= DEPTH_MAX)
 }
 
-fn fits(value: &Value) -> bool {
+fn fits_in_line(value: &Value) -> bool {
     size(value) <= VALUE_MAX && depth(value) <= DEPTH_MAX
 }
 
 /// The beginning of a text, with its length and hash.
 fn excerpt(text: &str) -> String {
     let begin: String = text.chars().take(EXCERPT_CHARS).collect();
+
+    // This is 64-bit FNV-1a.
     let hash = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01B3);
     let hash = text.bytes().fold(0xCBF2_9CE4_8422_2325, hash);
     format!("{begin}... ({} bytes, hash {hash:016x})", text.len())

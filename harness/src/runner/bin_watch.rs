@@ -17,7 +17,9 @@ use crate::testbed::images::is_image_file;
 
 /// Watches whether anything opens or executes these files.
 pub(super) struct BinWatch {
+    /// The files of `--bin`, each with its watch, or the error with which the kernel refused one.
     old: Vec<(PathBuf, io::Result<Inotify>)>,
+    /// The files of `--upgrade-to`.
     new: Vec<(PathBuf, io::Result<Inotify>)>,
 }
 
@@ -36,14 +38,13 @@ impl BinWatch {
 
     /// Fails if a file has not been opened. The new ones count only if the run would pass as one with an upgrade.
     pub fn check(&self, verdict: &Verdict) -> Result<()> {
+        // `bites` counts the hits of each fault class, and upgrades have the class `VERSION`.
         let has_upgraded = verdict.counts.bites.get(VERSION).is_some_and(|bites| *bites > 0);
         let new = self.new.iter().filter(|_| has_upgraded && verdict.outcome == Outcome::Clean);
-        match self
-            .old
-            .iter()
-            .chain(new)
-            .find(|(_, watch)| watch.as_ref().is_ok_and(|watch| watch.read_events().is_err()))
-        {
+
+        // Reading a watch fails if it has no event, which means that nothing has opened its file.
+        let is_unopened = |watch: &io::Result<Inotify>| watch.as_ref().is_ok_and(|watch| watch.read_events().is_err());
+        match self.old.iter().chain(new).find(|(_, watch)| is_unopened(watch)) {
             Some((file, _)) => Err(usage(format!(
                 "no node used {}, so this run did not test it; use the program in one of the description's \
                  commands, or let scripts find it in the PATH that they inherit",

@@ -29,38 +29,38 @@ use crate::systems::daemons::test_commands::TESTS_PASS;
 use crate::systems::selection::selection_of;
 
 /// The properties that say that the system keeps serving. A node that has crashed or never came back breaks these too.
-pub(crate) const OF_SERVICE: [&str; 3] = ["recovers", "majority-serves", "availability"];
+pub(crate) const SERVICE_PROPERTIES: [&str; 3] = ["recovers", "majority-serves", "availability"];
 /// The shape of `recovers` in which a node exits when it is restarted after an I/O error.
 const NEVER_OPENS: &str = "never-opens";
 /// The longest piece of a log's line that is searched at once, in bytes.
 const LINE_MAX: u64 = 1 << 16;
 /// How much a sentence quotes, in characters.
-const QUOTED: usize = 200;
+const QUOTED_MAX: usize = 200;
 
 /// The violations of a run, divided into expected ones and others.
 #[derive(Debug, Default)]
-pub(crate) struct Sorted<'v> {
+pub(crate) struct SplitViolations<'v> {
     /// For the label of each expected failure, 1 if the run has it.
-    pub met: BTreeMap<String, u64>,
+    pub expected_counts: BTreeMap<String, u64>,
     /// The other violations, the one that explains most first.
     pub others: Vec<Violation<'v>>,
     /// What tests, assertions or a failed checker have left open beside the violations.
     pub undecided: Option<&'v str>,
 }
 
-impl Sorted<'_> {
+impl SplitViolations<'_> {
     /// Whether the run has violations, and all are expected.
     pub fn are_all_expected(&self) -> bool {
-        self.others.is_empty() && self.met.values().any(|count| *count > 0)
+        self.others.is_empty() && self.expected_counts.values().any(|count| *count > 0)
     }
 }
 
 /// Divides the violations of the run in this folder into expected ones and others.
-pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], judged: &'v TypedVerdict, run: &Path) -> Sorted<'v> {
+pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], judged: &'v TypedVerdict, run: &Path) -> SplitViolations<'v> {
     let verdict = &judged.verdict;
-    let mut sorted = Sorted {
+    let mut sorted = SplitViolations {
         undecided: undecided_reason(judged),
-        met: expected.iter().map(|entry| (entry.label(), 0)).collect(),
+        expected_counts: expected.iter().map(|entry| (entry.label(), 0)).collect(),
         others: violations(verdict),
     };
     // Nothing can be known of a violation without a witness.
@@ -84,7 +84,7 @@ pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], judged: &'v TypedVerdict, 
         };
 
         for (property, witness) in violations(verdict).into_iter().filter(is_match) {
-            sorted.met.insert(entry.label(), 1);
+            sorted.expected_counts.insert(entry.label(), 1);
             // An expected crash begins an outage. A node that has only logged a line that the user forbids is still up.
             if ["survives", "recovers"].contains(&&*property.property)
                 && entry.causes_outage != Some(false)
@@ -174,7 +174,7 @@ impl<'v> ExpectedOutage<'v> {
         let are_back = are_back(self.judged, &self.crashed);
         violations.retain(|&(property, witness)| {
             let overlaps = end_ns(witness) >= self.down_ns && !is_after((property, witness), self.back_ns);
-            let is_lost_service = OF_SERVICE.contains(&&*property.property) && overlaps;
+            let is_lost_service = SERVICE_PROPERTIES.contains(&&*property.property) && overlaps;
             !is_lost_service || is_other_crash(witness, &self.crashed, are_back)
         });
 
@@ -194,7 +194,7 @@ fn end_of_outage_ns((property, witness): Violation<'_>, judged: &TypedVerdict) -
     }
 }
 
-/// Whether a violation of one of [`OF_SERVICE`] is about a later time than this.
+/// Whether a violation of one of [`SERVICE_PROPERTIES`] is about a later time than this.
 fn is_after((property, witness): Violation<'_>, time_ns: u64) -> bool {
     match &*property.property {
         "recovers" => end_ns(witness) > time_ns,
@@ -268,7 +268,7 @@ fn former_test_sentence(witness: &Witness) -> Option<String> {
         .filter(|message| !message.is_empty());
 
     let words = Vec::from_iter(message.or(lines.next_back())?.split_whitespace()).join(" ");
-    Some(match words.char_indices().nth(QUOTED) {
+    Some(match words.char_indices().nth(QUOTED_MAX) {
         Some((end, _)) => format!("{head}: \"{}...\"", &words[..end]),
         None => format!("{head}: \"{words}\""),
     })

@@ -22,7 +22,7 @@ use crate::store::record::RunRecord;
 use crate::store::record::facts::ReachedLimit;
 use crate::systems::daemons::test_commands::TESTS_PASS;
 
-/// How often a run looks whether a limit on tasks was reached.
+/// How often a run checks whether a limit on tasks was reached.
 const INTERVAL: Duration = Duration::from_millis(50);
 /// How the C library, shells, Python, Java and Go say that they got no thread or process.
 const REFUSALS: [&str; 6] = [
@@ -39,8 +39,9 @@ const OF_VALUES: [&str; 3] = ["counter-sums", "transfers-survive", "replicas-agr
 /// A limit on tasks that was reached. It is also the context of a run's error, which the limit may have caused.
 #[derive(Debug)]
 struct TaskLimit {
-    /// The time of the last look before.
+    /// The time of the last check that found no limit reached.
     since: SystemTime,
+    /// The limit in words.
     words: String,
 }
 
@@ -58,6 +59,7 @@ pub(super) async fn watch(run: Pin<Box<impl Future<Output = Result<Ending>>>>) -
     let mut ending = match (ending, task_limit) {
         (Ok(ending), None) => ending,
         (Ok(mut ending), Some(limit)) => {
+            // Convert the time of day to the time of the run.
             let since_ms = limit.since.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
             let run_ms = since_ms - ending.facts.began_unix_ms.unwrap_or(since_ms);
             let time_ns = run_ms.max(0) as u64 * 1_000_000;
@@ -77,6 +79,7 @@ pub(super) async fn watch(run: Pin<Box<impl Future<Output = Result<Ending>>>>) -
     Ok(ending)
 }
 
+/// Awaits a run, and returns its result with the first limit on tasks that was reached meanwhile.
 async fn watch_tasks<T>(mut run: impl Future<Output = T> + Unpin) -> (T, Option<TaskLimit>) {
     let mut since = SystemTime::now();
     let Some(mut watch) = TaskWatch::begin() else { return (run.await, None) };
@@ -107,13 +110,14 @@ pub(crate) fn limit_behind(run: &RunRecord) -> Option<Limit> {
     run.facts().task_limit.as_ref().filter(|limit| follows_from_task_limit(run, limit.time_ns)).map(|_| Limit::Tasks)
 }
 
+/// Whether kills by the kernel's OOM killer can explain all violations of a run.
 fn follows_from_oom_kills(run: &RunRecord) -> bool {
     let all = violations(run.verdict());
     let first_kill_ns = all.iter().filter_map(|violation| time_of_kill(*violation, run)).min();
 
     // The kills may have hit other runs, so they excuse only what follows a kill in this one.
     all.into_iter().all(|violation @ (property, witness)| match property.property.as_str() {
-        // A panic is the system's own, whatever has happened beside it.
+        // Only a node that got SIGKILL is excused. Any other crash is the system's own bug.
         "survives" => time_of_kill(violation, run).is_some(),
         _ if is_killed_test(violation, run) => true,
         name if !may_follow_from_kill(name) => false,
@@ -121,7 +125,8 @@ fn follows_from_oom_kills(run: &RunRecord) -> bool {
     })
 }
 
-/// A program that is refused a thread may crash in any way, or stop serving.
+/// Whether a limit on tasks, reached at this time, can explain all violations of a run. A program that is refused a
+/// thread may crash in any way, or stop serving.
 fn follows_from_task_limit(run: &RunRecord, limit_ns: u64) -> bool {
     let all = violations(run.verdict());
     let crash_ns = |violation| crash_behind(violation, run.path(), || run.events().ok()).map(|crash| crash.time_ns);
@@ -131,7 +136,7 @@ fn follows_from_task_limit(run: &RunRecord, limit_ns: u64) -> bool {
         let lasts_until = |time_ns| witness.steps.iter().any(|step| step.time >= time_ns);
         match (crash_ns(violation), property.property.as_str()) {
             (Some(crash_ns), _) => crash_ns >= limit_ns,
-            // A test may have failed because it found wrong data.
+            // A test may have failed because it found wrong data, so it must quote a refusal or follow a crash.
             (None, TESTS_PASS) => {
                 let was_refused = REFUSALS.iter().any(|text| witness.sentence.to_lowercase().contains(text));
                 lasts_until(limit_ns) && (was_refused || first_crash_ns.is_some_and(lasts_until))
@@ -142,7 +147,8 @@ fn follows_from_task_limit(run: &RunRecord, limit_ns: u64) -> bool {
     })
 }
 
-/// A node that stops may keep something from happening, but can't make a wrong thing happen.
+/// Whether a killed node can violate this property. It may keep something from happening, but can't make a wrong thing
+/// happen.
 fn may_follow_from_kill(property: &str) -> bool {
     let is_liveness = table::find(property).is_some_and(|checker| checker.kind == PropertyKind::Liveness);
     is_liveness && !OF_VALUES.contains(&property) || is_outage(property) || property == TESTS_PASS

@@ -33,6 +33,7 @@ use crate::runner::trial::{Failure, Trial, Trials};
 const BROADCASTS_MIN: u64 = 100;
 /// The fewest senders for a run to count.
 const SENDERS_MIN: usize = 3;
+
 /// One search from one starting seed.
 #[derive(Debug)]
 pub struct Hunt {
@@ -110,18 +111,20 @@ pub(crate) fn explore_typed(
     let planner = Planner { system, executor, wishes: Wishes::default(), original: &|seed| plan(trials, seed) };
     let feedback = feedback && executor != Executor::Processes;
     let mut memory = Memory::default();
-    for seed in (0..).map(|nth| start.wrapping_add(nth)) {
-        let choice = if feedback { planner.next(&memory, seed)? } else { planner.blind(seed)? };
+    for seed in (0..).map(|offset| start.wrapping_add(offset)) {
+        let generated = if feedback { planner.next(&memory, seed)? } else { planner.blind(seed)? };
         let mut sequences = feedback.then(Sequences::default);
         let trial = if feedback {
-            trials.run_observed(&choice.plan, RunIo::default(), &mut sequences)?
+            trials.run_observed(&generated.plan, RunIo::default(), &mut sequences)?
         } else {
-            trials.run_typed(&choice.plan)?
+            trials.run_typed(&generated.plan)?
         };
-        if !goes_on(&choice.plan, choice.is_of_seed(), trial)? {
+        if !goes_on(&generated.plan, generated.is_of_seed(), trial)? {
             break;
         }
-        sequences.inspect(|sequences| _ = memory.learn(&choice, sequences.observed(0)));
+        if let Some(sequences) = sequences {
+            memory.learn(&generated, sequences.observed(0));
+        }
     }
     Ok(())
 }
@@ -180,35 +183,38 @@ fn smallest(trials: &Trials<'_>, plan: Plan, failure: &Failure, begun: Instant, 
 }
 
 /// Runs a correct algorithm with the plan of this seed, and adds the result.
-pub fn listen(trials: &Trials<'_>, seed: u64, quiet: &mut Quiet) -> Result<()> {
+pub fn listen(trials: &Trials<'_>, seed: u64, results: &mut Quiet) -> Result<()> {
     let plan = plan(trials, seed)?;
     let judged = trials.run_typed(&plan)?.judged;
     let counts = &judged.verdict.counts;
     let outcome = Tolerance::HUNT.apply(RunOutcome::of(&judged));
     if outcome == RunOutcome::Failed {
-        quiet.alarms.push(seed);
+        results.alarms.push(seed);
     }
+
+    // A run only counts as evidence if it had enough requests and senders, and each class of faults had an effect.
     let mut senders: Vec<&str> = plan.operations.iter().map(|operation| operation.node.as_str()).collect();
     senders.sort_unstable();
     senders.dedup();
-    let drawn = plan.faults.iter().map(|fault| temblor_workloads::faults::class_of(&fault.fault));
-    let all_had_effect = drawn.into_iter().all(|class| counts.bites.get(class).is_some_and(|bites| *bites > 0));
+    let fault_classes = plan.faults.iter().map(|fault| temblor_workloads::faults::class_of(&fault.fault));
+    let all_had_effect = fault_classes.into_iter().all(|class| counts.bites.get(class).is_some_and(|bites| *bites > 0));
     if counts.invoked < BROADCASTS_MIN
         || senders.len() < SENDERS_MIN.min(plan.nodes.len())
         || !all_had_effect
         || outcome.gap().is_some_and(|gap| !gap.is_empty_run())
     {
-        quiet.idle += 1;
+        results.idle += 1;
         return Ok(());
     }
+
     if matches!(outcome, RunOutcome::Untested { .. } | RunOutcome::NoVerdict(_)) {
-        quiet.unknown.push(seed);
+        results.unknown.push(seed);
     }
-    quiet.runs += 1;
-    quiet.operations += counts.invoked;
-    quiet.deliveries += counts.deliveries;
+    results.runs += 1;
+    results.operations += counts.invoked;
+    results.deliveries += counts.deliveries;
     for (fault, bites) in &counts.bites {
-        *quiet.bites.entry(fault.clone()).or_default() += bites;
+        *results.bites.entry(fault.clone()).or_default() += bites;
     }
     Ok(())
 }

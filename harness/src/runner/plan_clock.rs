@@ -15,8 +15,8 @@ use temblor_workloads::shrink::Moments;
 /// The clock of a plan in one run.
 #[derive(Debug)]
 pub(crate) struct PlanClock {
-    /// Moments of the run with a known time of the plan, both in us and rising. The last one is the heal.
-    known: Vec<(u64, u64)>,
+    /// Pairs of a time of the run and the time of the plan at that moment, both in us and rising. The last is the heal.
+    anchors: Vec<(u64, u64)>,
     /// When the scenes begin in the plan, in us.
     scenes_us: Vec<u64>,
     /// When faults began and broadcasts were requested, by the time of the run.
@@ -43,29 +43,34 @@ impl PlanClock {
                         happened.faults.entry(id).or_insert(end_us);
                     }
                 }
+                // A request is identified by its message, or by the value that it writes.
                 (_, Kind::Invoke, Event::Request { message: number, .. } | Event::Write { value: number, .. }) => {
                     happened.requests.entry(*number).or_insert(end_us);
                 }
                 _ => {}
             }
         }
+
+        // The two clocks can be matched at the start of the main phase, at each timed fault, and at the heal.
         let due = plan.faults.iter().filter_map(|fault| match fault.when {
             When::AtUs(at_us) => Some((*happened.faults.get(&fault.id)?, at_us)),
             When::After(_) => None,
         });
-        let mut known: Vec<(u64, u64)> = due.chain([(main_phase_ns / 1_000, 0)]).collect();
-        known.extend(heal_us.map(|heal_us| (heal_us, plan.length_us)));
-        known.sort_unstable();
-        Ok(Self { known, scenes_us: plan.scenes.iter().map(|scene| scene.at_us).collect(), happened, end_us })
+        let mut anchors: Vec<(u64, u64)> = due.chain([(main_phase_ns / 1_000, 0)]).collect();
+        anchors.extend(heal_us.map(|heal_us| (heal_us, plan.length_us)));
+        anchors.sort_unstable();
+        Ok(Self { anchors, scenes_us: plan.scenes.iter().map(|scene| scene.at_us).collect(), happened, end_us })
     }
 
     /// The time of the plan at this time of the run, in us. Between scenes without faults it may be too late, but never
     /// too early.
     pub(crate) fn plan_us(&self, run_us: u64) -> u64 {
-        let after = self.known.partition_point(|(known_us, _)| *known_us <= run_us);
-        let Some(&(before_run_us, before_us)) = self.known[..after].last() else { return 0 };
-        let Some(&(after_run_us, after_us)) = self.known.get(after) else { return before_us };
-        // Both are right unless the clock has stopped in between.
+        let after = self.anchors.partition_point(|(known_us, _)| *known_us <= run_us);
+        let Some(&(before_run_us, before_us)) = self.anchors[..after].last() else { return 0 };
+        let Some(&(after_run_us, after_us)) = self.anchors.get(after) else { return before_us };
+
+        // Count forwards from the earlier anchor, and backwards from the later one. Both agree unless the plan's clock
+        // has stopped in between. The stop is then assumed to be at the last scene there.
         let forwards_us = before_us.saturating_add(run_us - before_run_us);
         let backwards_us = after_us.saturating_sub(after_run_us - run_us);
         let stop_us = self.scenes_us.iter().rev().find(|at_us| (before_us..=after_us).contains(*at_us));
@@ -82,7 +87,9 @@ impl PlanClock {
 
     /// How long the clock has stopped before a scene, on average, in us.
     pub(crate) fn mean_wait_us(&self) -> u64 {
-        let (Some((begin_us, _)), Some((run_us, plan_us))) = (self.known.first(), self.known.last()) else { return 0 };
+        let (Some((begin_us, _)), Some((run_us, plan_us))) = (self.anchors.first(), self.anchors.last()) else {
+            return 0;
+        };
         (run_us - begin_us).saturating_sub(*plan_us).checked_div(self.scenes_us.len() as u64).unwrap_or(0)
     }
 

@@ -70,7 +70,7 @@ pub struct PastRun {
     version: Option<String>,
     /// The folder in which temblor was started, if that was recorded.
     started_in: Option<PathBuf>,
-    /// The folder that this process has changed to, so that the run's relative paths work.
+    /// The folder that this process has made its working directory, so that the run's relative paths work.
     entered: Option<PathBuf>,
     /// How long a node could take to answer `init`, in us, if that was recorded.
     pub(crate) init_timeout_us: Option<u64>,
@@ -111,6 +111,7 @@ impl PastRun {
             let inside = Self::open_with(unpacked.path(), files)?;
             return Ok(Self { origin: folder.to_owned(), _unpacked: Some(unpacked), ..inside });
         }
+
         if folder.is_file() || !is_there(&folder.join("plan.json"))? || !is_there(&folder.join("run.json"))? {
             // The folder of a campaign, which holds many runs, gets a more specific error.
             refuse_campaign(folder)?;
@@ -119,6 +120,7 @@ impl PastRun {
                 folder.display()
             )));
         }
+
         let plan = read_plan(&folder.join("plan.json"))?;
         let (run_file, executor) = read_run_file(&folder.join(RUN_FILE))?;
         let new_version = run_file.upgrade.unwrap_or_default();
@@ -192,6 +194,7 @@ impl PastRun {
         folders.push(&working_dir);
         folders.extend(run.ancestors().skip(1));
 
+        // Choose the first candidate from which the fewest paths are missing.
         let best =
             folders.into_iter().min_by_key(|folder| paths.iter().filter(|path| !folder.join(path).exists()).count());
         Ok(best.filter(|folder| *folder != working_dir).map(Path::to_owned))
@@ -240,8 +243,7 @@ impl PastRun {
     /// The command that runs another plan of the same system.
     pub fn command(&self, plan: &Path, executor: Executor) -> String {
         let SystemArgs { algorithm, over, fanout, http } = self.system_args();
-        // Here, "real" means in real time.
-        let is_real = executor == Executor::Processes;
+        let is_on_processes = executor == Executor::Processes;
         let node = self.foreign.clone().unwrap_or_default();
         let bin = node.named_bin();
         let NodeCommand { args, env, mut upgrade_to, .. } = node;
@@ -257,7 +259,7 @@ impl PastRun {
             ("--bin", bin.map(|bin| bin.display().to_string())),
             ("--upgrade-to", upgrade_to.map(|bin| bin.display().to_string())),
             ("--plan", Some(plan.display().to_string())),
-            ("--executor", (!is_real).then(|| executor.name().to_owned())),
+            ("--executor", (!is_on_processes).then(|| executor.name().to_owned())),
         ];
         let mut words = vec!["temblor".to_owned(), "run".to_owned(), algorithm];
         for (name, value) in options {
@@ -268,7 +270,8 @@ impl PastRun {
         for (name, value) in env {
             words.extend(["--env".to_owned(), format!("{name}={value}")]);
         }
-        for (flag, is_set) in [("--http", http), ("--machines", self.in_machines && is_real), ("--", !args.is_empty())]
+        for (flag, is_set) in
+            [("--http", http), ("--machines", self.in_machines && is_on_processes), ("--", !args.is_empty())]
         {
             if is_set {
                 words.push(flag.to_owned());
@@ -337,9 +340,9 @@ impl PastRun {
     /// The programs, of either version, that are not the same as during the run.
     pub(crate) fn changed_programs<'a>(&self, launch: &'a Launch) -> Result<Vec<&'a Path>> {
         let mut changed = Vec::new();
-        for (version, then) in launch.versions().zip([&self.hash, &self.new_hash]) {
-            let today = info::program(&version.program)?;
-            if then.is_some() && today["hash"].as_str() != then.as_deref() {
+        for (version, recorded_hash) in launch.versions().zip([&self.hash, &self.new_hash]) {
+            let current = info::program(&version.program)?;
+            if recorded_hash.is_some() && current["hash"].as_str() != recorded_hash.as_deref() {
                 changed.push(&*version.program);
             }
         }
@@ -348,21 +351,25 @@ impl PastRun {
 
     /// A sentence if the system names another version than in the run.
     pub(crate) fn changed_version(&self, launch: &Launch) -> Option<String> {
-        let then = self.system_version.as_ref()?;
+        let recorded = self.system_version.as_ref()?;
         // `real` is the description of the daemons, if there is one.
         let identity = launch.real.as_ref()?.identity();
-        let now = identity["version"].as_str().filter(|now| now != then)?;
-        Some(format!("the run used version \"{then}\", but this is \"{now}\"; use --bin to choose a version"))
+        let current = identity["version"].as_str().filter(|current| current != recorded)?;
+        Some(format!("the run used version \"{recorded}\", but this is \"{current}\"; use --bin to choose a version"))
     }
 
     /// A sentence for each image whose content is not that of the run.
     fn changed_images(&self, launch: &Launch) -> Vec<String> {
         let mut sentences = Vec::new();
-        for (version, recorded) in launch.versions().zip(&self.images) {
-            for (name, now) in version.images() {
-                let Some(then) = recorded[&name]["content"].as_str().filter(|then| *then != now) else { continue };
-                sentences
-                    .push(format!("the image {name} has changed since the run: it was {then:.19}, and is {now:.19}"));
+        for (version, recorded_images) in launch.versions().zip(&self.images) {
+            for (name, current) in version.images() {
+                let Some(recorded) = recorded_images[&name]["content"].as_str().filter(|recorded| *recorded != current)
+                else {
+                    continue;
+                };
+                sentences.push(format!(
+                    "the image {name} has changed since the run: it was {recorded:.19}, and is {current:.19}"
+                ));
             }
         }
         sentences

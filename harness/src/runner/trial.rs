@@ -167,6 +167,7 @@ impl<'a> Trials<'a> {
         self.is_shown_by(plan, &self.run(plan)?, cause)
     }
 
+    /// Like [`Trials::shows`], for a plan that has run already.
     fn is_shown_by(&self, plan: &Plan, trial: &Trial, cause: &Cause) -> Result<bool> {
         let expected = self.system.expected_failures();
         let mut causes = violations(&trial.verdict).into_iter().map(|(judged, witness)| Cause {
@@ -175,20 +176,25 @@ impl<'a> Trials<'a> {
             sentence: witness.sentence.clone(),
             ..Cause::default()
         });
-        let unexpected = causes.find(|now| !expected.iter().any(|entry| describes(entry, now)));
-        let firsts = trial.failure().as_ref().map(Cause::of_failure).into_iter().chain(unexpected);
+        let unexpected = causes.find(|found| !expected.iter().any(|entry| describes(entry, found)));
+        let first_failures = trial.failure().as_ref().map(Cause::of_failure).into_iter().chain(unexpected);
+
         // In virtual time, shrinking can afford to keep even a random shape, which `[[expected]]` entries may name.
         let keeps_shape =
             has_random_shape(&cause.property) && !matches!(self.executor, TrialExecutor::Processes { .. });
-        let likeness = firsts
-            .filter(|now| !keeps_shape || now.shape == cause.shape)
-            .map(|now| cause.compare(&now))
+        let likeness = first_failures
+            .filter(|found| !keeps_shape || found.shape == cause.shape)
+            .map(|found| cause.compare(&found))
             .max()
             .unwrap_or(Likeness::Different);
+
+        // In real time the shape is a matter of chance, so a similar failure is enough.
         match &self.executor {
             TrialExecutor::Processes { .. } => Ok(likeness >= Likeness::Similar),
             // The error of a crash is only in the files of a run.
-            TrialExecutor::Lockstep { launch, folder } if likeness == Likeness::Same && cause.crash().is_some() => {
+            TrialExecutor::Lockstep { launch, folder }
+                if likeness == Likeness::Same && cause.crash_error().is_some() =>
+            {
                 let scratch = tempfile::tempdir_in(folder).context("failed to create a directory for the run")?;
                 let run = self.runner(launch)?.run(plan, scratch.path(), &Interrupts::none()).execution?;
                 Ok(cause.find_in(&violations(run.record.verdict()), &run.record).is_some())
@@ -232,7 +238,7 @@ impl<'a> Trials<'a> {
         bitten(plan, trace, LATENCY_MAX_NS).context("failed to read the trace")
     }
 
-    /// Runs a plan in virtual time. If there are `sequences`, they get what the nodes met.
+    /// Runs a plan in virtual time. `sequences`, if given, records the order in which each node met its events.
     pub(crate) fn run_observed(
         &self,
         plan: &Plan,
@@ -279,19 +285,21 @@ pub fn first_failure(verdict: &Verdict) -> Option<Failure> {
 /// The keys, numbers and time that the first violation in this history mentions.
 pub fn mentioned(verdict: &Verdict, history: impl BufRead, main_phase_ns: u64) -> Option<Mentioned> {
     let (_, witness) = violations(verdict).into_iter().next()?;
-    let steps: BTreeSet<usize> = witness.steps.iter().map(|step| step.index as usize).collect();
+
+    // Read the ops that the witness refers to, and collect their keys and elements.
+    let op_indices: BTreeSet<usize> = witness.steps.iter().map(|step| step.index as usize).collect();
     let end_ns = witness.steps.iter().map(|step| step.time).max()?;
-    let lines = history.lines().enumerate().filter(|(at, _)| steps.contains(at));
+    let lines = history.lines().enumerate().filter(|(index, _)| op_indices.contains(index));
     let ops: Vec<Value> = lines.filter_map(|(_, line)| serde_json::from_str(&line.ok()?).ok()).collect();
-    let named = |name: &'static str| {
+    let numbers_in = |name: &'static str| {
         let values = ops.iter().map(move |op| &op["value"][name]);
         values.filter_map(|value| value.as_u64().or_else(|| value.as_str()?.parse().ok()))
     };
     let in_transactions = ops.iter().filter_map(|op| op["value"]["txn"].as_array()).flatten();
     let in_transactions = in_transactions.filter_map(|operation| operation[1].as_u64());
     Some(Mentioned {
-        keys: named("key").chain(in_transactions).collect(),
-        numbers: named("element").chain(witness.messages.iter().copied()).collect(),
+        keys: numbers_in("key").chain(in_transactions).collect(),
+        numbers: numbers_in("element").chain(witness.messages.iter().copied()).collect(),
         end_us: end_ns.saturating_sub(main_phase_ns) / 1_000,
     })
 }
@@ -300,7 +308,9 @@ pub fn mentioned(verdict: &Verdict, history: impl BufRead, main_phase_ns: u64) -
 pub struct SameFailure<'a> {
     trials: &'a Trials<'a>,
     cause: Cause,
+    /// Returns false when shrinking has to stop.
     goes_on: Box<dyn Fn() -> bool + 'a>,
+    /// Gets each smaller plan.
     keep: Box<dyn FnMut(&Plan) + 'a>,
     /// The number of plans so far.
     pub tried: u64,
@@ -338,18 +348,18 @@ impl Oracle for SameFailure<'_> {
             return false;
         }
         self.tried += 1;
-        let is_real = self.trials.executor() == Executor::Processes;
+        let is_on_processes = self.trials.executor() == Executor::Processes;
         match self.trials.run(plan) {
             Ok(trial) => {
                 let fails = self.trials.is_shown_by(plan, &trial, &self.cause).unwrap_or(false);
-                if fails && is_real {
+                if fails && is_on_processes {
                     self.mentioned = mentioned(&trial.verdict, trial.facts.history.as_slice(), trial.main_phase_ns);
                 }
                 fails
             }
             // A plan that can't run does not fail in the same way.
             Err(error) => {
-                self.ended = is_real.then_some(error);
+                self.ended = is_on_processes.then_some(error);
                 false
             }
         }
@@ -366,10 +376,11 @@ impl Oracle for SameFailure<'_> {
     fn moments(&mut self, plan: &Plan) -> Option<Moments> {
         let trial = self.trials.run(plan).ok()?;
         let history = trial.facts.history.as_slice();
-        match plan.scenes.is_empty() {
-            true => came_about(history).ok(),
-            false => Some(PlanClock::read(plan, history, trial.main_phase_ns).ok()?.moments()),
+        if plan.scenes.is_empty() {
+            return came_about(history).ok();
         }
+        // Scenes stop the plan's clock, so the times of the run have to be converted.
+        Some(PlanClock::read(plan, history, trial.main_phase_ns).ok()?.moments())
     }
 
     fn mentioned(&self) -> Option<Mentioned> {

@@ -34,10 +34,9 @@ const PROVE_FILE: &str = r"^(?:\[[\d:]+\] )?(\S+\.(?:pl|t|sh|py)) \.{2,} ?(.*)$"
 const PROVE_END: &str =
     r"^(?:(?P<end>ok|skipped)(?:$|:| +\d+ ms)|Dubious, test returned|Failed \d+/\d+ subtests|No subtests run)";
 
-static REGEXES: LazyLock<(Vec<Regex>, Regex, Regex)> = LazyLock::new(|| {
-    let compile = |text: &str| Regex::new(text).expect("it is a constant");
-    (FORMATS.map(compile).into(), compile(PROVE_FILE), compile(PROVE_END))
-});
+static CASE_REGEXES: LazyLock<[Regex; 7]> = LazyLock::new(|| FORMATS.map(compile));
+static PROVE_FILE_REGEX: LazyLock<Regex> = LazyLock::new(|| compile(PROVE_FILE));
+static PROVE_END_REGEX: LazyLock<Regex> = LazyLock::new(|| compile(PROVE_END));
 
 /// A case that has ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,7 +59,9 @@ pub(crate) enum LineEnd {
 /// Finds the ends of cases in a suite's growing output.
 #[derive(Debug, Default)]
 pub(crate) struct CaseLines {
+    /// The beginning of a line whose end has not arrived.
     unfinished: Vec<u8>,
+    /// The latest lines since the previous case ended.
     recent: VecDeque<String>,
     /// The file that prove is running.
     file: Option<String>,
@@ -96,26 +97,34 @@ impl CaseLines {
         Some(CaseLine { name: name.chars().take(TEXT_MAX).collect(), end, error: None })
     }
 
-    /// Under prove, each file is one case.
+    /// Like [`end_of_case`], for Perl's prove, under which each file is one case.
     fn end_of_file(&mut self, line: &str) -> Option<(String, String)> {
-        let (_, file, end) = &*REGEXES;
         let mut rest = line;
-        if let Some(captures) = line.contains(" ..").then(|| file.captures(line)).flatten() {
+        if let Some(captures) = line.contains(" ..").then(|| PROVE_FILE_REGEX.captures(line)).flatten() {
             self.file = Some(captures[1].to_owned());
             rest = captures.get(2)?.as_str();
         }
-        let captures = self.file.as_ref().and_then(|_| end.captures(rest))?;
+        let captures = self.file.as_ref().and_then(|_| PROVE_END_REGEX.captures(rest))?;
         Some((self.file.take()?, captures.name("end").map_or("FAIL", |word| word.as_str()).to_owned()))
     }
 }
 
+fn compile(pattern: &str) -> Regex {
+    Regex::new(pattern).expect("it is a constant")
+}
+
+/// The name and the result of the case that ends in this line, if one does.
 fn end_of_case(line: &str) -> Option<(String, String)> {
     // Most lines are of no runner, and a search for words is much faster than the expressions.
     let words = ["ok", "PASS", "FAIL", "ERROR", "SKIP", "skip", "[err]", "ignore", "expected failure"];
-    let line = words.iter().any(|word| line.contains(word)).then_some(line)?;
-    let captures = REGEXES.0.iter().find_map(|format| format.captures(line))?;
-    let directive = captures.name("directive").map(|it| it.as_str().trim_start_matches(['#', ' ']).to_uppercase());
-    let is_excused = directive.is_some_and(|it| it.starts_with("TODO") || it.starts_with("SKIP"));
+    if !words.iter().any(|word| line.contains(word)) {
+        return None;
+    }
+
+    let captures = CASE_REGEXES.iter().find_map(|format| format.captures(line))?;
+    let directive =
+        captures.name("directive").map(|directive| directive.as_str().trim_start_matches(['#', ' ']).to_uppercase());
+    let is_excused = directive.is_some_and(|directive| directive.starts_with("TODO") || directive.starts_with("SKIP"));
     Some((captures["name"].to_owned(), if is_excused { "skip" } else { &captures["end"] }.to_owned()))
 }
 

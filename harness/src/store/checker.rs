@@ -52,15 +52,16 @@ impl<'a> Program<'a> {
         let parts = Vec::from_iter(recorded.iter());
         let current_folder = std::env::current_dir().unwrap_or_default();
 
-        let moved = (1..=parts.len())
-            .take(64)
-            .map(|first| Self { checker, folder: current_folder.join(PathBuf::from_iter(&parts[first..])) });
-        let has_files =
-            |program: &Self| program.folder.is_dir() && checker.hashes.keys().all(|name| program.file(name).is_some());
-        moved
-            .take_while(|_| !recorded.is_dir())
-            .find(has_files)
-            .unwrap_or(Self { checker, folder: recorded.to_owned() })
+        if !recorded.is_dir() {
+            // Try ever shorter ends of the path: `/old/project/test` may now be `project/test`, `test` or `.`.
+            for first in (1..=parts.len()).take(64) {
+                let moved = Self { checker, folder: current_folder.join(PathBuf::from_iter(&parts[first..])) };
+                if moved.folder.is_dir() && checker.hashes.keys().all(|name| moved.file(name).is_some()) {
+                    return moved;
+                }
+            }
+        }
+        Self { checker, folder: recorded.to_owned() }
     }
 
     /// The hashes of the program and of the files among its arguments, as they are now. The error says why it can't
@@ -68,19 +69,21 @@ impl<'a> Program<'a> {
     pub(crate) fn hashes(&self) -> Result<BTreeMap<String, String>, String> {
         let (program, arguments) = self.checker.command.split_first().ok_or("its command is empty")?;
         let absent = if program.contains('/') { "does not exist" } else { "is not in PATH" };
-        let file = self.file(program).ok_or_else(|| format!("{} {absent}", self.filled(program)))?;
+        let file = self.file(program).ok_or_else(|| format!("{} {absent}", self.with_folder(program)))?;
         if file.metadata().is_ok_and(|metadata| metadata.permissions().mode() & 0o111 == 0) {
             return Err(format!("{0} is not executable; try chmod +x {0}", quoted_path(&file)));
         }
-        if let Some(script) = arguments
-            .first()
-            .filter(|word| !program.contains('/') && word.starts_with(HERE) && !Path::new(&self.filled(word)).exists())
-        {
-            return Err(format!("{} does not exist", self.filled(script)));
+
+        // An interpreter's script must exist too.
+        if let Some(script) = arguments.first().filter(|word| {
+            !program.contains('/') && word.starts_with(HERE) && !Path::new(&self.with_folder(word)).exists()
+        }) {
+            return Err(format!("{} does not exist", self.with_folder(script)));
         }
+
         // A file may follow an option: --rules=rules.json.
         let named = arguments.iter().flat_map(|word| [Some(word.as_str()), word.split_once('=').map(|(_, rest)| rest)]);
-        let files = named.flatten().filter(|name| self.folder.join(self.filled(name)).is_file());
+        let files = named.flatten().filter(|name| self.folder.join(self.with_folder(name)).is_file());
         files.chain([program.as_str()]).map(|name| Ok((name.to_owned(), self.hash(name)?))).collect()
     }
 
@@ -105,6 +108,7 @@ impl<'a> Program<'a> {
         self.answer(history, ops, logs).unwrap_or_else(Answer::failed)
     }
 
+    /// Like [`Self::ask`]. The error says why the program could not be run.
     fn answer<R: Read>(
         &self,
         history: impl FnOnce() -> Result<R>,
@@ -119,14 +123,17 @@ impl<'a> Program<'a> {
         for name in self.checker.hashes.keys().chain([program]) {
             let hash = self.hash(name).map_err(|why| format!("its checker can't start: {why}"))?;
             if self.checker.hashes.get(name) != Some(&hash) {
-                return Err(format!("its checker has changed since the run: {}", self.filled(name)));
+                return Err(format!("its checker has changed since the run: {}", self.with_folder(name)));
             }
         }
+
         let failed = |error: anyhow::Error| format!("failed to copy the history for its checker: {error:#}");
         let copy = history().and_then(|history| Ok(copy(history, ops)?)).map_err(failed)?;
+
         let mut command = Command::new(self.file(program).unwrap_or_default());
-        let filled = |word: &String| word.split(HISTORY).map(|part| self.filled(part)).collect::<Vec<_>>();
-        command.args(arguments.iter().map(|word| filled(word).join(&copy.path().to_string_lossy())));
+        let parts_around_history =
+            |word: &String| word.split(HISTORY).map(|part| self.with_folder(part)).collect::<Vec<_>>();
+        command.args(arguments.iter().map(|word| parts_around_history(word).join(&copy.path().to_string_lossy())));
         command.current_dir(&self.folder).stdin(copy.reopen().map_err(|error| failed(error.into()))?);
         command.env_remove(LOGS).envs(logs.map(|logs| (LOGS, logs)));
         let limit = Duration::from_micros(self.checker.limit_us.min(LIMIT_MAX_US));
@@ -137,24 +144,26 @@ impl<'a> Program<'a> {
     fn file(&self, name: &str) -> Option<PathBuf> {
         let is_searched = self.checker.command.first().is_some_and(|program| program == name) && !name.contains('/');
         if !is_searched {
-            return Some(self.folder.join(self.filled(name))).filter(|file| file.is_file());
+            return Some(self.folder.join(self.with_folder(name))).filter(|file| file.is_file());
         }
         // The checker starts in its folder, so relative entries count from there.
         let path = std::env::var_os("PATH")?;
         let path =
             std::env::join_paths(std::env::split_paths(&path).map(|entry| self.folder.join(entry))).unwrap_or(path);
-        programs::file_in(self.filled(name).as_ref(), &path)
+        programs::file_in(self.with_folder(name).as_ref(), &path)
     }
 
     fn hash(&self, name: &str) -> Result<String, String> {
-        let file = self.file(name).ok_or_else(|| format!("{} is missing", self.filled(name)))?;
+        let file = self.file(name).ok_or_else(|| format!("{} is missing", self.with_folder(name)))?;
         sha256(&file).map_err(|error| format!("failed to read {}: {error}", file.display()))
     }
 
-    fn filled(&self, word: &str) -> String {
+    /// A word of the command, with the folder in place of [`HERE`].
+    fn with_folder(&self, word: &str) -> String {
         word.replace(HERE, &self.folder.to_string_lossy())
     }
 
+    /// The hash under which the user's consent is stored. It covers the folder, the command and the files.
     fn identity(&self) -> String {
         let OwnChecker { command, hashes, .. } = self.checker;
         let parts = json!(["checker", self.folder.to_string_lossy(), command, hashes]);
@@ -165,13 +174,15 @@ impl<'a> Program<'a> {
 /// The command as in a shell, in one line.
 impl fmt::Display for Program<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let words: Vec<String> = self.checker.command.iter().map(|word| quoted(&self.filled(word))).collect();
+        let words: Vec<String> = self.checker.command.iter().map(|word| quoted(&self.with_folder(word))).collect();
         f.write_str(&harmless(&words.join(" ")).replace('\n', "\\n"))
     }
 }
 
 pub(crate) fn sha256(path: &Path) -> io::Result<String> {
-    let (mut file, mut hash, mut piece) = (open_regular(path)?, Sha256::new(), vec![0; 64 << 10]);
+    let mut file = open_regular(path)?;
+    let mut hash = Sha256::new();
+    let mut piece = vec![0; 64 << 10];
     while let length @ 1.. = file.read(&mut piece)? {
         hash.update(&piece[..length]);
     }

@@ -94,17 +94,17 @@ pub(crate) static DEAD_THREADS: LazyLock<Vec<CrashText>> = LazyLock::new(|| {
 
 fn panics() -> Vec<CrashText> {
     let mut texts = vec![
-        text("' panicked at ", Anywhere, Crash).message().panic(),
-        text(") panicked at ", Anywhere, Crash).message().panic(),
-        text("fatal runtime error: ", LineStart, Crash).message(),
-        text("panic: ", LineStart, Crash).message().panic(),
+        text("' panicked at ", Anywhere, Crash).runtime_message().with_panic_value(),
+        text(") panicked at ", Anywhere, Crash).runtime_message().with_panic_value(),
+        text("fatal runtime error: ", LineStart, Crash).runtime_message(),
+        text("panic: ", LineStart, Crash).runtime_message().with_panic_value(),
         text("panic: runtime error: ", Anywhere, Crash),
-        text("fatal error: ", LineStart, Crash).message(),
-        text("http: panic serving ", Anywhere, Crash).panic(),
-        text("http2: panic serving ", Anywhere, Crash).panic(),
-        text(": Assertion `", Anywhere, Crash).message(),
-        text("Assertion failed: ", LineStart, Crash).message(),
-        text("terminate called", LineStart, Crash).message(),
+        text("fatal error: ", LineStart, Crash).runtime_message(),
+        text("http: panic serving ", Anywhere, Crash).with_panic_value(),
+        text("http2: panic serving ", Anywhere, Crash).with_panic_value(),
+        text(": Assertion `", Anywhere, Crash).runtime_message(),
+        text("Assertion failed: ", LineStart, Crash).runtime_message(),
+        text("terminate called", LineStart, Crash).runtime_message(),
     ];
 
     // A program's own `malloc(): Cannot allocate memory` is none of glibc's checks.
@@ -131,15 +131,16 @@ fn panics() -> Vec<CrashText> {
         "*** stack smashing detected ***",
         "*** buffer overflow detected ***",
     ];
-    // Saved regressions know such an exit by the error that came before, so these are no messages.
-    texts.extend(heap_checks.map(|check| text(check, Anywhere, Crash).memory()));
+    // These don't count as the runtime's message, because saved regressions identify such an exit by the error that was
+    // logged before it.
+    texts.extend(heap_checks.map(|check| text(check, Anywhere, Crash).memory_error()));
     texts.push(text("Fatal glibc error: ", Anywhere, Crash));
     texts
 }
 
 fn sanitizers() -> Vec<CrashText> {
     let mut texts = vec![
-        text("ERROR: AddressSanitizer", Anywhere, Crash).message(),
+        text("ERROR: AddressSanitizer", Anywhere, Crash).runtime_message(),
         text("ERROR: LeakSanitizer", Anywhere, Crash),
         text("WARNING: MemorySanitizer", Anywhere, Crash),
         text("WARNING: ThreadSanitizer", Anywhere, Crash),
@@ -167,17 +168,17 @@ fn sanitizers() -> Vec<CrashText> {
         "alloc-dealloc-",
         "new-delete-",
     ];
-    texts.extend(accesses.map(|kind| text(&format!("AddressSanitizer: {kind}"), Anywhere, Message).memory()));
+    texts.extend(accesses.map(|kind| text(&format!("AddressSanitizer: {kind}"), Anywhere, Message).memory_error()));
     texts
 }
 
 /// What parents, shells and signal handlers say about the signals of a crash.
 fn signals() -> Vec<CrashText> {
     let mut texts = vec![
-        text("Segmentation fault", Anywhere, Crash).memory(),
-        text("segmentation fault", Anywhere, Crash).memory(),
-        text("SIGSEGV: segmentation violation", LineStart, Crash).memory(),
-        text("SIGSEGV (0xb)", Anywhere, Crash).memory(),
+        text("Segmentation fault", Anywhere, Crash).memory_error(),
+        text("segmentation fault", Anywhere, Crash).memory_error(),
+        text("SIGSEGV: segmentation violation", LineStart, Crash).memory_error(),
+        text("SIGSEGV (0xb)", Anywhere, Crash).memory_error(),
     ];
 
     for number in 1..32 {
@@ -194,11 +195,11 @@ fn signals() -> Vec<CrashText> {
 /// The texts that don't prove a crash by themselves.
 fn uncertain() -> Vec<CrashText> {
     let mut texts = vec![
-        text("nil pointer dereference", Anywhere, Message).memory(),
-        text("null pointer dereference", Anywhere, Message).memory(),
-        text("[signal SIGSEGV", Anywhere, Message).memory(),
-        text("SIGSEGV: segmentation violation", Anywhere, Message).memory(),
-        text(": sysmalloc: Assertion `", Anywhere, Message).memory(),
+        text("nil pointer dereference", Anywhere, Message).memory_error(),
+        text("null pointer dereference", Anywhere, Message).memory_error(),
+        text("[signal SIGSEGV", Anywhere, Message).memory_error(),
+        text("SIGSEGV: segmentation violation", Anywhere, Message).memory_error(),
+        text(": sysmalloc: Assertion `", Anywhere, Message).memory_error(),
         text("[signal SIGBUS", Anywhere, BusError),
         text("AssertionError", Anywhere, Exception),
         text("=CRASH REPORT====", Anywhere, Note),
@@ -218,11 +219,11 @@ fn uncertain() -> Vec<CrashText> {
         " as it is null",
         " as it is undefined",
     ];
-    texts.extend(nulls.map(|null| text(null, Anywhere, Exception).memory()));
+    texts.extend(nulls.map(|null| text(null, Anywhere, Exception).memory_error()));
 
     let parts = [" panicked at ", ": Assertion ", "Check failed: ", "' is not true"];
-    texts.extend(parts.map(|part| text(part, Anywhere, Message).message()));
-    texts.extend(["Assertion failed", "what():"].map(|start| text(start, LineStart, Message).message()));
+    texts.extend(parts.map(|part| text(part, Anywhere, Message).runtime_message()));
+    texts.extend(["Assertion failed", "what():"].map(|start| text(start, LineStart, Message).runtime_message()));
     texts
 }
 
@@ -255,11 +256,11 @@ impl CrashText {
         }
     }
 
-    fn message(self) -> Self {
+    fn runtime_message(self) -> Self {
         Self { is_message: true, ..self }
     }
 
-    fn panic(self) -> Self {
+    fn with_panic_value(self) -> Self {
         Self { is_panic: true, ..self }
     }
 
@@ -267,7 +268,7 @@ impl CrashText {
         Self { first_frame: Some(part), ..self }
     }
 
-    fn memory(self) -> Self {
+    fn memory_error(self) -> Self {
         Self { is_memory_error: true, ..self }
     }
 }

@@ -23,7 +23,7 @@ use crate::host::files::open_within;
 use crate::host::pattern::template;
 use crate::host::text::clipped;
 
-/// The shape of a failure before the first start was complete.
+/// The shape of a failure that happened before the system's first start was complete.
 pub(crate) const FIRST_START: &str = "first-start";
 /// The shapes of the properties `survives` and `recovers` in which one node has crashed or stays down.
 const CRASH_SHAPES: [&str; 7] =
@@ -87,23 +87,23 @@ pub(crate) fn crash_behind<E: AsRef<[Event]>>(
         return None;
     }
     let node = witness.node.as_deref()?;
-    let step = witness.steps.iter().max_by_key(|step| step.index)?;
+    let last_step = witness.steps.iter().max_by_key(|last_step| last_step.index)?;
 
     // Only a run folder has logs to read an error from.
     let events = if run.join("nodes").is_dir() { read_events() } else { None };
     let events = events.as_ref().map_or(&[][..], AsRef::as_ref);
-    let past = Vec::from_iter(events.iter().filter_map(|event| match event {
-        Event::Node(event) if event.node == node && event.index <= step.index => Some(event),
+    let node_events = Vec::from_iter(events.iter().filter_map(|event| match event {
+        Event::Node(event) if event.node == node && event.index <= last_step.index => Some(event),
         _ => None,
     }));
 
     // The incarnation ends with the witness's last step if that is an event of the node, and else with its latest exit.
-    let at_step = past.last().copied().filter(|event| event.index == step.index);
-    let end = at_step.or_else(|| last_exit(&past, &witness.shape));
+    let event_at_last_step = node_events.last().copied().filter(|event| event.index == last_step.index);
+    let end = event_at_last_step.or_else(|| last_exit(&node_events, &witness.shape));
     let daemon = end.and_then(|end| end.daemon.as_deref());
-    let start = start_before(&past, end.map_or(step.index, |end| end.index), daemon);
+    let start = start_before(&node_events, end.map_or(last_step.index, |end| end.index), daemon);
     let start_ns = start.map_or(0, |start| start.time_ns);
-    let time_ns = end.map_or(step.time, |end| end.time_ns);
+    let time_ns = end.map_or(last_step.time, |end| end.time_ns);
     let status = end.and_then(|end| end.status.clone());
 
     let forbidden_lines = Vec::from_iter(end.iter().flat_map(|end| &end.lines).map(String::as_str));
@@ -111,7 +111,7 @@ pub(crate) fn crash_behind<E: AsRef<[Event]>>(
         Some(OUT_OF_MEMORY.to_owned())
     } else if forbidden_lines.is_empty() {
         // Read the log of the program that ended, or all logs of the node if that is unknown.
-        let prefix = match (daemon, at_step) {
+        let prefix = match (daemon, event_at_last_step) {
             (Some(daemon), _) => format!("{node}.{daemon}.log"),
             (None, Some(_)) => format!("{node}.stderr"),
             (None, None) => format!("{node}."),
@@ -119,13 +119,14 @@ pub(crate) fn crash_behind<E: AsRef<[Event]>>(
         let logs = logs_between(run, &prefix, start_ns, time_ns);
         match most_severe(&logs, status.as_deref()) {
             Some(candidate) => Some(candidate.message),
-            None if property.property == "recovers" => refusal(events, node, &logs),
+            None if property.property == "recovers" => adapter_refusal(events, node, &logs),
             None => None,
         }
     } else {
         // The first forbidden line is the error.
         Some(error_line::read(&forbidden_lines, 0).message)
     };
+
     // A backtrace may follow, and locate an error whose message is generic.
     let logs = logs_between(run, &format!("{node}."), start_ns, time_ns.saturating_add(BACKTRACE_NS));
     let place = error
@@ -208,21 +209,22 @@ pub(crate) fn logged_panic(run: &Path) -> Option<ExitError> {
     None
 }
 
+/// The line of these logs that best explains why their program ended with this status.
 fn most_severe(logs: &[String], status: Option<&str>) -> Option<ErrorLine> {
     logs.iter().filter_map(|log| explaining_line(log, status)).max_by_key(|candidate| candidate.severity)
 }
 
 /// The exit that ended the current incarnation of a node with these events.
-fn last_exit<'e>(past: &[&'e NodeEvent], shape: &str) -> Option<&'e NodeEvent> {
-    let exit = past.iter().rfind(|event| matches!(event.change, Change::Exit | Change::DaemonExit))?;
-    let started = past.iter().rfind(|event| event.change == Change::Start).map_or(0, |start| start.index);
+fn last_exit<'e>(node_events: &[&'e NodeEvent], shape: &str) -> Option<&'e NodeEvent> {
+    let exit = node_events.iter().rfind(|event| matches!(event.change, Change::Exit | Change::DaemonExit))?;
+    let started = node_events.iter().rfind(|event| event.change == Change::Start).map_or(0, |start| start.index);
     // A `crash` may precede the latest start: the history has the end of an upgrade's SIGTERM only after that start.
     (shape == "crash" || exit.index > started).then_some(*exit)
 }
 
 /// The latest start of a node, or of this daemon of it, up to the op with this index.
-fn start_before<'e>(past: &[&'e NodeEvent], index: u64, daemon: Option<&str>) -> Option<&'e NodeEvent> {
-    let mut earlier = past.iter().copied().filter(|event| event.index <= index);
+fn start_before<'e>(node_events: &[&'e NodeEvent], index: u64, daemon: Option<&str>) -> Option<&'e NodeEvent> {
+    let mut earlier = node_events.iter().copied().filter(|event| event.index <= index);
     earlier.rfind(|event| match event.change {
         Change::Start => true,
         Change::DaemonStart => event.daemon.as_deref() == daemon,
@@ -231,7 +233,7 @@ fn start_before<'e>(past: &[&'e NodeEvent], index: u64, daemon: Option<&str>) ->
 }
 
 /// The error with which an adapter refused to open its store.
-fn refusal(events: &[Event], node: &str, logs: &[String]) -> Option<String> {
+fn adapter_refusal(events: &[Event], node: &str, logs: &[String]) -> Option<String> {
     // `Drained` ends the final wait for recovery, and has the last error of each node that was not ready.
     let error = events.iter().rev().find_map(|event| match event {
         Event::Drained { errors, .. } => errors.get(node),

@@ -15,7 +15,7 @@ use crate::host::exit::usage;
 use crate::host::files::open_regular;
 
 /// The first bytes of a zstd frame.
-pub const MAGIC: [u8; 4] = [0x28, 0xB5, 0x2F, 0xFD];
+pub const ZSTD_MAGIC: [u8; 4] = [0x28, 0xB5, 0x2F, 0xFD];
 /// The first bytes of an archive.
 const ZIP_MAGIC: [u8; 4] = *b"PK\x03\x04";
 /// The first bytes of gzip.
@@ -38,18 +38,18 @@ pub(crate) fn unpacked_from<'a>(mut bytes: impl Read + 'a) -> io::Result<Box<dyn
         return Err(io::Error::new(io::ErrorKind::InvalidData, why));
     }
     Ok(match head {
-        _ if head == MAGIC => Box::new(Unpacked::new(from_start)),
-        _ if head.starts_with(&GZIP_MAGIC) => Box::new(Gunzipped(MultiGzDecoder::new(from_start))),
+        _ if head == ZSTD_MAGIC => Box::new(ZstdReader::new(from_start)),
+        _ if head.starts_with(&GZIP_MAGIC) => Box::new(GzipReader(MultiGzDecoder::new(from_start))),
         _ => Box::new(from_start),
     })
 }
 
 /// Whether a file is compressed.
 pub fn is_packed(file: &File) -> io::Result<bool> {
-    magic(file).map(|head| head == MAGIC || head.starts_with(&GZIP_MAGIC))
+    first_bytes(file).map(|head| head == ZSTD_MAGIC || head.starts_with(&GZIP_MAGIC))
 }
 
-fn magic(file: &File) -> io::Result<Vec<u8>> {
+fn first_bytes(file: &File) -> io::Result<Vec<u8>> {
     let mut head = Vec::with_capacity(4);
     FromStart { file, at: 0 }.take(4).read_to_end(&mut head)?;
     Ok(head)
@@ -96,12 +96,12 @@ pub(crate) fn unzipped_in(path: &Path, parent: &Path) -> Result<Option<TempDir>>
 }
 
 /// The content of a file that zstd has compressed.
-pub struct Unpacked<R> {
+pub struct ZstdReader<R> {
     packed: R,
     frame: FrameDecoder,
 }
 
-impl<R: Read> Unpacked<R> {
+impl<R: Read> ZstdReader<R> {
     /// The content of `packed`, from here on.
     pub fn new(packed: R) -> Self {
         Self { packed, frame: FrameDecoder::new() }
@@ -138,7 +138,7 @@ impl<R: Read> Unpacked<R> {
     }
 }
 
-impl<R: Read> Read for Unpacked<R> {
+impl<R: Read> Read for ZstdReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         loop {
             while self.frame.can_collect() < buffer.len() && !self.frame.is_finished() {
@@ -159,9 +159,9 @@ impl<R: Read> Read for Unpacked<R> {
 }
 
 /// The content of a file in gzip, with errors that say so.
-pub struct Gunzipped<R>(pub flate2::read::MultiGzDecoder<R>);
+pub struct GzipReader<R>(pub flate2::read::MultiGzDecoder<R>);
 
-impl<R: Read> Read for Gunzipped<R> {
+impl<R: Read> Read for GzipReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.0.read(buffer).map_err(|error| if error.raw_os_error().is_some() { error } else { damaged(error) })
     }
@@ -179,7 +179,7 @@ mod tests {
 
     fn unpacked(packed: &[u8]) -> Result<String, String> {
         let mut text = String::new();
-        Unpacked::new(packed).read_to_string(&mut text).map_err(|error| error.to_string())?;
+        ZstdReader::new(packed).read_to_string(&mut text).map_err(|error| error.to_string())?;
         Ok(text)
     }
 

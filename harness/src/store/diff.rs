@@ -16,28 +16,33 @@ pub struct Difference {
 }
 
 impl Difference {
-    /// Finds the first different line, if any. Headers that only differ as those of two versions do are the same.
+    /// Finds the first different line, if any. Differences that are only due to another version of temblor don't count.
     pub fn first(recorded: &[u8], now: &[u8]) -> Option<Self> {
         if recorded == now {
             return None;
         }
-        let text =
-            |line: Option<&[u8]>| line.map_or("(the end)".to_owned(), |l| String::from_utf8_lossy(l).into_owned());
-        let mut first = recorded.split(|byte| *byte == b'\n');
-        let mut second = now.split(|byte| *byte == b'\n');
-        let pairs = (1..).map(|line| (line, first.next(), second.next()));
-        let (line, a, b) = pairs
-            .take_while(|(_, a, b)| a.is_some() || b.is_some())
-            .find(|(line, a, b)| a != b && !(*line == 1 && is_same_header(*a, *b)) && !is_same_heal(*a, *b))?;
-        // Earlier versions ended a run before its keys were written again.
-        if op(a, "drained").is_some() && op(b, "rewrite").is_some() {
+
+        let mut old_lines = recorded.split(|byte| *byte == b'\n');
+        let mut new_lines = now.split(|byte| *byte == b'\n');
+        let pairs = (1..).map(|line| (line, old_lines.next(), new_lines.next()));
+        let (line, old, new) =
+            pairs.take_while(|(_, old, new)| old.is_some() || new.is_some()).find(|(line, old, new)| {
+                old != new && !(*line == 1 && is_same_header(*old, *new)) && !is_same_heal(*old, *new)
+            })?;
+
+        // Earlier versions of temblor ended a run (`drained`) where the final writes (`rewrite`) now begin.
+        if op(old, "drained").is_some() && op(new, "rewrite").is_some() {
             return None;
         }
-        Some(Self { line, recorded: text(a), now: text(b) })
+
+        let text = |line: Option<&[u8]>| {
+            line.map_or("(the end)".to_owned(), |bytes| String::from_utf8_lossy(bytes).into_owned())
+        };
+        Some(Self { line, recorded: text(old), now: text(new) })
     }
 }
 
-/// The op in a line, if it is this one of the nemesis.
+/// The op in a line, if it has this `f`.
 fn op(line: Option<&[u8]>, f: &str) -> Option<Value> {
     serde_json::from_slice::<Value>(line?).ok().filter(|op| op["f"] == f)
 }

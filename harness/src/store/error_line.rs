@@ -11,16 +11,18 @@ use super::crash_texts::{CRASH_TEXTS, Position};
 const SEARCHED_LINES: usize = 60;
 /// A line that only mentions an error must be among this many last lines.
 const MENTION_LINES: usize = 3;
+/// A level must be among this many first words of its line.
+const LEVEL_SEARCH_WORDS: usize = 8;
 /// The longest message, in characters.
 const MESSAGE_MAX: usize = 1_000;
 
 /// The first line of a signal handler's report, which says nothing about the cause.
 pub(crate) const SEGFAULT: &str = "Segmentation fault";
 /// Panics that follow from that of another thread.
-const SECONDARY: [&str; 5] =
+const SECONDARY_PANICS: [&str; 5] =
     ["PoisonError", "Any { .. }", "JoinError::Panic", "cannot unwind", "panic in a destructor"];
 /// The beginnings of lines of stack traces that are not indented.
-const TRACE_STARTS: [&str; 11] = [
+const STACK_TRACE_STARTS: [&str; 11] = [
     "goroutine ",
     "created by ",
     "stack backtrace:",
@@ -66,8 +68,11 @@ pub(crate) struct ErrorLine {
 /// The last of the most severe lines near the end of a log.
 pub(crate) fn last(log: &str) -> Option<ErrorLine> {
     let lines = Vec::from_iter(log.lines());
-    let all =
-        (0..lines.len()).rev().filter(|at| !is_trace(&lines, *at)).take(SEARCHED_LINES).map(|at| read(&lines, at));
+    let all = (0..lines.len())
+        .rev()
+        .filter(|at| !is_stack_trace(&lines, *at))
+        .take(SEARCHED_LINES)
+        .map(|at| read(&lines, at));
     let newest_first = all.filter(|line| !only_announces_exit(line)).enumerate();
 
     // The less severe a line is, the closer to the end it must be.
@@ -82,7 +87,7 @@ pub(crate) fn last(log: &str) -> Option<ErrorLine> {
 /// Classifies the line at this position, and extracts its message. The first format that fits decides.
 pub(crate) fn read(lines: &[&str], at: usize) -> ErrorLine {
     let line = skip_interrupted_line(lines[at].trim());
-    if let Some((severity, message)) = structured(line) {
+    if let Some((severity, message)) = parse_structured(line) {
         return ErrorLine::new(severity, line, &message);
     }
     // `CRASH_TEXTS` lists known signs of a crash. `is_message` marks a runtime's own message, such as `panic: ...`.
@@ -135,13 +140,13 @@ fn read_panic(line: &str, next_line: Option<&str>) -> ErrorLine {
         _ => (line, line.split_once(" panicked at ").map_or(line, |(_, rest)| rest)),
     };
 
-    let is_secondary = SECONDARY.iter().any(|text| message.contains(text));
+    let is_secondary = SECONDARY_PANICS.iter().any(|text| message.contains(text));
     let message = message.split(" [recovered").next().unwrap_or(message);
     ErrorLine::new(if is_secondary { Severity::Error } else { Severity::Panic }, line, message)
 }
 
 /// Whether the line at this position is blank or part of a stack trace.
-fn is_trace(lines: &[&str], at: usize) -> bool {
+fn is_stack_trace(lines: &[&str], at: usize) -> bool {
     let line = lines[at];
     let text = line.trim();
 
@@ -153,7 +158,7 @@ fn is_trace(lines: &[&str], at: usize) -> bool {
         && !line.split('(').next().unwrap_or(line).contains(' ');
     let is_address = text.split_whitespace().nth(1).is_some_and(|word| word.starts_with("0x")) && !text.contains(": ")
         || text.ends_with(']') && text.contains("[0x");
-    let is_title = text == "Caused by:" || TRACE_STARTS.iter().any(|begin| line.starts_with(begin));
+    let is_title = text == "Caused by:" || STACK_TRACE_STARTS.iter().any(|begin| line.starts_with(begin));
     text.is_empty() || is_indented || is_go_call || is_address || is_title
 }
 
@@ -166,7 +171,7 @@ fn only_announces_exit(line: &ErrorLine) -> bool {
 }
 
 /// The severity of a log level. The numbers are those of pino and bunyan.
-fn level(word: &str) -> Option<Severity> {
+fn severity_of_level(word: &str) -> Option<Severity> {
     Some(match &*word.to_lowercase() {
         "panic" | "dpanic" => Severity::Panic,
         "fatal" | "crit" | "critical" | "emerg" | "ftl" | "f" | "c" | "60" => Severity::Fatal,
@@ -178,7 +183,7 @@ fn level(word: &str) -> Option<Severity> {
 }
 
 /// The level and the message of a line in JSON or logfmt.
-fn structured(line: &str) -> Option<(Severity, String)> {
+fn parse_structured(line: &str) -> Option<(Severity, String)> {
     let json = serde_json::from_str::<Value>(line).ok().filter(Value::is_object);
     let first_field = |keys: &[&str]| {
         keys.iter().find_map(|key| match &json {
@@ -190,7 +195,7 @@ fn structured(line: &str) -> Option<(Severity, String)> {
     let level_name = first_field(&["level", "severity", "levelname", "lvl", "@level", "log.level", "s"]);
     let error = first_field(&["error", "err", "exception"]);
     let severity = match level_name {
-        Some(word) => level(&word).unwrap_or(Severity::Info),
+        Some(word) => severity_of_level(&word).unwrap_or(Severity::Info),
         // Without a level, a line does not count as logfmt.
         None if json.is_none() => return None,
         None if error.is_some() => Severity::Mention,
@@ -224,13 +229,14 @@ fn logfmt_field(line: &str, key: &str) -> Option<String> {
 fn split_level(line: &str) -> Option<(Severity, &str)> {
     // glog: `F0102 15:04:05.000 7 file.cc:12] message`
     if line.get(1..5).is_some_and(|date| date.bytes().all(|byte| byte.is_ascii_digit()))
-        && let Some((severity, (_, message))) = level(&line[..1]).zip(line.split_once("] "))
+        && let Some((severity, (_, message))) = severity_of_level(&line[..1]).zip(line.split_once("] "))
     {
         return Some((severity, message));
     }
 
+    // Try each of the first words.
     let mut rest = line;
-    for _ in 0..8 {
+    for _ in 0..LEVEL_SEARCH_WORDS {
         let (before, text) = rest.split_at(rest.find(char::is_alphabetic)?);
         // Skip the `m` that ends an ANSI colour code, as in `ESC[31mERROR`.
         let text = if before.contains('\x1b') { text.strip_prefix('m').unwrap_or(text) } else { text };
@@ -244,7 +250,7 @@ fn split_level(line: &str) -> Option<(Severity, &str)> {
                     || text == line && after.starts_with(": ") && word != "log"
             }
         };
-        if is_marked && let Some(severity) = level(word) {
+        if is_marked && let Some(severity) = severity_of_level(word) {
             let message = after.trim_start_matches([']', ':', '|', '-', ' ', '\t']);
             // log4j names the thread and the class first.
             let behind = message.split_once(" - ").filter(|(head, _)| head.ends_with(']') || !head.contains(' '));
@@ -267,9 +273,9 @@ fn exception(line: &str) -> Option<&str> {
 /// that reports it.
 fn severity_of_exception(lines: &[&str], at: usize) -> Severity {
     // Go back to the outermost exception of a chain of causes.
-    let begins_record = |at: &usize| !is_trace(lines, *at) && !lines[*at].starts_with("Caused by: ");
+    let begins_record = |at: &usize| !is_stack_trace(lines, *at) && !lines[*at].starts_with("Caused by: ");
     let first = (0..=at).rev().find(begins_record).unwrap_or(at);
-    let is_last = (at + 1..lines.len()).all(|later| is_trace(lines, later));
+    let is_last = (at + 1..lines.len()).all(|later| is_stack_trace(lines, later));
     if is_last || lines[first].starts_with("Exception in thread") {
         return Severity::Fatal;
     }

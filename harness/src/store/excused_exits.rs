@@ -11,7 +11,7 @@ use temblor_checkers::status::crash_signal;
 use super::crashes;
 use super::error_line;
 use crate::host::pattern::template;
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::host::text::{clipped, counted, harmless, wrap};
 
 /// The line above the list.
@@ -49,11 +49,13 @@ pub(crate) struct ExcusedExits(Vec<ExcusedExit>);
 struct ExcusedExit {
     /// Whether the exit was a panic, a failed assertion or a fatal signal.
     is_crash: bool,
-    /// The entry that counts all those for which there is no room has neither a status nor an error.
+    /// The exit status. The overflow entry, which counts all exits beyond [`LISTED_MAX`], has neither this nor an
+    /// error.
     #[serde(skip_serializing_if = "Option::is_none")]
     status: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
+    /// The names of the faults that excused these exits.
     faults: BTreeSet<String>,
     count: u64,
     /// The folder of a kept run that has this exit.
@@ -89,10 +91,10 @@ impl ExcusedExit {
 }
 
 impl ExcusedExits {
-    /// Looks up the errors of these stops in the logs of the run in this folder.
-    pub fn of(stops: &[ObservedExit], run: &Path) -> Self {
+    /// Looks up the errors of these exits in the logs of the run in this folder.
+    pub fn of(exits: &[ObservedExit], run: &Path) -> Self {
         let mut all = Self::default();
-        for ObservedExit { node, daemon, fault, incarnation_ns, status, crash_lines } in stops {
+        for ObservedExit { node, daemon, fault, incarnation_ns, status, crash_lines } in exits {
             let lines = Vec::from_iter(crash_lines.iter().map(String::as_str));
             let error = match lines.is_empty() {
                 true => crashes::error_at_exit(run, node, daemon.as_deref(), incarnation_ns, status.as_deref()),
@@ -124,6 +126,7 @@ impl ExcusedExits {
         others.0.iter().cloned().for_each(|exit| self.add(exit));
     }
 
+    /// Merges an exit into the entry with the same error, or adds an entry, or else counts it as overflow.
     fn add(&mut self, new: ExcusedExit) {
         let key = new.key();
         let listed_count = self.0.iter().filter(|exit| exit.is_crash == new.is_crash).count();
@@ -136,7 +139,7 @@ impl ExcusedExits {
             }
             None if listed_count < LISTED_MAX || new.is_overflow() => {
                 self.0.push(new);
-                self.0.sort_cold_by_key(|exit| (!exit.is_crash, exit.is_overflow()));
+                self.0.stable_sort_by_key(|exit| (!exit.is_crash, exit.is_overflow()));
             }
             None => self.add(ExcusedExit { status: None, error: None, run: None, ..new }),
         }
@@ -195,9 +198,9 @@ mod tests {
 
     #[test]
     fn many_different_exits_leave_room_for_a_crash() {
-        let mut stops = Vec::from_iter((0..LISTED_MAX + 5).map(|code| stop(&format!("code {code}"), None)));
-        stops.push(stop("signal 6", None));
-        let listed = ExcusedExits::of(&stops, Path::new("none")).listed(Path::new(""));
+        let mut exits = Vec::from_iter((0..LISTED_MAX + 5).map(|code| stop(&format!("code {code}"), None)));
+        exits.push(stop("signal 6", None));
+        let listed = ExcusedExits::of(&exits, Path::new("none")).listed(Path::new(""));
         assert!(listed[0].0.starts_with("1 crash (signal 6, SIGABRT)"), "{listed:?}");
         assert_eq!((listed.len(), &*listed[LISTED_MAX + 1].0), (LISTED_MAX + 2, "5 exits with other errors"));
     }

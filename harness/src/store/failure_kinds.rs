@@ -81,8 +81,8 @@ pub(crate) enum FailureKind {
 }
 
 impl FailureKind {
-    /// The kind for a message and its type. Without a sign of another, what a runner calls a failure is one of an
-    /// assertion.
+    /// The kind of a failure with this message and this type of exception. `is_failure` says that the runner calls it a
+    /// failure, and not an error. It then counts as an assertion, unless something shows otherwise.
     pub fn of(message: &str, type_name: &str, is_failure: bool) -> Self {
         // pytest reports the failure of a fixture as `failed on setup with "..."`.
         let wrapped = message.strip_prefix("failed on ").and_then(|rest| rest.split_once(" with \""));
@@ -93,26 +93,30 @@ impl FailureKind {
         let types = Vec::from_iter([first, type_name].into_iter().filter_map(exception_type));
         let has_type = |names| types.iter().any(|name| has_word(names, name));
         let text = normalized(&format!("{first}{type_name}"));
-        // `Failed: ` comes from pytest.fail.
+
+        // An assertion may quote any error, so it is recognized first. `Failed: ` comes from pytest.fail.
         if text.starts_with("assert")
             || first.starts_with("Failed: ")
             || ASSERTION_WORDS.iter().any(|sign| text.contains(sign))
         {
             return Self::Assertion;
         }
-        let is_start = |start: &&str| {
+
+        // Next, the type of the exception decides.
+        let begins_failure = |start: &&str| {
             [first, type_name]
                 .iter()
                 .filter_map(|text| text.strip_prefix(start))
                 .any(|rest| rest.is_empty() || rest.starts_with(':'))
         };
-        if has_type(CONNECTION_TYPES) || CONNECTION_STARTS.iter().any(is_start) {
+        if has_type(CONNECTION_TYPES) || CONNECTION_STARTS.iter().any(begins_failure) {
             return Self::Connection;
         }
         if has_type(DATA_TYPES) {
             return Self::Error;
         }
-        // A line that ends with a colon only announces the error.
+
+        // Otherwise a gRPC status or the text does. A line that ends with a colon only announces the error.
         let details = if first.ends_with(':') { lines.join("\n") } else { first.to_owned() };
         let status = grpc_status(&format!("{type_name}: {details}"));
         let is_thrown = !types.is_empty() || ["::unwrap()", "panic:", "Err("].iter().any(|sign| first.contains(sign));

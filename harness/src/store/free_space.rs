@@ -47,7 +47,9 @@ pub(crate) struct FreeSpace {
     device: u64,
     begun: Instant,
     next_check: Instant,
+    /// Whether the disk had little room at the latest check.
     is_low: bool,
+    /// Whether it has been full at any time since `begun`.
     is_full: bool,
 }
 
@@ -74,6 +76,7 @@ impl FreeSpace {
             if disk.blocks() == 0 { u64::MAX } else { disk.blocks_available().saturating_mul(disk.fragment_size()) };
         let files = if disk.files() == 0 { u64::MAX } else { disk.files_available() };
         self.is_low = bytes < LOW_BYTES || files < LOW_FILES;
+
         let mut last_full = LAST_FULL.lock().expect("nothing panics with this lock");
         if bytes < FULL_BYTES || files == 0 {
             last_full.insert(self.device, Instant::now());

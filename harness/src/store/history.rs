@@ -1,7 +1,8 @@
 //! From a path to a verdict: opens a history, decompresses and converts it if necessary, and judges it.
 //!
 //! A history is temblor's own, another tool's (such as Jepsen's), or made from log files. [`History`] keeps its latest
-//! verdict with data in place of sentences, from which reports take their details.
+//! verdict as a [`TypedVerdict`], which has as data what the public one only has as sentences. Reports take their
+//! details from that.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -59,9 +60,10 @@ pub struct History {
     /// The ops in temblor's format, if the file has another.
     converted: Option<Converted>,
     /// The log lines behind the ops, if the history was made from log files.
-    source: Option<Source>,
+    log_source: Option<Source>,
     /// The history's name in error messages.
     name: String,
+    /// The trace in the same folder, if there is one.
     trace: Option<PathBuf>,
     /// The folder with the nodes' logs.
     logs: Option<PathBuf>,
@@ -69,8 +71,9 @@ pub struct History {
     folder: Option<PathBuf>,
     /// The temporary folder of an unpacked archive, which must outlive the paths above.
     _unpacked: Option<TempDir>,
-    /// The latest verdict. The public renderers get only a plain witness, and look up its typed steps here.
-    judged: Mutex<Option<TypedVerdict>>,
+    /// The latest verdict. The public renderers get only a plain witness, and look up the data on its steps here.
+    latest_verdict: Mutex<Option<TypedVerdict>>,
+    /// The nodes' roles, membership and versions, once somebody has asked for them.
     roster: OnceLock<Roster>,
     /// What Jepsen's own `results.edn` says, if that differs from the latest verdict.
     differing_jepsen_verdict: Mutex<Option<String>>,
@@ -124,13 +127,13 @@ impl History {
         Self {
             file,
             converted: None,
-            source: None,
+            log_source: None,
             name,
             trace: None,
             logs: None,
             folder: None,
             _unpacked: None,
-            judged: Mutex::default(),
+            latest_verdict: Mutex::default(),
             roster: OnceLock::new(),
             differing_jepsen_verdict: Mutex::default(),
         }
@@ -144,12 +147,12 @@ impl History {
     /// Makes a history from the nodes' log files.
     pub(crate) fn of_logs(paths: &[PathBuf], settings: &files::Settings) -> Result<Self> {
         let (file, source) = files::convert(paths, settings)?;
-        Ok(Self { source: Some(source), ..Self::new(file, "the logs".to_owned()) })
+        Ok(Self { log_source: Some(source), ..Self::new(file, "the logs".to_owned()) })
     }
 
     /// What was read, assumed and skipped, if the history was made from log files.
     pub(crate) fn log_reading(&self) -> Option<&[String]> {
-        Some(&self.source.as_ref()?.sentences)
+        Some(&self.log_source.as_ref()?.sentences)
     }
 
     /// Judges the history, reading it once or twice. If it names a checker program that the user trusts, that is run.
@@ -159,7 +162,7 @@ impl History {
 
     /// Like [`History::judge`], with typed reasons and witnesses.
     pub(crate) fn judge_typed(&self, options: &Options) -> Result<TypedVerdict> {
-        if options.require.iter().flatten().any(|name| name == COMMIT_ON_QUORUM) && self.is_of_processes() {
+        if options.require.iter().flatten().any(|name| name == COMMIT_ON_QUORUM) && self.ran_on_processes() {
             return Err(needs_virtual_time());
         }
 
@@ -168,7 +171,7 @@ impl History {
             Some(Program::of(&self.checker_to_run(checker)).ask(|| self.bytes(), ops, self.logs.as_deref()))
         };
         // For log files, show a progress message until this function returns.
-        let _ticker = self.source.as_ref().map(|_| Ticker::start("checking the events"));
+        let _ticker = self.log_source.as_ref().map(|_| Ticker::start("checking the events"));
         let checked = check_with(|| self.text(), options, run_checker);
         let mut typed = checked.map_err(|error| self.with_original_line(error)).with_context(|| self.failed())?;
         if !self.has_times() {
@@ -194,16 +197,16 @@ impl History {
     }
 
     fn latest_verdict(&self) -> MutexGuard<'_, Option<TypedVerdict>> {
-        self.judged.lock().unwrap_or_else(PoisonError::into_inner)
+        self.latest_verdict.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sets the latest verdict to one that is known already.
     pub(crate) fn with_verdict(self, judged: &TypedVerdict) -> Self {
-        Self { judged: Mutex::new(Some(judged.clone())), ..self }
+        Self { latest_verdict: Mutex::new(Some(judged.clone())), ..self }
     }
 
     /// Whether the run's `run.json` says that it used real processes, not virtual time.
-    fn is_of_processes(&self) -> bool {
+    fn ran_on_processes(&self) -> bool {
         self.folder().is_some_and(|run| RunFile::read(run).executor.as_deref() == Some(Executor::Processes.name()))
     }
 
@@ -212,7 +215,8 @@ impl History {
         self.differing_jepsen_verdict.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The typed steps of a witness of the latest verdict; none for any other. Judges the history if necessary.
+    /// What each step of a witness did, as data. Empty unless the witness is from the latest verdict. Judges the
+    /// history if necessary.
     pub(crate) fn steps_of(&self, witness: &Witness) -> Result<TypedSteps> {
         if self.latest_verdict().is_none() {
             self.judge(&Options::default())?;
@@ -244,7 +248,7 @@ impl History {
         self.latest_verdict().as_ref().map(read)
     }
 
-    /// Reads the history from its beginning, as JSON lines. `Lines` drops the blank ones.
+    /// Reads the history from its beginning, as JSON lines without blank ones.
     pub fn bytes(&self) -> Result<Box<dyn Read + '_>> {
         Ok(Box::new(Lines::new(self.text().with_context(|| self.failed())?)))
     }
@@ -261,7 +265,7 @@ impl History {
 
     /// Whether the times of the ops were measured. Log files and some histories of other tools only give an order.
     pub(crate) fn has_times(&self) -> bool {
-        self.source.is_none() && self.converted.as_ref().is_none_or(|converted| converted.imported.has_times)
+        self.log_source.is_none() && self.converted.as_ref().is_none_or(|converted| converted.imported.has_times)
     }
 
     /// The name of the history's file.
@@ -272,7 +276,7 @@ impl History {
     /// The log lines that the steps of a witness were made from, by the index of each op.
     pub(crate) fn quotes(&self, witness: &Witness) -> Vec<(u64, Quote)> {
         let indices: Vec<u64> = witness.steps.iter().map(|step| step.index).collect();
-        match (&self.source, &self.logs) {
+        match (&self.log_source, &self.logs) {
             (Some(source), _) => indices
                 .iter()
                 .flat_map(|index| source.quotes(*index).into_iter().map(|quote| (*index, quote)))
@@ -284,7 +288,7 @@ impl History {
 
     /// The line numbers in the original file, from 1, of the ops with these indices.
     pub(crate) fn lines(&self, indices: &[u64]) -> Result<Vec<u64>> {
-        if let Some(source) = &self.source {
+        if let Some(source) = &self.log_source {
             return Ok(indices
                 .iter()
                 .map(|index| source.quotes(*index).last().map_or(0, |quote| quote.line))
@@ -298,15 +302,15 @@ impl History {
         }
 
         // Op i is on line i + 1, unless the file has blank lines. A history with a trace beside it is temblor's own,
-        // which has none and may be long, so `last` is 0 to skip the scan.
+        // which has none and may be long, so it isn't scanned.
         let mut numbers: Vec<u64> = indices.iter().map(|index| index + 1).collect();
-        let last = if self.trace.is_some() { 0 } else { indices.iter().max().map_or(0, |last| last + 1) };
+        let ops_to_scan = if self.trace.is_some() { 0 } else { indices.iter().max().map_or(0, |last| last + 1) };
         let mut lines = Lines::new(self.text()?);
-        for index in 0..last {
+        for index in 0..ops_to_scan {
             let Some(line) = lines.advance().with_context(|| self.failed())? else { break };
             if line != index + 1 {
-                for (numbers, _) in numbers.iter_mut().zip(indices).filter(|(_, wanted)| **wanted == index) {
-                    *numbers = line;
+                for (number, _) in numbers.iter_mut().zip(indices).filter(|(_, wanted)| **wanted == index) {
+                    *number = line;
                 }
             }
         }
@@ -447,13 +451,13 @@ pub(crate) fn unknown_property(error: &JudgeError) -> String {
 
 /// The options for judging a run as it was judged originally, except where the command line overrides them.
 pub fn as_then(args: &JudgeArgs, run: &Path) -> Result<JudgeArgs> {
-    let then = History::open(run)?.options()?;
-    let fifo_gaps = then.fifo_gaps.map(|gaps| match gaps {
+    let original = History::open(run)?.options()?;
+    let fifo_gaps = original.fifo_gaps.map(|gaps| match gaps {
         FifoGaps::Forbidden => Gaps::Forbidden,
         FifoGaps::Allowed => Gaps::Allowed,
     });
-    let require = args.require.clone().or(then.require);
-    let availability_ppm = then.availability_ppm;
+    let require = args.require.clone().or(original.require);
+    let availability_ppm = original.availability_ppm;
     Ok(JudgeArgs { require, fifo_gaps: args.fifo_gaps.or(fifo_gaps), json: args.json, availability_ppm })
 }
 

@@ -15,10 +15,13 @@ use crate::host::files::{Draft, open_regular};
 /// Rewrites the history at `path` atomically.
 pub(crate) fn complete(path: &Path) -> io::Result<()> {
     let lines = || open_regular(path).map(|file| BufReader::new(file).lines());
+
+    // First find the indexes of the time-outs that a late reply refers to.
     let mut timeouts = BTreeSet::new();
     for line in lines()? {
         timeouts.extend(late_reply(&line?).and_then(|op| op["value"]["timeout"].as_u64()));
     }
+
     let mut draft = Draft::of(path)?;
     let mut out = BufWriter::new(draft.file());
     for (index, line) in (0_u64..).zip(lines()?) {
@@ -38,7 +41,11 @@ pub(crate) fn complete(path: &Path) -> io::Result<()> {
     draft.keep()
 }
 
+/// The op in a line, if it is a `late-reply`.
 fn late_reply(line: &str) -> Option<Value> {
-    let op: Value = line.contains("late-reply").then(|| serde_json::from_str(line).ok())??;
+    if !line.contains("late-reply") {
+        return None;
+    }
+    let op: Value = serde_json::from_str(line).ok()?;
     (op["process"] == "nemesis" && op["f"] == "late-reply").then_some(op)
 }

@@ -19,7 +19,7 @@ pub(crate) struct LoadFailures(Vec<LoadFailure>);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LoadFailure {
     pub kind: FailureKind,
-    /// Empty in the entry that counts all those for which there is no room.
+    /// The name of the load command. Empty in the overflow entry, which counts all failures beyond [`LISTED_MAX`].
     pub test: String,
     pub case: String,
     pub message: String,
@@ -35,8 +35,9 @@ impl LoadFailures {
         self.0.iter().filter(|failure| failure.kind == FailureKind::Assertion)
     }
 
+    /// Merges a failure into the entry with the same message, or adds an entry, or else counts it as overflow.
     pub fn add(&mut self, mut new: LoadFailure) {
-        // An outage fails whichever case is running.
+        // An outage fails whichever case is running, so only the case of a failed assertion means something.
         if new.kind != FailureKind::Assertion {
             new.case.clear();
         }
@@ -80,12 +81,15 @@ impl LoadFailure {
         }
         let case = if case.is_empty() { String::new() } else { format!("{case}: ") };
         let line = wrap(&harmless(&format!("{count}x {test}: {case}{}", clipped(message, 200))), 4);
-        let words =
-            template(message.split(['[', '{', '\'', '"']).next().filter(|words| !words.is_empty()).unwrap_or(message));
-        let pattern =
-            serde_json::json!(format!("{case}{}", String::from_iter(words.chars().take(PATTERN_MAX))).trim_end());
-        let suggestion =
-            (*kind == FailureKind::Assertion).then(|| format!("    fail-on = [{}]\n", harmless(&pattern.to_string())));
-        format!("  {line}\n{}", suggestion.unwrap_or_default())
+        if *kind != FailureKind::Assertion {
+            return format!("  {line}\n");
+        }
+
+        // Suggest a pattern from the beginning of the message, before any data that it quotes.
+        let beginning =
+            message.split(['[', '{', '\'', '"']).next().filter(|words| !words.is_empty()).unwrap_or(message);
+        let words = String::from_iter(template(beginning).chars().take(PATTERN_MAX));
+        let pattern = serde_json::json!(format!("{case}{words}").trim_end());
+        format!("  {line}\n    fail-on = [{}]\n", harmless(&pattern.to_string()))
     }
 }

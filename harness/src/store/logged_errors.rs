@@ -17,7 +17,7 @@ pub(crate) struct LoggedErrors(Vec<LoggedError>);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct LoggedError {
-    /// The daemon, or `adapter`. Empty in the entry that counts all those for which there is no room.
+    /// The daemon, or `adapter`. Empty in the overflow entry, which counts all errors beyond [`LISTED_MAX`].
     pub process: String,
     /// The line of the first such exception. This is untrusted text.
     pub error: String,

@@ -79,6 +79,7 @@ impl Manifest {
         if manifest.format != FORMAT {
             return Err(wrong(format!("it has format {}, but this temblor reads format {FORMAT}", manifest.format)));
         }
+
         let Self { description, start, files, folders, programs, .. } = &manifest;
         let paths = description.iter().chain([start]).chain(files).chain(folders).chain(programs);
         let outside = paths.into_iter().find(|path| !stays_within(path)).cloned();
@@ -104,6 +105,8 @@ impl Manifest {
         moved.folder = folder.to_string_lossy().into_owned();
         moved.command = checker.command.iter().map(|word| self.relocated(word, system)).collect();
         moved.hashes = checker.hashes.iter().map(|(name, hash)| (self.relocated(name, system), hash.clone())).collect();
+
+        // A program that is not in the archive is an interpreter. Use the reader's own, with its present hash.
         let program = moved.command.first()?.clone();
         let file = folder.join(program.replace(HERE, &moved.folder));
         if !(file.is_file() && file.starts_with(system)) {

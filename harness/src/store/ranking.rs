@@ -4,7 +4,7 @@ use temblor_checkers::steps::Actor;
 use temblor_checkers::table::COMMIT_ON_QUORUM;
 use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing, Step, Verdict, Witness};
 
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 
 /// A witness and its property.
 pub type Violation<'v> = (&'v PropertyVerdict, &'v Witness);
@@ -19,30 +19,47 @@ const OUTAGE_PROPERTIES: &[&str] =
 /// first.
 pub fn violations(verdict: &Verdict) -> Vec<Violation<'_>> {
     let broken = || verdict.properties.iter().filter(|property| is_broken(property));
-    let has_no_order = broken().any(|property| property.property == "total-order");
-    // FIFO order is a part of causal order. It is more specific if the first violation needs no message from another
-    // node.
-    let last_index = |witness: &Witness| witness.steps.iter().map(|step| step.index).max();
-    let causal =
-        broken().filter(|property| property.property == "causal-order").flat_map(|property| &property.witnesses);
-    let is_causal = causal.min_by_key(|witness| last_index(witness)).is_some_and(has_two_senders);
-    let less_specific_order = if is_causal { "fifo-order" } else { "causal-order" };
+    let breaks_total_order = broken().any(|property| property.property == "total-order");
+    let less_specific_order = less_specific_order(verdict);
+
     let mut all: Vec<Violation<'_>> =
         broken().flat_map(|property| property.witnesses.iter().map(move |witness| (property, witness))).collect();
-    all.sort_cold_by_key(|(property, witness)| {
-        // Two messages in different orders also have different numbers.
-        let is_swap = property.property == "gap-free-order" && witness.shape == "swap";
-        let is_consequence = witness.consequence_of.is_some() || is_swap && has_no_order;
-        // A failure keeps its name on real processes, where this one is not judged.
-        let is_of_quorum = property.property == COMMIT_ON_QUORUM;
-        (
-            is_of_quorum,
-            is_consequence,
-            last_index(witness),
-            property.property == less_specific_order || LESS_SPECIFIC.contains(&property.property.as_str()),
-        )
+    all.stable_sort_by_key(|(property, witness)| {
+        let name = property.property.as_str();
+        // If total order is broken, two swapped messages also have different positions, which breaks `gap-free-order`.
+        let is_swap = name == "gap-free-order" && witness.shape == "swap";
+        ReadingOrder {
+            needs_virtual_time: name == COMMIT_ON_QUORUM,
+            is_consequence: witness.consequence_of.is_some() || is_swap && breaks_total_order,
+            last_index: last_index(witness),
+            is_less_specific: name == less_specific_order || LESS_SPECIFIC.contains(&name),
+        }
     });
     all
+}
+
+/// The sort key of a violation. Earlier fields take precedence, and `false` comes first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ReadingOrder {
+    /// Such a property goes last, so that a failure has the same name on real processes, where it isn't checked.
+    needs_virtual_time: bool,
+    is_consequence: bool,
+    /// The op with which the witness was complete.
+    last_index: Option<u64>,
+    is_less_specific: bool,
+}
+
+fn last_index(witness: &Witness) -> Option<u64> {
+    witness.steps.iter().map(|step| step.index).max()
+}
+
+/// Which of FIFO order and causal order says less about this run. FIFO order is a part of causal order, and is more
+/// specific if the first causal violation involves only one sender.
+fn less_specific_order(verdict: &Verdict) -> &'static str {
+    let causal_order =
+        verdict.properties.iter().filter(|property| is_broken(property) && property.property == "causal-order");
+    let first = causal_order.flat_map(|property| &property.witnesses).min_by_key(|witness| last_index(witness));
+    if first.is_some_and(has_two_senders) { "fifo-order" } else { "causal-order" }
 }
 
 /// Whether cause and effect in a witness of causal order have different senders. It begins at the sender of the cause,

@@ -44,7 +44,7 @@ impl RoleFaults {
         }
     }
 
-    /// The counts, and the roles that may fail but were spared. Nothing if there were no faults.
+    /// The counts, and the roles that may fail but were never hit or crashed. Nothing if there were no faults.
     pub fn lines(&self) -> Vec<String> {
         if self.0.values().all(|counts| counts.faults == 0) {
             return Vec::new();
@@ -52,17 +52,18 @@ impl RoleFaults {
         let each = Vec::from_iter(self.0.iter().map(|(role, counts)| format!("{role} {}", counts.faults)));
         let mut lines = vec![format!("faults by role: {}", each.join(", "))];
 
-        lines.extend(self.spared("hit", |counts| counts.faults == 0));
-        // Without any crash, the user has probably selected none.
+        lines.extend(self.unaffected_roles_line("hit", |counts| counts.faults == 0));
+        // If nothing crashed at all, the user has probably selected no faults that crash.
         if self.0.values().any(|counts| counts.crashes > 0) {
-            lines.extend(self.spared("crashed", |counts| counts.faults > 0 && counts.crashes == 0));
+            lines.extend(self.unaffected_roles_line("crashed", |counts| counts.faults > 0 && counts.crashes == 0));
         }
         lines
     }
 
-    fn spared(&self, verb: &str, is_meant: fn(&RoleCounts) -> bool) -> Option<String> {
-        let spared = self.0.iter().filter(|(_, counts)| counts.may_crash && is_meant(counts));
-        let roles = Vec::from_iter(spared.map(|(role, _)| role.as_str()));
+    /// The line that names the roles which may crash, but which no fault has `verb`: `hit` or `crashed`.
+    fn unaffected_roles_line(&self, verb: &str, is_unaffected: fn(&RoleCounts) -> bool) -> Option<String> {
+        let unaffected = self.0.iter().filter(|(_, counts)| counts.may_crash && is_unaffected(counts));
+        let roles = Vec::from_iter(unaffected.map(|(role, _)| role.as_str()));
         let first = roles.first()?;
         Some(format!(
             "no fault {verb} {}, which may fail; to aim at a role, use --nemesis kill:{first}",

@@ -9,7 +9,7 @@ use temblor_checkers::header::Header;
 use temblor_checkers::op::{Event, Kind};
 
 use super::export::moments::Op;
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 
 /// What a history says about its nodes. Without a header it says nothing.
 #[derive(Debug, Default)]
@@ -107,14 +107,14 @@ impl Roster {
     }
 
     /// The key of an order that keeps the nodes of each role together.
-    pub(crate) fn rank(&self, node: usize) -> (Option<usize>, usize) {
+    pub(crate) fn sort_key(&self, node: usize) -> (Option<usize>, usize) {
         (self.nodes.get(node).and_then(|entry| Some(entry.role.as_ref()?.0)), node)
     }
 
-    /// All nodes, sorted by [`Self::rank`].
+    /// All nodes, sorted by [`Self::sort_key`].
     pub(crate) fn by_role(&self) -> Vec<&RosterEntry> {
         let mut nodes = Vec::from_iter(0..self.nodes.len());
-        nodes.sort_cold_by_key(|node| self.rank(*node));
+        nodes.stable_sort_by_key(|node| self.sort_key(*node));
         nodes.into_iter().map(|node| &self.nodes[node]).collect()
     }
 
@@ -157,7 +157,7 @@ impl RosterEntry {
     }
 
     /// Whether the node is not a member at this time.
-    pub(crate) fn is_out_at(&self, time: u64) -> bool {
+    pub(crate) fn is_non_member_at(&self, time: u64) -> bool {
         self.absences.iter().any(|absence| absence.from <= time && absence.to.is_none_or(|to| time < to))
     }
 

@@ -84,7 +84,9 @@ impl Shrunk {
         let failed_with = result.as_ref().and_then(|result| FailingFaults::deserialize(&result["failed_with"]).ok());
         let failed_with = failed_with.unwrap_or_default();
         let has_failed_with_fewer = failed_with.has_fewer_than(&plan);
-        // A later search may have replaced the plan.
+
+        // `needs` lists the faults that were proven necessary. It may be out of date, if a later search replaced the
+        // plan.
         let is_proven = result.is_some_and(|result| result["needs"] == json!(ids(&plan)));
         let faults = plan.faults.iter().map(|fault| (fault.id.into(), name_of(&fault.fault))).collect();
         Some(Self { faults, is_proven, has_failed_with_fewer, failed_with, leaves_node_out: !plan.faulty.is_empty() })
@@ -92,6 +94,7 @@ impl Shrunk {
 
     /// Whether the plan has the fault with this id and this `f` in a history.
     pub(crate) fn has(&self, id: u64, f: &str) -> bool {
+        // A history names a fault of one process with `-process`, and the plan's `restart` shows there as a kill.
         self.faults.iter().any(|fault| {
             *fault == (id, f.trim_end_matches("-process")) || *fault == (id, "restart") && f == "kill-process"
         })

@@ -25,11 +25,15 @@ pub(crate) fn punch_holes(folder: &Path) {
 
 fn punch_file(path: &Path) -> io::Result<()> {
     let mut file = File::options().read(true).write(true).open(path)?;
-    let (metadata, zeros, mut block) = (file.metadata()?, vec![0; BLOCK], vec![0; BLOCK]);
-    // A mapped database may be a hole of a terabyte, which would take too long to read.
+    let metadata = file.metadata()?;
+    // Skip a file that is mostly holes already. A mapped database may have a terabyte of them, which would take too
+    // long to read.
     if metadata.blocks() * 512 < metadata.len() / 2 {
         return Ok(());
     }
+
+    let zeros = vec![0; BLOCK];
+    let mut block = vec![0; BLOCK];
     let flags = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
     for offset in (0..metadata.len() / BLOCK as u64).map(|nth| nth * BLOCK as u64) {
         file.read_exact(&mut block)?;

@@ -87,7 +87,7 @@ impl Junit {
         path.symlink_metadata().ok()?;
         let mut junit = Self::default();
         junit.read_path(path, 0);
-        junit.name_suites();
+        junit.qualify_ambiguous_names();
         Some(junit)
     }
 
@@ -95,25 +95,13 @@ impl Junit {
     pub fn of_lines(lines: &[CaseLine], output: &str) -> Self {
         // pytest gives its reasons in a summary after all cases.
         let summary = output.lines().filter_map(|line| line.strip_prefix("FAILED ")?.split_once(" - "));
-        let summary = std::collections::BTreeMap::from_iter(summary);
+        let summary = BTreeMap::from_iter(summary);
         let case = |CaseLine { name, end, error }: &CaseLine| {
             let end = match end {
                 LineEnd::Passed => CaseEnd::Passed,
                 LineEnd::Skipped => CaseEnd::Skipped,
                 LineEnd::Failed(text) => {
-                    let mut go_messages =
-                        text.lines().filter_map(|line| Some(line.split_once("_test.go:")?.1.split_once(": ")?.1));
-                    let case_message = go_messages.next_back().or_else(|| summary.get(&**name).copied());
-                    let cause = first_line(case_message.or(error.as_deref()).unwrap_or("failed"));
-                    // Where runners print the reason varies, so `fail-on` may match any of the lines.
-                    let texts = text
-                        .lines()
-                        .chain([&*cause])
-                        .chain(error.as_deref())
-                        .map(|line| line.trim().to_owned())
-                        .collect();
-                    let kind = kind_with_causes(FailureKind::Assertion, text);
-                    CaseEnd::Failed(CaseFailure { message: cause.clone(), cause, texts, kind, crash: None })
+                    CaseEnd::Failed(printed_failure(text, summary.get(&**name).copied(), error.as_deref()))
                 }
             };
             Case { name: name.clone(), suite: String::new(), end }
@@ -121,6 +109,7 @@ impl Junit {
         Self { cases: lines.iter().map(case).collect(), ..Self::default() }
     }
 
+    /// The name and the failure of each case that failed.
     pub fn failed(&self) -> impl Iterator<Item = (&str, &CaseFailure)> {
         self.cases.iter().filter_map(|case| {
             if let CaseEnd::Failed(failure) = &case.end { Some((&*case.name, failure)) } else { None }
@@ -163,12 +152,14 @@ impl Junit {
         let mut bytes = Vec::new();
         xml.take(BYTES_MAX.saturating_sub(self.bytes)).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
         self.bytes += bytes.len() as u64;
+
         // Runners copy their tests' output into a report, whether it is valid there or not.
         let xml = String::from_utf8_lossy(&bytes);
         let mut reader = Reader::from_str(&xml);
         reader.config_mut().allow_dangling_amp = true;
         reader.config_mut().expand_empty_elements = true;
-        let first = self.cases.len();
+
+        let first_case = self.cases.len();
         let mut open = OpenElements::default();
         // The number of open elements; `None` before the first one.
         let mut depth = None;
@@ -194,12 +185,13 @@ impl Junit {
                 Ok(_) => {}
             }
         };
+
         // If the file breaks off within a case, that only counts if it has failed.
         let unfinished = open.end("failure").or(open.case);
         self.cases.extend(unfinished.filter(|case| matches!(case.end, CaseEnd::Failed(_))));
         let is_junit = result?;
         let has_failure =
-            self.cases[first..].iter().any(|case| matches!(case.end, CaseEnd::Failed(_) | CaseEnd::Expected));
+            self.cases[first_case..].iter().any(|case| matches!(case.end, CaseEnd::Failed(_) | CaseEnd::Expected));
         if open.claimed_failures > 0 && !has_failure {
             return Err("it counts failures, but names none".to_owned());
         }
@@ -207,13 +199,16 @@ impl Junit {
     }
 
     /// Puts the suite before each name that two suites have.
-    fn name_suites(&mut self) {
+    fn qualify_ambiguous_names(&mut self) {
+        // By name: the first suite that has it, and whether another has it too.
         let mut suites = BTreeMap::new();
         for Case { name, suite, .. } in &self.cases {
             let (first, collides) = suites.entry(name.clone()).or_insert((suite.clone(), false));
             *collides |= first != suite;
         }
-        for case in self.cases.iter_mut().filter(|case| suites[&case.name].1 && !case.suite.is_empty()) {
+
+        let is_ambiguous = |name: &str| matches!(suites[name], (_, true));
+        for case in self.cases.iter_mut().filter(|case| is_ambiguous(&case.name) && !case.suite.is_empty()) {
             case.name = format!("[{}] {}", case.suite, case.name);
         }
     }
@@ -286,6 +281,18 @@ impl OpenElements {
     }
 }
 
+/// Interprets the `text` that a suite printed for a failed case. `summary_reason` is from the runner's summary, and
+/// `server_error` is the last error that a server logged during the case.
+fn printed_failure(text: &str, summary_reason: Option<&str>, server_error: Option<&str>) -> CaseFailure {
+    let mut go_messages = text.lines().filter_map(|line| Some(line.split_once("_test.go:")?.1.split_once(": ")?.1));
+    let cause = first_line(go_messages.next_back().or(summary_reason).or(server_error).unwrap_or("failed"));
+
+    // Where runners print the reason varies, so `fail-on` may match any of the lines.
+    let texts = text.lines().chain([&*cause]).chain(server_error).map(|line| line.trim().to_owned()).collect();
+    let kind = kind_with_causes(FailureKind::Assertion, text);
+    CaseFailure { message: cause.clone(), cause, texts, kind, crash: None }
+}
+
 /// Interprets a `failure` or `error` element with this text.
 fn failure(tag: &BytesStart<'_>, body: &str) -> CaseFailure {
     let message = attribute(tag, "message");
@@ -299,7 +306,7 @@ fn failure(tag: &BytesStart<'_>, body: &str) -> CaseFailure {
     let full_message = without_frames(&whole_attribute(tag, "message"));
     // `messages` finds the failure messages in the body, without stack traces. The last one has the cause.
     let mut texts = messages(body);
-    let main = if is_generic {
+    let main_message = if is_generic {
         texts.last().unwrap_or(&full_message)
     } else {
         // Some runners cut the attribute short, or give only its first line. Keep the body's version of it too.
@@ -308,9 +315,9 @@ fn failure(tag: &BytesStart<'_>, body: &str) -> CaseFailure {
         &full_message
     };
 
-    let cause = first_line(main);
+    let cause = first_line(main_message);
     // Classify the failure, for example as an assertion or a connection error.
-    let kind = FailureKind::of(main, &type_name, tag.local_name().as_ref() == "failure");
+    let kind = FailureKind::of(main_message, &type_name, tag.local_name().as_ref() == "failure");
     texts.push(full_message);
 
     // Only a crash that the runner itself reports counts. A case may assert something about a crash of its own child.
@@ -344,7 +351,7 @@ mod tests {
     fn read(xml: &str) -> String {
         let mut junit = Junit::default();
         let result = junit.parse(xml.as_bytes());
-        junit.name_suites();
+        junit.qualify_ambiguous_names();
         let lines = junit.cases.iter().map(|case| match &case.end {
             CaseEnd::Failed(of) => format!("{}: {:?} {:?}\n", case.name, of.kind, of.crash.unwrap_or(&of.cause)),
             end => format!("{}: {end:?}\n", case.name),

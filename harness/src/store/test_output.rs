@@ -65,29 +65,20 @@ pub(crate) fn messages(output: &str) -> Vec<String> {
     let before = |at: usize| at.checked_sub(1).map_or("", |before| lines[before].trim());
     let starts =
         Vec::from_iter((0..lines.len()).filter_map(|at| Some((at, message_start(lines[at].trim(), before(at))?))));
+
     let mut messages = Vec::new();
     for (nth, (at, first)) in starts.iter().enumerate() {
+        // A message reaches at most to the start of the next one.
         let end = starts.get(nth + 1).map_or(lines.len(), |(next, _)| *next);
-        let is_followed = end < lines.len();
-        let is_mere_output = if first.contains("_test.go:") {
-            // Go prints t.Log and t.Error alike, so only the last line of a test is sure to be a failure.
-            !lines[at + 1..end].iter().any(|line| ["--- FAIL", "FAIL"].iter().any(|end| line.trim().starts_with(end)))
-        } else {
-            // A traceback may quote a docstring that names an exception. Node indents its real errors.
-            let is_of_node =
-                first.contains(" [") || [lines[*at].trim(), before(*at)].iter().any(|line| line.starts_with("error: "));
-            lines[*at].starts_with(' ') && !is_of_node
-        };
-        if is_followed && is_mere_output {
-            continue;
+        let following = &lines[at + 1..end];
+
+        // Something that only looks like a failure is kept if it is the last candidate.
+        let is_last = end == lines.len();
+        if is_last || !is_mere_output(first, lines[*at], before(*at), following) {
+            messages.push(whole_message(first, lines[*at], following));
         }
-        let is_of_pytest = lines[*at].trim().starts_with("E  ");
-        let rest = lines[at + 1..end].iter().map_while(|line| match line.trim() {
-            text if is_of_pytest => text.strip_prefix('E').filter(|rest| rest.is_empty() || rest.starts_with("  ")),
-            text => (!ends_message(text)).then_some(text),
-        });
-        messages.push(Vec::from_iter([*first].into_iter().chain(rest).map(str::trim)).join("\n"));
     }
+
     if messages.is_empty() {
         let last = lines.iter().rfind(|line| !is_trailer(line.trim())).or(lines.last());
         messages.extend(last.map(|line| line.trim().to_owned()));
@@ -95,12 +86,37 @@ pub(crate) fn messages(output: &str) -> Vec<String> {
     messages
 }
 
-/// The kind of the last failure in some output, which has this kind by itself. An error may only wrap a connection
-/// error.
+/// Whether the `start` of a message in this `line` is probably ordinary output, and no failure.
+fn is_mere_output(start: &str, line: &str, previous: &str, following: &[&str]) -> bool {
+    if start.contains("_test.go:") {
+        // Go prints t.Log and t.Error alike, so only the last line of a test is sure to be a failure.
+        return !following.iter().any(|line| ["--- FAIL", "FAIL"].iter().any(|end| line.trim().starts_with(end)));
+    }
+
+    // A traceback may quote a docstring that names an exception. That is indented, but so are Node's real errors.
+    let is_from_node = start.contains(" [") || [line.trim(), previous].iter().any(|line| line.starts_with("error: "));
+    line.starts_with(' ') && !is_from_node
+}
+
+/// Joins the `start` of a message in this `line` with the following lines that continue it.
+fn whole_message(start: &str, line: &str, following: &[&str]) -> String {
+    // pytest marks each line of a message with `E`.
+    let is_from_pytest = line.trim().starts_with("E  ");
+    let rest = following.iter().map_while(|line| match line.trim() {
+        text if is_from_pytest => text.strip_prefix('E').filter(|rest| rest.is_empty() || rest.starts_with("  ")),
+        text => (!ends_message(text)).then_some(text),
+    });
+    Vec::from_iter([start].into_iter().chain(rest).map(str::trim)).join("\n")
+}
+
+/// Refines the `kind` of the last failure in some output by its causes: a generic error that only wraps a connection
+/// error counts as one.
 pub(crate) fn kind_with_causes(kind: FailureKind, output: &str) -> FailureKind {
     if kind != FailureKind::Error {
         return kind;
     }
+
+    // In Python, the causes come before their exception.
     let mut causes = Vec::new();
     let mut rest = output;
     while let Some((before, _)) = rest.rsplit_once(DIRECT_CAUSE).filter(|(_, after)| messages(after).len() == 1) {
@@ -110,6 +126,7 @@ pub(crate) fn kind_with_causes(kind: FailureKind, output: &str) -> FailureKind {
     // In Java, the causes follow their exception.
     let last_trace = output.lines().rev().take_while(|line| exception_type(line).is_none());
     causes.extend(last_trace.filter_map(|line| line.strip_prefix("Caused by: ")).map(str::to_owned));
+
     let first_other_kind =
         causes.iter().map(|cause| FailureKind::of(cause, "", false)).find(|cause_kind| *cause_kind != kind);
     first_other_kind.filter(|cause_kind| *cause_kind == FailureKind::Connection).unwrap_or(kind)
@@ -120,7 +137,7 @@ pub(crate) fn without_frames(message: &str) -> String {
     let mut frame_indent = None;
     let is_message = |line: &&str| {
         let indent = line.len() - line.trim_start().len();
-        frame_indent = frame_indent.filter(|of_frame| indent > *of_frame);
+        frame_indent = frame_indent.filter(|frame| indent > *frame);
         frame_indent = frame_indent.or(line.trim_start().starts_with("File \"").then_some(indent));
         frame_indent.is_none()
     };
@@ -137,8 +154,8 @@ fn message_start<'l>(line: &'l str, before: &str) -> Option<&'l str> {
         None => {
             let is_panic = before.contains(" panicked at ") && before.ends_with(':') || line.starts_with("panic: ");
             let line = line.trim_start_matches("cause: ");
-            let is_of_go = line.split(' ').next()?.contains("_test.go:") && line.contains(": ");
-            (is_panic || exception_type(line).is_some() || is_of_go).then_some(line)
+            let is_from_go = line.split(' ').next()?.contains("_test.go:") && line.contains(": ");
+            (is_panic || exception_type(line).is_some() || is_from_go).then_some(line)
         }
     }
 }
@@ -173,16 +190,18 @@ pub(crate) fn crash(signal: Option<u32>, text: &str) -> Option<&'static str> {
 /// Whether a runner says in this line that a case has begun, passed or been skipped: unittest, libtest, pytest, Go or
 /// TAP.
 pub(crate) fn is_progress(line: &str) -> bool {
-    let is_of_pytest = line.contains("::") && line.split(' ').take(2).any(|word| ["PASSED", "SKIPPED"].contains(&word));
-    let is_of_tap = line.strip_prefix("ok ").is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
+    let is_from_pytest =
+        line.contains("::") && line.split(' ').take(2).any(|word| ["PASSED", "SKIPPED"].contains(&word));
+    let is_from_tap = line.strip_prefix("ok ").is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
     let starts = ["=== RUN", "=== PAUSE", "=== CONT", "--- PASS", "--- SKIP", "# Subtest:"];
-    is_of_pytest
-        || is_of_tap
+    is_from_pytest
+        || is_from_tap
         || starts.iter().any(|start| line.starts_with(start))
         || line.ends_with(" ... ok")
         || [" ... skipped", " ... ignored"].iter().any(|result| line.contains(result))
 }
 
+/// Whether a line is a runner's closing remark or summary, which says nothing about the cause.
 fn is_trailer(line: &str) -> bool {
     let line = line.to_lowercase();
     let mut words = line.split(|c: char| !c.is_alphabetic()).filter(|word| !word.is_empty());

@@ -184,8 +184,8 @@ fn check_bug(algorithm: &Algorithm, bug: &str) -> Result<()> {
             bug_names(algorithm)
         ))),
         None => {
-            let meant = suggested(bug, bugs::BUGS.iter().map(|entry| entry.name));
-            Err(usage(format!("unknown bug {bug}{meant} ({} has {})", algorithm.name, bug_names(algorithm))))
+            let suggestion = suggested(bug, bugs::BUGS.iter().map(|entry| entry.name));
+            Err(usage(format!("unknown bug {bug}{suggestion} ({} has {})", algorithm.name, bug_names(algorithm))))
         }
     }
 }

@@ -180,8 +180,8 @@ impl System {
     }
 
     fn expected_entries(&self) -> Vec<&ExpectedFailure> {
-        let described = self.real().into_iter().flat_map(|real| &real.description.expected);
-        let mut entries = Vec::from_iter(described.map(toml::Spanned::get_ref).chain(&self.expected));
+        let from_description = self.real().into_iter().flat_map(|real| &real.description.expected);
+        let mut entries = Vec::from_iter(from_description.map(toml::Spanned::get_ref).chain(&self.expected));
 
         // An entry for a variant is kept if any run may select that variant. Only the run can tell whether it did.
         entries.retain(|entry| {
@@ -262,7 +262,9 @@ impl System {
         }
     }
 
-    /// Whether clients keep asking the system after the heal. An election serves no clients, and Paxos only one.
+    /// Whether clients keep sending requests after the heal, to test that the system recovers. They do for a real
+    /// system and for the user's own nodes (`is_foreign`), except that an election serves no clients, and Paxos only
+    /// one.
     fn must_recover_after_heal(&self) -> bool {
         self.real().is_some() || self.is_foreign() && !matches!(self.name, "election" | "paxos")
     }
@@ -384,23 +386,25 @@ impl System {
     }
 
     /// The command that starts one of the system's nodes: this program as `temblor node`, or the user's own.
-    pub fn launch(&self, foreign: Option<&NodeCommand>) -> Result<Launch> {
-        self.launch_with(foreign, Probes::Run)
+    pub fn launch(&self, user_command: Option<&NodeCommand>) -> Result<Launch> {
+        self.launch_with(user_command, Probes::Run)
     }
 
     /// The launch command, for asking the user whether to trust it. Building it runs no program that a file or
-    /// `foreign` has named, not even to probe for a version.
-    pub(crate) fn untrusted_launch(&self, foreign: Option<&NodeCommand>) -> Result<Launch> {
-        let is_bundled = foreign.is_none() && self.real().is_none_or(RealSystem::is_bundled);
-        self.launch_with(foreign, if is_bundled { Probes::Run } else { Probes::Skip })
+    /// `user_command` has named, not even to probe for a version.
+    pub(crate) fn untrusted_launch(&self, user_command: Option<&NodeCommand>) -> Result<Launch> {
+        let is_bundled = user_command.is_none() && self.real().is_none_or(RealSystem::is_bundled);
+        self.launch_with(user_command, if is_bundled { Probes::Run } else { Probes::Skip })
     }
 
-    fn launch_with(&self, foreign: Option<&NodeCommand>, probes: Probes) -> Result<Launch> {
-        match (&self.nodes, foreign) {
+    fn launch_with(&self, user_command: Option<&NodeCommand>, probes: Probes) -> Result<Launch> {
+        match (&self.nodes, user_command) {
             // An upgrade needs commands for the old and the new version.
             (_, Some(command)) if command.upgrade_to.is_some() => self.launch_both(command, probes),
             // The user's checker is built here, without requests, only to report its errors early.
-            (Nodes::Daemons(real, _), _) => self.own_checker(&[]).and(real::launch(self.name, real, foreign, probes)),
+            (Nodes::Daemons(real, _), _) => {
+                self.own_checker(&[]).and(real::launch(self.name, real, user_command, probes))
+            }
             (Nodes::Stack(_), Some(command)) => program::launch(command),
             (Nodes::Stack(stack), None) => stack.launch(),
         }
@@ -427,7 +431,7 @@ impl System {
 }
 
 /// The error for a system that is not known: the name that was probably meant, or else all names.
-fn unknown_system_message(name: &str, unknown: &str) -> String {
+fn unknown_system_message(name: &str, table_error: &str) -> String {
     if lectures::find(name).is_some() {
         return format!("{name} is a lecture scene; run `temblor lectures {name}`");
     }
@@ -438,13 +442,13 @@ fn unknown_system_message(name: &str, unknown: &str) -> String {
 
     // If the algorithm exists, the table's own error says what else is wrong.
     if ALGORITHMS.iter().any(|algorithm| algorithm.name == name) {
-        return unknown.to_owned();
+        return table_error.to_owned();
     }
 
     let known = ALGORITHMS.iter().map(|algorithm| algorithm.name).chain(bundled().map(|(name, _)| name));
-    let meant = suggested(name, known);
-    if !meant.is_empty() {
-        return format!("unknown system {name}{meant}");
+    let suggestion = suggested(name, known);
+    if !suggestion.is_empty() {
+        return format!("unknown system {name}{suggestion}");
     }
     format!(
         "unknown system {name}; the real ones are {}. For the others, see `temblor list algorithms`",

@@ -96,7 +96,7 @@ impl System {
 
         for (fault, class) in [(disk_fault, "disk"), (clock_fault, "clock")] {
             if let Some(name) = fault
-                && let Some(why) = obstacle(class)
+                && let Some(why) = why_unavailable(class)
             {
                 return Err(usage(format!("{name} is not available here: {why}")));
             }
@@ -113,7 +113,7 @@ pub(crate) fn leave_out_impossible(setting: &mut Setting) {
         let claimed = FAULTS.iter().filter(|fault| classes.contains(&fault.class) && setting.claims(fault.name));
         let claimed: Vec<&str> = claimed.map(|fault| fault.name).collect();
         if !claimed.is_empty()
-            && let Some(why) = obstacle(classes[0])
+            && let Some(why) = why_unavailable(classes[0])
         {
             setting.features.unavailable.extend(classes.iter().map(|class| (*class).to_owned()));
             notes.push(format!("`all` skips {}: {why}", and_listed(claimed.into_iter())));
@@ -127,16 +127,16 @@ pub(crate) fn leave_out_impossible(setting: &mut Setting) {
 
 /// Whether this host can serve disks.
 pub(crate) fn can_serve_disks() -> bool {
-    obstacle("disk").is_none()
+    why_unavailable("disk").is_none()
 }
 
 /// Whether this host can give machines clocks of their own.
 pub(crate) fn can_give_clocks() -> bool {
-    obstacle("clock").is_none()
+    why_unavailable("clock").is_none()
 }
 
 /// Why this host can't inject the faults of a class, with the remedy. Only the temblor binary can test that.
-fn obstacle(class: &str) -> Option<String> {
+fn why_unavailable(class: &str) -> Option<String> {
     match class {
         _ if !is_temblor() => None,
         "clock" => clock::examine().err(),

@@ -26,7 +26,7 @@ use super::{Nodes, System};
 use crate::config::node_command::NodeCommand;
 use crate::config::options::{Executor, SystemArgs};
 use crate::host::exit::usage;
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::host::terminal::TRY;
 use crate::host::text::{counted, suggested};
 use crate::store::event_logs::texts::PatternKey;
@@ -62,7 +62,7 @@ impl System {
         if !real.description.workload.is_empty() {
             Arc::make_mut(&mut real).description.declare_reads(workload);
         }
-        let served = supported_workload(name, &real, workload)?;
+        let workload_entry = supported_workload(name, &real, workload)?;
         let promises = promises_under(&real, workload);
 
         // The description says what a crash means, how many nodes may crash, and how long recovery takes (in us). Every
@@ -80,7 +80,7 @@ impl System {
             over: variant,
             model,
             promises,
-            nodes: Nodes::Daemons(real, served),
+            nodes: Nodes::Daemons(real, workload_entry),
             transactions: Transactions::default(),
             search: None,
             fails_unexercised: false,
@@ -176,7 +176,7 @@ impl System {
                 });
             roles.push(NodeRole::new(&role.name, role.nodes.clone(), is_replica, role.faulty_max));
         }
-        roles.sort_cold_by_key(|role| setting.nodes.iter().position(|node| role.nodes.contains(node)));
+        roles.stable_sort_by_key(|role| setting.nodes.iter().position(|node| role.nodes.contains(node)));
         roles
     }
 
@@ -242,19 +242,23 @@ impl System {
 /// Looks up a workload, which may be the description's own, and checks that the adapter supports it.
 fn supported_workload(name: &str, real: &RealSystem, workload: &str) -> Result<&'static Workload> {
     let description = &real.description;
-    let known: Vec<&str> = description.adapter.asks.iter().map(|asked| asked.get_ref().as_str()).collect();
+    let supported: Vec<&str> = description.adapter.asks.iter().map(|asked| asked.get_ref().as_str()).collect();
     let is_described = description.own_workload(workload).is_some() || description.is_test_workload(workload);
     let entry = if is_described { Some(workloads::own(workload)) } else { workloads::find(workload) };
     if let Some(entry) = entry
-        && known.contains(&workload)
+        && supported.contains(&workload)
     {
         return Ok(entry);
     }
 
-    let meant = suggested(workload, known.iter().copied());
-    let known = known.join(", ");
-    let others = if meant.is_empty() { format!(", only {known}") } else { format!("{meant} (known: {known})") };
-    Err(usage(format!("{name} does not support the workload {workload}{others}")))
+    let suggestion = suggested(workload, supported.iter().copied());
+    let supported = supported.join(", ");
+    let hint = if suggestion.is_empty() {
+        format!(", only {supported}")
+    } else {
+        format!("{suggestion} (known: {supported})")
+    };
+    Err(usage(format!("{name} does not support the workload {workload}{hint}")))
 }
 
 /// The properties to check under a workload: those that the description states, and those that it implies.
@@ -262,7 +266,7 @@ fn promises_under(real: &RealSystem, workload: &str) -> BTreeMap<String, Conditi
     let description = &real.description;
     // No node may crash by itself, and the system must serve again after the faults.
     let mut implied = vec!["survives", "recovers"];
-    // The servers of a suite are gone after the faults.
+    // A test suite that starts its own servers also stops them, so nothing is left that could recover.
     implied.retain(|name| *name != "recovers" || !description.has_suite());
     // A system that promises complete final reads or polls must not lose acknowledged data either.
     if description.promised(workload).any(|name| matches!(name, "reads-complete" | "log-complete")) {
@@ -282,14 +286,19 @@ fn promises_under(real: &RealSystem, workload: &str) -> BTreeMap<String, Conditi
     stated.chain(implied).map(|name| (name.to_owned(), Condition::Always)).collect()
 }
 
-/// Checks that a real system can run here, and returns how to start its nodes, each in a sandbox of its own. `foreign`
-/// is the user's `--bin`, and `probes` says whether programs may be run to inspect them.
-pub fn launch(name: &str, real: &Arc<RealSystem>, foreign: Option<&NodeCommand>, probes: Probes) -> Result<Launch> {
+/// Checks that a real system can run here, and returns how to start its nodes, each in a sandbox of its own.
+/// `user_command` is the user's `--bin`, and `probes` says whether programs may be run to inspect them.
+pub fn launch(
+    name: &str,
+    real: &Arc<RealSystem>,
+    user_command: Option<&NodeCommand>,
+    probes: Probes,
+) -> Result<Launch> {
     if real.description.has_suite() && !real.description.has_tests() {
         let why = "`started-as` needs a `launcher` or a [[test]] that starts the process, or a script of `temblor up`";
         return Err(usage(format!("{name}: {why}")));
     }
-    let real = match foreign {
+    let real = match user_command {
         Some(NodeCommand { args, env, .. }) if !args.is_empty() || !env.is_empty() => {
             let why = "its description sets the arguments and the environment";
             return Err(usage(format!("{name} is a real system: {why}, so --bin only chooses the program")));
@@ -346,10 +355,10 @@ fn check_installed(name: &str, real: &RealSystem, probes: Probes) -> Result<()> 
     }
 }
 
-/// Applies the values of `option` that are container images. `named` has all its values, each with the name of what it
+/// Applies the values of `option` that are container images. `values` has all its values, each with the name of what it
 /// replaces, if the user gave one.
-pub(super) fn with_images(option: &str, real: &RealSystem, named: &[(Option<String>, PathBuf)]) -> Result<RealSystem> {
-    let mut images = named.iter().filter(|(_, value)| real.takes_as_image(value));
+pub(super) fn with_images(option: &str, real: &RealSystem, values: &[(Option<String>, PathBuf)]) -> Result<RealSystem> {
+    let mut images = values.iter().filter(|(_, value)| real.takes_as_image(value));
     images.try_fold(real.clone(), |real, (name, value)| real.with_image(option, name.as_deref(), value))
 }
 
@@ -357,10 +366,10 @@ pub(super) fn with_images(option: &str, real: &RealSystem, named: &[(Option<Stri
 pub(super) fn replacement_files(
     option: &str,
     real: &RealSystem,
-    named: Vec<(Option<String>, PathBuf)>,
+    values: Vec<(Option<String>, PathBuf)>,
 ) -> Result<Vec<(String, PathBuf)>> {
     let mut files = Vec::new();
-    for (name, path) in named.into_iter().filter(|(_, value)| !real.takes_as_image(value)) {
+    for (name, path) in values.into_iter().filter(|(_, value)| !real.takes_as_image(value)) {
         let file = absolute(searched(&path)).ok().filter(|file| file.is_file());
         let hint =
             if real.description.has_images() { "; for an image, include the tag, as in store:latest" } else { "" };

@@ -130,7 +130,7 @@ impl System {
     }
 
     /// The selection of a plan of this system with another variant, or with other values for some choices.
-    pub(crate) fn varied_for(&self, plan: &Plan, variant: &str) -> Result<Option<String>> {
+    pub(crate) fn selection_with_variant(&self, plan: &Plan, variant: &str) -> Result<Option<String>> {
         // Choices alone leave the variant as it is.
         let has_only_choices = variant.split(Selection::SEPARATOR).all(|part| self.is_choice(part));
         let over = match self.selection().base {

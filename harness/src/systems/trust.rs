@@ -167,15 +167,15 @@ fn hash(launch: &Launch) -> String {
     digest([folder.into_os_string()].into_iter().chain(hashed_parts(launch)))
 }
 
-/// Like [`hash`], but it stays the same if the current folder is renamed. No copy or archive can have that folder's
-/// identity.
+/// Like [`hash`], but it stays the same if the current folder is renamed, because it uses that folder's inode instead
+/// of its path. No copy or archive has the same inode.
 fn hash_across_renames(launch: &Launch) -> Option<String> {
     let folder = std::env::current_dir().ok()?;
     let metadata = folder.metadata().ok()?;
     // Inode numbers are reused, so the time of creation counts too.
     let identity = format!("{} {} {:?}", metadata.dev(), metadata.ino(), metadata.created().ok()?);
 
-    // No word of a command can have a zero byte.
+    // Replace the current folder with a zero byte, which no word of a command can contain.
     let prefix = format!("{}/", folder.to_str()?);
     let relative = hashed_parts(launch).into_iter().map(|part| Some(part.to_str()?.replace(&prefix, "\0").into()));
     let relative: Vec<OsString> = relative.collect::<Option<_>>()?;

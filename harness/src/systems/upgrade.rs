@@ -29,7 +29,7 @@ const UPGRADE: &str = "upgrade";
 const DOWNGRADE: &str = "downgrade";
 pub(crate) const VERSION: &str = "version";
 /// The longest text for a version in a history, in characters.
-const TEXT_MAX: usize = 80;
+const LABEL_MAX: usize = 80;
 
 impl System {
     /// Builds the launch of both versions. `launch_with` calls this for a command with `--upgrade-to`, and is called
@@ -39,7 +39,9 @@ impl System {
         let old = self.launch_with(command.old_version().as_ref(), probes)?;
         let new = match self.real() {
             // No `--bin` is passed, since `upgraded` has already applied it.
-            Some(described) => real::launch(self.name, &Arc::new(self.upgraded(described, command)?), None, probes)?,
+            Some(base_system) => {
+                real::launch(self.name, &Arc::new(self.upgraded(base_system, command)?), None, probes)?
+            }
             None => program::launch(&command.new_version().expect("the caller has seen one"))?,
         };
         Ok(Launch { upgrade: Some(Box::new(new)), ..old })
@@ -56,18 +58,19 @@ impl System {
     }
 
     /// Returns a real system with the new version's files. Programs that they don't replace stay as in the old version.
-    fn upgraded(&self, described: &RealSystem, command: &NodeCommand) -> Result<RealSystem> {
-        let described = &with_new_images(described, command)?;
+    fn upgraded(&self, base_system: &RealSystem, command: &NodeCommand) -> Result<RealSystem> {
+        let base_system = &with_new_images(base_system, command)?;
         // `replacement_files` skips images, and pairs each file with the program that it replaces. The option is for
         // errors.
-        let old = real::replacement_files("--bin", described, command.files())?;
-        let new = real::replacement_files("--upgrade-to", described, new_files(described, command))?;
+        let old = real::replacement_files("--bin", base_system, command.files())?;
+        let new = real::replacement_files("--upgrade-to", base_system, new_files(base_system, command))?;
         // This only checks that the system would run each new file.
-        real::with_files(self.name, described, &new)?;
+        real::with_files(self.name, base_system, &new)?;
 
-        // A file also replaces other programs with their namesakes in its folder. There the first file wins, but for
-        // its own name the last one does. So the new files are listed both first and last.
-        described.with_programs(&[&new[..], &old, &new].concat())
+        // A file also replaces the other programs that have a file of the same name in its folder. For those, the first
+        // file in the list wins; for its own program, the last one does. The new files must win both, so they are
+        // listed first and last.
+        base_system.with_programs(&[&new[..], &old, &new].concat())
     }
 
     /// The faults for the planner: those that were chosen, and the upgrade of `command` if it has one.
@@ -89,19 +92,20 @@ impl System {
         // Take the version faults out of the user's choice, or else out of the system's defaults (`nemesis`). They are
         // added back below, once for each role.
         let mut faults = if requested.is_empty() { self.nemesis() } else { requested.to_vec() };
-        let named: Vec<String> = faults.extract_if(.., |name| names_upgrade(name)).collect();
+        let version_faults: Vec<String> = faults.extract_if(.., |name| names_upgrade(name)).collect();
         faults.retain(|name| name.trim() != "none");
 
         // `upgrade:ROLE` aims at one role, which must get a new program.
         let roles = self.upgraded_roles(command);
-        let aimed: Vec<&str> = named.iter().filter_map(|name| Some(name.trim().split_once(':')?.1)).collect();
-        if let Some(role) = aimed.iter().find(|role| !roles.is_empty() && !roles.contains(role)) {
+        let requested_roles: Vec<&str> =
+            version_faults.iter().filter_map(|name| Some(name.trim().split_once(':')?.1)).collect();
+        if let Some(role) = requested_roles.iter().find(|role| !roles.is_empty() && !roles.contains(role)) {
             let roles = and_listed(roles.into_iter());
             return Err(usage(format!("an upgrade of {role} would change nothing: the new program is for {roles}")));
         }
-        let roles = if aimed.is_empty() { roles } else { aimed };
+        let roles = if requested_roles.is_empty() { roles } else { requested_roles };
 
-        let has_downgrade = named.iter().any(|name| name.trim().starts_with(DOWNGRADE));
+        let has_downgrade = version_faults.iter().any(|name| name.trim().starts_with(DOWNGRADE));
         let kinds: &[&str] = if has_downgrade { &[UPGRADE, DOWNGRADE] } else { &[UPGRADE] };
         for &fault in kinds {
             if roles.is_empty() {
@@ -114,22 +118,22 @@ impl System {
 
     /// The roles that start one of the new programs; none if the system has no roles.
     fn upgraded_roles(&self, command: &NodeCommand) -> Vec<&str> {
-        let Some(described) = self.real() else { return Vec::new() };
+        let Some(base_system) = self.real() else { return Vec::new() };
         // An option's value is either a program file or a container image. The files are handled first.
-        let files = new_files(described, command).into_iter().filter(|(_, value)| !described.takes_as_image(value));
+        let files = new_files(base_system, command).into_iter().filter(|(_, value)| !base_system.takes_as_image(value));
         let mut roles: BTreeSet<&str> =
-            files.filter_map(|(name, _)| name).flat_map(|name| described.roles_using(&name)).collect();
+            files.filter_map(|(name, _)| name).flat_map(|name| base_system.roles_using(&name)).collect();
 
         // An invalid image is ignored here, because the start of a run reports it.
-        if let Ok(new) = real::with_images("--upgrade-to", described, &new_files(described, command)) {
-            roles.extend(described.roles_with_other_images(&new));
+        if let Ok(new) = real::with_images("--upgrade-to", base_system, &new_files(base_system, command)) {
+            roles.extend(base_system.roles_with_other_images(&new));
         }
         roles.into_iter().collect()
     }
 
     /// Checks that the system's fault model allows the restarts that an upgrade needs.
     fn check_restarts(&self) -> Result<()> {
-        if restarts(self.model.crashes) {
+        if allows_restarts(self.model.crashes) {
             return Ok(());
         }
         let remedy = match (self.real(), self.restarting_layer()) {
@@ -142,11 +146,11 @@ impl System {
 
     /// If the system's nodes never restart: another algorithm on top of which this one allows restarts (`--over`).
     pub(crate) fn restarting_layer(&self) -> Option<&'static str> {
-        if restarts(self.model.crashes) {
+        if allows_restarts(self.model.crashes) {
             return None;
         }
         let mut entries = ALGORITHMS.iter().filter(|algorithm| algorithm.name == self.name);
-        entries.find(|algorithm| restarts(algorithm.model.crashes))?.over
+        entries.find(|algorithm| allows_restarts(algorithm.model.crashes))?.over
     }
 
     /// If `command` upgrades nodes that only echo requests, lets all of them crash and restart without their data. They
@@ -205,7 +209,7 @@ impl Launch {
 
         let mut files = self.programs().into_iter().zip(new.programs());
         let (old, new) = files.find(|(old, new)| old != new).unwrap_or((self.program.clone(), new.program.clone()));
-        Ok([with_hash(old)?, with_hash(new)?])
+        Ok([label_with_hash(old)?, label_with_hash(new)?])
     }
 
     /// The output of a real system's `version` command.
@@ -268,32 +272,32 @@ pub(crate) fn require_upgrade(plan: &mut Plan, path: &Path, command: Option<&Nod
     Ok(())
 }
 
-fn restarts(crashes: Crashes) -> bool {
+fn allows_restarts(crashes: Crashes) -> bool {
     matches!(crashes, Crashes::Recover | Crashes::RecoverAfresh)
 }
 
 /// The files and images of the new version, each with the name of the program that it replaces.
-fn new_files(described: &RealSystem, command: &NodeCommand) -> Vec<(Option<String>, PathBuf)> {
+fn new_files(base_system: &RealSystem, command: &NodeCommand) -> Vec<(Option<String>, PathBuf)> {
     let mut files = command.new_version().map(|new| new.files()).unwrap_or_default();
     for (name, file) in &mut files {
         if name.is_none() {
-            *name = replaced_program(described, command, file);
+            *name = replaced_program(base_system, command, file);
         }
     }
     files
 }
 
 /// Infers which program a new file or image replaces, if the user has not named one.
-fn replaced_program(described: &RealSystem, command: &NodeCommand, new: &Path) -> Option<String> {
-    let is_image = described.takes_as_image(new);
+fn replaced_program(base_system: &RealSystem, command: &NodeCommand, new: &Path) -> Option<String> {
+    let is_image = base_system.takes_as_image(new);
     let is_listed =
-        described.description.programs.iter().any(|program| new.file_name() == Path::new(program).file_name());
+        base_system.description.programs.iter().any(|program| new.file_name() == Path::new(program).file_name());
 
     // An image, or a file with an unknown name such as `store-2.0`, replaces what a single `--bin` does.
     match &command.files()[..] {
         [(name, _)] if is_image => name.clone(),
         _ if is_image => None,
-        [(name, old)] if !is_listed && !described.takes_as_image(old) => name.clone().or_else(|| file_name(old)),
+        [(name, old)] if !is_listed && !base_system.takes_as_image(old) => name.clone().or_else(|| file_name(old)),
         _ => file_name(new),
     }
 }
@@ -303,16 +307,16 @@ fn file_name(file: &Path) -> Option<String> {
 }
 
 /// A real system with the images of the new version, and with those of the old one that these leave alone.
-fn with_new_images(described: &RealSystem, command: &NodeCommand) -> Result<RealSystem> {
+fn with_new_images(base_system: &RealSystem, command: &NodeCommand) -> Result<RealSystem> {
     // If the description names no images, an image from `--bin` is not carried over: the new version's programs come
     // from its own image, or from the host.
-    let old = if described.description.has_images() { command.files() } else { Vec::new() };
-    real::with_images("--upgrade-to", &real::with_images("--bin", described, &old)?, &new_files(described, command))
+    let old = if base_system.description.has_images() { command.files() } else { Vec::new() };
+    real::with_images("--upgrade-to", &real::with_images("--bin", base_system, &old)?, &new_files(base_system, command))
 }
 
 /// The first lines in which two outputs of a `version` command differ. Their lines have been joined with `; `.
 fn first_difference(old: &str, new: &str) -> Option<[String; 2]> {
-    let short = |line| abridged(line, TEXT_MAX);
+    let short = |line| abridged(line, LABEL_MAX);
     old.split("; ").map(short).zip(new.split("; ").map(short)).find(|(old, new)| old != new).map(Into::into)
 }
 
@@ -321,13 +325,13 @@ fn image_only_in(version: &RealSystem, other: &RealSystem) -> Option<String> {
     let others = other.image_identities();
     let (name, image) = version.image_identities().into_iter().find(|(name, _)| !others.contains_key(name))?;
     let digest = image["content"].as_str()?.trim_start_matches("sha256:");
-    Some(format!("{} ({digest:.8})", abridged(name.rsplit('/').next()?, TEXT_MAX)))
+    Some(format!("{} ({digest:.8})", abridged(name.rsplit('/').next()?, LABEL_MAX)))
 }
 
 /// Labels a file by its path and the beginning of its hash: `v2/store (5f3a90c1)`.
-fn with_hash(file: PathBuf) -> Result<String> {
+fn label_with_hash(file: PathBuf) -> Result<String> {
     let metadata = info::program(&file)?;
     let current_folder = std::env::current_dir().unwrap_or_default();
     let path = file.strip_prefix(current_folder).unwrap_or(&file).display().to_string();
-    Ok(format!("{} ({:.8})", abridged(&path, TEXT_MAX), metadata["hash"].as_str().unwrap_or_default()))
+    Ok(format!("{} ({:.8})", abridged(&path, LABEL_MAX), metadata["hash"].as_str().unwrap_or_default()))
 }

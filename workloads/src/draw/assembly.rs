@@ -17,7 +17,7 @@ const SCENES_SALT: u64 = 0x53_43_45_4E_45_53;
 /// Where the faults of a plan without scenes come from: a family of templates, or random draws.
 #[derive(Clone, Copy)]
 enum FaultSource {
-    LeadersInTurn,
+    AlternatingLeaders,
     RotatingQuorums,
     CompetingCandidates,
     Broadcasts,
@@ -26,7 +26,7 @@ enum FaultSource {
 
 /// The odds of each source where leaders are elected, and elsewhere.
 const ODDS_WITH_ELECTIONS: [(FaultSource, u32); 5] = [
-    (FaultSource::LeadersInTurn, 2),
+    (FaultSource::AlternatingLeaders, 2),
     (FaultSource::RotatingQuorums, 5),
     (FaultSource::CompetingCandidates, 2),
     (FaultSource::Broadcasts, 1),
@@ -83,7 +83,7 @@ impl PlanBuilder<'_> {
     fn maybe_add_templates(&mut self) -> bool {
         // Each `add_*` returns false if its template doesn't fit.
         match self.rng.by_odds(if self.setting.elects_leaders() { &ODDS_WITH_ELECTIONS } else { &ODDS }) {
-            Some(FaultSource::LeadersInTurn) => self.try_add_figure_8() || self.try_add_rotating_quorums(),
+            Some(FaultSource::AlternatingLeaders) => self.try_add_figure_8() || self.try_add_rotating_quorums(),
             Some(FaultSource::RotatingQuorums) if self.setting.elects_leaders() || self.setting.nodes_restart() => {
                 self.try_add_rotating_quorums()
             }
@@ -165,8 +165,15 @@ impl PlanBuilder<'_> {
         if let Some(bodies) = self.workload.bodies {
             (bodies.draw)(&mut self.plan, setting, &mut self.rng);
         }
-        // Redirect the requests for nodes that serve no clients.
         self.send_to_adapters();
+    }
+
+    /// Redirects the requests for nodes that have no adapter to nodes that have one.
+    fn send_to_adapters(&mut self) {
+        let serving = self.setting.serving_nodes();
+        for operation in self.plan.operations.iter_mut().filter(|operation| !serving.contains(&operation.node)) {
+            operation.node.clone_from(&serving[(operation.number % serving.len() as u64) as usize]);
+        }
     }
 }
 

@@ -17,7 +17,7 @@ impl Setting {
             return patience_us;
         }
         let waits = if self.elects_leaders() || self.decides_one_value() { ELECTIONS } else { RETRIES };
-        (self.bound_ms.saturating_mul(1_000) / waits).max(1_000)
+        (self.recovery_us() / waits).max(1_000)
     }
 
     /// Whether nodes elect leaders, one after the other.
@@ -33,5 +33,10 @@ impl Setting {
     /// Whether crashed nodes come back.
     pub(super) fn nodes_restart(&self) -> bool {
         self.crashes == Crashes::Recover
+    }
+
+    /// How long the model gives the system to recover, us.
+    pub(super) fn recovery_us(&self) -> u64 {
+        self.bound_ms.saturating_mul(1_000)
     }
 }

@@ -4,12 +4,15 @@
 //! packets of one direction for a while, and then resets the connection with that data unacknowledged.
 //!
 //! Times without `_us` are percentages of the patience.
+//!
+//! The entry point is `add_break_pattern`. Each of its helpers adds entries at `added.time.end`, and advances that
+//! time.
 
 use std::ops::Range;
 
 use super::PlanBuilder;
 use super::links::{links_between, partition_of};
-use super::requested::targets::Target;
+use super::requested::targets::AllowedFault;
 use crate::plan::{Aim, Condition, Direction, Kind, Link, PartitionMode, Scene, When};
 use crate::setting::{ConnectionKind, Setting};
 
@@ -45,9 +48,12 @@ pub(super) enum BreakPattern {
 pub(super) struct Connection {
     pub client: String,
     pub servers: Vec<String>,
+    /// The servers' port, if it is known.
     port: Option<u16>,
+    /// Limits a fault to these connections, if their links carry others too.
     aim: Option<Aim>,
-    allowed: Vec<&'static str>,
+    /// The names of the faults that the user allows on these connections.
+    fault_names: Vec<&'static str>,
 }
 
 /// The entries that one [`BreakPattern`] has added to a plan.
@@ -98,19 +104,24 @@ impl BreakPattern {
         }
     }
 
-    /// The pattern's approximate length in a plan, if its first break loses packets for the time `loss`.
-    pub fn length(self, loss: u64) -> u64 {
+    /// The pattern's approximate length in a plan, if its first break loses packets for the time `loss_time`.
+    pub fn length(self, loss_time: u64) -> u64 {
         match self {
             Self::Outage(_) => OUTAGE + REPAIR,
-            Self::InFlight(_) => loss + REPAIR,
-            Self::Twice | Self::TwiceOnSlowLink(_) => loss + 4 * REPAIR,
+            Self::InFlight(_) => loss_time + REPAIR,
+            Self::Twice | Self::TwiceOnSlowLink(_) => loss_time + 4 * REPAIR,
         }
     }
 }
 
 impl Connection {
     /// The connections of this kind at one node. `setting` describes the whole system.
-    pub fn new(setting: &Setting, targets: &[Target], kind: &ConnectionKind, client: &str) -> Option<Self> {
+    pub fn new(
+        setting: &Setting,
+        allowed_faults: &[AllowedFault],
+        kind: &ConnectionKind,
+        client: &str,
+    ) -> Option<Self> {
         let mut servers = setting.role(&kind.server).ok()?.nodes.clone();
         servers.retain(|server| server != client);
         if servers.is_empty() {
@@ -119,12 +130,13 @@ impl Connection {
 
         let mut aim = setting.has_roles().then(|| Aim { peer: Some(kind.server.clone()), ..Aim::at(&kind.client) });
         if let Some(port) = kind.port.filter(|_| setting.has_other_connection_kind(kind)) {
-            aim.get_or_insert_with(|| Aim::at("")).ports = vec![port];
+            aim.get_or_insert_with(Aim::without_role).ports = vec![port];
         }
 
-        let covers = |target: &&Target| target.aim.as_ref().is_none_or(|aim| aim.covers(&kind.client, &kind.server));
-        let allowed = targets.iter().filter(covers).map(|target| target.fault.name).collect();
-        Some(Self { client: client.to_owned(), servers, port: kind.port, aim, allowed })
+        let covers =
+            |allowed: &&AllowedFault| allowed.aim.as_ref().is_none_or(|aim| aim.covers(&kind.client, &kind.server));
+        let fault_names = allowed_faults.iter().filter(covers).map(|allowed| allowed.fault.name).collect();
+        Some(Self { client: client.to_owned(), servers, port: kind.port, aim, fault_names })
     }
 
     /// Whether the allowed faults can produce this pattern.
@@ -138,7 +150,7 @@ impl Connection {
     }
 
     pub fn allows(&self, fault: &str) -> bool {
-        self.allowed.contains(&fault)
+        self.fault_names.contains(&fault)
     }
 
     pub fn links(&self, direction: Direction) -> Vec<Link> {
@@ -153,7 +165,7 @@ impl Connection {
     /// A fault that loses the packets of a direction.
     fn loss(&self, direction: Direction) -> Kind {
         let links = self.links(direction);
-        if self.allows("partition") { partition_of("", PartitionMode::Drop, links) } else { Kind::HalfOpen { links } }
+        if self.allows("partition") { partition_of(PartitionMode::Drop, links) } else { Kind::HalfOpen { links } }
     }
 
     /// A fault that resets both ends.
@@ -162,7 +174,7 @@ impl Connection {
         if self.allows("reset-connections") {
             Kind::ResetConnections { links }
         } else if self.allows("partition") {
-            partition_of("", PartitionMode::Reset, links)
+            partition_of(PartitionMode::Reset, links)
         } else {
             Kind::HalfOpen { links }
         }
@@ -170,23 +182,23 @@ impl Connection {
 }
 
 impl PlanBuilder<'_> {
-    /// Adds the faults of a pattern from `at_us` on. Its first break loses packets for the time `loss`.
+    /// Adds the faults of a pattern from `at_us` on. Its first break loses packets for the time `loss_time`.
     pub(super) fn add_break_pattern(
         &mut self,
         connection: &Connection,
         pattern: BreakPattern,
         at_us: u64,
-        loss: u64,
+        loss_time: u64,
     ) -> AddedBreak {
         let mut added = AddedBreak { first: self.next_id(), time: at_us..at_us, ..AddedBreak::default() };
         match pattern {
             BreakPattern::Outage(mode) => self.add_outage(connection, mode, &mut added),
-            BreakPattern::InFlight(direction) => self.add_break(connection, direction, loss, &mut added),
+            BreakPattern::InFlight(direction) => self.add_break(connection, direction, loss_time, &mut added),
             BreakPattern::Twice => {
-                self.add_break(connection, Direction::Out, loss, &mut added);
+                self.add_break(connection, Direction::Out, loss_time, &mut added);
                 self.add_break(connection, Direction::Out, SECOND_LOSS, &mut added);
             }
-            BreakPattern::TwiceOnSlowLink(nth) => self.add_breaks_on_slow_link(connection, nth, loss, &mut added),
+            BreakPattern::TwiceOnSlowLink(nth) => self.add_breaks_on_slow_link(connection, nth, loss_time, &mut added),
         }
         added.time.end += self.percent_of_patience(REPAIR);
         added
@@ -208,7 +220,7 @@ impl PlanBuilder<'_> {
     fn add_outage(&mut self, connection: &Connection, mode: PartitionMode, added: &mut AddedBreak) {
         let lasts_us = self.percent_of_patience(OUTAGE);
         let kind = match mode {
-            PartitionMode::Reset => partition_of("", mode, connection.links(Direction::Both)),
+            PartitionMode::Reset => partition_of(mode, connection.links(Direction::Both)),
             _ => connection.loss(Direction::Both),
         };
         let id = self.add_connection_fault(connection, added.time.end, Some(lasts_us), kind);
@@ -220,8 +232,8 @@ impl PlanBuilder<'_> {
         self.await_reconnect(connection, added);
     }
 
-    fn add_break(&mut self, connection: &Connection, direction: Direction, loss: u64, added: &mut AddedBreak) {
-        let loss_us = self.percent_of_patience(loss);
+    fn add_break(&mut self, connection: &Connection, direction: Direction, loss_time: u64, added: &mut AddedBreak) {
+        let loss_us = self.percent_of_patience(loss_time);
         // The reset has to come first, because the end of a loss delivers the last packets after all.
         let id = self.add_connection_fault(
             connection,
@@ -243,14 +255,15 @@ impl PlanBuilder<'_> {
     }
 
     /// A slow link stretches a repair, so that a reset can come between any two of its messages.
-    fn add_breaks_on_slow_link(&mut self, connection: &Connection, nth: u64, loss: u64, added: &mut AddedBreak) {
+    fn add_breaks_on_slow_link(&mut self, connection: &Connection, nth: u64, loss_time: u64, added: &mut AddedBreak) {
         let delay_us = self.percent_of_patience(SLOW).clamp(SLOW_US.0, SLOW_US.1);
         let slow = Kind::Delay { delay_us, links: connection.links(Direction::Both) };
         let slow_id = self.add_connection_fault(connection, added.time.end, None, slow);
         // A large message then takes several round trips, so the first break can cut one in two.
         added.time.end += 2 * delay_us;
-        self.add_break(connection, Direction::Out, loss, added);
+        self.add_break(connection, Direction::Out, loss_time, added);
 
+        // Each message takes `delay_us`, so the reset comes while number `nth` is in flight.
         added.time.end += (nth - 1) * delay_us + delay_us / 3;
         let id = self.add_reset(connection, added);
         added.needs_data.push(id);
@@ -264,7 +277,7 @@ impl PlanBuilder<'_> {
     /// Stops the plan's clock until the client has connected again, for at most the system's time to recover.
     fn await_reconnect(&mut self, connection: &Connection, added: &mut AddedBreak) {
         added.time.end += INSTANT_US;
-        let wait = Scene::new(added.time.end, self.setting.bound_ms.saturating_mul(1_000), None);
+        let wait = Scene::new(added.time.end, self.setting.recovery_us(), None);
         added.reconnect_scenes.push(self.plan.scenes.len());
         self.plan.scenes.push(Scene { until: Some(vec![connection.connected()]), ..wait });
     }

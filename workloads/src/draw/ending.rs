@@ -3,6 +3,9 @@
 //! If every node is restarted, reconnected and sent a request, that helps a stuck node along. So in some plans a
 //! minority stays down or cut off, as far as the model permits, and the others have to work without it. Some nodes also
 //! get no request.
+//!
+//! The planner calls `draw_ending` after all other faults of a plan without roles. It sets `plan.faulty` and
+//! `plan.unprobed`.
 
 use rand::seq::SliceRandom;
 
@@ -39,12 +42,12 @@ impl PlanBuilder<'_> {
 
     /// Loses some of the run's last frames, for which no later traffic makes up.
     fn lose_last_frames(&mut self) {
-        let before = (self.setting.assumed_patience_us() / 2).min(self.plan.length_us / 2).max(1);
+        let lasts_us = (self.setting.assumed_patience_us() / 2).min(self.plan.length_us / 2).max(1);
         let links = self.draw_links();
         let chance_ppm = self.rng.random_range(200_000..=800_000);
-        self.add_fault(When::AtUs(self.plan.length_us - before), None, Kind::Loss { chance_ppm, links });
+        self.add_fault(When::AtUs(self.plan.length_us - lasts_us), None, Kind::Loss { chance_ppm, links });
         let node = self.any_node();
-        let at_us = self.plan.length_us - 1 - self.rng.random_range(0..before);
+        let at_us = self.plan.length_us - 1 - self.rng.random_range(0..lasts_us);
         self.add_workload_request(&node, When::AtUs(at_us));
     }
 
@@ -63,16 +66,16 @@ impl PlanBuilder<'_> {
         }
         self.plan.faulty.sort();
 
-        // A requested fault may target a node that is killed for good, so the kills come after those faults.
+        // A requested fault may need one of these nodes, so the kills come after those faults.
         let required = self.timeline().required_faults();
         let required = self.plan.faults.iter().filter(|fault| required.contains(&fault.id));
-        let timed = required.map(|fault| due_us(&fault.when)).filter(|at_us| *at_us < self.plan.length_us);
-        let earliest = timed.max().map_or(0, |at_us| (at_us + 1).min(self.last_moment_us()));
+        let begins_us = required.map(|fault| due_us(&fault.when)).filter(|at_us| *at_us < self.plan.length_us);
+        let earliest_us = begins_us.max().map_or(0, |at_us| (at_us + 1).min(self.last_moment_us()));
         for node in self.plan.faulty.clone() {
-            let dies =
+            let is_killed_for_good =
                 self.plan.faults.iter().any(|fault| fault.for_us.is_none() && fault.fault.victim() == Some(&node));
-            if !dies && self.rng.one_in(2) {
-                let at_us = self.rng.random_range(earliest..=self.last_moment_us());
+            if !is_killed_for_good && self.rng.one_in(2) {
+                let at_us = self.rng.random_range(earliest_us..=self.last_moment_us());
                 self.add_fault(When::AtUs(at_us), None, Kind::Kill { node });
             }
         }

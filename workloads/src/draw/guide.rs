@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::scenes::grammar::{AxisValue, SceneSpec, pairs};
+use super::scenes::grammar::{SceneChoice, SceneSpec, pairs};
 use crate::setting::ConnectionKind;
 
 /// What a search wants one plan of a real system to try, based on earlier runs.
@@ -56,6 +56,13 @@ pub struct Revisit {
     pub spot: Option<Spot>,
 }
 
+impl Revisit {
+    /// The behaviour at which to aim a fault, if any.
+    pub(super) fn behaviour(&self) -> Option<&ObservedBehaviour> {
+        self.spot.as_ref()
+    }
+}
+
 /// A behaviour that a node showed in an earlier run, with the time at which it did. A later plan can aim a fault at it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -101,7 +108,7 @@ pub struct DrawnScene {
     /// The name of the main fault.
     pub(super) fault: String,
     /// The scene's other choices, such as its trigger, its target and the fault's length.
-    pub(super) values: Vec<AxisValue>,
+    pub(super) values: Vec<SceneChoice>,
     /// The seed for all remaining details.
     pub(super) seed: u64,
     /// The role for which the scene was drawn.
@@ -120,7 +127,7 @@ pub struct DrawnScene {
 impl DrawnScene {
     pub(super) fn new(spec: &SceneSpec, seed: u64, role: String, at_us: u64) -> Self {
         let fault = spec.fault.name.to_owned();
-        Self { fault, values: spec.values.to_vec(), seed, role, at_us, aimed: None, files: Vec::new() }
+        Self { fault, values: spec.choices.to_vec(), seed, role, at_us, aimed: None, files: Vec::new() }
     }
 
     /// Names each pair of the scene's choices, such as `pause+leader` for a pause that targets the leader. A search

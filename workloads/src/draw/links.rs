@@ -2,9 +2,14 @@
 
 use crate::plan::{Direction, Kind, Link, PartitionMode};
 
-/// A partition that cuts exactly `links`. `shape` is only a label.
-pub(super) fn partition_of(shape: &str, mode: PartitionMode, links: Vec<Link>) -> Kind {
-    Kind::Partition { shape: shape.to_owned(), mode, cut: links, around_leader: None }
+/// A partition that cuts exactly `links`. The plan shows the `label`, such as `isolate-one`, but the run ignores it.
+pub(super) fn labelled_partition(label: &str, mode: PartitionMode, links: Vec<Link>) -> Kind {
+    Kind::Partition { shape: label.to_owned(), mode, cut: links, around_leader: None }
+}
+
+/// A partition that cuts exactly `links`, and has no label.
+pub(super) fn partition_of(mode: PartitionMode, links: Vec<Link>) -> Kind {
+    labelled_partition("", mode, links)
 }
 
 /// The links between a node and some peers.

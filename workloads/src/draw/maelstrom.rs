@@ -1,5 +1,5 @@
-//! Plans of `temblor test`: faults at irregular intervals, and the corner cases that Maelstrom's clients meet by
-//! chance.
+//! Draws the parts in which plans of `temblor test` imitate Maelstrom: faults at irregular intervals, and the corner
+//! cases that its clients meet by chance.
 
 use super::PlanBuilder;
 use crate::draw::clients::objects::KEYS;
@@ -24,36 +24,40 @@ impl PlanBuilder<'_> {
     /// Adds one fault at a time. Faults and the gaps between them last up to two intervals, and one on average. A run
     /// has room for few, so each named fault first comes once for a whole interval.
     pub(super) fn fill_varied_intervals(&mut self, interval_us: u64) {
-        let length = self.plan.length_us;
-        let named = &self.options.nemesis;
-        let interval = interval_us.min(length).max(4);
-        let spare = length.saturating_sub(interval * (2 * named.len() as u64).saturating_sub(1));
-        let mut at_us = self.rng.random_range(interval / 4..=interval).min((spare / 2).max(length / 10));
+        let length_us = self.plan.length_us;
+        let named_faults = &self.options.nemesis;
+        let period_us = interval_us.min(length_us).max(4);
+
+        // Begin early enough for each named fault and the gaps between them.
+        let spare_us = length_us.saturating_sub(period_us * (2 * named_faults.len() as u64).saturating_sub(1));
+        let mut at_us = self.rng.random_range(period_us / 4..=period_us).min((spare_us / 2).max(length_us / 10));
 
         for nth in 0..FAULTS_MAX {
-            if at_us + interval / 20 >= length || self.faults.is_empty() {
+            if at_us + period_us / 20 >= length_us || self.fault_kinds.is_empty() {
                 return;
             }
-            let any = interval.div_ceil(20)..=interval * 39 / 20;
-            let (broken, healed) = match nth < named.len() {
-                true => (interval..=interval * 5 / 4, interval / 2..=interval * 3 / 4),
-                false => (any.clone(), any),
+            let any_length = period_us.div_ceil(20)..=period_us * 39 / 20;
+            let (faulty_range, healed_range) = match nth < named_faults.len() {
+                true => (period_us..=period_us * 5 / 4, period_us / 2..=period_us * 3 / 4),
+                false => (any_length.clone(), any_length),
             };
-            let lasts_us = self.rng.random_range(broken).min(length - at_us);
-            match self.any_fault(named.get(nth).map_or("all", |name| name.trim())) {
+            let lasts_us = self.rng.random_range(faulty_range).min(length_us - at_us);
+            match self.any_fault(named_faults.get(nth).map_or("all", |name| name.trim())) {
                 // Other partitions may hold frames back, or cut only one way.
-                "partition" if nth < named.len() || !self.rng.one_in(3) => self.split_at(at_us, lasts_us),
+                "partition" if nth < named_faults.len() || !self.rng.one_in(3) => self.add_split_at(at_us, lasts_us),
                 name => self.try_add_fault(name, at_us, lasts_us),
             }
-            at_us += lasts_us + self.rng.random_range(healed);
+            at_us += lasts_us + self.rng.random_range(healed_range);
         }
     }
 
     /// Draws the fault with this name, or one of this class, or else any.
     fn any_fault(&mut self, wanted: &str) -> &'static str {
-        let rank = |name: &str, class: &str| (name == wanted, class == wanted);
-        let best = self.faults.iter().map(|fault| rank(fault.name, fault.class)).max();
-        let matching: Vec<_> = self.faults.iter().filter(|fault| Some(rank(fault.name, fault.class)) == best).collect();
+        // A matching name beats a matching class, which beats no match.
+        let match_quality = |name: &str, class: &str| (name == wanted, class == wanted);
+        let best = self.fault_kinds.iter().map(|fault| match_quality(fault.name, fault.class)).max();
+        let matching: Vec<_> =
+            self.fault_kinds.iter().filter(|fault| Some(match_quality(fault.name, fault.class)) == best).collect();
         matching[self.rng.random_range(0..matching.len())].name
     }
 
@@ -67,9 +71,12 @@ impl PlanBuilder<'_> {
             return;
         }
         self.plan.surroundings.strict = true;
+
+        // Move some compare-and-sets to the next set of keys, which nothing has written yet.
         let comparisons = self.plan.operations.iter_mut().filter(|operation| operation.ask == Ask::Cas);
         comparisons.skip(1).step_by(CAS_PER_ABSENT_KEY).for_each(|operation| operation.key += KEYS);
-        // Some nodes take 0 for a missing value. Rules and anchors would name the old number.
+        // Renumber request 1 to 0, because some nodes take 0 for a missing value. That is not possible if a rule or a
+        // trigger may refer to the old number.
         if self.plan.rules.is_empty() && self.plan.faults.iter().all(|fault| matches!(fault.when, When::AtUs(_))) {
             self.plan
                 .operations

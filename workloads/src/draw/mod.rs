@@ -14,7 +14,8 @@
 //! A search also varies the size and length of runs ([`vary`]), and draws storms ([`draw_storm`]). Where time is
 //! virtual, crashes move into the middle of a node's handling of an input ([`to_points`]).
 //!
-//! Start at `draw_with`, which lists the steps. The submodules add their methods to `PlanBuilder`.
+//! Start at `draw_with`, which lists the phases. The submodules add their methods to `PlanBuilder`. Nearly all of them
+//! read its `setting` and `options`, draw from its `rng`, and append to its `plan`.
 
 mod assembly;
 mod assumptions;
@@ -49,7 +50,7 @@ use crate::setting::{Action, Setting};
 use crate::workloads::{Pattern, Workload};
 
 use requested::selection;
-use requested::targets::{self, Target};
+use requested::targets::{self, AllowedFault};
 use scenes::{DeferredChanges, SCENE_MAX};
 use timeline::Timeline;
 use victims::Victims;
@@ -144,16 +145,16 @@ struct PlanBuilder<'a> {
     workload: &'static Workload,
     rng: Generator,
     plan: Plan,
-    /// The faults to choose from.
-    faults: Vec<&'static FaultEntry>,
-    /// Each allowed fault with a role that it may hit.
-    targets: Vec<Target>,
+    /// The kinds of fault to choose from.
+    fault_kinds: Vec<&'static FaultEntry>,
+    /// Those kinds again, each with a role that may get it and the user's aim.
+    allowed_faults: Vec<AllowedFault>,
     /// The setting of each role, as if that role were the whole system.
     roles: &'a [Setting],
     /// The nodes of each role that the plan has crashed or damaged so far.
     role_victims: Vec<Victims>,
-    /// The nodes at the other end of the current scene's links, if they are not just those of its role.
-    linked: Option<Vec<String>>,
+    /// In a system with roles, the nodes at the far end of the links that the current scene may disturb.
+    link_peers: Option<Vec<String>>,
     /// The actions to choose from.
     actions: Vec<Action>,
     /// The unit of time in scenes, us. It starts as the system's patience, and may be scaled to fit the run.
@@ -200,15 +201,15 @@ pub fn draw_guided(
 
 /// The shortest run in which a real system has a scene for each requested fault, us.
 pub fn scenes_need_us(setting: &Setting, options: &Wishes) -> Option<u64> {
-    let (mut targets, requested) = targets::choose(setting, options).ok()?;
+    let (mut allowed_faults, requested) = targets::choose(setting, options).ok()?;
     let scaled_patience_us = setting.patience_us?;
 
     // Upgrades need no scene.
-    targets.retain(|target| target.fault.class != VERSION);
-    if targets.is_empty() {
+    allowed_faults.retain(|allowed| allowed.fault.class != VERSION);
+    if allowed_faults.is_empty() {
         return None;
     }
-    let scenes = requested.iter().filter(|name| targets.iter().any(|target| target.name == **name));
+    let scenes = requested.iter().filter(|name| allowed_faults.iter().any(|allowed| allowed.name == **name));
     // `SCENE_MAX` is in percent of the patience. As in the scenes themselves, one percent is at least 10 us.
     Some((scaled_patience_us / 100).max(10).saturating_mul(SCENE_MAX * scenes.count().max(1) as u64))
 }
@@ -221,15 +222,17 @@ fn draw_with(
 ) -> Result<(Plan, Vec<DrawnScene>), DrawError> {
     let workload = selection::workload(&options.workload, setting)?;
     check_size(setting, options)?;
-    let (targets, requested) = targets::choose(setting, options)?;
+    let (allowed_faults, requested) = targets::choose(setting, options)?;
 
     // Upgrades are added to a plan that is complete without them.
-    let (upgrades, targets): (Vec<Target>, _) = targets.into_iter().partition(|target| target.fault.class == VERSION);
+    let (upgrades, allowed_faults): (Vec<AllowedFault>, _) =
+        allowed_faults.into_iter().partition(|allowed| allowed.fault.class == VERSION);
     let (requested_upgrades, requested): (Vec<String>, _) =
-        requested.into_iter().partition(|name| upgrades.iter().any(|target| target.name == *name));
+        requested.into_iter().partition(|name| upgrades.iter().any(|allowed| allowed.name == *name));
 
     let roles = setting.by_role();
-    let mut builder = PlanBuilder { guide, ..PlanBuilder::new((setting, &roles), options, workload, targets, seed) };
+    let mut builder =
+        PlanBuilder { guide, ..PlanBuilder::new((setting, &roles), options, workload, allowed_faults, seed) };
     if guide.is_none() {
         builder.plan.requested = requested;
     }
@@ -329,7 +332,7 @@ impl<'a> PlanBuilder<'a> {
         (setting, roles): (&'a Setting, &'a [Setting]),
         options: &'a Wishes,
         workload: &'static Workload,
-        targets: Vec<Target>,
+        allowed_faults: Vec<AllowedFault>,
         seed: u64,
     ) -> Self {
         Self {
@@ -338,11 +341,11 @@ impl<'a> PlanBuilder<'a> {
             workload,
             rng: generator(setting, seed),
             plan: empty_plan(setting, options, workload, seed),
-            faults: targets::faults_of(targets.iter()),
-            targets,
+            fault_kinds: targets::distinct_kinds(allowed_faults.iter()),
+            allowed_faults,
             roles,
             role_victims: vec![Victims::default(); roles.len()],
-            linked: None,
+            link_peers: None,
             actions: selection::actions(setting, options),
             scaled_patience_us: setting.patience_us.unwrap_or_default(),
             victims: Victims::default(),
@@ -365,6 +368,12 @@ impl<'a> PlanBuilder<'a> {
         self.plan.nodes[at].clone()
     }
 
+    /// The node that stands for the leader: the first one. Either it always leads, or the run renames the nodes at the
+    /// beginning of a scene so that it does.
+    fn presumed_leader(&self) -> &str {
+        &self.plan.nodes[0]
+    }
+
     fn timeline(&self) -> Timeline<'_> {
         Timeline { setting: self.setting, plan: &self.plan, victims: &self.victims }
     }
@@ -376,15 +385,15 @@ impl<'a> PlanBuilder<'a> {
 
     /// Whether the user and the model allow the fault with this name.
     fn allows_fault(&self, name: &str) -> bool {
-        self.faults.iter().any(|fault| fault.name == name)
+        self.fault_kinds.iter().any(|fault| fault.name == name)
     }
 
     /// Adds a request of the workload, whatever its kind, and returns its number. In the payment workload the first
     /// node is the server, so one of its clients gets the request instead.
     fn add_workload_request(&mut self, node: &str, when: When) -> u64 {
         self.request_count += 1;
-        let serves = self.setting.main_request() == Ask::Charge && node == self.plan.nodes[0];
-        let node = if serves { self.any_client() } else { node.to_owned() };
+        let is_payment_server = self.setting.main_request() == Ask::Charge && node == self.plan.nodes[0];
+        let node = if is_payment_server { self.any_client() } else { node.to_owned() };
         let (ask, key) = self.draw_request(self.request_count);
         let operation = Operation { when, node, ask, number: self.request_count, key };
         self.plan.operations.push(operation);
@@ -421,8 +430,8 @@ fn due_us(when: &When) -> u64 {
 fn overlaps(fault: &plan::Fault, time: &Range<u64>) -> bool {
     let begin = due_us(&fault.when);
     // Without a length, an action takes an instant, and any other fault lasts until the end.
-    let open_us = if matches!(fault.fault, Kind::Action { .. }) { 1 } else { u64::MAX };
-    begin < time.end && time.start < begin.saturating_add(fault.for_us.unwrap_or(open_us))
+    let default_length_us = if matches!(fault.fault, Kind::Action { .. }) { 1 } else { u64::MAX };
+    begin < time.end && time.start < begin.saturating_add(fault.for_us.unwrap_or(default_length_us))
 }
 
 #[cfg(test)]

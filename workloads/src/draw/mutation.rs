@@ -18,8 +18,12 @@ const FAULTS_MAX: usize = 200;
 pub fn mutate(plan: &Plan, donor: &Plan, setting: &Setting, since_us: u64, seed: u64) -> Option<Plan> {
     let variant = |nth: u64| {
         let mut mutation = Mutation { plan: plan.clone(), rng: Generator::new(mix(seed, &[nth])), since_us };
-        (0..mutation.rng.random_range(1..=3)).for_each(|_| mutation.mutate_once(donor));
+        for _ in 0..mutation.rng.random_range(1..=3) {
+            mutation.mutate_once(donor);
+        }
         let mut plan = mutation.plan;
+
+        // Changed faults have fixed times. If the plans crash nodes within an input, move them back into one.
         if donor.faults.iter().chain(&plan.faults).any(|fault| fault.when.needs_virtual_time()) {
             to_points(&mut plan);
         }
@@ -58,25 +62,26 @@ impl Mutation {
             (3, Some(at)) => {
                 let fault = self.plan.faults.remove(at);
                 let near_us = begin_us(&fault.when).unwrap_or(self.since_us).saturating_sub(self.plan.length_us / 64);
-                self.insert(fault, near_us);
+                self.insert_soon_after(fault, near_us);
             }
             // Repeat a fault.
-            (4..=5, Some(at)) => self.insert(self.plan.faults[at].clone(), self.since_us),
+            (4..=5, Some(at)) => self.insert_soon_after(self.plan.faults[at].clone(), self.since_us),
             // Take all of the donor's faults, or one of them.
-            (6, _) => self.append(donor),
+            (6, _) => self.splice_donor(donor),
             _ if donor.faults.is_empty() => {}
             _ => {
                 let fault = donor.faults[self.rng.random_range(0..donor.faults.len())].clone();
-                self.insert(fault, self.since_us);
+                self.insert_soon_after(fault, self.since_us);
             }
         }
     }
 
     /// Adds a fault soon after this time.
-    fn insert(&mut self, mut fault: Fault, from_us: u64) {
+    fn insert_soon_after(&mut self, mut fault: Fault, from_us: u64) {
         let from_us = from_us.min(self.plan.length_us.saturating_sub(1));
         let after_us = self.rng.log_uniform(1, (self.plan.length_us - from_us) / 2) - 1;
-        // A crash without an end would take its node from all that follows.
+        // A crash without an end would keep its node down for the rest of the run. Give it one if other crashes have
+        // one.
         if fault.for_us.is_none()
             && fault.fault.leaves_down()
             && self.plan.faults.iter().any(|other| other.for_us.is_some() && other.fault.is_crash())
@@ -88,7 +93,7 @@ impl Mutation {
     }
 
     /// Replaces the faults after the promising moment by those of the donor, from their beginning on.
-    fn append(&mut self, donor: &Plan) {
+    fn splice_donor(&mut self, donor: &Plan) {
         let since_us = self.since_us;
         let length_us = self.plan.length_us;
         self.plan.faults.retain(|fault| begin_us(&fault.when).is_none_or(|at_us| at_us <= since_us));
@@ -102,7 +107,7 @@ impl Mutation {
     }
 
     fn add_fault(&mut self, fault: Fault) {
-        // The frames that such a fault lists belong to another run.
+        // A `Bites` fault lists single frames, which belong to another run.
         if !matches!(fault.fault, Kind::Bites { .. }) {
             let id = 1 + self.plan.faults.iter().map(|fault| fault.id).max().unwrap_or(0);
             self.plan.faults.push(Fault { id, ..fault });
@@ -110,6 +115,7 @@ impl Mutation {
     }
 }
 
+/// When a trigger may fire at the earliest, if that is known.
 fn begin_us(when: &When) -> Option<u64> {
     match when {
         When::After(Anchor { seen: Seen::Input { since_us, .. }, .. }) => Some(*since_us),

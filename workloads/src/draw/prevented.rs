@@ -8,8 +8,9 @@ use crate::faults::name_of;
 use crate::plan::{Anchor, Condition, Fault, Kind, Plan, Seen, When};
 
 impl PlanBuilder<'_> {
+    /// Removes the faults that a kill prevents, once the plan has all its faults.
     pub(super) fn remove_prevented_faults(&mut self) {
-        // Stored seeds of the other systems keep their plans.
+        // Other systems keep such faults, so that their stored seeds give the same plans.
         if !self.setting.is_real() {
             return;
         }
@@ -20,7 +21,7 @@ impl PlanBuilder<'_> {
             !awaited.contains(&fault.id) && plan.faults.iter().any(|kill| prevents(plan, kill, fault))
         });
 
-        // A run repeats a requested fault that has had no effect, so the last of its kind stays.
+        // Keep a prevented fault if no other has its name. The user may have requested it, and the run then repeats it.
         let has_another = |fault: &&Fault| others.iter().any(|other| name_of(&other.fault) == name_of(&fault.fault));
         let removed = BTreeSet::from_iter(prevented.into_iter().filter(has_another).map(|fault| fault.id));
         self.plan.faults.retain(|fault| !removed.contains(&fault.id));
@@ -30,10 +31,10 @@ impl PlanBuilder<'_> {
 /// Whether `kill` keeps a node dead while `fault` is at that node, or only on its links.
 pub(super) fn prevents(plan: &Plan, kill: &Fault, fault: &Fault) -> bool {
     let Kind::Kill { node } = &kill.fault else { return false };
-    let (Some(dead), Some(time)) = (time_of(kill), time_of(fault)) else { return false };
-    // Each scene may give a name to another node.
-    let is_in_same_scene = plan.scenes_until(*dead.start()) == plan.scenes_until(*time.end());
-    let is_within = dead.start() < time.start() && time.end() <= dead.end();
+    let (Some(dead_time), Some(fault_time)) = (time_of(kill), time_of(fault)) else { return false };
+    // Each scene may rename the nodes, so a name means the same node only within one scene.
+    let is_in_same_scene = plan.scenes_until(*dead_time.start()) == plan.scenes_until(*fault_time.end());
+    let is_within = dead_time.start() < fault_time.start() && fault_time.end() <= dead_time.end();
     if kill.process().is_some() || !is_in_same_scene || !is_within {
         return false;
     }

@@ -7,7 +7,7 @@
 
 use rand::seq::SliceRandom;
 
-use super::links::links_between;
+use super::links::{links_between, partition_of};
 use super::requested::{selection, targets};
 use super::{DrawError, PlanBuilder, Wishes, check_size, steady_request_count};
 use crate::plan::{Direction, Kind, Link, Plan, Scene, When};
@@ -43,7 +43,7 @@ struct Storm<'a> {
     builder: PlanBuilder<'a>,
     /// The nodes of other roles whose links with the storm's role are disturbed, if that role has no links within
     /// itself.
-    outsiders: Vec<String>,
+    link_peers: Vec<String>,
     /// The unit of the storm's times, us.
     patience_us: u64,
     /// The nodes that the model lets the storm crash or leave faulty.
@@ -64,16 +64,18 @@ pub fn draw_storm(
     let workload = selection::workload(&options.workload, setting)?;
     check_size(setting, options)?;
 
-    let (mut targets, _) = targets::choose(setting, options)?;
-    targets.retain(|target| target.aim.is_none() && FAULTS.contains(&target.fault.name));
+    let (mut allowed_faults, _) = targets::choose(setting, options)?;
+    allowed_faults.retain(|allowed| allowed.aim.is_none() && FAULTS.contains(&allowed.fault.name));
     let roles = setting.by_role();
-    let mut builder = PlanBuilder::new((setting, &roles), options, workload, targets, seed);
+    let mut builder = PlanBuilder::new((setting, &roles), options, workload, allowed_faults, seed);
     let role = builder.choose_role_of_storm();
     let mut storm = Storm::new(builder, role);
     if !storm.choose_length(limits) {
         return Ok(None);
     }
 
+    // The builder draws for `plan.nodes`. Requests go to the nodes that serve clients, the base latency applies to all
+    // nodes, and faults hit the storm's role.
     storm.builder.plan.nodes = setting.serving_nodes();
     storm.add_requests(limits);
     storm.builder.plan.nodes.clone_from(&setting.nodes);
@@ -85,12 +87,13 @@ pub fn draw_storm(
     }
     storm.add_ending();
 
+    // Complete the plan for the whole system.
     let Storm { mut builder, .. } = storm;
     builder.redirect_from_dead_nodes();
     builder.plan.nodes.clone_from(&setting.nodes);
     if builder.has_no_requests() {
         // Only a scene waits until the user's tests have reached a server.
-        builder.plan.scenes.push(Scene::new(0, setting.bound_ms.saturating_mul(1_000), None));
+        builder.plan.scenes.push(Scene::new(0, setting.recovery_us(), None));
     }
     builder.sort();
     builder.vary_data();
@@ -99,17 +102,17 @@ pub fn draw_storm(
 }
 
 impl PlanBuilder<'_> {
-    /// Keeps the targets of one role, and returns its position: the main role, unless the system has clients of its
-    /// own.
+    /// Chooses the role that the storm hits, and keeps only its faults. Returns its index: 0, unless the system has
+    /// clients of its own.
     fn choose_role_of_storm(&mut self) -> usize {
         let mut role = 0;
-        if self.setting.has_tested_clients() && !self.targets.is_empty() {
-            let mut targets = self.targets.clone();
-            self.keep_one_side(&mut targets);
-            role = self.rng.any_of(&targets).role;
+        if self.setting.has_tested_clients() && !self.allowed_faults.is_empty() {
+            let mut allowed_faults = self.allowed_faults.clone();
+            self.keep_servers_or_clients(&mut allowed_faults);
+            role = self.rng.any_of(&allowed_faults).role;
         }
-        self.targets.retain(|target| target.role == role);
-        self.faults = targets::faults_of(self.targets.iter());
+        self.allowed_faults.retain(|allowed| allowed.role == role);
+        self.fault_kinds = targets::distinct_kinds(self.allowed_faults.iter());
         role
     }
 }
@@ -125,14 +128,14 @@ impl<'a> Storm<'a> {
         victims.truncate(builder.roles[role].faulty_max as usize);
 
         let setting = builder.setting;
-        let mut outsiders = Vec::new();
+        let mut link_peers = Vec::new();
         if let Some(storm_role) =
             setting.features.roles.get(role).filter(|storm_role| !setting.roles_communicate(storm_role, storm_role))
         {
             let talking = setting.features.roles.iter().filter(|other| setting.roles_communicate(storm_role, other));
-            outsiders.extend(talking.flat_map(|other| other.nodes.clone()));
+            link_peers.extend(talking.flat_map(|other| other.nodes.clone()));
         }
-        Self { builder, outsiders, patience_us, victims }
+        Self { builder, link_peers, patience_us, victims }
     }
 
     /// Draws the storm's length, and returns whether it fits the limits.
@@ -168,7 +171,7 @@ impl<'a> Storm<'a> {
                 self.add_bursts(count, size_max, self.builder.plan.length_us);
             }
             Pattern::Clients => builder.draw_requests(pattern, count),
-            Pattern::Chains => builder.draw_requests(pattern, count * 3),
+            Pattern::Conversations => builder.draw_requests(pattern, count * 3),
             // Nothing but the replies shows what such nodes have done.
             Pattern::Contended => builder.draw_requests(pattern, count * 8),
         }
@@ -189,14 +192,14 @@ impl<'a> Storm<'a> {
         let before = self.builder.plan.faults.len();
         // With few kinds of fault, all may be switched off by chance.
         for _ in 0..20 {
-            if self.builder.plan.nodes.len() > 1 || !self.outsiders.is_empty() {
+            if self.builder.plan.nodes.len() > 1 || !self.link_peers.is_empty() {
                 self.disturb_links();
-                if self.is_on("partition", 80) {
+                if self.switches_on("partition", 80) {
                     self.add_partitions();
                 }
             }
             self.add_crashes();
-            if self.is_on("pause", 15) {
+            if self.switches_on("pause", 15) {
                 self.add_pauses();
             }
             if self.builder.plan.faults.len() > before {
@@ -211,25 +214,25 @@ impl<'a> Storm<'a> {
         // After heavy loss or long delays, TCP backs off for longer than any system is given to recover.
         let is_real = self.builder.setting.is_real();
         let mut faults = Vec::new();
-        if self.is_on("loss", 70) {
-            let chance_ppm = if is_real { self.share_ppm(2, 15) } else { self.share_ppm(10, 70) };
+        if self.switches_on("loss", 70) {
+            let chance_ppm = if is_real { self.draw_chance_ppm(2, 15) } else { self.draw_chance_ppm(10, 70) };
             faults.push(Kind::Loss { chance_ppm, links: links.clone() });
         }
-        if self.is_on("jitter", 70) {
+        if self.switches_on("jitter", 70) {
             faults.push(Kind::Jitter {
-                delay_max_us: self.time_us(3, if is_real { 20 } else { 50 }),
+                delay_max_us: self.draw_time_us(3, if is_real { 20 } else { 50 }),
                 mean_us: 0,
                 links: links.clone(),
             });
         }
-        if self.is_on("duplicate", 30) {
+        if self.switches_on("duplicate", 30) {
             faults.push(Kind::Duplicate { chance_ppm: 200_000, links: links.clone() });
         }
-        if self.is_on("reorder", 80) {
+        if self.switches_on("reorder", 80) {
             let latest_us = if is_real { self.patience_us / 2 } else { self.builder.plan.length_us / 2 };
             for _ in 0..self.builder.rng.random_range(1..=if is_real { 1 } else { 4 }) {
                 let delay_us = self.builder.rng.log_uniform(self.patience_us / 10, latest_us);
-                faults.push(Kind::Reorder { chance_ppm: self.share_ppm(5, 40), delay_us, links: links.clone() });
+                faults.push(Kind::Reorder { chance_ppm: self.draw_chance_ppm(5, 40), delay_us, links: links.clone() });
             }
         }
         for fault in faults {
@@ -240,7 +243,7 @@ impl<'a> Storm<'a> {
     /// Adds partitions one after another, each with a bare majority on one side.
     fn add_partitions(&mut self) {
         let length_us = self.builder.plan.length_us;
-        let usual_us = self.time_us(30, 300).max(length_us / PARTITIONS_MAX);
+        let usual_us = self.draw_time_us(30, 300).max(length_us / PARTITIONS_MAX);
         let mut nodes = self.builder.plan.nodes.clone();
         let mut at_us = 0;
         while at_us < length_us {
@@ -249,12 +252,8 @@ impl<'a> Storm<'a> {
             let cut = self.links(|from, to| minority.contains(from) != minority.contains(to));
             let for_us = self.builder.rng.log_uniform(usual_us * 3 / 10, usual_us * 3);
             let mode = self.builder.draw_partition_mode();
-            self.builder.add_fault(
-                When::AtUs(at_us),
-                Some(for_us),
-                Kind::Partition { shape: String::new(), mode, cut, around_leader: None },
-            );
-            // One or two nodes have only one way to be cut.
+            self.builder.add_fault(When::AtUs(at_us), Some(for_us), partition_of(mode, cut));
+            // Two nodes can be cut in only one way, so leave a break, or the partitions would merge into one.
             at_us += if nodes.len() <= 2 { 2 * for_us } else { for_us };
         }
     }
@@ -275,12 +274,13 @@ impl<'a> Storm<'a> {
             }
             return;
         }
-        // A real node needs about its patience to get back into the cluster.
+        // Nodes restart at once. A real node needs about its patience to get back into the cluster, so it gets fewer
+        // crashes.
         let max = if self.builder.setting.is_real() { self.builder.plan.length_us / self.patience_us / 2 } else { 30 };
         for _ in 0..self.builder.rng.log_uniform(1, max.min(30)) {
             let when = When::AtUs(self.any_moment());
             let node = self.builder.rng.any_of(&self.victims);
-            if self.is_on("lose-unsynced", 50) {
+            if self.switches_on("lose-unsynced", 50) {
                 self.builder.add_fault(
                     when,
                     Some(1),
@@ -297,7 +297,7 @@ impl<'a> Storm<'a> {
     fn add_pauses(&mut self) {
         for _ in 0..self.builder.rng.log_uniform(1, 8) {
             let at_us = self.any_moment();
-            let for_us = self.time_us(30, 300);
+            let for_us = self.draw_time_us(30, 300);
             let node = self.builder.any_node();
             if !self.builder.timeline().is_paused(&node, at_us..at_us + for_us) {
                 self.builder.add_fault(When::AtUs(at_us), Some(for_us), Kind::Pause { node });
@@ -312,19 +312,19 @@ impl<'a> Storm<'a> {
         if !self.builder.setting.nodes_restart() || self.builder.imitates_maelstrom() || setting.has_roles() {
             return;
         }
-        // After a crash, no node may remember any request.
+        // Skip the probes only without crashes, after which no node may remember any request.
         let has_crashes = self.builder.plan.faults.iter().any(|fault| fault.fault.is_crash());
         if !has_crashes && !setting.is_real() && !setting.has_user_nodes() && self.with_chance(50) {
             self.builder.plan.unprobed.clone_from(&setting.nodes);
         }
-        if setting.consensus && self.builder.allows_fault("kill") && self.is_on("partition", 50) {
+        if setting.consensus && self.builder.allows_fault("kill") && self.switches_on("partition", 50) {
             self.builder.plan.faulty = self.victims.iter().take((setting.nodes.len() - 1) / 2).cloned().collect();
             self.builder.plan.faulty.sort();
         }
     }
 
     /// Switches an allowed fault on with this chance.
-    fn is_on(&mut self, fault: &str, percent: u32) -> bool {
+    fn switches_on(&mut self, fault: &str, percent: u32) -> bool {
         self.builder.allows_fault(fault) && self.with_chance(percent)
     }
 
@@ -333,12 +333,12 @@ impl<'a> Storm<'a> {
     }
 
     /// Draws a probability between these percentages, in millionths.
-    fn share_ppm(&mut self, min: u64, max: u64) -> u32 {
+    fn draw_chance_ppm(&mut self, min: u64, max: u64) -> u32 {
         self.builder.rng.log_uniform(min * 10_000, max * 10_000) as u32
     }
 
     /// Draws a time between these percentages of the patience.
-    fn time_us(&mut self, min: u64, max: u64) -> u64 {
+    fn draw_time_us(&mut self, min: u64, max: u64) -> u64 {
         self.builder.rng.log_uniform(self.patience_us * min / 100, self.patience_us * max / 100)
     }
 
@@ -346,13 +346,14 @@ impl<'a> Storm<'a> {
         self.builder.rng.random_range(0..self.builder.plan.length_us)
     }
 
+    /// The storm's links for which `is_wanted(from, to)` is true.
     fn links(&self, is_wanted: impl Fn(&String, &String) -> bool) -> Vec<Link> {
         let nodes = &self.builder.plan.nodes;
         let mut all = Vec::new();
         for node in nodes {
-            all.extend(match self.outsiders.is_empty() {
+            all.extend(match self.link_peers.is_empty() {
                 true => links_between(node, nodes, Direction::Out),
-                false => links_between(node, &self.outsiders, Direction::Both),
+                false => links_between(node, &self.link_peers, Direction::Both),
             });
         }
         all.retain(|(from, to)| from != to && is_wanted(from, to));

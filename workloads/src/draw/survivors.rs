@@ -1,4 +1,5 @@
-//! How many nodes a plan may kill for good, and how their requests move to the survivors.
+//! Keeps a plan alive although it kills nodes for good. It limits those kills, and moves the requests for dead nodes to
+//! survivors. The builder's `victims` say when each node dies.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +10,15 @@ impl PlanBuilder<'_> {
     /// Moves the requests for nodes that are dead by then to survivors. If there are many requests, an eighth stays, to
     /// check that they are refused.
     pub(super) fn redirect_from_dead_nodes(&mut self) {
-        let few = self.has_few_requests();
+        let has_few_requests = self.has_few_requests();
         for at in 0..self.plan.operations.len() {
             let Operation { when, node, .. } = &self.plan.operations[at];
-            let dead = matches!(when, When::AtUs(at_us) if self.victims.death_us(node) <= *at_us);
-            if dead && (few || !self.rng.one_in(8)) {
+            let is_dead = matches!(when, When::AtUs(at_us) if self.victims.death_us(node) <= *at_us);
+            if is_dead && (has_few_requests || !self.rng.one_in(8)) {
                 self.plan.operations[at].node = self.draw_survivor();
             }
         }
-        self.redirect_chains_from_dead_nodes();
+        self.redirect_answers_from_dead_nodes();
     }
 
     /// Whether there are so few requests, or bursts of them, that all may meet nodes that are down.
@@ -25,8 +26,10 @@ impl PlanBuilder<'_> {
         (self.plan.operations.len() as u64) < REQUESTS_FEW * self.burst_size
     }
 
-    /// Moves most answers of a `chat` chain to a survivor, if their node is dead when the chain begins.
-    fn redirect_chains_from_dead_nodes(&mut self) {
+    /// In the `chat` workload, each rule makes a node answer a message. Moves most of these answers to a survivor, if
+    /// their node is dead when their conversation begins.
+    fn redirect_answers_from_dead_nodes(&mut self) {
+        // The time at which the conversation of each message begins, by the message's number.
         let mut begins: BTreeMap<u64, u64> =
             self.plan.operations.iter().map(|operation| (operation.number, due_us(&operation.when))).collect();
         for at in 0..self.plan.rules.len() {
@@ -53,10 +56,10 @@ impl PlanBuilder<'_> {
 
     /// How many more nodes may be killed within the model. Two nodes stay alive if the cluster has more.
     pub(super) fn kills_left(&self) -> usize {
-        let within = if self.options.beyond_model { usize::MAX } else { self.setting.faulty_max as usize };
+        let model_max = if self.options.beyond_model { usize::MAX } else { self.setting.faulty_max as usize };
         // Where nodes come back, those that a plan leaves down until the heal leave a majority.
         let majority = if self.setting.nodes_restart() { self.plan.nodes.len() / 2 + 1 } else { 1 };
         let alive_min = if self.plan.nodes.len() > 2 { majority.max(2) } else { 1 };
-        within.min(self.plan.nodes.len().saturating_sub(alive_min)).saturating_sub(self.victims.crash_count())
+        model_max.min(self.plan.nodes.len().saturating_sub(alive_min)).saturating_sub(self.victims.crash_count())
     }
 }

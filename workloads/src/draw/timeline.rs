@@ -44,8 +44,8 @@ impl Timeline<'_> {
             Some(for_us) => Outage { after_us: 0, lasts_us: for_us.saturating_add(self.start_us()) },
             None => self.outage(&fault.fault, node),
         };
-        let begin = due_us(&fault.when).saturating_add(outage.after_us);
-        begin < time.end && time.start < begin.saturating_add(outage.lasts_us)
+        let begin_us = due_us(&fault.when).saturating_add(outage.after_us);
+        begin_us < time.end && time.start < begin_us.saturating_add(outage.lasts_us)
     }
 
     /// The outage of `node` in a crash without a length. It is endless unless the fault restarts the node by itself.
@@ -85,9 +85,9 @@ impl Timeline<'_> {
 
     /// The only node that the others talk to, if there is one: a server, or a fixed leader.
     pub fn central_node(&self) -> Option<&String> {
-        let has_one =
+        let has_centre =
             self.setting.main_request() == Ask::Charge || self.setting.leader && !self.setting.nodes_restart();
-        if has_one { self.plan.nodes.first() } else { None }
+        if has_centre { self.plan.nodes.first() } else { None }
     }
 
     /// Whether a link ever carries frames.
@@ -111,9 +111,10 @@ impl Timeline<'_> {
     /// Whether a fault that blocks this link falls into this time.
     pub fn is_cut(&self, link: &Link, time: Range<u64>) -> bool {
         self.plan.faults.iter().any(|fault| {
-            let anywhere = matches!(fault.fault, Kind::Partition { around_leader: Some(_), .. });
+            // The links of a partition around the leader are not known in advance.
+            let may_cut_any_link = matches!(fault.fault, Kind::Partition { around_leader: Some(_), .. });
             let blocks = is_blocking(&fault.fault) && overlaps(fault, &time);
-            blocks && (anywhere || fault.fault.links().contains(link))
+            blocks && (may_cut_any_link || fault.fault.links().contains(link))
         })
     }
 
@@ -125,9 +126,9 @@ impl Timeline<'_> {
 
     /// Whether half-open connections swallow the traffic of all directed links at some moment of `time`.
     fn is_silent(&self, time: Range<u64>) -> bool {
-        let pairs = self.plan.nodes.len() * (self.plan.nodes.len() - 1);
-        let takes_all = |kind: &Kind| matches!(kind, Kind::HalfOpen { links } if links.len() == pairs);
-        self.plan.faults.iter().any(|fault| takes_all(&fault.fault) && overlaps(fault, &time))
+        let link_count = self.plan.nodes.len() * (self.plan.nodes.len() - 1);
+        let hits_all_links = |kind: &Kind| matches!(kind, Kind::HalfOpen { links } if links.len() == link_count);
+        self.plan.faults.iter().any(|fault| hits_all_links(&fault.fault) && overlaps(fault, &time))
     }
 
     /// The time until which two nodes that communicate are alive. If all talk only to a central node, that must be one

@@ -19,8 +19,9 @@ const LENGTH_US: (u64, u64) = (400_000, 4_000_000);
 const REQUESTS: (u64, u64) = (8, 250);
 /// The delay of slow links, against time-outs of 25 to 300 ms.
 const LATENCY_US: (u64, u64) = (1_000, 50_000);
-/// The length in us and the rate of a run for a statistical property, which needs many messages.
-const STATISTIC: (u64, u32) = (3_000_000, 200);
+/// The length and the rate of a run for a statistical property, which needs many messages.
+const STATISTIC_LENGTH_US: u64 = 3_000_000;
+const STATISTIC_RATE: u32 = 200;
 /// One run in this many for a statistical property is fault-free.
 const RUNS_PER_FAULT_FREE: u32 = 3;
 
@@ -48,7 +49,9 @@ pub fn vary(asks: Ask, is_statistic: bool, seed: u64) -> (Vec<String>, Wishes) {
     }
 
     if is_statistic {
-        (options.length_us, options.rate, options.latency_us) = (STATISTIC.0, STATISTIC.1, 0);
+        options.length_us = STATISTIC_LENGTH_US;
+        options.rate = STATISTIC_RATE;
+        options.latency_us = 0;
         if rng.random_range(0..RUNS_PER_FAULT_FREE) == 0 {
             options.nemesis = vec!["none".to_owned()];
         }

@@ -10,13 +10,16 @@ impl Fault {
         let (name, aim) = Aim::split(requested);
         let kind = &self.fault;
         let is_action = matches!(kind, Kind::Action { name: action, .. } if action == name);
-        let is_aimed = |aim: Aim| {
+        let has_aim = |aim: Aim| {
             let matches = |wanted: &Option<String>, actual: &Option<String>| wanted.is_none() || wanted == actual;
             self.on.as_ref().is_some_and(|on| {
                 on.role == aim.role && matches(&aim.process, &on.process) && matches(&aim.peer, &on.peer)
             })
         };
-        (name == name_of(kind) || name == class_of(kind) && !kind.is_added() || is_action) && aim.is_none_or(is_aimed)
+
+        // A class excludes the faults that are newer than it, so that old seeds keep their plans.
+        let is_in_class = name == class_of(kind) && !kind.is_newer_than_class();
+        (name == name_of(kind) || is_in_class || is_action) && aim.is_none_or(has_aim)
     }
 }
 
@@ -41,7 +44,7 @@ impl Kind {
         self.is_crash()
     }
 
-    /// Whether the fault crashes nodes. This is the crate's own name for the released method above.
+    /// The crate's own name for [`Self::ends_lives`].
     pub(crate) fn is_crash(&self) -> bool {
         self.has(CRASHES) || matches!(self, Kind::StallAtIo { crash: Some(_), .. })
     }

@@ -350,6 +350,7 @@ pub(super) fn recovers_from_disk(setting: &Setting) -> bool {
     may_restart(setting) && setting.stores()
 }
 
+/// Whether the model lets links lose frames.
 pub(super) fn fair_loss(setting: &Setting) -> bool {
     setting.links == Links::FairLoss
 }

@@ -12,6 +12,13 @@ use crate::plan::Kind;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Traits(u32);
 
+/// Selects the faults that have one of the `wanted` traits, and none of the `unwanted` ones.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TraitFilter {
+    pub wanted: Traits,
+    pub unwanted: Traits,
+}
+
 /// The fault ends the processes of its nodes.
 pub(crate) const CRASHES: Traits = Traits(1);
 /// The fault's nodes lose data that was not synced.
@@ -57,6 +64,11 @@ impl Traits {
     /// The union of two sets.
     pub(crate) const fn or(self, other: Self) -> Self {
         Self(self.0 | other.0)
+    }
+
+    /// A filter for the faults that have one of these traits, and none of the `unwanted` ones.
+    pub(crate) const fn but_not(self, unwanted: Self) -> TraitFilter {
+        TraitFilter { wanted: self, unwanted }
     }
 
     /// Whether the set has at least one of the traits in `any`.

@@ -86,6 +86,11 @@ impl Aim {
         Self { role: role.to_owned(), process: None, peer: None, file: None, ports: Vec::new(), at: None }
     }
 
+    /// An aim that names no role, so that only its file, its ports or its call limit the fault.
+    pub(crate) fn without_role() -> Self {
+        Self::at("")
+    }
+
     /// Whether an aim such as `app` or `app/db` includes the links between two roles, in either direction.
     pub(crate) fn covers(&self, one: &str, other: &str) -> bool {
         let joins = |(near, far): (&str, &str)| self.role == near && self.peer.as_ref().is_none_or(|peer| peer == far);

@@ -16,7 +16,7 @@ const FACTORS: u64 = 61;
 /// Builds the enum and an operation's text from one list. Each type of request has one line: its name in a plan, the
 /// main request of its workload, whether it has a key, and its weight among that workload's requests.
 macro_rules! requests {
-    ($($(#[doc = $doc:literal])* $ask:ident: $name:ident, $of:ident, $keyed:literal, $parts:literal;)*) => {
+    ($($(#[doc = $doc:literal])* $ask:ident: $name:ident, $main:ident, $keyed:literal, $weight:literal;)*) => {
         /// A type of request in a plan. `Asked` is a concrete request, as a client sends it.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Ask {
@@ -36,7 +36,7 @@ macro_rules! requests {
             /// The main request of this request's workload, which is usually its write. It stands for the whole
             /// workload.
             pub fn principal(self) -> Ask {
-                match self { $(Ask::$ask => Ask::$of),* }
+                match self { $(Ask::$ask => Ask::$main),* }
             }
 
             /// Whether the request has a key, which selects one of many objects.
@@ -47,7 +47,7 @@ macro_rules! requests {
             /// The request's weight in the workload's mix. 0 if it is the only request, or not drawn at the steady
             /// rate.
             pub fn parts(self) -> u32 {
-                match self { $(Ask::$ask => $parts),* }
+                match self { $(Ask::$ask => $weight),* }
             }
         }
 
@@ -179,6 +179,8 @@ impl Ask {
         let primes = &PRIMES[..nodes.clamp(1, PRIMES.len())];
         let own_index = node % primes.len();
         let others = primes.iter().enumerate().filter(|(index, _)| *index != own_index).map(|(_, prime)| prime);
+
+        // The second factor is 1 modulo the node's own prime, so the amount is never a multiple of that.
         let size = others.product::<i64>() * (1 + primes[own_index] * i64::try_from(number % FACTORS).unwrap_or(0));
         if self == Ask::Change && number.is_multiple_of(3) { -size } else { size }
     }

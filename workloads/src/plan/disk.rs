@@ -159,7 +159,10 @@ impl IoPoint {
     /// Validates this point as that of `crash`. Only a power failure before its call may tear a write.
     pub(crate) fn check_for(&self, crash: Crash) -> Result<(), String> {
         let may_tear = crash != Crash::Kill && !self.after;
-        Self { tear: self.tear.filter(|_| !may_tear), ..self.clone() }.check()
+
+        // `check` rejects any `tear`, so remove it where it is allowed.
+        let tear = if may_tear { None } else { self.tear };
+        Self { tear, ..self.clone() }.check()
     }
 
     pub(crate) fn check(&self) -> Result<(), String> {

@@ -86,22 +86,23 @@ impl RequestTemplate {
 
     /// The body of the request with this number, with its `type`, as a function of the seed.
     pub(crate) fn instance(&self, number: u64, mut seed: u64) -> Value {
-        self.fill(number, &mut |choices| {
+        self.fill(number, &mut |choice_count| {
             seed = mix(seed, &[number]);
-            (u128::from(seed) % choices.unwrap_or(1)) as u64
+            (u128::from(seed) % choice_count.unwrap_or(1)) as u64
         })
     }
 
     /// The body of the request with this number, with the `nth` combination of values.
     pub(crate) fn combination(&self, number: u64, nth: u64) -> Value {
         let mut rest = u128::from(nth);
-        self.fill(number, &mut |choices| {
-            let choice = rest % choices.unwrap_or(1);
-            rest /= choices.unwrap_or(1);
+        self.fill(number, &mut |choice_count| {
+            let choice = rest % choice_count.unwrap_or(1);
+            rest /= choice_count.unwrap_or(1);
             choice as u64
         })
     }
 
+    /// Builds a request's body. `choose` picks the value wherever the template offers several.
     fn fill(&self, number: u64, choose: &mut Chooser<'_>) -> Value {
         let fields = self.fields.iter().map(|(name, value)| (name.clone(), draw_value(value, number, choose)));
         std::iter::once(("type".to_owned(), self.name.clone().into())).chain(fields).collect()
@@ -112,6 +113,7 @@ impl RequestTemplate {
 /// one.
 type Chooser<'a> = dyn FnMut(Option<u128>) -> u64 + 'a;
 
+/// Parses a text such as `1..5`. Both ends are included.
 fn range(text: &str) -> Option<RangeInclusive<i64>> {
     let (first, last) = text.split_once("..")?;
     Some(first.trim().parse().ok()?..=last.trim_start_matches('=').trim().parse().ok()?)
@@ -141,6 +143,8 @@ fn draw_value(value: &Value, number: u64, choose: &mut Chooser<'_>) -> Value {
     if let Some(choices) = value.get(CHOICE).and_then(Value::as_array).filter(|all| !all.is_empty()) {
         return choices[choose(Some(choices.len() as u128)) as usize].clone();
     }
+
+    // The callback is called even without a choice, because stored seeds depend on the number of calls.
     choose(None);
     match value {
         Value::String(text) if text == NUMBER => number.into(),

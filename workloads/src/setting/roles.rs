@@ -49,11 +49,13 @@ impl Setting {
         }
     }
 
+    /// The setting in which `role` is the whole system.
     fn of_role(&self, role: &RoleSetting) -> Setting {
         let mut features = self.features.clone();
         features.actions.retain(|action| role.actions.contains(&action.name));
         features.actions.retain(|action| role.own_actions.is_empty() || role.own_actions.contains(action));
-        (features.events, features.roles) = (role.events.clone(), vec![role.clone()]);
+        features.events = role.events.clone();
+        features.roles = vec![role.clone()];
         Setting {
             nodes: role.nodes.clone(),
             leader: role.leader,
@@ -67,6 +69,8 @@ impl Setting {
     pub fn is_hit_by(&self, fault: &Fault, position: usize) -> bool {
         let mut nodes = fault.fault.victims();
         nodes.extend(fault.fault.target());
+
+        // The fault's aim decides, or else its nodes. Without an aim, `leader` means the leader of the first role.
         match (fault.on.as_ref().filter(|aim| !aim.role.is_empty()), self.features.roles.first()) {
             (Some(aim), Some(role)) => aim.role == role.name,
             (_, None) => true,

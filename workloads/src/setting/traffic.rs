@@ -26,6 +26,7 @@ impl ConnectionKind {
         Self { client: client.to_owned(), server: server.to_owned(), port }
     }
 
+    /// Whether the connections are between these two roles, in either direction.
     fn joins(&self, one: &str, other: &str) -> bool {
         self.client == one && self.server == other || self.client == other && self.server == one
     }
@@ -60,6 +61,9 @@ impl Setting {
             let are_peers = one.is_server() || one.calls.contains(&one.name) || !self.has_roles();
             return one.nodes.len() > 1 && (are_peers || observed.iter().any(|kind| kind.joins(&one.name, &one.name)));
         }
+
+        // Trust the connections of earlier runs, or else the description's `calls`. Without either, assume that servers
+        // talk to everybody.
         if observed.is_empty() && self.features.roles.iter().all(|role| role.calls.is_empty()) {
             return one.is_server() || other.is_server();
         }
@@ -86,11 +90,11 @@ impl Setting {
         observed.sort();
 
         let mut kinds = Vec::new();
-        for of_pair in observed.chunk_by(ConnectionKind::has_roles_of) {
-            if of_pair.len() > PORTS_MAX {
-                kinds.push(ConnectionKind { port: None, ..of_pair[0].clone() });
+        for same_roles in observed.chunk_by(ConnectionKind::has_roles_of) {
+            if same_roles.len() > PORTS_MAX {
+                kinds.push(ConnectionKind { port: None, ..same_roles[0].clone() });
             } else {
-                kinds.extend_from_slice(of_pair);
+                kinds.extend_from_slice(same_roles);
             }
         }
         kinds

@@ -1,14 +1,14 @@
 //! Builds the [`Candidate`]s for shrinking a failing plan on real processes.
 //!
 //! As in delta debugging, the caller divides the plan's scenes, faults or requests into `parts`, which are ranges of
-//! indices. Candidates keep only one part, or omit one. [`consistent`] then drops whatever depended on the removed
-//! entries.
+//! indices. Candidates keep only one part, or omit one. [`without_dangling_entries`] then drops whatever depended on
+//! the removed entries.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::removal::{consistent, only};
-use super::time::{name, of_scenes, within, without};
+use super::removal::{keep_faults, without_dangling_entries};
+use super::time::{cut_period, describe_period, keep_period, period_of_scenes};
 use crate::chance::mix;
 use crate::faults::name_of;
 use crate::plan::{Ask, Fault, Kind, Operation, Plan};
@@ -50,14 +50,13 @@ pub(super) fn fewer_scenes(plan: &Plan, parts: &[Range<usize>]) -> Vec<Candidate
         return Vec::new();
     }
 
-    // `of_scenes` gives a part's time span. `within` keeps only that span of the plan, and `without` cuts it out.
-    let times = parts.iter().rev().map(|part| of_scenes(plan, part.clone()));
+    let times = parts.iter().rev().map(|part| period_of_scenes(plan, part.clone()));
     let mut candidates = Vec::new();
     for time in times.clone() {
-        candidates.push(Candidate::new(format!("only {}", name(plan, &time)), within(plan, time)));
+        candidates.push(Candidate::new(format!("only {}", describe_period(plan, &time)), keep_period(plan, time)));
     }
     for time in times {
-        candidates.push(Candidate::new(format!("without {}", name(plan, &time)), without(plan, time)));
+        candidates.push(Candidate::new(format!("without {}", describe_period(plan, &time)), cut_period(plan, time)));
     }
     candidates
 }
@@ -65,51 +64,52 @@ pub(super) fn fewer_scenes(plan: &Plan, parts: &[Range<usize>]) -> Vec<Candidate
 /// The plan with no faults, with each part of them alone, and without each part.
 pub(super) fn fewer_faults(plan: &Plan, parts: &[Range<usize>]) -> Vec<Candidate> {
     // Many failures need no fault at all, only some luck.
-    let mut candidates = vec![Candidate::new("no faults", only(plan, &BTreeSet::new()))];
+    let mut candidates = vec![Candidate::new("no faults", keep_faults(plan, &BTreeSet::new()))];
 
     for part in parts.iter().rev() {
         let ids = plan.faults[part.clone()].iter().map(|fault| fault.id).collect();
-        candidates.push(Candidate::with_faults(only(plan, &ids)));
+        candidates.push(Candidate::with_faults(keep_faults(plan, &ids)));
     }
 
     for part in parts {
         let mut smaller = plan.clone();
         let removed: Vec<Fault> = smaller.faults.drain(part.clone()).collect();
-        candidates.push(Candidate::new(format!("without {}", describe_faults(&removed)), consistent(smaller)));
+        candidates
+            .push(Candidate::new(format!("without {}", describe_faults(&removed)), without_dangling_entries(smaller)));
     }
     candidates
 }
 
 /// The plan with a tenth of the requests, if it has many.
 pub(super) fn with_tenth_of_requests(plan: &Plan) -> Option<Candidate> {
-    (plan.operations.len() >= 50).then(|| one_in(plan, 10))
+    (plan.operations.len() >= 50).then(|| thin_requests(plan, 10))
 }
 
-/// Keeps about one in `step` requests, and all that begin a long-running task such as a watcher.
-fn one_in(plan: &Plan, step: usize) -> Candidate {
-    // A hash selects them. Requests often take turns, so a fixed step would keep those of one node or one kind.
-    let thinned = retaining(plan, |index, operation| {
-        mix(plan.seed, &[index as u64]).is_multiple_of(step as u64) || operation.ask.begins_task()
+/// Keeps about one in `divisor` requests, and all that begin a long-running task such as a watcher.
+fn thin_requests(plan: &Plan, divisor: usize) -> Candidate {
+    // A hash selects them. Requests often take turns, so keeping every n-th would keep those of one node or one kind.
+    let thinned = retain_operations(plan, |index, operation| {
+        mix(plan.seed, &[index as u64]).is_multiple_of(divisor as u64) || operation.ask.begins_task()
     });
-    Candidate::new(format!("one in {step} requests"), thinned)
+    Candidate::new(format!("one in {divisor} requests"), thinned)
 }
 
 /// The plan with a lower rate, or without one kind of request.
 pub(super) fn with_fewer_requests(plan: &Plan) -> Vec<Candidate> {
-    let steps = [64, 16, 4].into_iter().filter(|step| plan.operations.len() > 2 * step);
-    let mut candidates = Vec::from_iter(steps.map(|step| one_in(plan, step)));
+    let divisors = [64, 16, 4].into_iter().filter(|divisor| plan.operations.len() > 2 * divisor);
+    let mut candidates = Vec::from_iter(divisors.map(|divisor| thin_requests(plan, divisor)));
 
     let kinds: BTreeSet<Ask> = plan.operations.iter().map(|operation| operation.ask).collect();
     if kinds.len() > 1 {
         for kind in kinds {
-            let smaller = retaining(plan, |_, operation| operation.ask != kind);
+            let smaller = retain_operations(plan, |_, operation| operation.ask != kind);
             candidates.push(Candidate::new(format!("without {} requests", kind.name()), smaller));
         }
     }
     candidates
 }
 
-/// The plan with each smaller form of this request's body.
+/// One plan for each smaller form of this request's body, such as a transaction with one micro-operation less.
 pub(super) fn with_smaller_body(plan: &Plan, number: u64) -> Vec<Plan> {
     let Some(bodies) = workloads::of_plan(plan).bodies else { return Vec::new() };
     let Some(body) = plan.bodies.get(&number) else { return Vec::new() };
@@ -142,20 +142,20 @@ pub(super) fn fewer_operations(plan: &Plan, parts: &[Range<usize>]) -> Vec<Candi
     let mut candidates = Vec::new();
     for part in parts.iter().rev() {
         let what = format!("without requests {} to {}", part.start + 1, part.end);
-        candidates.push(Candidate::new(what, retaining(plan, |index, _| !part.contains(&index))));
+        candidates.push(Candidate::new(what, retain_operations(plan, |index, _| !part.contains(&index))));
     }
     candidates
 }
 
-/// The plan with those operations that `stays` accepts, by their position or otherwise.
-pub(super) fn retaining(plan: &Plan, stays: impl Fn(usize, &Operation) -> bool) -> Plan {
+/// The plan with only the operations for which `stays` is true. It gets each operation with its index.
+pub(super) fn retain_operations(plan: &Plan, stays: impl Fn(usize, &Operation) -> bool) -> Plan {
     let mut plan = plan.clone();
     let mut positions = 0..;
     plan.operations.retain(|operation| positions.next().is_some_and(|at| stays(at, operation)));
-    consistent(plan)
+    without_dangling_entries(plan)
 }
 
-/// `pause #3, kill #4`, or the number of many faults.
+/// Names a few faults, as in `pause #3, kill #4`, or counts many.
 pub(super) fn describe_faults(faults: &[Fault]) -> String {
     match faults {
         [first, .., last] if faults.len() > NAMED_MAX => {

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use super::Oracle;
 use super::candidates::{
-    Candidate, fewer_faults, fewer_operations, fewer_scenes, retaining, smaller_bodies, with_fewer_requests,
+    Candidate, fewer_faults, fewer_operations, fewer_scenes, retain_operations, smaller_bodies, with_fewer_requests,
     with_tenth_of_requests,
 };
 use super::episodes::{fewer_episodes, shorter_chains};
@@ -38,7 +38,8 @@ pub struct Mentioned {
 }
 
 impl Mentioned {
-    fn has(&self, plan: &Plan, operation: &Operation) -> bool {
+    /// Whether the violation mentions one of the operation's keys or, if it has none, its number.
+    fn covers(&self, plan: &Plan, operation: &Operation) -> bool {
         match operation.ask.is_keyed() || plan.bodies.contains_key(&operation.number) {
             true => workloads::of_plan(plan).keys(plan, operation).iter().any(|key| self.keys.contains(key)),
             false => self.numbers.contains(&operation.number),
@@ -70,10 +71,10 @@ pub fn shrink_costly(plan: Plan, oracle: &mut dyn Oracle) -> Plan {
 
 /// Takes one step of [`shrink_costly`].
 pub fn shrink_step(plan: Plan, step: Step, oracle: &mut dyn Oracle) -> Plan {
-    let mut shrinker = CostlyShrinker { best: plan, oracle, passes: BTreeMap::new() };
+    let mut shrinker = CostlyShrinker { best: plan, oracle, passing_runs: BTreeMap::new() };
     match step {
         Step::Episodes => shrinker.remove_episodes(),
-        Step::Suspects => shrinker.isolate(),
+        Step::Suspects => shrinker.isolate_suspects(),
         Step::Faults => {
             shrinker.remove_faults(RUNS);
             if shrinker.best.faults.len() > 1 {
@@ -82,7 +83,7 @@ pub fn shrink_step(plan: Plan, step: Step, oracle: &mut dyn Oracle) -> Plan {
         }
         Step::Load => {
             while shrinker.attempt(with_tenth_of_requests(&shrinker.best).into_iter().collect(), 1) {}
-            shrinker.simplify();
+            shrinker.simplify_load();
         }
         Step::Requests => shrinker.remove_operations(),
     }
@@ -91,23 +92,26 @@ pub fn shrink_step(plan: Plan, step: Step, oracle: &mut dyn Oracle) -> Plan {
 
 /// The state of [`shrink_step`].
 struct CostlyShrinker<'a> {
+    /// The smallest failing plan so far.
     best: Plan,
     oracle: &'a mut dyn Oracle,
-    /// How often a plan has run without failing, by its hash.
-    passes: BTreeMap<u64, u64>,
+    /// How often each candidate has run without failing, by the hash of its plan without the seed.
+    passing_runs: BTreeMap<u64, u64>,
 }
 
 impl CostlyShrinker<'_> {
+    /// Tries the failing episode of a chain alone. If that passes, removes the later episodes, and then earlier ones.
     fn remove_episodes(&mut self) {
         let episode = self.oracle.suspects().and_then(|suspects| suspects.episode(&self.best));
         let Some([alone, beginning]) = episode.and_then(|episode| shorter_chains(&self.best, episode)) else { return };
         if !self.attempt(vec![alone], RUNS) {
             self.attempt(vec![beginning], 1);
-            self.thin_out(|plan| plan.episodes().len(), fewer_episodes, 1);
+            self.delta_debug(|plan| plan.episodes().len(), fewer_episodes, 1);
         }
     }
 
-    fn isolate(&mut self) {
+    /// Tries the likeliest faults alone and in pairs.
+    fn isolate_suspects(&mut self) {
         let Some(suspects) =
             self.oracle.suspects().filter(|suspects| suspects.first_bad_us > 0 || !suspects.ranking.is_empty())
         else {
@@ -116,15 +120,18 @@ impl CostlyShrinker<'_> {
         self.attempt(suspects.first_round(&self.best), 1);
     }
 
+    /// Removes scenes and faults. Each candidate runs up to `runs` times.
     fn remove_faults(&mut self, runs: u64) {
-        self.attempt(self.suggested(), runs);
-        self.thin_out(|plan| plan.scenes.len(), fewer_scenes, runs);
-        self.thin_out(|plan| plan.faults.len(), fewer_faults, runs);
-        // The violation of a smaller plan points to less.
-        self.attempt(self.suggested(), runs);
+        // Begin with the parts that the violation points to.
+        self.attempt(self.suggested_candidates(), runs);
+        self.delta_debug(|plan| plan.scenes.len(), fewer_scenes, runs);
+        self.delta_debug(|plan| plan.faults.len(), fewer_faults, runs);
+        // The smaller plan has its own violation, which may point to fewer faults.
+        self.attempt(self.suggested_candidates(), runs);
     }
 
-    fn suggested(&self) -> Vec<Candidate> {
+    /// The parts of the plan that the violation points to, or at least the plan without the time after it.
+    fn suggested_candidates(&self) -> Vec<Candidate> {
         let until = |mentioned: Mentioned| {
             Candidate::new("only until the violation", ending_at(&self.best, mentioned.end_us.min(self.best.length_us)))
         };
@@ -134,9 +141,10 @@ impl CostlyShrinker<'_> {
         }
     }
 
-    fn simplify(&mut self) {
+    /// Keeps only the requests that the violation mentions, and then tries the [`Self::simpler_candidates`].
+    fn simplify_load(&mut self) {
         let mut mentioned = self.oracle.mentioned().unwrap_or_default();
-        // A substitute key stands for a key of the plan.
+        // Clients may move a request to a substitute key, which is the plan's key plus a multiple of `stride`.
         if let Some(stride) = workloads::evidence::stride(&self.best, workloads::of_plan(&self.best)) {
             mentioned.keys = mentioned.keys.iter().map(|key| key % u64::from(stride)).collect();
         }
@@ -144,14 +152,14 @@ impl CostlyShrinker<'_> {
         // mentions.
         let is_watched = self.best.operations.iter().any(|operation| operation.ask.principal() == Ask::Put);
 
-        let alone = retaining(&self.best, |_, operation| mentioned.has(&self.best, operation));
+        let alone = retain_operations(&self.best, |_, operation| mentioned.covers(&self.best, operation));
         if !is_watched && !alone.operations.is_empty() {
             self.attempt(vec![Candidate::new("only the requests of the violation", alone)], RUNS);
         }
-        while self.attempt(self.simpler(), 1) {}
+        while self.attempt(self.simpler_candidates(), 1) {}
     }
 
-    fn simpler(&self) -> Vec<Candidate> {
+    fn simpler_candidates(&self) -> Vec<Candidate> {
         let plan = &self.best;
         let moments = self.oracle.suspects().unwrap_or_default().moments;
         vec![
@@ -163,26 +171,27 @@ impl CostlyShrinker<'_> {
 
     fn remove_operations(&mut self) {
         while self.attempt(with_fewer_requests(&self.best), 1) {}
-        self.thin_out(|plan| plan.operations.len(), fewer_operations, 1);
+        self.delta_debug(|plan| plan.operations.len(), fewer_operations, 1);
         while self.attempt(smaller_bodies(&self.best), 1) {}
     }
 
-    /// Delta debugging on a list: `candidates` gets its parts, which become finer as long as none of the candidates
-    /// fails.
-    fn thin_out(
+    /// Delta debugging on a list in the plan, whose size `length` returns. `candidates` builds plans from the list's
+    /// parts. The parts become finer as long as no candidate fails.
+    fn delta_debug(
         &mut self,
         length: fn(&Plan) -> usize,
         candidates: fn(&Plan, &[Range<usize>]) -> Vec<Candidate>,
         runs: u64,
     ) {
-        let mut count = 2;
+        let mut part_count = 2;
         while let length @ 1.. = length(&self.best) {
-            let size = length.div_ceil(count);
-            let parts: Vec<_> = (0..length).step_by(size).map(|begin| begin..length.min(begin + size)).collect();
+            let part_size = length.div_ceil(part_count);
+            let parts: Vec<_> =
+                (0..length).step_by(part_size).map(|begin| begin..length.min(begin + part_size)).collect();
             if self.attempt(candidates(&self.best, &parts), runs) {
-                count = (count - 1).max(2);
-            } else if size > 1 && count < PARTS_MAX && self.oracle.goes_on() {
-                count = PARTS_MAX.min(2 * count);
+                part_count = (part_count - 1).max(2);
+            } else if part_size > 1 && part_count < PARTS_MAX && self.oracle.goes_on() {
+                part_count = PARTS_MAX.min(2 * part_count);
             } else {
                 return;
             }
@@ -194,15 +203,20 @@ impl CostlyShrinker<'_> {
         if !self.oracle.goes_on() {
             return false;
         }
-        let (hashes, mut all): (Vec<u64>, Vec<Candidate>) = self.interleaved_runs(candidates, runs).into_iter().unzip();
+        let (hashes, mut attempts): (Vec<u64>, Vec<Candidate>) =
+            self.interleaved_runs(candidates, runs).into_iter().unzip();
 
-        let failing = self.oracle.first_failing(&all);
-        // The preferred runs that began earlier have passed.
-        let has_passed = |at: &usize| failing.is_none_or(|failing| *at < failing && all[*at].rank < all[failing].rank);
-        (0..all.len()).filter(has_passed).for_each(|at| *self.passes.entry(hashes[at]).or_default() += 1);
+        let failing = self.oracle.first_failing(&attempts);
+        // Count the runs that are known to have passed: all if none failed, and otherwise those that began before the
+        // failing one and would have been preferred to it.
+        let has_passed =
+            |at: &usize| failing.is_none_or(|failing| *at < failing && attempts[*at].rank < attempts[failing].rank);
+        for at in (0..attempts.len()).filter(has_passed) {
+            *self.passing_runs.entry(hashes[at]).or_default() += 1;
+        }
+
         let Some(at) = failing else { return false };
-
-        self.best = all.swap_remove(at).plan;
+        self.best = attempts.swap_remove(at).plan;
         self.oracle.best(&self.best);
         true
     }
@@ -212,23 +226,27 @@ impl CostlyShrinker<'_> {
     fn interleaved_runs(&self, mut candidates: Vec<Candidate>, runs: u64) -> Vec<(u64, Candidate)> {
         candidates.retain(|candidate| candidate.plan != self.best && validity::check(&candidate.plan).is_ok());
         let mut hashes = BTreeSet::new();
-        let mut all = Vec::new();
+        let mut numbered_runs = Vec::new();
         let count = candidates.len();
 
         for (at, mut candidate) in candidates.into_iter().enumerate() {
             // A run that lacks a requested fault would be hardly tested.
             candidate.plan.requested.clear();
+
+            // Prefer fewer faults, and then an earlier candidate.
             candidate.rank = candidate.plan.faults.len() * count + at;
+
+            // Skip the runs that this plan has passed before, and all runs of a duplicate. Each run gets another seed.
             let seed = std::mem::take(&mut candidate.plan.seed);
             let hash = of_bytes(candidate.plan.to_json().as_bytes());
-            let first = if hashes.insert(hash) { self.passes.get(&hash).copied().unwrap_or(0) } else { runs };
-            for nth in first..runs {
+            let runs_done = if hashes.insert(hash) { self.passing_runs.get(&hash).copied().unwrap_or(0) } else { runs };
+            for nth in runs_done..runs {
                 candidate.plan.seed = seed.wrapping_add(nth) & validity::MESSAGE_MAX;
-                all.push((nth, (hash, candidate.clone())));
+                numbered_runs.push((nth, (hash, candidate.clone())));
             }
         }
 
-        all.sort_by_key(|(nth, _)| *nth);
-        all.into_iter().map(|(_, run)| run).collect()
+        numbered_runs.sort_by_key(|(nth, _)| *nth);
+        numbered_runs.into_iter().map(|(_, run)| run).collect()
     }
 }

@@ -5,8 +5,8 @@
 //!
 //! 1. Try small random subsets of the entries.
 //! 2. Cut the end of the run. This takes few tries and makes all later ones cheaper.
-//! 3. Remove scenes, operations, rules, faults, nodes and links: in halves, quarters, and one by one. Re-aim the
-//! crashes that count inputs. Remove pairs that can only go together.
+//! 3. Remove scenes, operations, rules, faults, nodes and links: in halves, quarters, and one by one. Move the
+//!    crashes that count inputs. Remove pairs that can only go together.
 //! 4. Simplify the rest.
 //! 5. Repeat from 2 until no single step keeps the plan failing.
 //! 6. Try other forms of the plan: with times instead of events, and frame by frame. If many entries are left, try more
@@ -101,7 +101,8 @@ pub fn shrink(plan: Plan, oracle: &mut dyn Oracle) -> Plan {
     shrinker.try_fixed_times();
     shrinker.try_single_frames();
     shrinker.try_more_seeds();
-    while pairs::entries(&shrinker.best) >= ENTRIES_MANY && subsets::try_large_subsets(&mut shrinker, LARGE_SUBSETS) {
+    while pairs::entry_count(&shrinker.best) >= ENTRIES_MANY && subsets::try_large_subsets(&mut shrinker, LARGE_SUBSETS)
+    {
         shrinker.minimize();
         shrinker.try_more_seeds();
     }
@@ -155,7 +156,7 @@ impl Shrinker<'_> {
             self.cut_the_end();
             time::remove_scenes(self);
             removal::remove(self);
-            aim::aim(self);
+            aim::keep_one_operation(self);
             pairs::remove_pairs(self);
             simplify::simplify(self);
             if self.best == before || !self.goes_on() {
@@ -166,28 +167,28 @@ impl Shrinker<'_> {
 
     /// Tries once more to remove each entry of a small plan, under many other seeds.
     fn try_more_seeds(&mut self) {
-        while ENTRIES_SMALL.contains(&pairs::entries(&self.best)) && self.goes_on() {
-            let before = pairs::entries(&self.best);
+        while ENTRIES_SMALL.contains(&pairs::entry_count(&self.best)) && self.goes_on() {
+            let before = pairs::entry_count(&self.best);
             self.other_seeds = OTHER_SEEDS_AT_LAST;
             pairs::remove_singles(self);
             self.other_seeds = OTHER_SEEDS;
-            if pairs::entries(&self.best) == before {
+            if pairs::entry_count(&self.best) == before {
                 return;
             }
             self.minimize();
         }
     }
 
-    /// Replaces reactions and events by times. An event tells the reader more than a time, so we keep this form only if
-    /// it is smaller.
+    /// Replaces the events that entries wait for by fixed times. An event tells the reader more than a time, so we keep
+    /// this form only if it is smaller.
     fn try_fixed_times(&mut self) {
         let Some(moments) = self.oracle.moments(&self.best) else { return };
-        // A wait that can go only hides when its entry is due.
+        // If the plan fails without its waits, they only hid when its entries are due.
         if self.attempt(moments::without_waits(&self.best, &moments)) {
             self.minimize();
             return self.try_fixed_times();
         }
-        for timed in moments::timed(&self.best, &moments) {
+        for timed in moments::with_fixed_times(&self.best, &moments) {
             if self.try_other_form(timed) {
                 return;
             }
@@ -206,7 +207,7 @@ impl Shrinker<'_> {
     fn try_other_form(&mut self, form: Plan) -> bool {
         let before = self.best.clone();
         // Each form is tried only once, so a small one can use many seeds.
-        let is_small = ENTRIES_SMALL.contains(&pairs::entries(&form));
+        let is_small = ENTRIES_SMALL.contains(&pairs::entry_count(&form));
         self.other_seeds = if is_small { OTHER_SEEDS_AT_LAST } else { OTHER_SEEDS };
         let is_accepted = self.attempt(form);
         self.other_seeds = OTHER_SEEDS;
@@ -223,11 +224,12 @@ impl Shrinker<'_> {
 
     /// Ends the main phase as early as possible while the plan still fails.
     fn cut_the_end(&mut self) {
+        // Bisect between a length that passes and one that fails, down to 1 ms.
         let mut passing_us = 0_u64;
         while self.best.length_us - passing_us > 1_000 {
-            let middle = passing_us + (self.best.length_us - passing_us) / 2;
-            if !self.attempt(time::ending_at(&self.best, middle)) {
-                passing_us = middle;
+            let middle_us = passing_us + (self.best.length_us - passing_us) / 2;
+            if !self.attempt(time::ending_at(&self.best, middle_us)) {
+                passing_us = middle_us;
             }
         }
     }

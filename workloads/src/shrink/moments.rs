@@ -18,13 +18,15 @@ pub struct Moments {
 
 /// The plan with fixed times, in three forms. The first one replaces all events, and turns rules into operations. The
 /// second one keeps the triggers that count inputs. The third one keeps the events of all faults.
-pub fn timed(plan: &Plan, moments: &Moments) -> Vec<Plan> {
+pub fn with_fixed_times(plan: &Plan, moments: &Moments) -> Vec<Plan> {
+    // Give each operation the time at which it was sent.
     let mut with_timed_requests = plan.clone();
     let sent_at = |message: u64| moments.requests.get(&message).map(|at_us| When::AtUs(*at_us));
     for operation in &mut with_timed_requests.operations {
         operation.when = sent_at(operation.number).unwrap_or_else(|| operation.when.clone());
     }
 
+    // A rule broadcasts in reaction to a delivery. Replace it by an operation, or drop it if it never fired.
     for rule in std::mem::take(&mut with_timed_requests.rules) {
         let reaction = |when| Operation::broadcast(when, rule.node, rule.broadcast);
         with_timed_requests.operations.extend(sent_at(rule.broadcast).map(reaction));
@@ -60,25 +62,36 @@ pub fn without_waits(plan: &Plan, moments: &Moments) -> Plan {
     }
 
     let fixed = |when: &When| match wait_of(when) {
-        Some((wait @ (.., from_us, _), delay_us)) => {
-            When::AtUs(ends_us.get(&wait).map_or(from_us, |end_us| from_us.max(*end_us)).saturating_add(delay_us))
+        Some((wait, delay_us)) => {
+            let end_us = ends_us.get(&wait).map_or(wait.from_us, |end_us| wait.from_us.max(*end_us));
+            When::AtUs(end_us.saturating_add(delay_us))
         }
         None => when.clone(),
     };
 
     let mut timed = plan.clone();
-    timed.faults.iter_mut().zip(&plan.faults).for_each(|(fault, old)| fault.when = fixed(&old.when));
-    timed.operations.iter_mut().zip(&plan.operations).for_each(|(operation, old)| operation.when = fixed(&old.when));
+    for (fault, original) in timed.faults.iter_mut().zip(&plan.faults) {
+        fault.when = fixed(&original.when);
+    }
+    for (operation, original) in timed.operations.iter_mut().zip(&plan.operations) {
+        operation.when = fixed(&original.when);
+    }
     timed
 }
 
-/// The event, the node, the beginning and the length of a wait.
-type Wait<'a> = (&'a str, Option<&'a str>, u64, u64);
+/// A wait for the next `event` at `node`, or at any node.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Wait<'a> {
+    event: &'a str,
+    node: Option<&'a str>,
+    from_us: u64,
+    within_us: u64,
+}
 
 /// The wait of a trigger, and the delay after it in us.
 fn wait_of(when: &When) -> Option<(Wait<'_>, u64)> {
     let When::After(Anchor { seen: Seen::Next { event, node, from_us, within_us }, delay_us }) = when else {
         return None;
     };
-    Some(((event, node.as_deref(), *from_us, *within_us), *delay_us))
+    Some((Wait { event, node: node.as_deref(), from_us: *from_us, within_us: *within_us }, *delay_us))
 }

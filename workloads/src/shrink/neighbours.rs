@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::candidates::Candidate;
 use super::suspects::Suspects;
-use super::time::{name, within};
+use super::time::{describe_period, keep_period};
 use crate::plan::{Plan, Scene};
 use crate::validity;
 
@@ -19,31 +19,37 @@ impl Suspects {
     /// has that leader's name in the plan, by the fault's id. A plan without scenes waits at most `wait_us` for one.
     pub fn neighbours(&self, plan: &Plan, leaders: &BTreeMap<u32, String>, wait_us: u64) -> Vec<Candidate> {
         let blamed = plan.faults.iter().filter(|fault| self.faults.contains(&fault.id));
-        let mut moments =
+        let mut begins_and_leaders =
             Vec::from_iter(blamed.filter_map(|fault| Some((self.begin_us(fault)?, leaders.get(&fault.id)))));
-        moments.sort_unstable();
+        begins_and_leaders.sort_unstable();
 
-        // The other scenes are only the steps within these.
-        let begins = || plan.scenes.iter().filter(|scene| scene.until.is_none()).map(|scene| scene.at_us);
-        let mut all: Vec<Candidate> = Vec::new();
-        for (at_us, leader) in moments {
-            let begin_us = begins().rfind(|us| *us <= at_us).unwrap_or(0);
-            let time = begin_us..begins().find(|us| *us > at_us).unwrap_or(plan.length_us);
-            let mut alone = within(plan, time.clone());
+        // Scenes with a condition (`until`) are only waits within a larger scene, so they don't count.
+        let scene_begins = || plan.scenes.iter().filter(|scene| scene.until.is_none()).map(|scene| scene.at_us);
+        let mut candidates: Vec<Candidate> = Vec::new();
+        for (at_us, leader) in begins_and_leaders {
+            let begin_us = scene_begins().rfind(|us| *us <= at_us).unwrap_or(0);
+            let time = begin_us..scene_begins().find(|us| *us > at_us).unwrap_or(plan.length_us);
+
+            // Keep only the fault's scene, and make it use that leader.
+            let mut alone = keep_period(plan, time.clone());
             alone.requested.clear();
             match (alone.scenes.iter_mut().find(|scene| scene.until.is_none()), leader) {
                 (Some(scene), Some(leader)) => scene.leader = Some(leader.clone()),
                 (None, Some(leader)) => alone.scenes.insert(0, Scene::new(0, wait_us, Some(leader.clone()))),
                 (_, None) => {}
             }
-            if all.len() < NEIGHBOURS_MAX
-                && all.iter().all(|known| known.plan != alone)
+
+            if candidates.len() < NEIGHBOURS_MAX
+                && candidates.iter().all(|known| known.plan != alone)
                 && validity::check(&alone).is_ok()
             {
-                all.push(Candidate::new(format!("only {}, with the same leader", name(plan, &time)), alone));
+                candidates.push(Candidate::new(
+                    format!("only {}, with the same leader", describe_period(plan, &time)),
+                    alone,
+                ));
             }
         }
-        (0..RUNS).flat_map(|_| all.clone()).collect()
+        (0..RUNS).flat_map(|_| candidates.clone()).collect()
     }
 }
 

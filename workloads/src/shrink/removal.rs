@@ -12,7 +12,7 @@ pub fn remove(shrinker: &mut Shrinker<'_>) {
     thin_out(shrinker.best.rules.len(), |range| {
         let mut plan = shrinker.best.clone();
         plan.rules.drain(range);
-        shrinker.attempt(consistent(plan));
+        shrinker.attempt(without_dangling_entries(plan));
         shrinker.best.rules.len()
     });
     remove_faults(shrinker);
@@ -21,10 +21,11 @@ pub fn remove(shrinker: &mut Shrinker<'_>) {
         shrinker.attempt(plan);
         shrinker.best.nodes.len()
     });
-    (0..shrinker.best.faults.len()).for_each(|at| {
-        remove_links(shrinker, at);
-        remove_frames(shrinker, at);
-    });
+
+    for fault_index in 0..shrinker.best.faults.len() {
+        remove_links(shrinker, fault_index);
+        remove_frames(shrinker, fault_index);
+    }
 }
 
 /// Removes operations that are not needed.
@@ -32,7 +33,7 @@ fn remove_operations(shrinker: &mut Shrinker<'_>) {
     thin_out(shrinker.best.operations.len(), |range| {
         let mut plan = shrinker.best.clone();
         plan.operations.drain(range);
-        shrinker.attempt(consistent(plan));
+        shrinker.attempt(without_dangling_entries(plan));
         shrinker.best.operations.len()
     });
 }
@@ -42,49 +43,49 @@ fn remove_faults(shrinker: &mut Shrinker<'_>) {
     thin_out(shrinker.best.faults.len(), |range| {
         let mut plan = shrinker.best.clone();
         plan.faults.drain(range);
-        shrinker.attempt(consistent(plan));
+        shrinker.attempt(without_dangling_entries(plan));
         shrinker.best.faults.len()
     });
 }
 
 /// The plan with only these faults, and those that they wait for.
-pub fn only(plan: &Plan, faults: &BTreeSet<u32>) -> Plan {
+pub fn keep_faults(plan: &Plan, faults: &BTreeSet<u32>) -> Plan {
     let mut needed = BTreeSet::new();
-    let mut open = Vec::from_iter(faults.iter().copied());
-    while let Some(id) = open.pop() {
+    let mut to_visit = Vec::from_iter(faults.iter().copied());
+    while let Some(id) = to_visit.pop() {
         let when = plan.faults.iter().find(|fault| fault.id == id).map(|fault| &fault.when);
         let is_new = needed.insert(id);
         if is_new && let Some(When::After(Anchor { seen: Seen::Fault { id }, .. })) = when {
-            open.push(*id);
+            to_visit.push(*id);
         }
     }
     let mut plan = plan.clone();
     plan.faults.retain(|fault| needed.contains(&fault.id));
-    consistent(plan)
+    without_dangling_entries(plan)
 }
 
 /// Removes links from a link fault.
-fn remove_links(shrinker: &mut Shrinker<'_>, at: usize) {
-    let count = shrinker.best.faults[at].fault.links().len();
+fn remove_links(shrinker: &mut Shrinker<'_>, fault_index: usize) {
+    let count = shrinker.best.faults[fault_index].fault.links().len();
     thin_out(count, |range| {
         let mut plan = shrinker.best.clone();
-        if let Some(links) = plan.faults[at].fault.links_mut() {
+        if let Some(links) = plan.faults[fault_index].fault.links_mut() {
             links.drain(range);
         }
         shrinker.attempt(plan);
-        shrinker.best.faults[at].fault.links().len()
+        shrinker.best.faults[fault_index].fault.links().len()
     });
 }
 
 /// Removes frames from a fault that names frames.
-fn remove_frames(shrinker: &mut Shrinker<'_>, at: usize) {
-    let count = |plan: &Plan| match &plan.faults[at].fault {
+fn remove_frames(shrinker: &mut Shrinker<'_>, fault_index: usize) {
+    let count = |plan: &Plan| match &plan.faults[fault_index].fault {
         Kind::Bites { frames, .. } => frames.len(),
         _ => 0,
     };
     thin_out(count(&shrinker.best), |range| {
         let mut plan = shrinker.best.clone();
-        if let Kind::Bites { frames, .. } = &mut plan.faults[at].fault {
+        if let Kind::Bites { frames, .. } = &mut plan.faults[fault_index].fault {
             frames.drain(range);
         }
         shrinker.attempt(plan);
@@ -104,7 +105,7 @@ fn without_nodes(plan: &Plan, range: std::ops::Range<usize>) -> Plan {
     }
     plan.faulty.retain(|node| !removed.contains(node));
     plan.unprobed.retain(|node| !removed.contains(node));
-    consistent(plan)
+    without_dangling_entries(plan)
 }
 
 /// Removes nodes from a fault. Returns whether anything of it is left.
@@ -115,6 +116,7 @@ fn remove_nodes_from(fault: &mut Fault, removed: &BTreeSet<String>) -> bool {
         return !had_links || !links.is_empty();
     }
     match &mut fault.fault {
+        // This fault lists the fate of single frames.
         Kind::Bites { frames, silent } => {
             frames.retain(|listed| !removed.contains(&listed.link.0) && !removed.contains(&listed.link.1));
             silent.retain(|node| !removed.contains(node));
@@ -133,30 +135,31 @@ fn remove_nodes_from(fault: &mut Fault, removed: &BTreeSet<String>) -> bool {
 }
 
 /// Removes entries that wait for missing ones, until none is left, and the sizes and bodies of missing requests.
-pub fn consistent(mut plan: Plan) -> Plan {
+pub fn without_dangling_entries(mut plan: Plan) -> Plan {
     loop {
-        let entries = (plan.operations.len(), plan.rules.len(), plan.faults.len());
-        let defined = DefinedNames::of(&plan);
-        plan.operations.retain(|operation| defined.can_occur(&operation.when));
-        plan.rules.retain(|rule| defined.messages.contains(&rule.on_deliver));
-        plan.faults.retain(|fault| defined.can_occur(&fault.when));
-        if entries == (plan.operations.len(), plan.rules.len(), plan.faults.len()) {
-            plan.scenes.iter_mut().for_each(|scene| scene.retain(&defined.nodes, &defined.faults));
-            plan.sizes.retain(|number, _| defined.messages.contains(number));
-            plan.bodies.retain(|number, _| defined.messages.contains(number));
+        let counts_before = (plan.operations.len(), plan.rules.len(), plan.faults.len());
+        let contents = PlanContents::of(&plan);
+        plan.operations.retain(|operation| contents.can_occur(&operation.when));
+        plan.rules.retain(|rule| contents.messages.contains(&rule.on_deliver));
+        plan.faults.retain(|fault| contents.can_occur(&fault.when));
+        if counts_before == (plan.operations.len(), plan.rules.len(), plan.faults.len()) {
+            plan.scenes.iter_mut().for_each(|scene| scene.retain(&contents.nodes, &contents.faults));
+            plan.sizes.retain(|number, _| contents.messages.contains(number));
+            plan.bodies.retain(|number, _| contents.messages.contains(number));
             return plan;
         }
     }
 }
 
 /// The entries of a plan that others may wait for.
-struct DefinedNames {
+struct PlanContents {
     nodes: BTreeSet<String>,
+    /// The numbers of the operations, and of the messages that rules broadcast.
     messages: BTreeSet<u64>,
     faults: BTreeSet<u32>,
 }
 
-impl DefinedNames {
+impl PlanContents {
     fn of(plan: &Plan) -> Self {
         let operations = plan.operations.iter().map(|operation| operation.number);
         Self {
@@ -166,14 +169,15 @@ impl DefinedNames {
         }
     }
 
+    /// Whether the plan still has everything that this trigger waits for.
     fn can_occur(&self, when: &When) -> bool {
         match when {
             When::AtUs(_) => true,
-            When::After(Anchor { seen, .. }) => self.can_be_seen(seen),
+            When::After(Anchor { seen, .. }) => self.can_observe(seen),
         }
     }
 
-    fn can_be_seen(&self, seen: &Seen) -> bool {
+    fn can_observe(&self, seen: &Seen) -> bool {
         match seen {
             Seen::Deliveries { node, .. } => self.nodes.contains(node),
             Seen::Input { node, .. } => node == LEADER || self.nodes.contains(node),

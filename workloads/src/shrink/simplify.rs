@@ -1,4 +1,4 @@
-//! Simplifies entries: fewer and rounder numbers.
+//! Simplifies the entries that the shrinker could not remove: shorter faults, rounder times and smaller requests.
 
 use super::Shrinker;
 use super::candidates::with_smaller_body;
@@ -10,12 +10,16 @@ const ROUND_US: &[u64] = &[1_000_000, 100_000, 10_000, 1_000];
 
 /// Simplifies the remaining entries.
 pub fn simplify(shrinker: &mut Shrinker<'_>) {
-    for at in 0..shrinker.best.faults.len() {
-        shorten(shrinker, at);
-        simplify_fault(shrinker, at);
-        round_fault(shrinker, at);
+    for index in 0..shrinker.best.faults.len() {
+        shorten(shrinker, index);
+        simplify_fault(shrinker, index);
+        round_fault(shrinker, index);
     }
-    (0..shrinker.best.operations.len()).for_each(|at| round_operation(shrinker, at));
+    for index in 0..shrinker.best.operations.len() {
+        round_operation(shrinker, index);
+    }
+
+    // Drop the list of faults that the user requested, and the other details that don't matter.
     let mut plan = shrinker.best.clone();
     plan.requested.clear();
     shrinker.attempt(plan);
@@ -56,19 +60,20 @@ fn heal_all_nodes(shrinker: &mut Shrinker<'_>) {
 }
 
 /// Lets a fault last until the heal, or halves its length as often as possible.
-fn shorten(shrinker: &mut Shrinker<'_>, at: usize) {
+fn shorten(shrinker: &mut Shrinker<'_>, index: usize) {
     let mut endless = shrinker.best.clone();
-    if endless.faults[at].for_us.take().is_some() {
+    if endless.faults[index].for_us.take().is_some() {
         shrinker.attempt(endless);
     }
     // An action ends by itself; its length is only a time-out.
-    if matches!(shrinker.best.faults[at].fault, Kind::Action { .. }) {
+    if matches!(shrinker.best.faults[index].fault, Kind::Action { .. }) {
         return;
     }
-    while let Some(for_us @ 2_000..) = shrinker.best.faults[at].for_us {
+
+    while let Some(for_us @ 2_000..) = shrinker.best.faults[index].for_us {
         let mut plan = shrinker.best.clone();
-        plan.faults[at].for_us = Some(round(for_us / 2));
-        if let Kind::LoseUnsynced { wait_us, .. } | Kind::PowerFailure { wait_us, .. } = &mut plan.faults[at].fault {
+        plan.faults[index].for_us = Some(round(for_us / 2));
+        if let Kind::LoseUnsynced { wait_us, .. } | Kind::PowerFailure { wait_us, .. } = &mut plan.faults[index].fault {
             *wait_us = (*wait_us).min(for_us / 4);
         }
         if !shrinker.attempt(plan) {
@@ -77,26 +82,26 @@ fn shorten(shrinker: &mut Shrinker<'_>, at: usize) {
     }
 }
 
-fn simplify_fault(shrinker: &mut Shrinker<'_>, at: usize) {
+fn simplify_fault(shrinker: &mut Shrinker<'_>, index: usize) {
     let mut plan = shrinker.best.clone();
-    plan.faults[at].fault.simplify();
+    plan.faults[index].fault.simplify();
     shrinker.attempt(plan);
 }
 
-fn round_fault(shrinker: &mut Shrinker<'_>, at: usize) {
-    for when in rounder(&shrinker.best.faults[at].when) {
+fn round_fault(shrinker: &mut Shrinker<'_>, index: usize) {
+    for when in rounder(&shrinker.best.faults[index].when) {
         let mut plan = shrinker.best.clone();
-        plan.faults[at].when = when;
+        plan.faults[index].when = when;
         if shrinker.attempt(plan) {
             return;
         }
     }
 }
 
-fn round_operation(shrinker: &mut Shrinker<'_>, at: usize) {
-    for when in rounder(&shrinker.best.operations[at].when) {
+fn round_operation(shrinker: &mut Shrinker<'_>, index: usize) {
+    for when in rounder(&shrinker.best.operations[index].when) {
         let mut plan = shrinker.best.clone();
-        plan.operations[at].when = when;
+        plan.operations[index].when = when;
         if shrinker.attempt(plan) {
             return;
         }
@@ -105,7 +110,9 @@ fn round_operation(shrinker: &mut Shrinker<'_>, at: usize) {
 
 /// Rounder forms of a trigger, the roundest first.
 fn rounder(when: &When) -> Vec<When> {
-    let rounded = |time_us: u64| ROUND_US.iter().map(move |unit| time_us / unit * unit).filter(move |r| *r < time_us);
+    let rounded = |time_us: u64| {
+        ROUND_US.iter().map(move |unit| time_us / unit * unit).filter(move |round_us| *round_us < time_us)
+    };
     match when {
         When::AtUs(at_us) => rounded(*at_us).map(When::AtUs).collect(),
         When::After(anchor) => {

@@ -5,8 +5,8 @@
 //! single step leads there. A few dozen random plans take a second. The usual steps then continue from the best one.
 
 use super::Shrinker;
-use super::pairs::entries;
-use super::removal::consistent;
+use super::pairs::entry_count;
+use super::removal::without_dangling_entries;
 use crate::chance::mix;
 use crate::plan::Plan;
 use crate::validity::MESSAGE_MAX;
@@ -22,7 +22,7 @@ pub fn try_small_subsets(shrinker: &mut Shrinker<'_>, tries: u64) {
             return;
         }
         let candidate = thinned(&shrinker.best, nth_try, 2 << (nth_try % 3));
-        if entries(&candidate) < entries(&shrinker.best) {
+        if entry_count(&candidate) < entry_count(&shrinker.best) {
             shrinker.attempt_once(candidate);
         }
     }
@@ -30,15 +30,15 @@ pub fn try_small_subsets(shrinker: &mut Shrinker<'_>, tries: u64) {
 
 /// Tries this many plans without a few entries. Returns whether one failed.
 pub fn try_large_subsets(shrinker: &mut Shrinker<'_>, tries: u64) -> bool {
-    let before = entries(&shrinker.best);
+    let before = entry_count(&shrinker.best);
     for nth_try in 0..tries {
-        if !shrinker.goes_on() || entries(&shrinker.best) < before {
+        if !shrinker.goes_on() || entry_count(&shrinker.best) < before {
             break;
         }
         let candidate = without_random_entries(&shrinker.best, nth_try);
         shrinker.attempt_once(candidate);
     }
-    entries(&shrinker.best) < before
+    entry_count(&shrinker.best) < before
 }
 
 /// The seed for a try. Even tries get the plan's own seed, and odd ones another.
@@ -48,39 +48,40 @@ fn seed(plan: &Plan, nth_try: u64) -> u64 {
 
 /// The plan with one in `one_in` of its entries, but at least one fault, under another seed.
 fn thinned(plan: &Plan, nth_try: u64, one_in: u64) -> Plan {
-    let draw = |kind: u64, at: usize| mix(plan.seed, &[SALT, nth_try, kind, at as u64]);
-    let spared = draw(3, 0) as usize % plan.faults.len().max(1);
-    let mut small = plan.clone();
-    let mut at = 0;
-    let mut stays = |kind: u64| {
-        at += 1;
-        draw(kind, at).is_multiple_of(one_in)
+    // Each `purpose` gives an independent series of random numbers.
+    let draw = |purpose: u64, nth: usize| mix(plan.seed, &[SALT, nth_try, purpose, nth as u64]);
+    let kept_fault = draw(3, 0) as usize % plan.faults.len().max(1);
+    let mut draw_count = 0;
+    let mut next_stays = |purpose: u64| {
+        draw_count += 1;
+        draw(purpose, draw_count).is_multiple_of(one_in)
     };
-    small.operations.retain(|_| stays(0));
-    small.rules.retain(|_| stays(1));
-    let mut fault = 0;
-    small.faults.retain(|_| {
-        fault += 1;
-        fault - 1 == spared || stays(2)
-    });
+
+    let mut small = plan.clone();
+    small.operations.retain(|_| next_stays(0));
+    small.rules.retain(|_| next_stays(1));
+    let mut fault_indices = 0..;
+    small.faults.retain(|_| fault_indices.next() == Some(kept_fault) || next_stays(2));
     small.seed = seed(plan, nth_try);
-    consistent(small)
+    without_dangling_entries(small)
 }
 
 /// The plan without some of its entries, from one to half of them, under another seed.
 fn without_random_entries(plan: &Plan, nth_try: u64) -> Plan {
-    let draw = |purpose: u64, at: u64| mix(plan.seed, &[SALT, nth_try, purpose, at]);
-    let all = entries(plan) as u64;
-    let removed_count = 1 + draw(5, 0) % (all / 2).max(1);
-    let mut at = 0;
-    let mut stays = || {
-        at += 1;
-        draw(6, at) % all >= removed_count
+    let draw = |purpose: u64, nth: u64| mix(plan.seed, &[SALT, nth_try, purpose, nth]);
+    let total = entry_count(plan) as u64;
+    let removed_count = 1 + draw(5, 0) % (total / 2).max(1);
+
+    // Each entry is removed with a chance of `removed_count` in `total`.
+    let mut nth = 0;
+    let mut next_stays = || {
+        nth += 1;
+        draw(6, nth) % total >= removed_count
     };
     let mut small = plan.clone();
-    small.operations.retain(|_| stays());
-    small.rules.retain(|_| stays());
-    small.faults.retain(|_| stays());
+    small.operations.retain(|_| next_stays());
+    small.rules.retain(|_| next_stays());
+    small.faults.retain(|_| next_stays());
     small.seed = seed(plan, nth_try);
-    consistent(small)
+    without_dangling_entries(small)
 }

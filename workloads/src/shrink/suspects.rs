@@ -6,13 +6,13 @@ use std::ops::Range;
 use super::candidates::Candidate;
 use super::isolation::RankedFault;
 use super::moments::Moments;
-use super::removal::only;
-use super::time::{ending_at, name, of_scenes, within};
+use super::removal::keep_faults;
+use super::time::{describe_period, ending_at, keep_period, period_of_scenes};
 use crate::plan::{Fault, Plan};
 
-/// The most parts of a run that are tried alone.
-const PARTS_MAX: usize = 3;
-/// Without scenes, a part begins this long before its first fault and ends as long after its last one, us.
+/// The most periods of a run that are tried alone.
+const PERIODS_MAX: usize = 3;
+/// Without scenes, a period begins this long before its first fault and ends as long after its last one, us.
 const MARGIN_US: u64 = 1_000_000;
 
 /// What a violation points to. All times are those of the plan.
@@ -21,7 +21,7 @@ const MARGIN_US: u64 = 1_000_000;
 pub struct Suspects {
     /// The ids of the faults that the violation's explanation shows.
     pub faults: BTreeSet<u32>,
-    /// When clients and nodes made the steps of the witness, us. Steps after the heal are at the end of the plan.
+    /// When the ops of the witness happened, us. Ops after the heal are at the end of the plan.
     pub steps_us: Vec<u64>,
     /// When the entries of the plan happened.
     pub moments: Moments,
@@ -36,84 +36,97 @@ pub struct Suspects {
 impl Suspects {
     /// The plans to try, the most promising one first.
     pub(super) fn candidates(&self, plan: &Plan) -> Vec<Candidate> {
-        let parts = self.parts(plan);
-        let blamed = only(plan, &self.faults);
-        let mut all = Vec::new();
-        for time in parts.iter().take(PARTS_MAX) {
-            all.extend(self.faults_alone(&blamed, time.clone()));
-            all.push(Candidate::new(format!("only {}", name(plan, time)), within(plan, time.clone())));
+        let periods = self.periods(plan);
+        let blamed = keep_faults(plan, &self.faults);
+        let mut candidates = Vec::new();
+
+        // Try each period alone: first with only the blamed faults, and then with all of its faults.
+        for time in periods.iter().take(PERIODS_MAX) {
+            candidates.extend(self.blamed_faults_within(&blamed, time.clone()));
+            candidates
+                .push(Candidate::new(format!("only {}", describe_period(plan, time)), keep_period(plan, time.clone())));
         }
 
-        // A stale read may need a write in one part, and a fault in the next.
-        let near = parts.iter().take(PARTS_MAX);
-        if let Some(time) = near.cloned().reduce(|all, one| all.start.min(one.start)..all.end.max(one.end)) {
-            all.extend(self.faults_alone(&blamed, time.clone()));
-            all.push(Candidate::new(format!("only {}", name(plan, &time)), within(plan, time)));
+        // Try the span of all those periods. A stale read may need a write in one, and a fault in the next.
+        let near = periods.iter().take(PERIODS_MAX);
+        if let Some(time) = near.cloned().reduce(|span, next| span.start.min(next.start)..span.end.max(next.end)) {
+            candidates.extend(self.blamed_faults_within(&blamed, time.clone()));
+            candidates.push(Candidate::new(format!("only {}", describe_period(plan, &time)), keep_period(plan, time)));
         }
 
         if let Some(last_us) = self.steps_us.iter().max() {
             let end_us = last_us.saturating_add(margin_us(plan)).min(plan.length_us);
-            all.push(Candidate::new("only until the violation", ending_at(plan, end_us)));
+            candidates.push(Candidate::new("only until the violation", ending_at(plan, end_us)));
         }
-        all
+        candidates
     }
 
-    fn faults_alone(&self, blamed: &Plan, time: Range<u64>) -> Option<Candidate> {
+    fn blamed_faults_within(&self, blamed: &Plan, time: Range<u64>) -> Option<Candidate> {
         let mut plan = blamed.clone();
-        // A fault that waits for an event may belong to another part.
+        // A fault that waits for an event may have begun in another period.
         plan.faults.retain(|fault| self.begin_us(fault).is_some_and(|at_us| time.contains(&at_us)));
-        let plan = within(&plan, time);
+        let plan = keep_period(&plan, time);
         (!plan.faults.is_empty()).then(|| Candidate::with_faults(plan))
     }
 
-    /// The times around blamed faults and steps, those nearest to a step first.
-    fn parts(&self, plan: &Plan) -> Vec<Range<u64>> {
-        let steps: Vec<u64> = self.steps_us.iter().copied().filter(|at_us| *at_us < plan.length_us).collect();
+    /// The periods around the blamed faults and the ops of the witness, those nearest to an op first. In a plan with
+    /// scenes, each period is a scene.
+    fn periods(&self, plan: &Plan) -> Vec<Range<u64>> {
+        let op_times_us: Vec<u64> = self.steps_us.iter().copied().filter(|at_us| *at_us < plan.length_us).collect();
         let blamed = plan.faults.iter().filter(|fault| self.faults.contains(&fault.id));
 
-        let mut parts: Vec<Range<u64>> = match plan.scenes.is_empty() {
-            true => self.around(plan, blamed, &steps),
+        let mut periods: Vec<Range<u64>> = match plan.scenes.is_empty() {
+            true => self.periods_around(plan, blamed, &op_times_us),
             false => {
-                let times = blamed.filter_map(|fault| self.begin_us(fault)).chain(steps.iter().copied());
-                let begun: BTreeSet<usize> = times.map(|at_us| plan.scenes_until(at_us)).collect();
-                let scene = |count: usize| match count {
-                    0 => 0..of_scenes(plan, 0..0).start,
-                    _ => of_scenes(plan, count - 1..count),
+                let times = blamed.filter_map(|fault| self.begin_us(fault)).chain(op_times_us.iter().copied());
+
+                // Scenes are numbered from 1 here, and 0 is the time before the first.
+                let scene_numbers: BTreeSet<usize> = times.map(|at_us| plan.scenes_until(at_us)).collect();
+                let scene = |number: usize| match number {
+                    0 => 0..period_of_scenes(plan, 0..0).start,
+                    _ => period_of_scenes(plan, number - 1..number),
                 };
-                begun.into_iter().map(scene).collect()
+                scene_numbers.into_iter().map(scene).collect()
             }
         };
 
         let distance = |time: &Range<u64>, at_us: u64| at_us.abs_diff(at_us.clamp(time.start, time.end));
-        parts.retain(|time| time.start < time.end);
-        parts.sort_by_key(|time| steps.iter().map(|at_us| distance(time, *at_us)).min());
-        parts
+        periods.retain(|time| time.start < time.end);
+        periods.sort_by_key(|time| op_times_us.iter().map(|at_us| distance(time, *at_us)).min());
+        periods
     }
 
-    /// The times of faults and steps, each with a margin. Those that overlap are merged.
-    fn around<'a>(&self, plan: &Plan, faults: impl Iterator<Item = &'a Fault>, steps: &[u64]) -> Vec<Range<u64>> {
-        let lasts = |fault: &Fault| {
+    /// The times of these faults and ops, each with a margin. Those that overlap are merged.
+    fn periods_around<'a>(
+        &self,
+        plan: &Plan,
+        faults: impl Iterator<Item = &'a Fault>,
+        op_times_us: &[u64],
+    ) -> Vec<Range<u64>> {
+        let time_in_force = |fault: &Fault| {
             let begin_us = self.begin_us(fault)?;
-            // A fault without a length lasts until the heal, and so at least until the next step.
-            let next_us = steps.iter().copied().filter(|at_us| *at_us >= begin_us).min().unwrap_or(begin_us);
+            // A fault without a length lasts until the heal, and so at least until the next op.
+            let next_us = op_times_us.iter().copied().filter(|at_us| *at_us >= begin_us).min().unwrap_or(begin_us);
             Some(begin_us..fault.for_us.map_or(next_us, |for_us| begin_us.saturating_add(for_us)))
         };
 
-        let mut times: Vec<Range<u64>> = faults.filter_map(lasts).chain(steps.iter().map(|us| *us..*us)).collect();
+        let mut times: Vec<Range<u64>> =
+            faults.filter_map(time_in_force).chain(op_times_us.iter().map(|us| *us..*us)).collect();
         times.sort_by_key(|time| time.start);
 
         let margin_us = margin_us(plan);
-        let mut parts: Vec<Range<u64>> = Vec::new();
+        let mut periods: Vec<Range<u64>> = Vec::new();
         for time in times {
             let time = time.start.saturating_sub(margin_us)..time.end.saturating_add(margin_us).min(plan.length_us);
-            match parts.last_mut().filter(|last| time.start <= last.end) {
+            match periods.last_mut().filter(|last| time.start <= last.end) {
                 Some(last) => last.end = last.end.max(time.end),
-                None => parts.push(time),
+                None => periods.push(time),
             }
         }
-        parts
+        periods
     }
 
+    /// When a fault began: its planned time or, if it has none, its time in the failing run.
     pub(super) fn begin_us(&self, fault: &Fault) -> Option<u64> {
         fault.when.earliest_us().or_else(|| self.moments.faults.get(&fault.id).copied())
     }

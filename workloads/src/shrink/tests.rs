@@ -1,6 +1,6 @@
 use expect_test::expect;
 
-use super::moments::{timed, without_waits};
+use super::moments::{with_fixed_times, without_waits};
 use super::{Moments, Oracle, shrink, time};
 use crate::plan::{Anchor, Fault, Kind, Operation, Plan, Rule, Scene, Seen, When};
 
@@ -186,7 +186,7 @@ fn reactions_and_what_waits_are_said_with_times_from_bold_to_careful() {
     plan.faults[2].when = When::After(Anchor { seen: input, delay_us: 0 });
     let requests = plan.operations.iter().map(|operation| operation.number).chain([1_001]).zip(100..).collect();
     let moments = Moments { requests, faults: (1..=9).map(|id| (id, 7)).collect() };
-    let forms = timed(&plan, &moments);
+    let forms = with_fixed_times(&plan, &moments);
     assert!(forms.iter().all(|form| form.rules.is_empty() && form.operations.len() == 201));
     assert!(forms.iter().all(|form| !form.operations.iter().any(|operation| waiting(&operation.when))));
     let still = |form: &Plan| form.faults.iter().filter(|fault| waiting(&fault.when)).count();
@@ -210,11 +210,11 @@ fn a_wait_moves_with_its_scene_and_is_cut_with_it() {
     let mut original = Plan { scenes: scenes(&[0, 400_000, 600_000]), ..plan() };
     (original.faults[1].when, original.faults[2].when) = (next(450_000, 7), next(650_000, 7));
     original.sizes = [(1, 900), (30, 900), (40, 900)].into();
-    let cut = time::without(&original, time::of_scenes(&original, 1..2));
+    let cut = time::cut_period(&original, time::period_of_scenes(&original, 1..2));
     assert_eq!((cut.length_us, &cut.scenes), (4_800_000, &scenes(&[0, 400_000])));
     assert_eq!((cut.faults[1].id, &cut.faults[1].when), (3, &next(450_000, 7)));
     assert_eq!(cut.sizes, [(1, 900), (40, 900)].into());
-    let alone = time::within(&original, time::of_scenes(&original, 1..2));
+    let alone = time::keep_period(&original, time::period_of_scenes(&original, 1..2));
     assert_eq!((alone.faults.len(), &alone.faults[0].when, alone.scenes), (1, &next(50_000, 7), scenes(&[0])));
 }
 

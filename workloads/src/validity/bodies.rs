@@ -13,11 +13,15 @@ pub(super) fn check(plan: &Plan) -> Result<(), Flaw> {
     plan.requests
         .iter()
         .try_for_each(|template| template.check().map_err(|what| Place::Whole("requests").flaw(what)))?;
+
+    // Each operation's body must suit its request. The errors continue a sentence that begins with the request.
     let workload = workloads::of_plan(plan);
     for (at, operation) in plan.operations.iter().enumerate() {
         let body = plan.bodies.get(&operation.number);
         let checked = match workload.bodies.filter(|_| operation.ask.principal() == workload.asks) {
-            _ if body.is_some_and(|body| size(body) > SIZE_MAX) => Err(format!("is larger than {SIZE_MAX} bytes")),
+            _ if body.is_some_and(|body| approximate_size(body) > SIZE_MAX) => {
+                Err(format!("is larger than {SIZE_MAX} bytes"))
+            }
             Some(bodies) => (bodies.check)(plan, operation.ask, body),
             None if operation.ask == Ask::Renew => body.map_or(Ok(()), check_renewals),
             None if body.is_some() => Err("has no body".to_owned()),
@@ -28,6 +32,7 @@ pub(super) fn check(plan: &Plan) -> Result<(), Flaw> {
         })?;
     }
 
+    // Each body must belong to an operation.
     if plan.bodies.is_empty() {
         return Ok(());
     }
@@ -44,10 +49,12 @@ fn check_renewals(body: &serde_json::Value) -> Result<(), String> {
 }
 
 /// Roughly the length of a value as JSON, without writing it.
-fn size(value: &serde_json::Value) -> usize {
+fn approximate_size(value: &serde_json::Value) -> usize {
     match value {
-        serde_json::Value::Array(items) => 2 + items.iter().map(size).sum::<usize>(),
-        serde_json::Value::Object(fields) => fields.iter().map(|(name, field)| name.len() + 4 + size(field)).sum(),
+        serde_json::Value::Array(items) => 2 + items.iter().map(approximate_size).sum::<usize>(),
+        serde_json::Value::Object(fields) => {
+            fields.iter().map(|(name, field)| name.len() + 4 + approximate_size(field)).sum()
+        }
         serde_json::Value::String(text) => text.len() + 3,
         _ => 8,
     }

@@ -28,6 +28,7 @@ pub(super) fn check(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
     Ok(())
 }
 
+/// Checks that the system can show the event that a trigger waits for, if it waits for one.
 fn check_event(when: &When, plan: &Plan, setting: &Setting) -> Result<(), String> {
     let Some(event) = when.event().filter(|event| *event != STARTS) else { return Ok(()) };
     if event == OPERATIONS_DONE {
@@ -36,6 +37,7 @@ fn check_event(when: &When, plan: &Plan, setting: &Setting) -> Result<(), String
         }
         return Err(format!("{event} needs closed_loop in `surroundings`"));
     }
+
     if ["log:", "disk:", "packets:"].iter().any(|kind| event.starts_with(kind)) {
         let forms = "write log:TEXT, packets:N, or disk:CALL FILE with write, sync, rename, unlink, create, mkdir, truncate, allocate, link, symlink, mknod, chmod or punch";
         return match Behaviour::parse(event) {
@@ -44,6 +46,7 @@ fn check_event(when: &When, plan: &Plan, setting: &Setting) -> Result<(), String
             Some(_) => Err(format!("the event {event} needs a real system, and {} is not one", setting.algorithm)),
         };
     }
+
     let known = || EVENTS.into_iter().chain(setting.features.events.iter().map(String::as_str));
     match known().any(|known| known == event) {
         true => Ok(()),
@@ -52,6 +55,7 @@ fn check_event(when: &When, plan: &Plan, setting: &Setting) -> Result<(), String
 }
 
 fn check_fault(kind: &Kind, setting: &Setting) -> Result<(), String> {
+    // A fault of a remote call may hold its reply until an action has run, and that action must exist too.
     match kind.remote_call().map(|call| call.hold) {
         Some(_) if !setting.is_real() => {
             return Err(format!("call needs a real system, and {} is not one", setting.algorithm));
@@ -72,6 +76,7 @@ fn check_fault(kind: &Kind, setting: &Setting) -> Result<(), String> {
     }
 }
 
+/// The error for an action or event that the system lacks.
 fn unknown<'a>(what: &str, name: &str, known: impl Iterator<Item = &'a str>, setting: &Setting) -> String {
     let known: Vec<&str> = known.collect();
     let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };

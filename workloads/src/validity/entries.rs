@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Flaw, MESSAGE_MAX, Place, within_a_year};
+use super::{Flaw, MESSAGE_MAX, Place, check_time_limit};
 use crate::faults::name_of;
 use crate::plan::{Anchor, AroundLeader, Bite, Fault, Kind, LEADER, Link, Plan, PlannedFate, Seen, When};
 
 /// The names and numbers that a plan defines, and the checks that use them.
-pub(super) struct Names<'a> {
+pub(super) struct DefinedNames<'a> {
     plan: &'a Plan,
     nodes: BTreeSet<&'a str>,
     /// The numbers of the messages that clients ask nodes to broadcast, and of the plan's other requests.
@@ -18,7 +18,7 @@ pub(super) struct Names<'a> {
     faults: BTreeMap<u32, &'a Fault>,
 }
 
-impl<'a> Names<'a> {
+impl<'a> DefinedNames<'a> {
     /// Collects the message numbers and fault ids, and checks that each is unique.
     pub fn collect(plan: &'a Plan) -> Result<Self, Flaw> {
         let nodes = plan.nodes.iter().map(String::as_str).collect();
@@ -61,13 +61,13 @@ impl<'a> Names<'a> {
 
     pub fn check_when(&self, when: &When, place: Place) -> Result<(), Flaw> {
         match when {
-            When::AtUs(at_us) => within_a_year(*at_us, place),
+            When::AtUs(at_us) => check_time_limit(*at_us, place),
             When::After(anchor) => self.check_anchor(anchor, place),
         }
     }
 
     fn check_anchor(&self, anchor: &Anchor, place: Place) -> Result<(), Flaw> {
-        within_a_year(anchor.delay_us, place)?;
+        check_time_limit(anchor.delay_us, place)?;
         match &anchor.seen {
             Seen::Deliveries { node, count } => {
                 self.check_node(node, place)?;
@@ -80,7 +80,7 @@ impl<'a> Names<'a> {
             Seen::Leader { .. } => Ok(()),
             Seen::Input { node, count, since_us, .. } => {
                 self.check_target(node, place)?;
-                within_a_year(*since_us, place)?;
+                check_time_limit(*since_us, place)?;
                 check_count(*count, place)
             }
             Seen::Frame { from, to, nth, .. } => {
@@ -92,8 +92,8 @@ impl<'a> Names<'a> {
                 if let Some(node) = node {
                     self.check_node(node, place)?;
                 }
-                within_a_year(*from_us, place)?;
-                within_a_year(*within_us, place)
+                check_time_limit(*from_us, place)?;
+                check_time_limit(*within_us, place)
             }
         }
     }
@@ -113,7 +113,7 @@ impl<'a> Names<'a> {
 
     pub fn check_fault(&self, fault: &Fault, place: Place) -> Result<(), Flaw> {
         if let Some(for_us) = fault.for_us {
-            within_a_year(for_us, place)?;
+            check_time_limit(for_us, place)?;
         }
 
         match &fault.fault {
@@ -137,7 +137,7 @@ impl<'a> Names<'a> {
             Kind::Bites { frames, silent } => self.check_listed_frames(frames, silent, place),
 
             // A fault without a variant of its own is encoded as a `Partition`, but belongs to the last arm.
-            Kind::Partition { cut, around_leader, .. } if !fault.fault.is_added() => {
+            Kind::Partition { cut, around_leader, .. } if !fault.fault.is_newer_than_class() => {
                 self.check_partition(cut, around_leader.as_ref(), place)
             }
             kind => {
@@ -176,7 +176,7 @@ impl<'a> Names<'a> {
                 return Err(place.flaw(format!("{part} millionths is more than 100 %")));
             }
             Kind::LoseUnsynced { wait_us, .. } | Kind::PowerFailure { wait_us, .. } => {
-                within_a_year(*wait_us, place)?;
+                check_time_limit(*wait_us, place)?;
                 if let Some(for_us) = fault.for_us.filter(|for_us| for_us <= wait_us) {
                     let what = format!("the fault lasts {for_us} us but waits {wait_us} us for a write");
                     return Err(place.flaw(format!("{what}; for_us must be longer than wait_us")));
@@ -185,8 +185,8 @@ impl<'a> Names<'a> {
             Kind::RollingRestart { down_us, up_us }
             | Kind::CrashLoop { down_us, up_us, .. }
             | Kind::CrashDuringRecovery { down_us, up_us, .. } => {
-                within_a_year(*down_us, place)?;
-                within_a_year(*up_us, place)?;
+                check_time_limit(*down_us, place)?;
+                check_time_limit(*up_us, place)?;
             }
             _ => {}
         }
@@ -203,7 +203,7 @@ impl<'a> Names<'a> {
             self.check_link((&frame.link.0, &frame.link.1), place)?;
             check_count(u64::from(frame.nth), place)?;
             match frame.fate {
-                PlannedFate::LateUs(time_us) | PlannedFate::AtUs(time_us) => within_a_year(time_us, place)?,
+                PlannedFate::LateUs(time_us) | PlannedFate::AtUs(time_us) => check_time_limit(time_us, place)?,
                 PlannedFate::Lost | PlannedFate::Doubled => {}
             }
         }

@@ -55,7 +55,7 @@ fn check_nodes(plan: &Plan, setting: &Setting) -> Result<(), String> {
 fn check_aim(fault: &Fault, aim: &Aim, setting: &Setting) -> Result<(), String> {
     let kind = &fault.fault;
     let name = name_of(kind);
-    check_details(kind, aim, setting)?;
+    check_file_call_and_ports(kind, aim, setting)?;
 
     // An aim with only a file, ports or a call needs no role.
     let has_details = aim.file.is_some() || !aim.ports.is_empty() || aim.at.is_some();
@@ -79,8 +79,8 @@ fn check_aim(fault: &Fault, aim: &Aim, setting: &Setting) -> Result<(), String> 
     {
         return Err(format!("the fault targets {aim}, but {node} has a different role"));
     }
-    let joins = |from: &str, to: &str| has_node(role, from) && peer.is_none_or(|peer| has_node(peer, to));
-    match kind.links().iter().find(|(from, to)| !joins(from, to) && !joins(to, from)) {
+    let is_aimed_link = |from: &str, to: &str| has_node(role, from) && peer.is_none_or(|peer| has_node(peer, to));
+    match kind.links().iter().find(|(from, to)| !is_aimed_link(from, to) && !is_aimed_link(to, from)) {
         Some((from, to)) => {
             Err(format!("the fault targets {aim}, which does not include the link from {from} to {to}"))
         }
@@ -89,7 +89,7 @@ fn check_aim(fault: &Fault, aim: &Aim, setting: &Setting) -> Result<(), String> 
 }
 
 /// Checks the file, the disk call and the ports of an aim.
-fn check_details(kind: &Kind, aim: &Aim, setting: &Setting) -> Result<(), String> {
+fn check_file_call_and_ports(kind: &Kind, aim: &Aim, setting: &Setting) -> Result<(), String> {
     let name = name_of(kind);
     check_pattern(aim.file.as_deref())?;
     if let Some(at) = &aim.at {

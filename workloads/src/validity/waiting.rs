@@ -1,7 +1,8 @@
-//! Dependencies between entries: no entry of a plan may wait for itself, directly or indirectly.
+//! Checks that no entry of a plan waits for itself, directly or indirectly.
 //!
-//! Each entry waits for at most one other: an operation or a fault for its anchor, a rule for the delivery that it
-//! reacts to. So the dependencies form chains, and a circular chain would never begin. We visit every entry once.
+//! Each entry waits for at most one other: an operation or a fault for the event in its trigger, and a rule for the
+//! delivery that it reacts to. So we can follow the single path from each entry. If it leads into a cycle, those
+//! entries would never begin. Every entry is visited once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -42,16 +43,17 @@ pub(crate) fn check(plan: &Plan) -> Result<(), Flaw> {
     Ok(())
 }
 
-/// The cycle that the chain from `entry` leads into, if any. Adds the entries that it passes to `visited`.
+/// The cycle that the path from `entry` leads into, if any. Adds the entries that it passes to `visited`.
 fn cycle(entry: Entry, waits_for: &BTreeMap<Entry, Entry>, visited: &mut BTreeSet<Entry>) -> Option<Vec<Entry>> {
-    let mut chain = Vec::new();
+    let mut path = Vec::new();
     let mut next = Some(entry);
     while let Some(entry) = next {
         if !visited.insert(entry) {
-            let begin = chain.iter().position(|known| *known == entry)?;
-            return Some(chain.split_off(begin));
+            // An entry that is not on this path was checked before.
+            let cycle_start = path.iter().position(|known| *known == entry)?;
+            return Some(path.split_off(cycle_start));
         }
-        chain.push(entry);
+        path.push(entry);
         next = waits_for.get(&entry).copied();
     }
     None

@@ -155,13 +155,13 @@ pub struct RequestContext {
 
 /// Builds the table. A row has a variant, its type, and its fields.
 macro_rules! table {
-    ($($asked:pat => $of:path, $fields:tt;)*) => {
+    ($($asked:pat => $request_type:path, $fields:tt;)*) => {
         impl Asked {
             /// The request's type.
             #[allow(unused_variables, reason = "only the fields need them")]
             pub fn request_type(self) -> &'static RequestType {
                 use Asked::*;
-                match self { Body(body) => body.of, $($asked => &$of,)* }
+                match self { Body(body) => body.request_type, $($asked => &$request_type,)* }
             }
 
             /// The fields of the `value` in the request's ops, without the node. For an [`Asked::Body`], use
@@ -195,9 +195,9 @@ table! {
     Poll { key, from } => logs::POLL, { "offsets": { key.to_string(): from } };
     Commit { key, offset } => logs::COMMIT, { "offsets": { key.to_string(): offset } };
     Committed(key) => logs::COMMITTED, { "keys": [key.to_string()] };
-    PollSeveral(several) => logs::POLL, { "offsets": several.back(0) };
-    CommitSeveral(several) => logs::COMMIT, { "offsets": several.back(1) };
-    CommittedSeveral(several) => logs::COMMITTED, { "keys": several.keys() };
+    PollSeveral(positions) => logs::POLL, { "offsets": positions.offsets_minus(0) };
+    CommitSeveral(positions) => logs::COMMIT, { "offsets": positions.offsets_minus(1) };
+    CommittedSeveral(positions) => logs::COMMITTED, { "keys": positions.keys() };
 
     Acquire(key) => locks::ACQUIRE, { "key": key, "lease_ms": locks::LEASE_MS };
     Release { key, token } => locks::RELEASE, { "key": key, "token": token };
@@ -239,6 +239,7 @@ impl Asked {
             Ask::List => Self::List,
             Ask::Watch | Ask::Roam | Ask::Lag | Ask::Replay => Self::Watch { watcher: number, from: 1, open: true },
             Ask::Look => Self::look(context.principal),
+            // These requests have their fields in the plan, or compute them from their number.
             Ask::Txn => transactions::TXN.with(number, key),
             Ask::Query => transactions::QUERY.with(number, key),
             Ask::Transfer => bank::TRANSFER.with(number, key),
@@ -269,7 +270,7 @@ impl Asked {
     pub fn key_read(self) -> Option<u64> {
         match self {
             Self::Read(key) => Some(key),
-            Self::Body(body) if body.of.effect == Effect::ReadKey => Some(body.key),
+            Self::Body(body) if body.request_type.effect == Effect::ReadKey => Some(body.key),
             _ => None,
         }
     }
@@ -279,7 +280,7 @@ impl Asked {
     pub fn part_read(self) -> Option<u64> {
         match self {
             Self::Poll { key, .. } => Some(key),
-            Self::Body(body) if own::is_final(body.key) && body.of.effect == Effect::Read => Some(body.key),
+            Self::Body(body) if own::is_final(body.key) && body.request_type.effect == Effect::Read => Some(body.key),
             _ => None,
         }
     }
@@ -370,17 +371,18 @@ impl Asked {
     pub fn misfit(self, kind: &str, body: &Value) -> String {
         let request_type = self.request_type();
         let RequestType { name: request, reply, result, .. } = *request_type;
-        let form = result
+        let expected_reply = result
             .map_or(format!("{{\"type\":\"{reply}\"}}"), |result| format!("{{\"type\":\"{reply}\",\"{result}\":...}}"));
 
+        // If the reply has the right type, its result is either missing or malformed.
         let result_field = if kind == reply { result } else { None };
         match result_field.map(|name| (name, body.get(name).map(|value| request_type.lacked_form(value)))) {
-            Some((name, None)) => format!("sent {reply} without `{name}`; the reply to {request} is {form}"),
+            Some((name, None)) => format!("sent {reply} without `{name}`; the reply to {request} is {expected_reply}"),
             Some((name, Some(Some(form)))) => format!("sent {reply} whose `{name}` is not {form}"),
             _ => {
                 let shown: String = kind.chars().take(SHOWN_CHARS_MAX).collect();
                 let more = if shown.len() < kind.len() { "…" } else { "" };
-                format!("replied to {request} with {shown}{more}; the reply is {form}")
+                format!("replied to {request} with {shown}{more}; the reply is {expected_reply}")
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The broadcast workloads: at a steady rate, in bursts, or in chains of replies.
+//! The broadcast workloads: at a steady rate, in bursts, or in conversations of replies.
 
 use super::request::{Effect, Record, RequestType, request};
 use super::sets::{Contents, READS};
@@ -42,6 +42,6 @@ pub(super) const CHAT: Workload = Workload {
     options: "--chain-depth",
     algorithm: "",
     properties: &[],
-    pattern: Pattern::Chains,
+    pattern: Pattern::Conversations,
     ..STEADY
 };

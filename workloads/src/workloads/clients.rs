@@ -2,7 +2,7 @@
 //! it and reports how it ended.
 //!
 //! Most requests come from the plan's operations. A client may follow a request up, as the holder of a lock does. A
-//! *task*, such as a watcher, sends a series of requests through whichever clients are free. Nodes are identified by
+//! task, such as a watcher, sends a series of requests through whichever clients are free. Nodes are identified by
 //! their index in the plan.
 //!
 //! For an ordinary operation, the harness calls `preferred`, `request` and `completed`, and `resume` after a pause. A

@@ -40,6 +40,7 @@ const HELD_US: u64 = 600_000;
 const HOLDERS_PER_OVERRUN: u64 = 16;
 /// The pause before each renewal, in us.
 const RENEWAL_US: u64 = 1_000 * LEASE_MS / 3;
+/// The most renewals of a holder, unless the plan specifies their number.
 const RENEWALS_MAX: u64 = 12;
 /// One update in this many stalls between its load and its store.
 const UPDATES_PER_STALL: u64 = 5;
@@ -49,17 +50,22 @@ const STALL_US: std::ops::Range<u64> = 2_000_000..4_000_000;
 /// The clients that want a lock or hold one.
 #[derive(Debug, Default)]
 struct Holders {
+    /// The holder that each client acts for.
     by_client: BTreeMap<u32, Holder>,
     /// By task: the holders that wait for a new client, because theirs was retired after a request with an unknown
     /// outcome.
-    orphans: BTreeMap<u64, Holder>,
+    awaiting_client: BTreeMap<u64, Holder>,
 }
 
+/// One use of a lock, from the request for it until its release.
 #[derive(Clone, Copy, Debug)]
 struct Holder {
-    /// The request of the plan, and its number.
+    /// The plan's request, which says what to do with the lock: `Acquire` just holds it, `Renew` renews its lease, and
+    /// `Update` loads and stores its resource.
     ask: Ask,
+    /// The number of that request. It seeds the holder's random choices, and is the number of its task.
     number: u64,
+    /// How many renewals have ended so far.
     renewals: u64,
     /// How often the holder renews, if the plan specifies that. Then it goes on after any error, as the keep-alive of a
     /// driver does.
@@ -87,8 +93,10 @@ impl Clients for Holders {
         let Some((pause_us, next)) = holder.follow_up(client, asked, outcome) else { return Reaction::default() };
         holder.next = Some((node, next));
         let pause_ns = pause_us * run.plan.surroundings.lease_ms() / LEASE_MS * 1_000;
+
+        // A client whose request has an unknown outcome is retired, so the holder goes on as a task.
         if !outcome.is_known() {
-            self.orphans.insert(holder.number, holder);
+            self.awaiting_client.insert(holder.number, holder);
             return Reaction { wake: Some((holder.number, pause_ns)), ..Reaction::default() };
         }
         self.by_client.insert(client, holder);
@@ -100,12 +108,12 @@ impl Clients for Holders {
     }
 
     fn wake(&mut self, task: u64, run: &RunState<'_>) -> Step {
-        let next = self.orphans.get(&task).and_then(|holder| holder.next_request(run));
+        let next = self.awaiting_client.get(&task).and_then(|holder| holder.next_request(run));
         next.map_or(Step::End, |(node, asked)| Step::Send(node, asked))
     }
 
     fn assign(&mut self, task: u64, client: u32) {
-        if let Some(holder) = self.orphans.remove(&task) {
+        if let Some(holder) = self.awaiting_client.remove(&task) {
             self.by_client.insert(client, holder);
         }
     }
@@ -140,8 +148,12 @@ impl Holder {
                 if is_last { (RENEWAL_US / 10, Asked::Release { key, token }) } else { (RENEWAL_US, asked) }
             }
             (Asked::Load { key, token }, Outcome::Done(_)) => {
-                let span = if hash.is_multiple_of(UPDATES_PER_STALL) { STALL_US } else { 0..HELD_US / 20 };
-                (span.start + (hash >> 8) % (span.end - span.start), Asked::Store { key, token, value: self.number })
+                // Some updates stall beyond their lease, which tests whether the store checks the token.
+                let pause_range_us = if hash.is_multiple_of(UPDATES_PER_STALL) { STALL_US } else { 0..HELD_US / 20 };
+                (
+                    pause_range_us.start + (hash >> 8) % (pause_range_us.end - pause_range_us.start),
+                    Asked::Store { key, token, value: self.number },
+                )
             }
             (
                 Asked::Renew { key, token } | Asked::Load { key, token } | Asked::Store { key, token, .. },

@@ -1,4 +1,7 @@
 //! The `kafka` workload: clients append messages to logs, poll from their own offsets on, and commit those offsets.
+//!
+//! A poll returns a list of `[offset, message]` pairs for each log. A run ends with polls that read each log from its
+//! beginning to its end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,6 +65,7 @@ fn accesses(_: &Plan, asked: Asked) -> Vec<(u64, Access)> {
     }
 }
 
+/// The request that reads a stored key: a log, or its committed offset.
 fn read(key: u64) -> Asked {
     if key & COMMIT_BIT == 0 { Asked::Poll { key, from: 0 } } else { Asked::Committed(key ^ COMMIT_BIT) }
 }
@@ -81,27 +85,27 @@ pub struct Positions {
 }
 
 impl Positions {
-    fn each(self) -> impl Iterator<Item = (u64, u64)> {
+    fn keys_and_offsets(self) -> impl Iterator<Item = (u64, u64)> {
         (self.first_key..=u64::MAX).zip(self.offsets).take(self.count.into())
     }
 
     pub(super) fn keys(self) -> Value {
-        self.each().map(|(key, _)| key.to_string()).collect()
+        self.keys_and_offsets().map(|(key, _)| key.to_string()).collect()
     }
 
-    /// The offsets minus `steps`, by key. Logs that were not read that far are left out.
-    pub(super) fn back(self, steps: u64) -> Value {
-        self.each().filter_map(|(key, next)| Some((key.to_string(), next.checked_sub(steps)?))).collect()
+    /// The offsets minus `distance`, by key. Logs that were not read that far are left out.
+    pub(super) fn offsets_minus(self, distance: u64) -> Value {
+        self.keys_and_offsets().filter_map(|(key, next)| Some((key.to_string(), next.checked_sub(distance)?))).collect()
     }
 }
 
 /// What the clients have learned about the logs.
 #[derive(Debug, Default)]
 struct Consumers {
-    /// The next offset of each client in each log.
+    /// The next offset to poll, by client and log.
     offsets: BTreeMap<(u32, u64), u64>,
-    /// The clients that read a log to its end.
-    finals: BTreeSet<u32>,
+    /// The clients that are reading a log to its end, after the heal.
+    final_readers: BTreeSet<u32>,
 }
 
 impl Clients for Consumers {
@@ -110,41 +114,42 @@ impl Clients for Consumers {
         // Two logs are in use at a time, so the third does not exist yet.
         let first_key = turn.key - turn.key % 2;
         let offsets = [0, 1, 2].map(|nth| offset(first_key.saturating_add(nth)));
-        let logs = |count| Positions { first_key, count, offsets };
-        match (
-            turn.to_request_with(RequestContext { offset: offset(turn.key), ..EMPTY_CONTEXT }),
-            turn.corner_case(plan),
-        ) {
-            (Asked::Poll { .. }, Some(0)) => Asked::PollSeveral(logs(0)),
-            (Asked::Poll { .. }, Some(1..=2)) => Asked::PollSeveral(logs(3)),
-            (Asked::Poll { .. }, Some(3..=10)) => Asked::PollSeveral(logs(2)),
-            (Asked::Commit { .. }, Some(0..=10)) => Asked::CommitSeveral(logs(2)),
-            (Asked::Committed(_), Some(0..=10)) => Asked::CommittedSeveral(logs(3)),
+        let positions = |count| Positions { first_key, count, offsets };
+
+        // In a strict plan, some requests name several logs or none, as those of Maelstrom's clients do.
+        let asked = turn.to_request_with(RequestContext { offset: offset(turn.key), ..EMPTY_CONTEXT });
+        match (asked, turn.corner_case(plan)) {
+            (Asked::Poll { .. }, Some(0)) => Asked::PollSeveral(positions(0)),
+            (Asked::Poll { .. }, Some(1..=2)) => Asked::PollSeveral(positions(3)),
+            (Asked::Poll { .. }, Some(3..=10)) => Asked::PollSeveral(positions(2)),
+            (Asked::Commit { .. }, Some(0..=10)) => Asked::CommitSeveral(positions(2)),
+            (Asked::Committed(_), Some(0..=10)) => Asked::CommittedSeveral(positions(3)),
             (plain, _) => plain,
         }
     }
 
     fn completed(&mut self, &Completion { client, asked, outcome, .. }: &Completion<'_>, _: &RunState<'_>) -> Reaction {
-        let is_final = self.finals.remove(&client);
+        let is_final = self.final_readers.remove(&client);
         let mut reaction = Reaction::default();
         let Outcome::Done(result) = outcome else { return reaction };
         let keys = match asked {
             Asked::Poll { key, .. } => vec![key],
-            Asked::PollSeveral(logs) => logs.each().map(|(key, _)| key).collect(),
+            Asked::PollSeveral(logs) => logs.keys_and_offsets().map(|(key, _)| key).collect(),
             _ => Vec::new(),
         };
         if let Asked::Send { message, .. } = asked {
             reaction.facts.push(Fact::Acknowledged(message));
         }
 
+        // Move the client past the messages that it got. A final reader polls again until it gets none.
         for key in keys {
             let pairs = items(&result[key.to_string()]);
             reaction.facts.extend(pairs.iter().filter_map(|pair| pair[1].as_u64()).map(Fact::Holds));
-            let Some(last) = pairs.iter().filter_map(|pair| pair[0].as_u64()).max() else { continue };
-            let from = last.saturating_add(1);
+            let Some(last_offset) = pairs.iter().filter_map(|pair| pair[0].as_u64()).max() else { continue };
+            let from = last_offset.saturating_add(1);
             self.offsets.insert((client, key), from);
             if is_final {
-                self.finals.insert(client);
+                self.final_readers.insert(client);
                 reaction.next = Next::Send(Asked::Poll { key, from });
             }
         }
@@ -152,7 +157,7 @@ impl Clients for Consumers {
     }
 
     fn begin_series(&mut self, client: u32) {
-        self.finals.insert(client);
+        self.final_readers.insert(client);
     }
 }
 

@@ -1,5 +1,7 @@
-//! The workload that a description defines. Its plans hold the templates of its requests, so a plan is still the only
-//! input of a run.
+//! The workload whose requests a description defines. Each type of request has a [`RequestTemplate`], from which its
+//! fields are drawn. Plans hold those templates, so a plan is still the only input of a run.
+//!
+//! A final request is one that every node gets at the end of a run.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -59,6 +61,7 @@ fn interned<K: Ord, T>(known: &Mutex<BTreeMap<K, &'static T>>, key: K, make: imp
     known.lock().unwrap_or_else(PoisonError::into_inner).entry(key).or_insert_with(|| Box::leak(Box::new(make())))
 }
 
+/// Clients that send the plan's bodies. For a probe they choose a template that writes.
 #[derive(Debug)]
 struct Senders;
 
@@ -67,13 +70,13 @@ impl Clients for Senders {
         let writes = |template: &RequestTemplate| template.weight() > 0 && !template.reads;
         // If nothing writes, any reply shows that the system serves.
         let has_writes = plan.requests.iter().any(writes);
-        let at = match plan.bodies.get(&turn.number).filter(|_| turn.is_planned) {
+        let index = match plan.bodies.get(&turn.number).filter(|_| turn.is_planned) {
             Some(body) => template_index(plan, body),
             None => choose(&plan.requests, |template| !has_writes || writes(template), mix(plan.seed, &[turn.number])),
         };
-        let Some(at) = at else { return turn.to_request() };
-        let effect = if has_writes && plan.requests[at].reads { Effect::Read } else { Effect::Write };
-        type_of(&plan.requests[at], effect).with(turn.number, at as u64)
+        let Some(index) = index else { return turn.to_request() };
+        let effect = if has_writes && plan.requests[index].reads { Effect::Read } else { Effect::Write };
+        type_of(&plan.requests[index], effect).with(turn.number, index as u64)
     }
 }
 
@@ -82,11 +85,17 @@ fn template_index(plan: &Plan, body: &Value) -> Option<usize> {
     plan.requests.iter().position(|template| body["type"] == template.name)
 }
 
-/// Chooses the position of a template that fits, by their weights and the number `random`.
+/// Chooses among the templates that fit, by their weights and the number `random`. Returns the index of one.
 fn choose(templates: &[RequestTemplate], fits: impl Fn(&RequestTemplate) -> bool, random: u64) -> Option<usize> {
     let weight = |template: &RequestTemplate| if fits(template) { u64::from(template.weight()) } else { 0 };
-    let mut left = random.checked_rem(templates.iter().map(weight).sum())?;
-    templates.iter().position(|template| left.checked_sub(weight(template)).map(|rest| left = rest).is_none())
+    let mut roll = random.checked_rem(templates.iter().map(weight).sum())?;
+    for (index, template) in templates.iter().enumerate() {
+        if roll < weight(template) {
+            return Some(index);
+        }
+        roll -= weight(template);
+    }
+    None
 }
 
 /// Whether this is the key of a final request.
@@ -94,10 +103,12 @@ pub(super) fn is_final(key: u64) -> bool {
     key >> TEMPLATE_BITS > 0
 }
 
-/// The body in the plan, or else that of a probe or a final request.
+/// The fields of a request. They are in the plan, except for a probe or a final request.
 fn fields(plan: &Plan, number: u64, key: u64) -> Value {
     let drawn = || {
         let template = plan.requests.get(key as u32 as usize)?;
+
+        // A probe gets random values. A final request gets one of the template's combinations, evenly spread.
         let Some(nth) = (key >> TEMPLATE_BITS).checked_sub(1) else {
             return Some(template.instance(number, mix(plan.seed, &[number, key])));
         };
@@ -126,6 +137,7 @@ fn finals(plan: &Plan) -> Vec<(usize, Asked)> {
     finals
 }
 
+/// Copies the description's templates into the plan, and draws a body for each operation.
 fn draw(plan: &mut Plan, setting: &Setting, rng: &mut Generator) {
     plan.requests.clone_from(&setting.features.requests);
     for operation in &plan.operations {

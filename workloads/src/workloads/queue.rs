@@ -34,39 +34,44 @@ pub(super) const QUEUE: Workload = Workload {
     ..BASE
 };
 
-/// The drain has one task for each node, with the node's number.
+/// What the clients know about the queue. After the heal, each node has a task that dequeues until the queue is empty,
+/// and has the node's index as its number.
 #[derive(Debug, Default)]
 struct Consumers {
-    /// The elements that may have been enqueued and have not been dequeued, and whether they were acknowledged.
-    left: BTreeMap<u64, bool>,
+    /// The elements that may have been enqueued and have not been dequeued, each with whether it was acknowledged.
+    backlog: BTreeMap<u64, bool>,
     dequeued: BTreeSet<u64>,
-    /// The dequeues with an unknown outcome. Each may have taken an element.
-    unknown: usize,
+    /// The number of dequeues with an unknown outcome. Each may have taken an element.
+    unknown_dequeues: usize,
     /// The number of enqueues that have ended, unless they were refused.
-    enqueues: u64,
-    /// By client: the node that it drains, and `enqueues` when it asked.
-    draining: BTreeMap<u32, (u64, u64)>,
-    /// By node: `enqueues` before the latest dequeue that found it empty.
-    emptied: BTreeMap<u64, u64>,
+    enqueue_count: u64,
+    /// For each client with a task's dequeue in flight: the node, and `enqueue_count` when it was sent.
+    drain_requests: BTreeMap<u32, (u64, u64)>,
+    /// For each node whose latest dequeue found the queue empty: `enqueue_count` when that was sent.
+    found_empty: BTreeMap<u64, u64>,
     /// The nodes that refused the latest dequeue of the drain, as followers do where only a leader serves.
-    refusing: BTreeSet<u64>,
+    refusing_nodes: BTreeSet<u64>,
 }
 
 impl Consumers {
+    /// Whether the node found the queue empty after the last enqueue, and the dequeues without a reply can explain all
+    /// missing elements.
     fn is_drained(&self, node: u64) -> bool {
-        self.emptied.get(&node) == Some(&self.enqueues) && !self.has_backlog_above(self.unknown)
+        self.found_empty.get(&node) == Some(&self.enqueue_count) && !self.has_backlog_above(self.unknown_dequeues)
     }
 
+    /// Whether more than `count` acknowledged elements have not been dequeued.
     fn has_backlog_above(&self, count: usize) -> bool {
-        self.left.values().filter(|is_acknowledged| **is_acknowledged).nth(count).is_some()
+        self.backlog.values().filter(|is_acknowledged| **is_acknowledged).nth(count).is_some()
     }
 }
 
 impl Clients for Consumers {
     /// Enqueues in place of a dequeue while the loss of the whole queue could go unnoticed.
     fn request(&mut self, plan: &Plan, mut turn: Turn) -> Asked {
-        let is_short = self.unknown > 0 && !self.has_backlog_above(BACKLOG_PER_UNKNOWN * self.unknown);
-        if plan.surroundings.keeps_evidence && turn.is_planned && is_short {
+        let backlog_is_short =
+            self.unknown_dequeues > 0 && !self.has_backlog_above(BACKLOG_PER_UNKNOWN * self.unknown_dequeues);
+        if plan.surroundings.keeps_evidence && turn.is_planned && backlog_is_short {
             turn.ask = Ask::Enqueue;
         }
         turn.to_request()
@@ -79,54 +84,56 @@ impl Clients for Consumers {
     fn wake(&mut self, node: u64, run: &RunState<'_>) -> Step {
         match (run.is_reachable)(node as usize) && !self.is_drained(node) {
             true => Step::Send(node as usize, DEQUEUE.with(0, 0)),
-            // A later probe enqueues one more element.
+            // The task doesn't end, because a later probe may enqueue another element.
             false => Step::Pause(PAUSE_NS),
         }
     }
 
     fn assign(&mut self, node: u64, client: u32) {
-        self.draining.insert(client, (node, self.enqueues));
+        self.drain_requests.insert(client, (node, self.enqueue_count));
     }
 
     fn completed(&mut self, &Completion { client, asked, outcome, .. }: &Completion<'_>, _: &RunState<'_>) -> Reaction {
-        let task = self.draining.remove(&client);
-        let mut is_new = false;
-        match (task, outcome) {
-            (Some((node, _)), Outcome::Refused) => drop(self.refusing.insert(node)),
-            (Some((node, _)), _) => drop(self.refusing.remove(&node)),
+        let drain_request = self.drain_requests.remove(&client);
+        let mut got_new_element = false;
+        match (drain_request, outcome) {
+            (Some((node, _)), Outcome::Refused) => drop(self.refusing_nodes.insert(node)),
+            (Some((node, _)), _) => drop(self.refusing_nodes.remove(&node)),
             (None, _) => {}
         }
 
+        // Update the backlog. A request that is not a read is an enqueue.
         match (asked, outcome) {
             (_, Outcome::Refused | Outcome::Unsent) => {}
             (Asked::Body(Body { number, .. }), _) if !asked.is_read() => {
-                self.enqueues += 1;
+                self.enqueue_count += 1;
                 if !self.dequeued.contains(&number) {
-                    self.left.insert(number, outcome.is_known());
+                    self.backlog.insert(number, outcome.is_known());
                 }
             }
-            (_, Outcome::Done(value)) if value.is_null() => self.emptied.extend(task),
+            (_, Outcome::Done(value)) if value.is_null() => self.found_empty.extend(drain_request),
             (_, Outcome::Done(value)) => {
                 self.dequeued.extend(value.as_u64());
-                is_new = value.as_u64().is_some_and(|element| self.left.remove(&element).is_some());
-                self.emptied.retain(|node, _| task.is_none_or(|(drained, _)| drained != *node));
+                got_new_element = value.as_u64().is_some_and(|element| self.backlog.remove(&element).is_some());
+                self.found_empty.retain(|node, _| drain_request.is_none_or(|(drained_node, _)| drained_node != *node));
             }
-            _ => self.unknown += 1,
+            _ => self.unknown_dequeues += 1,
         }
 
+        // A task goes on at once as long as it gets new elements.
         let pause_ns = match outcome {
-            _ if is_new => 0,
-            // A queue that only repeats itself must not stop a virtual clock.
+            _ if got_new_element => 0,
+            // A duplicate gets a short pause. Without one, a queue that only repeats itself would stop a virtual clock.
             Outcome::Done(value) if !value.is_null() => PAUSE_NS / 50,
             _ => PAUSE_NS,
         };
-        let wake = task.map(|(node, _)| (node, pause_ns));
-        Reaction { wake, ..Reaction::of(task.filter(|_| is_new).map(|_| Fact::Progress)) }
+        let wake = drain_request.map(|(node, _)| (node, pause_ns));
+        Reaction { wake, ..Reaction::of(drain_request.filter(|_| got_new_element).map(|_| Fact::Progress)) }
     }
 
     fn are_served(&self, run: &RunState<'_>) -> bool {
-        let reached = (0..run.plan.nodes.len()).filter(|node| (run.is_reachable)(*node)).map(|node| node as u64);
-        let serving: Vec<u64> = reached.filter(|node| !self.refusing.contains(node)).collect();
+        let reachable = (0..run.plan.nodes.len()).filter(|node| (run.is_reachable)(*node)).map(|node| node as u64);
+        let serving: Vec<u64> = reachable.filter(|node| !self.refusing_nodes.contains(node)).collect();
         run.plan.operations.is_empty() || !serving.is_empty() && serving.iter().all(|node| self.is_drained(*node))
     }
 }

@@ -50,19 +50,24 @@ fn accesses(_: &Plan, asked: Asked) -> Vec<(u64, Access)> {
 /// What the clients have learned about the registers.
 #[derive(Debug, Default)]
 struct Registers {
-    /// The last value that each client wrote to a register or read from it.
-    seen: BTreeMap<(u32, u64), u64>,
-    /// The client that was the last to write or read each register, and the value.
-    last_to_see: BTreeMap<u64, (u32, u64)>,
+    /// The last value that a client wrote to a register or read from it, by client and key.
+    value_by_client: BTreeMap<(u32, u64), u64>,
+    /// For each key, the client that was the last to write or read it, and the value.
+    latest_by_key: BTreeMap<u64, (u32, u64)>,
 }
 
 impl Clients for Registers {
     fn request(&mut self, plan: &Plan, turn: Turn) -> Asked {
         let Turn { client, number, key, .. } = turn;
-        let asked =
-            turn.to_request_with(RequestContext { value: self.seen.get(&(client, key)).copied(), ..EMPTY_CONTEXT });
+        let asked = turn.to_request_with(RequestContext {
+            value: self.value_by_client.get(&(client, key)).copied(),
+            ..EMPTY_CONTEXT
+        });
+
+        // In a strict plan, a cas may expect a value that its client has not seen, as in Maelstrom: a guess, or the
+        // latest value that any client saw.
         let guess = number.saturating_sub(1);
-        let latest = self.last_to_see.get(&key).map(|(_, value)| *value);
+        let latest = self.latest_by_key.get(&key).map(|(_, value)| *value);
         match (asked, turn.corner_case(plan).filter(|_| turn.ask == Ask::Cas)) {
             (_, None) | (Asked::Cas { .. }, Some(0..=2)) => asked,
             (_, Some(3..=5)) => Asked::Cas { key, from: guess, to: number },
@@ -72,7 +77,7 @@ impl Clients for Registers {
 
     /// Gives a cas to the client that saw the register last. Otherwise nearly every cas would fail.
     fn preferred(&self, operation: &Operation) -> Option<u32> {
-        self.last_to_see.get(&operation.key).filter(|_| operation.ask == Ask::Cas).map(|(client, _)| *client)
+        self.latest_by_key.get(&operation.key).filter(|_| operation.ask == Ask::Cas).map(|(client, _)| *client)
     }
 
     fn completed(&mut self, &Completion { client, asked, outcome, .. }: &Completion<'_>, _: &RunState<'_>) -> Reaction {
@@ -81,11 +86,13 @@ impl Clients for Registers {
                 self.record_value(client, key, value);
             }
             (Asked::Read(key), Outcome::Done(value)) => {
-                value.as_u64().into_iter().for_each(|number| self.record_value(client, key, number))
+                if let Some(number) = value.as_u64() {
+                    self.record_value(client, key, number);
+                }
             }
             // The client reads the register again before its next cas.
             (Asked::Delete(key), Outcome::Done(_)) | (Asked::Cas { key, .. }, Outcome::Refused) => {
-                self.seen.remove(&(client, key));
+                self.value_by_client.remove(&(client, key));
             }
             _ => {}
         }
@@ -95,8 +102,8 @@ impl Clients for Registers {
 
 impl Registers {
     fn record_value(&mut self, client: u32, key: u64, value: u64) {
-        self.seen.insert((client, key), value);
-        self.last_to_see.insert(key, (client, value));
+        self.value_by_client.insert((client, key), value);
+        self.latest_by_key.insert(key, (client, value));
     }
 }
 

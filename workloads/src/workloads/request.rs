@@ -80,9 +80,11 @@ pub enum Record {
 /// A request whose fields are a function of the plan. So it can be copied, however large they are.
 #[derive(Clone, Copy, Debug)]
 pub struct Body {
-    pub(super) of: &'static RequestType,
+    pub(super) request_type: &'static RequestType,
+    /// The number of the plan's operation, under which `Plan::bodies` has its fields.
     pub(super) number: u64,
     pub(super) key: u64,
+    /// The keys that are sent in place of those in the plan.
     pub(super) substitutes: Substitutes,
 }
 
@@ -116,7 +118,7 @@ impl RequestType {
 
     /// The request of this type with this number and key.
     pub(super) fn with(&'static self, number: u64, key: u64) -> Asked {
-        Asked::Body(Body { of: self, number, key, substitutes: Substitutes::default() })
+        Asked::Body(Body { request_type: self, number, key, substitutes: Substitutes::default() })
     }
 
     /// The form that this result should have had, if it lacks it.
@@ -143,15 +145,15 @@ pub(super) fn column(list: Option<&mut Value>, at: usize) -> Vec<&mut Value> {
 impl Body {
     /// The request's fields as they are sent.
     pub(super) fn fields(&self, plan: &Plan) -> Value {
-        let mut fields = (self.of.fields)(plan, self.number, self.key);
+        let mut fields = (self.request_type.fields)(plan, self.number, self.key);
         if self.substitutes.generations.iter().any(|generation| *generation > 0) {
-            (self.of.substitute)(&mut fields, &self.substitutes);
+            (self.request_type.substitute)(&mut fields, &self.substitutes);
         }
         fields
     }
 
     fn sort_key(&self) -> (&'static str, u8, u64, u64, Substitutes) {
-        (self.of.name, self.of.effect as u8, self.number, self.key, self.substitutes)
+        (self.request_type.name, self.request_type.effect as u8, self.number, self.key, self.substitutes)
     }
 }
 

@@ -60,22 +60,28 @@ pub(super) const PN_COUNTER: Workload = Workload {
     ..G_COUNTER
 };
 
-/// The clients of a set, with the elements that they may add again.
+/// The clients of a set.
 #[derive(Debug, Default)]
-struct Adders(Vec<u64>);
+struct Adders {
+    /// The elements that they may add again.
+    repeatable: Vec<u64>,
+}
 
 impl Clients for Adders {
     fn request(&mut self, plan: &Plan, turn: Turn) -> Asked {
         let asked = Contents(Ask::Add).request(plan, turn);
-        let (Asked::Add(element), true) = (asked, turn.is_planned && plan.surroundings.repeats_elements) else {
+        let Asked::Add(element) = asked else { return asked };
+        if !turn.is_planned || !plan.surroundings.repeats_elements {
             return asked;
-        };
-        let hash = mix(plan.seed, &[element]);
-        if hash.is_multiple_of(REPEAT_ODDS) && !self.0.is_empty() {
-            return Asked::Add(self.0[(hash / REPEAT_ODDS % self.0.len() as u64) as usize]);
         }
-        if self.0.len() < REPEATED {
-            self.0.push(element);
+
+        let hash = mix(plan.seed, &[element]);
+        if hash.is_multiple_of(REPEAT_ODDS) && !self.repeatable.is_empty() {
+            let index = hash / REPEAT_ODDS % self.repeatable.len() as u64;
+            return Asked::Add(self.repeatable[index as usize]);
+        }
+        if self.repeatable.len() < REPEATED {
+            self.repeatable.push(element);
         }
         asked
     }
@@ -93,10 +99,10 @@ pub(super) struct Contents(pub Ask);
 impl Clients for Contents {
     fn request(&mut self, plan: &Plan, turn: Turn) -> Asked {
         let delta = turn.ask.delta(turn.number, turn.node, plan.nodes.len());
-        match (
-            turn.to_request_with(RequestContext { delta, principal: self.0, ..EMPTY_CONTEXT }),
-            turn.corner_case(plan),
-        ) {
+        let asked = turn.to_request_with(RequestContext { delta, principal: self.0, ..EMPTY_CONTEXT });
+
+        // In a strict plan, some requests add 0 to the counter, as those of Maelstrom's clients do.
+        match (asked, turn.corner_case(plan)) {
             (Asked::Count(_), Some(0..=1)) if turn.number > 1 => Asked::Count(0),
             (asked, _) => asked,
         }
@@ -108,6 +114,7 @@ impl Clients for Contents {
             Asked::Broadcast(element) | Asked::Add(element) => Reaction::of([Fact::Acknowledged(element)]),
             Asked::Count(delta) => Reaction::of([Fact::Added(delta)]),
             _ => {
+                // A read returns either a list of elements or the value of a counter.
                 let elements = items(result).iter().filter_map(Value::as_u64).map(Fact::Holds);
                 Reaction::of(elements.chain(result.as_i64().map(Fact::Sum)))
             }

@@ -1,4 +1,8 @@
-//! How a workload stores data: which keys a request reads and writes, and how to keep a key from being overwritten.
+//! Describes how a workload stores data: which keys a request reads and writes, and how to keep a key from being
+//! overwritten.
+//!
+//! After a fault, overwriting a key would hide the loss of its earlier write. So until the key has been read, its
+//! writes go to one of its [`Substitutes`].
 
 use super::Asked;
 use super::request::Effect;
@@ -18,7 +22,8 @@ pub(crate) struct Storage {
     pub(super) read: fn(u64) -> Asked,
     /// Whether each read returns all keys.
     pub(super) reads_all: bool,
-    /// How many keys a run may retire, and after how many substitutes it reuses them. 0 if the workload has none.
+    /// The limit on substitutes in a run, and on keys that are never written again. 0 if the workload has no
+    /// substitutes.
     pub(super) substitutes_max: usize,
     /// Whether keys are strings, whose hashes stand for them here.
     pub(super) has_named_keys: bool,
@@ -45,8 +50,8 @@ impl Access {
     }
 }
 
-/// Which substitute stands for each key of a request's body. A substitute is a further key that takes the writes while
-/// the original holds evidence of a possible loss.
+/// Which substitute stands for each key of a request's body. A substitute is a further key that takes the writes until
+/// the original has been read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Substitutes {
     /// The distance between a numeric key and its substitutes.
@@ -86,6 +91,7 @@ impl Substitutes {
     }
 }
 
+/// The accesses of a request to a store with a single object, which has the key 0.
 fn whole_object(_: &Plan, asked: Asked) -> Vec<(u64, Access)> {
     match asked.request_type().effect {
         Effect::Write => vec![(0, Access::Append)],

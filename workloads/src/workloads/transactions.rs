@@ -21,10 +21,11 @@ use crate::generator::Generator;
 use crate::plan::{Ask, Plan};
 use crate::setting::Transactions;
 
-/// The choices of a plan where the user made none: how many keys are live, and how often each is written. Write skew
-/// needs a few keys, and some bugs need new ones.
+/// The numbers of live keys that a plan draws from, unless the user has chosen. Write skew needs a few keys.
 const KEYS: [u32; 6] = [2, 3, 5, 5, 5, 8];
+/// The numbers of writes after which a key is replaced, to draw from likewise. Some bugs need new keys.
 const WRITES: [u32; 4] = [4, 16, 32, 32];
+/// The most micro-operations of a transaction, unless the user has chosen.
 const LENGTH_MAX: u32 = 4;
 
 const APPEND: &str = "append";
@@ -95,7 +96,7 @@ const BODIES: Bodies = Bodies {
 };
 
 /// The writes and appends of a body.
-fn written(body: &Value) -> impl Iterator<Item = &Value> {
+fn write_ops(body: &Value) -> impl Iterator<Item = &Value> {
     items(&body["txn"]).iter().filter(|op| op[0] != READ)
 }
 
@@ -113,13 +114,12 @@ fn distinct_keys(body: &Value) -> Vec<u64> {
 /// What a request does to each of its keys.
 fn accesses(plan: &Plan, asked: Asked) -> Vec<(u64, Access)> {
     let Asked::Body(body) = asked else { return Vec::new() };
-    // `of` is the request's type: `TXN`, `QUERY` or `FINAL`.
-    let body = (body.of.fields)(plan, body.number, body.key);
+    let body = (body.request_type.fields)(plan, body.number, body.key);
     distinct_keys(&body).into_iter().map(|key| (key, access_to(key, &body))).collect()
 }
 
 fn access_to(key: u64, body: &Value) -> Access {
-    match written(body).find(|op| op[1] == key) {
+    match write_ops(body).find(|op| op[1] == key) {
         Some(op) if op[0] == WRITE => Access::Overwrite,
         Some(_) => Access::Append,
         None => Access::Read,
@@ -136,9 +136,10 @@ fn substitute(body: &mut Value, substitutes: &Substitutes) {
     }
 }
 
-/// How the plan's transactions write. A plan that was written by hand need not name its workload.
-fn verb(plan: &Plan) -> &'static str {
-    match plan.bodies.values().flat_map(written).next() {
+/// The verb with which the plan's transactions write. Their bodies decide, because a plan that was written by hand need
+/// not name its workload.
+fn write_verb(plan: &Plan) -> &'static str {
+    match plan.bodies.values().flat_map(write_ops).next() {
         Some(op) if op[0] == WRITE => WRITE,
         None if plan.workload == RW_REGISTER.name => WRITE,
         _ => APPEND,
@@ -147,7 +148,7 @@ fn verb(plan: &Plan) -> &'static str {
 
 /// The body of a write that probes whether the system serves. Neither it nor its key is in the plan.
 fn probe(plan: &Plan, number: u64, key: u64) -> Value {
-    match verb(plan) {
+    match write_verb(plan) {
         WRITE => json!({ "txn": [[READ, key, null], [WRITE, key, number]] }),
         _ => json!({ "txn": [[APPEND, key, number]] }),
     }
@@ -204,8 +205,8 @@ fn check(plan: &Plan, _: Ask, body: Option<&Value>) -> Result<(), String> {
         return Err(r#"needs a body like {"txn":[["r",4,null],["append",4,17]]}"#.to_owned());
     };
 
-    let verb = verb(plan);
-    match written(body).find(|op| op[0] != verb) {
+    let verb = write_verb(plan);
+    match write_ops(body).find(|op| op[0] != verb) {
         Some(op) => {
             Err(format!("has {}, but others have \"{verb}\"; a plan can use lists or registers, not both", op[0]))
         }

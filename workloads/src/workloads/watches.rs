@@ -98,28 +98,30 @@ const REPLAY_REQUESTS: u64 = 10;
 struct Watchers {
     /// The plan's seed.
     seed: u64,
+    /// The watchers by their numbers. A number is also that of the watcher's task, and identifies its stream.
     active: BTreeMap<u64, Watcher>,
     /// The numbers of replays that have ended, with their nodes. Using one again closes its old stream.
-    spare: Vec<(u64, usize)>,
-    /// The highest number so far.
-    numbered: u64,
-    /// By client: the watcher for which it asks.
-    served: BTreeMap<u32, u64>,
+    free_numbers: Vec<(u64, usize)>,
+    /// The highest watcher number so far.
+    last_number: u64,
+    /// The watcher for which each client has sent its open request.
+    watcher_by_client: BTreeMap<u32, u64>,
     /// The highest revision that was acknowledged, or that a watcher got.
-    highest: u64,
+    highest_revision: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Watcher {
-    /// The request of the plan that began the watcher.
+    /// The plan's request that began the watcher. `Watch` stays at its node, `Roam` moves between nodes, `Lag` reads
+    /// slowly, and `Replay` ends once it has got the oldest changes.
     kind: Ask,
     /// The seed for the watcher's pauses and moves.
     seed: u64,
     node: usize,
     /// The revision that the watcher wants next.
-    from: u64,
-    step: Step,
-    requests: u64,
+    next_revision: u64,
+    next_request: NextRequest,
+    request_count: u64,
     /// Whether the watcher began at the first revision and has got nothing yet. It then goes on at the oldest one that
     /// is left.
     seeks_oldest: bool,
@@ -127,36 +129,47 @@ struct Watcher {
 
 /// The next request of a watcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum NextRequest {
+    /// Opens a new stream.
     Open,
+    /// Gets the next changes from the open stream.
     Poll,
+    /// Reads all keys, to skip the revisions that were compacted.
     List,
 }
 
 impl Watcher {
     /// Records the result of the watcher's latest request. Returns the revision of the last change in it.
     fn record_result(&mut self, result: &Value) -> Option<u64> {
-        if self.step == Step::List {
+        if self.next_request == NextRequest::List {
             // A listing from a node that is behind must not move the watcher back.
-            self.from = self.from.max(result["revision"].as_u64()?.saturating_add(1));
-            self.step = Step::Open;
+            self.next_revision = self.next_revision.max(result["revision"].as_u64()?.saturating_add(1));
+            self.next_request = NextRequest::Open;
             return None;
         }
+
+        // The wanted revision was compacted. A new watcher starts at the oldest one left, and any other catches up by
+        // listing the store.
         if let Some(oldest) = result["compacted"].as_u64() {
-            match self.seeks_oldest && oldest > self.from {
-                true => (self.from, self.step) = (oldest, Step::Open),
-                false => (self.seeks_oldest, self.step) = (false, Step::List),
+            if self.seeks_oldest && oldest > self.next_revision {
+                self.next_revision = oldest;
+                self.next_request = NextRequest::Open;
+            } else {
+                self.seeks_oldest = false;
+                self.next_request = NextRequest::List;
             }
             return None;
         }
-        self.step = Step::Poll;
+
+        self.next_request = NextRequest::Poll;
         let last = result["events"].as_array()?.iter().filter_map(|event| event[0].as_u64()).max()?;
-        (self.from, self.seeks_oldest) = (self.from.max(last.saturating_add(1)), false);
+        self.next_revision = self.next_revision.max(last.saturating_add(1));
+        self.seeks_oldest = false;
         Some(last)
     }
 
     fn random(&self) -> u64 {
-        mix(self.seed, &[self.requests])
+        mix(self.seed, &[self.request_count])
     }
 
     /// Moves the watcher to any other node.
@@ -166,8 +179,8 @@ impl Watcher {
     }
 
     fn lose_stream(&mut self) {
-        if self.step == Step::Poll {
-            self.step = Step::Open;
+        if self.next_request == NextRequest::Poll {
+            self.next_request = NextRequest::Open;
         }
     }
 }
@@ -184,83 +197,104 @@ impl Clients for Watchers {
 
     fn wake(&mut self, number: u64, run: &RunState<'_>) -> clients::Step {
         let Some(mut watcher) = self.active.get(&number).copied() else { return clients::Step::End };
-        watcher.requests += 1;
+        watcher.request_count += 1;
         if !(run.is_reachable)(watcher.node) {
-            return self.interrupt(number, watcher, run).map_or(clients::Step::End, |(_, ns)| clients::Step::Pause(ns));
+            return self
+                .retry_after_error(number, watcher, run)
+                .map_or(clients::Step::End, |(_, ns)| clients::Step::Pause(ns));
         }
         self.active.insert(number, watcher);
-        let asked = match watcher.step {
-            Step::List => Asked::List,
-            step => Asked::Watch { watcher: number, from: watcher.from, open: step == Step::Open },
+        let asked = match watcher.next_request {
+            NextRequest::List => Asked::List,
+            next_request => {
+                Asked::Watch { watcher: number, from: watcher.next_revision, open: next_request == NextRequest::Open }
+            }
         };
         clients::Step::Send(watcher.node, asked)
     }
 
     fn assign(&mut self, number: u64, client: u32) {
-        self.served.insert(client, number);
+        self.watcher_by_client.insert(client, number);
     }
 
     fn completed(&mut self, completion: &Completion<'_>, run: &RunState<'_>) -> Reaction {
         if let (Asked::Put { .. } | Asked::Remove(_), Outcome::Done(revision)) = (completion.asked, completion.outcome)
         {
-            self.highest = self.highest.max(revision.as_u64().unwrap_or(0));
+            self.highest_revision = self.highest_revision.max(revision.as_u64().unwrap_or(0));
         }
         Reaction { wake: self.record_completion(completion, run), ..Reaction::default() }
     }
 
     /// Every watcher on a correct node has an open stream, and all known changes.
     fn are_served(&self, run: &RunState<'_>) -> bool {
-        let mut owed = self.active.values().filter(|watcher| (run.is_reachable)(watcher.node));
-        owed.all(|watcher| watcher.step == Step::Poll && watcher.from > self.highest)
+        let mut reachable = self.active.values().filter(|watcher| (run.is_reachable)(watcher.node));
+        reachable
+            .all(|watcher| watcher.next_request == NextRequest::Poll && watcher.next_revision > self.highest_revision)
     }
 }
 
 impl Watchers {
     /// Begins a watcher of this kind at the first revision. Returns its number.
     fn begin(&mut self, kind: Ask, seed: u64, node: usize) -> u64 {
-        let spare = self.spare.iter().position(|(_, at)| *at == node).map(|at| self.spare.swap_remove(at).0);
-        let number = spare.unwrap_or_else(|| self.new_number());
+        let number = match self.free_numbers.iter().position(|(_, old_node)| *old_node == node) {
+            Some(index) => self.free_numbers.swap_remove(index).0,
+            None => self.new_number(),
+        };
         let seed = mix(self.seed, &[seed]);
-        let watcher = Watcher { kind, seed, node, from: 1, step: Step::Open, requests: 0, seeks_oldest: true };
+        let watcher = Watcher {
+            kind,
+            seed,
+            node,
+            next_revision: 1,
+            next_request: NextRequest::Open,
+            request_count: 0,
+            seeks_oldest: true,
+        };
         self.active.insert(number, watcher);
         number
     }
 
     fn new_number(&mut self) -> u64 {
-        self.numbered += 1;
-        self.numbered
+        self.last_number += 1;
+        self.last_number
     }
 
     /// Records the completion of a request. Returns its watcher and the pause in ns, if that watcher goes on.
     fn record_completion(&mut self, completion: &Completion<'_>, run: &RunState<'_>) -> Option<(u64, u64)> {
-        let number = self.served.remove(&completion.client)?;
+        let number = self.watcher_by_client.remove(&completion.client)?;
         let mut watcher = self.active.remove(&number)?;
         let result = match completion.outcome {
             Outcome::Done(result) => result,
-            Outcome::Refused | Outcome::Unsent | Outcome::Unknown => return self.interrupt(number, watcher, run),
+            Outcome::Refused | Outcome::Unsent | Outcome::Unknown => {
+                return self.retry_after_error(number, watcher, run);
+            }
             // The adapter may still work on that request, and take events from any later stream with its number.
             Outcome::Unanswered => {
                 let number = self.new_number();
-                return self.interrupt(number, watcher, run);
+                return self.retry_after_error(number, watcher, run);
             }
         };
 
-        let last = watcher.record_result(result);
-        self.highest = self.highest.max(last.unwrap_or(0));
+        let last_revision = watcher.record_result(result);
+        self.highest_revision = self.highest_revision.max(last_revision.unwrap_or(0));
 
         let mut pause_ns = PAUSE_NS;
         match watcher.kind {
-            Ask::Replay if last.is_some() => return self.end(number, watcher),
-            _ if run.is_healed && last.is_none() && watcher.step == Step::Poll => pause_ns = IDLE_NS,
+            Ask::Replay if last_revision.is_some() => return self.end(number, watcher),
+            _ if run.is_healed && last_revision.is_none() && watcher.next_request == NextRequest::Poll => {
+                pause_ns = IDLE_NS
+            }
             _ if run.is_healed => {}
             Ask::Roam if watcher.random().is_multiple_of(REPLIES_PER_MOVE) => watcher.move_on(run.plan.nodes.len()),
-            Ask::Lag if watcher.step == Step::Poll => pause_ns += watcher.random() % SLOW_NS,
+            Ask::Lag if watcher.next_request == NextRequest::Poll => pause_ns += watcher.random() % SLOW_NS,
             _ => {}
         }
         self.schedule(number, watcher, pause_ns, run)
     }
 
-    fn interrupt(&mut self, number: u64, mut watcher: Watcher, run: &RunState<'_>) -> Option<(u64, u64)> {
+    /// Schedules a watcher whose request failed or could not be sent. Returns its number and its pause in ns, unless it
+    /// ends.
+    fn retry_after_error(&mut self, number: u64, mut watcher: Watcher, run: &RunState<'_>) -> Option<(u64, u64)> {
         match watcher.kind {
             Ask::Roam => watcher.move_on(run.plan.nodes.len()),
             _ => watcher.lose_stream(),
@@ -268,17 +302,20 @@ impl Watchers {
         self.schedule(number, watcher, RETRY_NS, run)
     }
 
+    /// Puts a watcher back among the active ones. Returns its number and `pause_ns`, unless it is a replay that is
+    /// over.
     fn schedule(&mut self, number: u64, watcher: Watcher, pause_ns: u64, run: &RunState<'_>) -> Option<(u64, u64)> {
-        if watcher.kind == Ask::Replay && (run.is_healed || watcher.requests >= REPLAY_REQUESTS) {
+        if watcher.kind == Ask::Replay && (run.is_healed || watcher.request_count >= REPLAY_REQUESTS) {
             return self.end(number, watcher);
         }
         self.active.insert(number, watcher);
         Some((number, pause_ns))
     }
 
+    /// Ends a watcher. Always returns `None`, since nothing is left to schedule.
     fn end(&mut self, number: u64, watcher: Watcher) -> Option<(u64, u64)> {
         self.active.remove(&number);
-        self.spare.push((number, watcher.node));
+        self.free_numbers.push((number, watcher.node));
         None
     }
 }
@@ -287,7 +324,7 @@ impl Watchers {
 mod tests {
     use serde_json::json;
 
-    use super::{Ask, Clients, Completion, IDLE_NS, Outcome, PAUSE_NS, Step, Watcher, Watchers};
+    use super::{Ask, Clients, Completion, IDLE_NS, NextRequest, Outcome, PAUSE_NS, Watcher, Watchers};
     use crate::plan::Plan;
     use crate::workloads::Asked;
     use crate::workloads::clients::RunState;
@@ -313,18 +350,19 @@ mod tests {
 
     #[test]
     fn a_new_watcher_starts_at_the_oldest_revision_and_a_later_compaction_makes_it_list() {
-        let (kind, step) = (Ask::Watch, Step::Open);
-        let mut watcher = Watcher { kind, seed: 0, node: 0, from: 1, step, requests: 0, seeks_oldest: true };
-        for (result, from, step) in [
-            (json!({ "compacted": 40 }), 40, Step::Open),
-            (json!({ "events": [] }), 40, Step::Poll),
-            (json!({ "events": [[40, 1, null], [43, 1, 7]] }), 44, Step::Poll),
-            (json!({ "events": [[12, 1, 5]] }), 44, Step::Poll),
-            (json!({ "compacted": 60 }), 44, Step::List),
-            (json!({ "revision": 70, "entries": [] }), 71, Step::Open),
+        let (kind, next_request) = (Ask::Watch, NextRequest::Open);
+        let mut watcher =
+            Watcher { kind, seed: 0, node: 0, next_revision: 1, next_request, request_count: 0, seeks_oldest: true };
+        for (result, from, next_request) in [
+            (json!({ "compacted": 40 }), 40, NextRequest::Open),
+            (json!({ "events": [] }), 40, NextRequest::Poll),
+            (json!({ "events": [[40, 1, null], [43, 1, 7]] }), 44, NextRequest::Poll),
+            (json!({ "events": [[12, 1, 5]] }), 44, NextRequest::Poll),
+            (json!({ "compacted": 60 }), 44, NextRequest::List),
+            (json!({ "revision": 70, "entries": [] }), 71, NextRequest::Open),
         ] {
             watcher.record_result(&result);
-            assert_eq!((watcher.from, watcher.step), (from, step), "{result}");
+            assert_eq!((watcher.next_revision, watcher.next_request), (from, next_request), "{result}");
         }
     }
 }

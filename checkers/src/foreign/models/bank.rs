@@ -21,12 +21,19 @@ const FROM_MOST_READS: &str = "as in most reads";
 
 #[derive(Default)]
 pub struct Bank {
-    /// By total: how many reads add up to it, and the position at which the first of them ended.
-    totals: BTreeMap<i64, (u64, u64)>,
+    /// By total: the reads that add up to it.
+    totals: BTreeMap<i64, TotalReads>,
     /// The position at which the first transfer began that did not fail.
     first_transfer: Option<u64>,
     /// Whether reads return maps, as in the test whose total is [`DEFAULT_TOTAL`].
     reads_maps: bool,
+}
+
+/// The reads that have one total.
+struct TotalReads {
+    count: u64,
+    /// The position at which the first of them ended.
+    first_end: u64,
 }
 
 /// The balances by account.
@@ -42,6 +49,7 @@ fn balances(value: &Value) -> Option<Map<String, Value>> {
     }
 }
 
+/// The fields of a transfer; `None` if one is missing.
 fn transfer(value: &Value) -> Option<[(&'static str, &Value); 3]> {
     Some([("from", value.get("from")?), ("to", value.get("to")?), ("amount", value.get("amount")?)])
 }
@@ -49,10 +57,15 @@ fn transfer(value: &Value) -> Option<[(&'static str, &Value); 3]> {
 impl Bank {
     /// Infers the bank's total. Also returns its source, as a phrase for the user.
     fn total(&self, context: &Context<'_>) -> Option<(i64, &'static str)> {
-        let first = self.totals.iter().filter(|(total, _)| **total != 0).min_by_key(|(_, (_, end))| *end);
-        let first = first.filter(|(_, (_, end))| self.first_transfer.is_none_or(|transfer| *end < transfer));
-        let most_common =
-            self.totals.iter().max_by_key(|(total, (count, end))| (**total == DEFAULT_TOTAL, *count, !*end));
+        // The first read with any money is reliable if it ended before all transfers.
+        let first = self.totals.iter().filter(|(total, _)| **total != 0).min_by_key(|(_, reads)| reads.first_end);
+        let first = first.filter(|(_, reads)| self.first_transfer.is_none_or(|transfer| reads.first_end < transfer));
+
+        // Otherwise prefer Jepsen's default, then the most common total, and then the earliest.
+        let most_common = self
+            .totals
+            .iter()
+            .max_by_key(|(total, reads)| (**total == DEFAULT_TOTAL, reads.count, std::cmp::Reverse(reads.first_end)));
 
         let why = |total: i64| if total == DEFAULT_TOTAL { "Jepsen's default" } else { FROM_MOST_READS };
         (context.test.total.map(|total| (total, "as in the test's log")))
@@ -73,7 +86,7 @@ impl Model for Bank {
         let Some(balances) = balances(&request.reply_value) else { return request.reply_value.is_null() };
         self.reads_maps |= request.reply_value.is_object();
         let total = balances.values().filter_map(as_integer).fold(0, i64::saturating_add);
-        self.totals.entry(total).or_insert((0, request.end)).0 += 1;
+        self.totals.entry(total).or_insert(TotalReads { count: 0, first_end: request.end }).count += 1;
         true
     }
 

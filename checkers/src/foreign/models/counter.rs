@@ -14,8 +14,10 @@ use crate::ledger::reads::as_integer;
 
 #[derive(Default)]
 pub struct Counter {
+    /// Whether the counter is eventually consistent, so that only its final reads are judged.
     is_eventual: bool,
     finals: FinalReads,
+    /// The counter's first value, which is subtracted from each read.
     initial: i64,
 }
 

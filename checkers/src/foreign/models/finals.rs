@@ -16,20 +16,20 @@ use crate::op::Kind;
 #[derive(Default)]
 pub struct FinalReads {
     /// By client: its last read that is marked with `:final?`.
-    marked: BTreeMap<u32, Span>,
+    marked_reads: BTreeMap<u32, Span>,
     /// By client: its last request, and whether that is a read.
-    latest: BTreeMap<u32, (Span, bool)>,
+    latest_requests: BTreeMap<u32, (Span, bool)>,
     /// The acknowledged read that began last.
     last_read: Option<Span>,
     /// The position of the last change: its completion if it was acknowledged, or else its invocation.
     last_change: u64,
     /// The final reads, each with its node.
-    chosen: Vec<(Span, String)>,
+    final_reads: Vec<(Span, String)>,
     /// The number of Maelstrom's workers. A client's number modulo this is its worker.
     workers: u32,
 }
 
-/// A request, without its values.
+/// A request without its values. `begin` and `end` are the positions of its invocation and completion among the ops.
 #[derive(Clone, Copy, Debug)]
 struct Span {
     client: u32,
@@ -39,15 +39,17 @@ struct Span {
 }
 
 impl FinalReads {
+    /// Records a request that is not a read, in the first pass.
     pub fn record_change(&mut self, request: &Request) {
         self.last_change = self.last_change.max(if request.is_ok() { request.end } else { request.begin });
         self.record_latest(request, false);
     }
 
+    /// Records a read, in the first pass.
     pub fn record_read(&mut self, request: &Request) {
         let span = self.record_latest(request, true);
         if request.is_final || request.f == "final-read" {
-            self.marked.insert(span.client, span);
+            self.marked_reads.insert(span.client, span);
         }
         if request.is_ok() && self.last_read.is_none_or(|last| last.begin < span.begin) {
             self.last_read = Some(span);
@@ -57,7 +59,7 @@ impl FinalReads {
     /// Records a request as its client's latest, unless another one began later.
     fn record_latest(&mut self, request: &Request, is_read: bool) -> Span {
         let span = Span { client: request.client, begin: request.begin, end: request.end, outcome: request.outcome };
-        let latest = self.latest.entry(span.client).or_insert((span, is_read));
+        let latest = self.latest_requests.entry(span.client).or_insert((span, is_read));
         if latest.0.begin < span.begin {
             *latest = (span, is_read);
         }
@@ -65,7 +67,7 @@ impl FinalReads {
     }
 
     pub fn has_marked_reads(&self) -> bool {
-        !self.marked.is_empty()
+        !self.marked_reads.is_empty()
     }
 
     /// Whether there are several clients, and each ends with a read after all changes.
@@ -82,7 +84,7 @@ impl FinalReads {
     fn last_read_per_client(&self) -> Vec<Span> {
         // After an unknown outcome Jepsen replaces the client.
         let active_clients =
-            || self.latest.values().filter(|(span, _)| span.outcome != Kind::Info || span.end == NEVER);
+            || self.latest_requests.values().filter(|(span, _)| span.outcome != Kind::Info || span.end == NEVER);
         let all_end_with_read = active_clients().all(|(span, is_read)| *is_read && span.begin > self.last_change);
         if all_end_with_read { active_clients().map(|(span, _)| *span).collect() } else { Vec::new() }
     }
@@ -91,7 +93,7 @@ impl FinalReads {
     pub fn choose(&mut self, setup: &mut Setup) {
         if self.has_marked_reads() {
             setup.assume("only the reads marked as final have to be complete");
-            self.assign(self.marked.values().copied().collect(), setup);
+            self.assign(self.marked_reads.values().copied().collect(), setup);
         } else {
             setup.assume("only the last read has to be complete");
             self.assign(self.last_read.into_iter().collect(), setup);
@@ -118,14 +120,14 @@ impl FinalReads {
         let is_distinct = |read: &Span| {
             reads.iter().filter(|other| self.worker(other.client) == self.worker(read.client)).count() == 1
         };
-        let has_workers = reads.iter().all(is_distinct);
+        let are_workers_distinct = reads.iter().all(is_distinct);
         let name = |read: &Span| match reads.len() {
             1 => DEFAULT_NODE.to_owned(),
-            _ => format!("w{}", if has_workers { self.worker(read.client) } else { read.client }),
+            _ => format!("w{}", if are_workers_distinct { self.worker(read.client) } else { read.client }),
         };
 
-        self.chosen = answered.iter().map(|read| (*read, name(read))).collect();
-        setup.nodes = self.chosen.iter().map(|(_, node)| node.clone()).collect();
+        self.final_reads = answered.iter().map(|read| (*read, name(read))).collect();
+        setup.nodes = self.final_reads.iter().map(|(_, node)| node.clone()).collect();
         setup.nodes.sort_by_key(|node| (node.len(), node.clone()));
         if reads.len() > 1 {
             setup.assume(format!(
@@ -142,15 +144,16 @@ impl FinalReads {
 
     /// The node of a client's requests.
     pub fn node(&self, client: u32) -> &str {
-        let of_client = self.chosen.iter().find(|(read, _)| read.client == client);
-        let of_worker = || self.chosen.iter().find(|(read, _)| self.worker(read.client) == self.worker(client));
-        of_client.or_else(of_worker).or(self.chosen.first()).map_or(DEFAULT_NODE, |(_, node)| node)
+        let read_of_client = self.final_reads.iter().find(|(read, _)| read.client == client);
+        let read_of_worker =
+            || self.final_reads.iter().find(|(read, _)| self.worker(read.client) == self.worker(client));
+        read_of_client.or_else(read_of_worker).or(self.final_reads.first()).map_or(DEFAULT_NODE, |(_, node)| node)
     }
 
     /// Why a read has to be skipped, if it has to. The judge takes the last reply of each node as final.
     pub fn why_skipped(&self, request: &Request) -> Option<&'static str> {
         let node = self.node(request.client);
-        match self.chosen.iter().find(|(_, read_node)| read_node == node) {
+        match self.final_reads.iter().find(|(_, read_node)| read_node == node) {
             _ if !request.is_ok() => Some("without a result"),
             Some((read, _)) if read.end < request.end => Some("that ends after the final one"),
             _ => None,

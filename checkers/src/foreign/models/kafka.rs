@@ -22,21 +22,23 @@ use crate::op::Kind;
 #[derive(Default)]
 pub struct Kafka {
     /// By client and key: the offset after the last one that it polled.
-    positions: BTreeMap<u32, Map<String, Value>>,
+    next_offsets: BTreeMap<u32, Map<String, Value>>,
     has_subscriptions: bool,
 }
 
 /// The sends and polls of a value.
-fn steps(value: &Value) -> Option<&[Value]> {
-    let is_step = |step: &Value| step[0] == "poll" || step[0] == "send" && step.get(2).is_some();
-    value.as_array().map(Vec::as_slice).filter(|steps| steps.iter().all(is_step))
+fn micro_ops(value: &Value) -> Option<&[Value]> {
+    let is_micro_op = |item: &Value| item[0] == "poll" || item[0] == "send" && item.get(2).is_some();
+    value.as_array().map(Vec::as_slice).filter(|micro_ops| micro_ops.iter().all(is_micro_op))
 }
 
 impl Kafka {
-    fn send(request: &Request, asked: &Value, answered: &Value) -> Translation {
-        let key = Value::String(key_text(&asked[1]));
-        let offset_and_message = pair(&answered[2]).filter(|(_, message)| *message == &asked[2] || asked == answered);
-        let (offset, message) = offset_and_message.unwrap_or((&Value::Null, &asked[2]));
+    /// Translates one send. `invoked` is `[:send key message]`, and `completed` is `[:send key [offset message]]`.
+    fn translate_send(request: &Request, invoked: &Value, completed: &Value) -> Translation {
+        let key = Value::String(key_text(&invoked[1]));
+        let offset_and_message =
+            pair(&completed[2]).filter(|(_, message)| *message == &invoked[2] || invoked == completed);
+        let (offset, message) = offset_and_message.unwrap_or((&Value::Null, &invoked[2]));
         let fields = [("key", &key), ("msg", message)];
         // Jepsen's clients may not know the offset of a message that was acknowledged.
         if request.is_ok() && offset.is_null() {
@@ -45,20 +47,21 @@ impl Kafka {
         Translation::of(request, "send", &fields, &[("offset", offset)])
     }
 
-    fn poll(&mut self, request: &Request, answered: &Value) -> Translation {
-        let positions = self.positions.entry(request.client).or_default();
+    /// Translates one poll, as a request for the offsets at which the client's previous poll ended.
+    fn translate_poll(&mut self, request: &Request, completed: &Value) -> Translation {
+        let next_offsets = self.next_offsets.entry(request.client).or_default();
         let nothing = Value::Object(Map::new());
         let messages =
-            Some(&answered[1]).filter(|messages| messages.is_object() && request.is_ok()).unwrap_or(&nothing);
+            Some(&completed[1]).filter(|messages| messages.is_object() && request.is_ok()).unwrap_or(&nothing);
 
         let mut offsets = Map::new();
         for (key, pairs) in messages.as_object().into_iter().flatten() {
-            offsets.extend(positions.get(key).map(|from| (key.clone(), from.clone())));
+            offsets.extend(next_offsets.get(key).map(|from| (key.clone(), from.clone())));
             let last = pairs.as_array().and_then(|pairs| pairs.last()?[0].as_i64());
-            positions.extend(last.map(|last| (key.clone(), last.saturating_add(1).into())));
+            next_offsets.extend(last.map(|last| (key.clone(), last.saturating_add(1).into())));
         }
         if self.has_subscriptions {
-            positions.clear();
+            next_offsets.clear();
         }
         Translation::of(request, "poll", &[("offsets", &Value::Object(offsets))], &[("msgs", messages)])
     }
@@ -67,10 +70,12 @@ impl Kafka {
 impl Model for Kafka {
     fn scan(&mut self, request: &Request) -> bool {
         self.has_subscriptions |= request.f == "subscribe";
-        let is_answered = |asked: &[Value]| steps(&request.reply_value).is_some_and(|steps| steps.len() == asked.len());
+        let is_answered = |invoked: &[Value]| {
+            micro_ops(&request.reply_value).is_some_and(|micro_ops| micro_ops.len() == invoked.len())
+        };
         matches!(request.f.as_str(), "assign" | "subscribe")
-            || steps(&request.invoke_value)
-                .is_some_and(|steps| !steps.is_empty() && (!request.is_ok() || is_answered(steps)))
+            || micro_ops(&request.invoke_value)
+                .is_some_and(|micro_ops| !micro_ops.is_empty() && (!request.is_ok() || is_answered(micro_ops)))
     }
 
     fn configure(&mut self, context: &Context<'_>, setup: &mut Setup) -> Result<(), ImportError> {
@@ -84,11 +89,11 @@ impl Model for Kafka {
     fn translate(&mut self, request: &Request) -> Result<Translation, String> {
         if matches!(request.f.as_str(), "assign" | "subscribe") {
             let keys = Vec::from_iter(items(&request.invoke_value).into_iter().flatten().map(key_text));
-            let positions = self.positions.entry(request.client).or_default();
-            positions.retain(|key, _| request.outcome == Kind::Fail || keys.contains(key));
+            let next_offsets = self.next_offsets.entry(request.client).or_default();
+            next_offsets.retain(|key, _| request.outcome == Kind::Fail || keys.contains(key));
             return Ok(Translation::skipped("that only moves a client"));
         }
-        let asked = steps(&request.invoke_value)
+        let invoked = micro_ops(&request.invoke_value)
             .ok_or_else(|| shape_error(request, "a list of sends and polls", &request.invoke_value))?;
         // Without its invocation, a poll that returns the message is a violation, as it is for Jepsen.
         if request.outcome == Kind::Fail {
@@ -96,12 +101,15 @@ impl Model for Kafka {
         }
 
         let mut translation = Translation::default();
-        for (at, asked) in asked.iter().enumerate() {
-            let answered = &request.reply_value[at];
-            let step =
-                if asked[0] == "send" { Self::send(request, asked, answered) } else { self.poll(request, answered) };
-            translation.invocation.extend(step.invocation);
-            translation.completion.extend(step.completion);
+        for (at, invoked) in invoked.iter().enumerate() {
+            let completed = &request.reply_value[at];
+            let part = if invoked[0] == "send" {
+                Self::translate_send(request, invoked, completed)
+            } else {
+                self.translate_poll(request, completed)
+            };
+            translation.invocation.extend(part.invocation);
+            translation.completion.extend(part.completion);
         }
         Ok(translation)
     }

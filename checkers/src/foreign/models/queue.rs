@@ -13,6 +13,7 @@ use crate::reader::LINE_MAX;
 
 #[derive(Default)]
 pub struct Queue {
+    /// The structures of enqueued and dequeued elements. If they differ, the history is probably not of this model.
     structures: Structures,
 }
 
@@ -35,6 +36,8 @@ fn drain(request: &Request) -> Result<Translation, String> {
     };
 
     let mut lines = vec![line(Kind::Invoke, "drain", &[]), line(outcome, "drain", &[("value", &elements.into())])];
+
+    // If the reply is too long, the drain returns nothing, and a dequeue for each element comes before it.
     if lines[1].text.len() > LINE_MAX / 2 {
         lines[1] = line(outcome, "drain", &[("value", &Value::Array(Vec::new()))]);
         let dequeue = |element| [line(Kind::Invoke, "dequeue", &[]), line(Kind::Ok, "dequeue", &[("value", element)])];
@@ -58,13 +61,13 @@ impl Model for Queue {
 
     fn translate(&mut self, request: &Request) -> Result<Translation, String> {
         match request.f.as_str() {
-            "enqueue" => self.structures.write(request.argument()),
+            "enqueue" => self.structures.record_write(request.argument()),
             _ if !request.is_ok() || found_nothing(request) => {}
             "drain" => items(&request.reply_value)
                 .into_iter()
                 .flatten()
-                .for_each(|element| self.structures.read(request.line, element)),
-            _ => self.structures.read(request.line, &request.reply_value),
+                .for_each(|element| self.structures.record_read(request.line, element)),
+            _ => self.structures.record_read(request.line, &request.reply_value),
         }
 
         Ok(match request.f.as_str() {

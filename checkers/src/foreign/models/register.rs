@@ -41,6 +41,7 @@ pub enum Layout {
     Pairs,
 }
 
+/// What a request does to its register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Access {
     Read,
@@ -54,9 +55,9 @@ enum Access {
 pub struct Registers {
     /// `None` until `configure`, unless the user chose it.
     layout: Option<Layout>,
-    /// The evidence for the layout.
+    /// Counts the forms of the requests, from which the layout is inferred.
     shapes: Shapes,
-    /// The evidence for the initial value.
+    /// Collects the first events on each register, from which the initial value is guessed.
     initial: Initial,
     /// The structures of written and read values. If they differ, the history is probably not of this model.
     structures: Structures,
@@ -65,6 +66,7 @@ pub struct Registers {
     /// Finds reads of nil that may be lost writes. Present if `skips_nil` is a guess about a history with keys, which
     /// Knossos's examples don't have.
     nil_reads: Option<NilReads>,
+    /// Whether each value comes with a version, as in `[12 3]`.
     is_versioned: bool,
     /// Whether a failed compare-and-set proves that the register held another value.
     observes_refusals: bool,
@@ -136,7 +138,7 @@ impl Registers {
     }
 
     /// Splits the value of a request's invocation or completion into the key and the rest, without any version.
-    fn split<'a>(&self, request: &'a Request, value: &'a Value) -> Result<(&'a Value, &'a Value), String> {
+    fn split_key<'a>(&self, request: &'a Request, value: &'a Value) -> Result<(&'a Value, &'a Value), String> {
         let (key, rest) = match (self.layout, pair(value)) {
             (Some(Layout::Pairs), Some(pair)) => pair,
             (Some(Layout::Pairs), None) if Access::of(&request.f) == Access::Delete => (value, &Value::Null),
@@ -156,16 +158,16 @@ impl Registers {
     }
 
     /// Translates a read. Its key may be in the invocation, in the reply, or in both.
-    fn read(&mut self, request: &Request) -> Result<Translation, String> {
-        let asked = match &request.invoke_value {
+    fn translate_read(&mut self, request: &Request) -> Result<Translation, String> {
+        let invoked_key = match &request.invoke_value {
             Value::Null => None,
-            asked => Some(self.split(request, asked).map_or(asked, |(key, _)| key)),
+            invoked_key => Some(self.split_key(request, invoked_key).map_or(invoked_key, |(key, _)| key)),
         };
-        let (key, value) = match (self.split(request, &request.reply_value), asked) {
-            (Ok((key, _)), Some(asked)) if request.is_ok() && key != asked => {
-                return Err(format!("a read of key {asked} returns key {key}"));
+        let (key, value) = match (self.split_key(request, &request.reply_value), invoked_key) {
+            (Ok((key, _)), Some(invoked_key)) if request.is_ok() && key != invoked_key => {
+                return Err(format!("a read of key {invoked_key} returns key {key}"));
             }
-            (Ok((key, value)), asked) => (asked.unwrap_or(key), value),
+            (Ok((key, value)), invoked_key) => (invoked_key.unwrap_or(key), value),
             // The client returned the value without its key.
             (Err(_), Some(key)) if !request.is_ok() || !request.reply_value.is_null() => (key, &request.reply_value),
             (Err(why), _) if request.is_ok() && !request.reply_value.is_null() => return Err(why),
@@ -181,14 +183,14 @@ impl Registers {
             if self.skips_nil && value.is_null() {
                 return Ok(Translation::skipped("of nil"));
             }
-            self.structures.read(request.line, value);
+            self.structures.record_read(request.line, value);
         }
         Ok(Translation::of(request, "read", &[("key", key)], &[("value", value)]))
     }
 
-    fn cas(&mut self, request: &Request, key: &Value, change: &Value) -> Result<Translation, String> {
-        let (from, to) = shapes::change(change).ok_or_else(|| shape_error(request, "two values", change))?;
-        self.structures.write(to);
+    fn translate_cas(&mut self, request: &Request, key: &Value, operands: &Value) -> Result<Translation, String> {
+        let (from, to) = shapes::cas_operands(operands).ok_or_else(|| shape_error(request, "two values", operands))?;
+        self.structures.record_write(to);
         let mut translation = Translation::of(request, "cas", &[("key", key), ("from", from), ("to", to)], &[]);
 
         // A failure with a reason of its own need not be a mismatch. Give it an error, so that it is not taken for one.
@@ -212,7 +214,7 @@ impl Model for Registers {
         }
 
         // Normalize other ways of naming a key to `[key value]`.
-        let paired = shapes::paired(request, access);
+        let paired = shapes::with_paired_key(request, access);
         let request = paired.as_ref().unwrap_or(request);
         self.shapes.record(request, access);
         self.initial.record(request, access);
@@ -245,7 +247,7 @@ impl Model for Registers {
             self.nil_reads = Some(NilReads::new(&setup.initially));
         }
 
-        self.structures.write(&setup.initially);
+        self.structures.record_write(&setup.initially);
         setup.observes_refusals = self.observes_refusals;
         setup.subject = if is_single { "a register" } else { "registers" };
         self.list_assumptions(setup);
@@ -254,15 +256,15 @@ impl Model for Registers {
 
     fn translate(&mut self, request: &Request) -> Result<Translation, String> {
         let access = Access::of(&request.f);
-        let paired = if self.layout == Some(Layout::Pairs) { shapes::paired(request, access) } else { None };
+        let paired = if self.layout == Some(Layout::Pairs) { shapes::with_paired_key(request, access) } else { None };
         let request = paired.as_ref().unwrap_or(request);
         if access == Access::Read {
-            return self.read(request);
+            return self.translate_read(request);
         }
 
-        let (key, value) = self.split(request, request.argument())?;
+        let (key, value) = self.split_key(request, request.argument())?;
         if matches!(access, Access::Write | Access::Append) {
-            self.structures.write(value);
+            self.structures.record_write(value);
         }
         if let Some(nil_reads) = &mut self.nil_reads
             && request.is_ok()
@@ -272,7 +274,7 @@ impl Model for Registers {
         }
 
         Ok(match access {
-            Access::Cas => self.cas(request, key, value)?,
+            Access::Cas => self.translate_cas(request, key, value)?,
             Access::Append if !value.is_string() => return Err(shape_error(request, "a string", value)),
             Access::Append => Translation::of(request, "append", &[("key", key), ("value", value)], &[]),
             Access::Delete => Translation::of(request, "delete", &[("key", key)], &[]),

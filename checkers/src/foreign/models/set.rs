@@ -23,6 +23,7 @@ use crate::reader::LINE_MAX;
 
 #[derive(Default)]
 pub struct Set {
+    /// Whether this is Maelstrom's broadcast, whose elements are messages.
     is_broadcast: bool,
     /// Decides which reads are final, and which node each client talks to.
     finals: FinalReads,
@@ -89,22 +90,22 @@ impl Set {
     }
 
     /// The field of a read's reply. A broadcast is translated as a plain set unless all elements are message numbers.
-    fn field(&self) -> &'static str {
+    fn reply_field(&self) -> &'static str {
         if self.is_broadcast && !self.has_non_messages { "messages" } else { "value" }
     }
 
     /// Translates an add. With many sets, also notes whether the last read of its key has to return the element.
-    fn add(&mut self, request: &Request) -> Translation {
+    fn translate_add(&mut self, request: &Request) -> Translation {
         let node = self.finals.node(request.client);
         let element = request.argument();
         let keyed = if self.is_keyed { pair(element) } else { None };
-        self.structures.write(keyed.map_or(element, |(_, element)| element));
+        self.structures.record_write(keyed.map_or(element, |(_, element)| element));
 
         if let Some((key, element)) = keyed {
             let key = identity(key);
             // The add is late if its key is never read, or if it was acknowledged after the last read began.
             if self.last_reads.get(&key).is_none_or(|read| request.is_ok() && read.begin < request.end) {
-                return self.late_add(request, &key);
+                return self.translate_late_add(request, &key);
             }
             let required_elements = self.required_elements.entry(key).or_default();
             if request.is_ok() {
@@ -112,14 +113,14 @@ impl Set {
             }
         }
 
-        match self.field() {
+        match self.reply_field() {
             "messages" => Translation::at(node, request, "broadcast", &[("message", element)], &[]),
             _ => Translation::at(node, request, "add", &[("element", element)], &[]),
         }
     }
 
     /// Translates an add that no read has to return as `info`, so that its element is allowed but not required.
-    fn late_add(&self, request: &Request, key: &str) -> Translation {
+    fn translate_late_add(&self, request: &Request, key: &str) -> Translation {
         let indeterminate = Request { outcome: Kind::Info, ..request.clone() };
         let why = if self.last_reads.contains_key(key) {
             "after the last read of its key"
@@ -133,7 +134,7 @@ impl Set {
         }
     }
 
-    fn read(&mut self, request: &Request) -> Result<Translation, String> {
+    fn translate_read(&mut self, request: &Request) -> Result<Translation, String> {
         if request.is_ok() {
             let found = if self.is_keyed {
                 elements_of_key(request)
@@ -141,7 +142,7 @@ impl Set {
                 elements(&request.reply_value).unwrap_or_default()
             };
             for element in found {
-                self.structures.read(request.line, element);
+                self.structures.record_read(request.line, element);
             }
         }
 
@@ -165,12 +166,12 @@ impl Set {
             elements(&request.reply_value).ok_or_else(|| shape_error(request, "a collection", &request.reply_value))?;
         let node = self.finals.node(request.client);
         let invocation = vec![Line::new(request.client, Kind::Invoke, "read", node, &[])];
-        Ok(Translation { invocation, completion: self.reply(request.client, node, elements), skipped: None })
+        Ok(Translation { invocation, completion: self.reply_lines(request.client, node, elements), skipped: None })
     }
 
     /// The reply to a read, in as many parts as the limit on lines requires.
-    fn reply(&self, client: u32, node: &str, elements: &[Value]) -> Vec<Line> {
-        let single_line = Line::new(client, Kind::Ok, "read", node, &[(self.field(), &Value::from(elements))]);
+    fn reply_lines(&self, client: u32, node: &str, elements: &[Value]) -> Vec<Line> {
+        let single_line = Line::new(client, Kind::Ok, "read", node, &[(self.reply_field(), &Value::from(elements))]);
         if single_line.text.len() < LINE_MAX / 2 || elements.len() < 2 {
             return vec![single_line];
         }
@@ -178,8 +179,8 @@ impl Set {
         // Aim at parts of about a sixteenth of the limit.
         let mut parts = elements.chunks((elements.len() / (16 * single_line.text.len() / LINE_MAX)).max(1));
         let last = Value::from(parts.next_back().unwrap_or_default());
-        let part = |part| Line::part(client, &json!({ "node": node, self.field(): part }));
-        parts.map(part).chain([Line::new(client, Kind::Ok, "read", node, &[(self.field(), &last)])]).collect()
+        let part = |part| Line::part(client, &json!({ "node": node, self.reply_field(): part }));
+        parts.map(part).chain([Line::new(client, Kind::Ok, "read", node, &[(self.reply_field(), &last)])]).collect()
     }
 }
 
@@ -255,8 +256,8 @@ impl Model for Set {
     fn translate(&mut self, request: &Request) -> Result<Translation, String> {
         match request.f.as_str() {
             "init" => Ok(Translation::skipped("that creates the set")),
-            "add" | "broadcast" => Ok(self.add(request)),
-            _ => self.read(request),
+            "add" | "broadcast" => Ok(self.translate_add(request)),
+            _ => self.translate_read(request),
         }
     }
 
@@ -280,7 +281,7 @@ impl Model for Set {
             pairs.extend(elements_of_key(read).iter().map(|element| json!([key, element])));
         }
         let mut lines = vec![Line::new(attributed.client, Kind::Invoke, "read", DEFAULT_NODE, &[])];
-        lines.extend(self.reply(attributed.client, DEFAULT_NODE, &pairs));
+        lines.extend(self.reply_lines(attributed.client, DEFAULT_NODE, &pairs));
         Some((attributed.line, lines))
     }
 }

@@ -18,6 +18,7 @@ pub struct Structures {
     read: [Option<(u64, String)>; STRUCTURE_NAMES.len()],
 }
 
+/// The index of a value's structure in [`STRUCTURE_NAMES`]; `None` for null, which fits any.
 fn structure_index(value: &Value) -> Option<usize> {
     match value {
         Value::Null => None,
@@ -27,26 +28,31 @@ fn structure_index(value: &Value) -> Option<usize> {
 }
 
 impl Structures {
-    pub fn write(&mut self, value: &Value) {
-        structure_index(value).into_iter().for_each(|at| self.written[at] = true);
+    pub fn record_write(&mut self, value: &Value) {
+        if let Some(structure) = structure_index(value) {
+            self.written[structure] = true;
+        }
     }
 
-    pub fn read(&mut self, line: u64, value: &Value) {
-        if let Some(at) = structure_index(value) {
-            self.read[at].get_or_insert_with(|| (line, excerpt(value)));
+    pub fn record_read(&mut self, line: u64, value: &Value) {
+        if let Some(structure) = structure_index(value) {
+            self.read[structure].get_or_insert_with(|| (line, excerpt(value)));
         }
     }
 
     /// Refuses the history if a read has a structure that no write has.
     pub fn check(&self, model: &str) -> Result<(), ImportError> {
-        let unwritten = (0..STRUCTURE_NAMES.len()).filter(|at| !self.written[*at] && self.written.contains(&true));
-        let Some(((line, value), at)) = unwritten.filter_map(|at| Some((self.read[at].as_ref()?, at))).min() else {
+        let unwritten =
+            (0..STRUCTURE_NAMES.len()).filter(|structure| !self.written[*structure] && self.written.contains(&true));
+        let Some(((line, value), structure)) =
+            unwritten.filter_map(|structure| Some((self.read[structure].as_ref()?, structure))).min()
+        else {
             return Ok(());
         };
         let what = format!(
             "a reply contains {value}, but no request writes {}; no model has such requests (--model {model} checks \
              them anyway)",
-            STRUCTURE_NAMES[at]
+            STRUCTURE_NAMES[structure]
         );
         Err(ImportError::at(*line, what))
     }

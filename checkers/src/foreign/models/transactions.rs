@@ -23,9 +23,11 @@ pub struct Transactions {
     reads_lists: bool,
     /// Whether any request is called `txn`, or has no name.
     has_txn: bool,
-    /// The keys and values of micro-operations called `:write`, as in Knossos, and whether any came twice.
-    written: BTreeSet<String>,
+    /// The keys and values of micro-operations called `:write`, as in Knossos.
+    written_pairs: BTreeSet<String>,
+    /// Whether one of those was written twice.
     has_rewrites: bool,
+    /// This and the next two flags show whether keys start empty or as 0.
     reads_nil: bool,
     reads_zero: bool,
     writes_zero: bool,
@@ -160,7 +162,7 @@ impl Model for Transactions {
             self.has_appends |= f == "append";
             self.has_writes |= f == "w";
             self.writes_zero |= f == "w" && *value == 0;
-            self.has_rewrites |= original[0] == "write" && !self.written.insert(format!("{key} {value}"));
+            self.has_rewrites |= original[0] == "write" && !self.written_pairs.insert(format!("{key} {value}"));
             if f == "r" && request.is_ok() {
                 self.reads_lists |= value.is_array();
                 self.reads_nil |= value.is_null();
@@ -186,16 +188,16 @@ impl Model for Transactions {
 
     fn translate(&mut self, request: &Request) -> Result<Translation, String> {
         let is_conditional = has_conditional_write(&request.invoke_value);
-        let asked = self.micro_ops(
+        let invoked = self.micro_ops(
             request,
             if is_conditional && request.is_ok() { &request.reply_value } else { request.argument() },
         )?;
         if is_conditional && request.outcome == Kind::Info {
-            return Ok(one_transaction_per_write(request, &asked));
+            return Ok(one_transaction_per_write(request, &invoked));
         }
 
-        let answered = request.is_ok().then(|| self.micro_ops(request, &request.reply_value)).transpose()?;
-        let completion = vec![line(request, request.outcome, answered.as_ref().unwrap_or(&asked))];
-        Ok(Translation { invocation: vec![line(request, Kind::Invoke, &asked)], completion, skipped: None })
+        let completed = request.is_ok().then(|| self.micro_ops(request, &request.reply_value)).transpose()?;
+        let completion = vec![line(request, request.outcome, completed.as_ref().unwrap_or(&invoked))];
+        Ok(Translation { invocation: vec![line(request, Kind::Invoke, &invoked)], completion, skipped: None })
     }
 }

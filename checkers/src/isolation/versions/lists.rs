@@ -7,6 +7,9 @@
 //! There are two passes, because only the first, over all keys, shows which transactions committed. `trace_list` finds
 //! the append of each element. `order_list` then gives each append its position in the list, and each micro-operation
 //! its [base](Versions::base).
+//!
+//! `Versions::of` calls both for each list. They fill in `bases`, `list_positions`, `has_unknown_order` and
+//! `anomalies`.
 
 use super::{Interpretation, Versions, Writes, by_transaction};
 use crate::isolation::anomalies::Anomaly;
@@ -28,22 +31,28 @@ impl Versions<'_> {
         let longest = &history.keys[key as usize].longest;
 
         // By position: the first read that has it.
-        let mut readers = Vec::with_capacity(longest.len());
+        let mut first_readers = Vec::with_capacity(longest.len());
         for &op in ops {
             match history.op(op).access {
-                Access::Prefix(length) if length as usize > readers.len() => readers.resize(length as usize, op),
+                Access::Prefix(length) if length as usize > first_readers.len() => {
+                    first_readers.resize(length as usize, op)
+                }
                 // `Access::Read` returned something other than a list. Null counts as the empty list.
                 Access::Read(value) if value != Scalar::NULL => self.anomalies.add(Anomaly::NoList { read: op }),
                 _ => {}
             }
         }
-        let mut appends = self.trace_elements(longest, |position| readers[position], writes);
+        let mut appends = self.trace_elements(longest, |position| first_readers[position], writes);
 
         // A read that is no prefix of the longest one leaves the order uncertain from where the two differ.
         for &read in ops.iter().filter(|op| matches!(history.op(**op).access, Access::Divergent(_))) {
             let list = history.list(read).unwrap_or_default();
             let position = list.iter().zip(longest).take_while(|(a, b)| a == b).count();
-            self.anomalies.add(Anomaly::Incompatible { read, other: readers[position], position: position as u32 });
+            self.anomalies.add(Anomaly::Incompatible {
+                read,
+                other: first_readers[position],
+                position: position as u32,
+            });
             self.trace_elements(list, |_| read, writes);
             appends.truncate(position);
         }
@@ -58,7 +67,7 @@ impl Versions<'_> {
             && let Some(position) = longest.iter().position(|element| writes.possible(*element).len() > 1)
         {
             // Remember the history's first such key and element.
-            self.repeated.get_or_insert((key, longest[position]));
+            self.ambiguous_value.get_or_insert((key, longest[position]));
             if self.interpretation == Interpretation::Cautious {
                 appends.truncate(position);
             }
@@ -106,16 +115,17 @@ impl Versions<'_> {
             return;
         }
 
-        let mut previous: Option<&[Scalar]> = None;
+        let mut previous_read: Option<&[Scalar]> = None;
         let mut appended: Vec<Scalar> = Vec::new();
         for &op in transaction_ops {
             if let Access::Write(element) = self.history.op(op).access {
                 appended.push(element);
             } else if let Some(list) = self.history.list(op) {
-                if list.strip_suffix(&appended[..]).is_none_or(|rest| previous.is_some_and(|known| known != rest)) {
+                if list.strip_suffix(&appended[..]).is_none_or(|rest| previous_read.is_some_and(|known| known != rest))
+                {
                     return self.anomalies.add(Anomaly::Internal { read: op });
                 }
-                previous = Some(list);
+                previous_read = Some(list);
                 appended.clear();
             }
         }
@@ -124,17 +134,17 @@ impl Versions<'_> {
     /// Gives the appends and reads of a list their bases.
     pub(super) fn order_list(&mut self, list: &List, ops: &[u32]) {
         // The first append follows the empty list, which has a version number of its own.
-        let mut last = self.initial(list.key);
+        let mut last_seen = self.initial(list.key);
         for (&append, list_position) in list.appends.iter().zip(0..).filter(|(append, _)| **append != NONE) {
-            self.bases[append as usize] = last;
+            self.bases[append as usize] = last_seen;
             self.list_positions[append as usize] = list_position;
-            last = append;
+            last_seen = append;
         }
 
         let mut unseen_writers = 0;
         for transaction_ops in by_transaction(self.history, ops) {
             if self.is_committed(self.history.op(transaction_ops[0]).transaction) {
-                if self.order_appends(transaction_ops, last) {
+                if self.order_appends(transaction_ops, last_seen) {
                     unseen_writers += 1;
                 }
                 self.order_reads(list, transaction_ops);
@@ -147,8 +157,8 @@ impl Versions<'_> {
 
     /// Puts the unseen appends of a transaction after the last version that was seen. Returns whether there are any.
     /// Also checks that the seen ones are in the transaction's order.
-    fn order_appends(&mut self, transaction_ops: &[u32], last: u32) -> bool {
-        let mut base = last;
+    fn order_appends(&mut self, transaction_ops: &[u32], last_seen: u32) -> bool {
+        let mut base = last_seen;
         let mut previous = None;
         for &append in transaction_ops.iter().filter(|op| self.history.op(**op).is_write()) {
             // An unseen append has the position `NONE`, which is `u32::MAX`, so it compares as later than all seen
@@ -161,19 +171,22 @@ impl Versions<'_> {
             }
             previous = Some(append);
         }
-        base != last
+        base != last_seen
     }
 
-    /// Gives the reads of one transaction their bases, and reports those that show too much.
+    /// Gives the reads of one transaction their bases. Reports those that show a later append of their own transaction,
+    /// or an intermediate one of another.
     fn order_reads(&mut self, list: &List, transaction_ops: &[u32]) {
         // Go backwards, and track which of the transaction's later appends comes first in the list. No read may contain
         // it.
-        let mut later: Option<u32> = None;
+        let mut earliest_later_append: Option<u32> = None;
         for &op in transaction_ops.iter().rev() {
             let length = match self.history.op(op).access {
                 Access::Write(_) => {
-                    if later.is_none_or(|later| self.list_position(op) <= self.list_position(later)) {
-                        later = Some(op);
+                    if earliest_later_append.is_none_or(|earliest_later_append| {
+                        self.list_position(op) <= self.list_position(earliest_later_append)
+                    }) {
+                        earliest_later_append = Some(op);
                     }
                     continue;
                 }
@@ -181,21 +194,25 @@ impl Versions<'_> {
                 Access::Read(Scalar::NULL) => 0,
                 Access::Read(_) | Access::Divergent(_) => continue,
             };
-            if let Some(write) = later.filter(|later| self.list_position(*later) < length) {
+            if let Some(write) = earliest_later_append
+                .filter(|earliest_later_append| self.list_position(*earliest_later_append) < length)
+            {
                 self.anomalies.add(Anomaly::Future { read: op, write });
             }
 
-            let Some(last) = length.checked_sub(1) else {
+            let Some(last_position) = length.checked_sub(1) else {
                 self.bases[op as usize] = self.initial(list.key);
                 continue;
             };
-            let Some(&write) = list.appends.get(last as usize).filter(|append| **append != NONE) else { continue };
+            let Some(&write) = list.appends.get(last_position as usize).filter(|append| **append != NONE) else {
+                continue;
+            };
 
             // A read that ends with its own transaction's append needs no base: the order of the appends says as much.
             if self.writer(write) != self.writer(op) {
                 self.bases[op as usize] = write;
                 // Others may only see a transaction's last append to the key.
-                if !self.is_final[write as usize] {
+                if !self.is_last_write[write as usize] {
                     self.anomalies.add(Anomaly::Intermediate { read: op, write });
                 }
             }

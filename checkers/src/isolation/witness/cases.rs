@@ -4,15 +4,16 @@
 //! The mildest of these cycles names the anomaly, since only that much is certain. The witness draws it, and spells out
 //! the others.
 //!
-//! A [`Refutation`] has one dependency cycle, and further ones as its evidence. The caller uses [`Cases::of`] first,
-//! adds the chosen cycle to the [`ExplanationBuilder`], and then calls `rule_out`.
+//! A [`Refutation`] has one dependency cycle, and further ones in its justification. `of_cycle` uses [`Cases::of`]
+//! first, adds the chosen cycle to the [`ExplanationBuilder`], and then calls `add_other_cycles`. That extends the
+//! `fact` of the builder's `participants`, which are the transactions that the witness shows.
 
 use super::ExplanationBuilder;
 use super::edge_ops::with_ops;
 use crate::isolation::anomalies::Phenomenon;
 use crate::isolation::graph::{Dependency, Edge};
 use crate::isolation::levels::{Cycles, Rule, Timing};
-use crate::isolation::order::{EVIDENCE_MAX, is_same_cycle};
+use crate::isolation::order::{EXCLUDING_CYCLES_MAX, is_same_cycle};
 use crate::isolation::search::Refutation;
 use crate::isolation::versions::Versions;
 
@@ -23,7 +24,9 @@ type WriteOrder = (u32, u32);
 pub(super) struct Cases {
     /// The mildest cycle.
     pub cycle: Vec<Edge>,
+    /// The cycles of the other orders of the writes.
     pub others: Vec<Vec<Edge>>,
+    /// The kind of anomaly that the cycles prove together.
     pub phenomenon: Phenomenon,
     /// The order in time (session or real time) that the cycles rely on, if any.
     pub timing: Timing,
@@ -39,7 +42,7 @@ impl Cases {
         let mut all: Vec<Vec<Edge>> = Vec::new();
         // Where `keep_one_rw_edge` assumes an order of two writes, these cycles rule out the opposite order.
         let mut opposites = Vec::new();
-        for cycle in justification.evidence.iter().map(|cycle| &cycle[..]).chain([&cycle[..]]) {
+        for cycle in justification.excluding_cycles.iter().map(|cycle| &cycle[..]).chain([&cycle[..]]) {
             let mut cycle = Vec::from_iter(cycle.iter().map(|edge| with_ops(versions, *edge)));
             // `Cursor` (lost updates) and `Single` (G-single) only forbid cycles with at most one rw edge, so the
             // witness must have that form.
@@ -50,7 +53,8 @@ impl Cases {
         }
 
         // Phenomena are ordered from the worst to the mildest. Among equals, prefer a short cycle.
-        let mildest = (0..all.len()).max_by_key(|at| (phenomenon(&all[*at]), std::cmp::Reverse(all[*at].len())));
+        let mildest =
+            (0..all.len()).max_by_key(|index| (phenomenon(&all[*index]), std::cmp::Reverse(all[*index].len())));
         let cycle = all.remove(mildest.expect("there is a cycle"));
         let mut others: Vec<Vec<Edge>> = Vec::new();
         for other in opposites.into_iter().chain(all) {
@@ -79,12 +83,12 @@ impl Cases {
 /// Classifies a cycle by its edges, with the names of Adya and Elle.
 fn phenomenon(cycle: &[Edge]) -> Phenomenon {
     let count = |dependency| cycle.iter().filter(|edge| edge.dependency == dependency).count();
-    let is_rw = |at: usize| cycle[at % cycle.len()].dependency == Dependency::Rw;
+    let is_rw = |index: usize| cycle[index % cycle.len()].dependency == Dependency::Rw;
     match count(Dependency::Rw) {
         0 if count(Dependency::Wr) == 0 => Phenomenon::G0,
         0 => Phenomenon::G1c,
         1 => Phenomenon::Single,
-        _ if (0..cycle.len()).any(|at| is_rw(at) && is_rw(at + 1)) => Phenomenon::G2,
+        _ if (0..cycle.len()).any(|index| is_rw(index) && is_rw(index + 1)) => Phenomenon::G2,
         _ => Phenomenon::Nonadjacent,
     }
 }
@@ -94,7 +98,7 @@ fn phenomenon(cycle: &[Edge]) -> Phenomenon {
 fn keep_one_rw_edge(versions: &Versions<'_>, cycle: &mut [Edge]) -> Vec<Vec<Edge>> {
     // Cursor reads, whose transactions go on to write the key, sort last. The first rw edge is the one to keep.
     let mut rw_edges = Vec::from_iter(cycle.iter_mut().filter(|edge| edge.dependency == Dependency::Rw));
-    rw_edges.sort_by_key(|edge| edge.ops.is_some_and(|(read, _)| versions.is_cursor(read)));
+    rw_edges.sort_by_key(|edge| edge.ops.is_some_and(|(read, _)| versions.is_read_before_write(read)));
     rw_edges.into_iter().skip(1).filter_map(|edge| turn_into_ww(versions, edge)).collect()
 }
 
@@ -115,7 +119,7 @@ fn turn_into_ww(versions: &Versions<'_>, edge: &mut Edge) -> Option<Vec<Edge>> {
 
 impl ExplanationBuilder<'_> {
     /// Adds the cycles of the other orders of the writes to the explanation of a cycle.
-    pub(super) fn rule_out(&mut self, cycle: &[Edge], mut others: Vec<Vec<Edge>>, is_truncated: bool) {
+    pub(super) fn add_other_cycles(&mut self, cycle: &[Edge], mut others: Vec<Vec<Edge>>, is_truncated: bool) {
         // Add all transactions first, since the sentences name them. That includes those that an edge relies on, such
         // as a read that shows the order of two appends.
         for edge in others.iter().flatten() {
@@ -124,13 +128,15 @@ impl ExplanationBuilder<'_> {
         }
 
         // Justify each inferred edge by the cycle of the opposite order that assumes least.
-        for (at, edge) in cycle.iter().enumerate() {
+        for (index, edge) in cycle.iter().enumerate() {
             let Some((earlier, later)) = self.write_order(edge) else { continue };
-            let opposites = (0..others.len()).filter(|at| self.write_orders(&others[*at]).contains(&(later, earlier)));
-            if let Some(simplest) = opposites.min_by_key(|at| self.write_orders(&others[*at]).len()) {
+            let opposites =
+                (0..others.len()).filter(|index| self.write_orders(&others[*index]).contains(&(later, earlier)));
+            if let Some(simplest) = opposites.min_by_key(|index| self.write_orders(&others[*index]).len()) {
                 let why = self.refute_order((later, earlier), others.remove(simplest));
-                // `participants` begins with the cycle's transactions, so edge `at` leads out of participant `at`.
-                self.participants[at].fact.push_str(&why);
+                // `participants` begins with the cycle's transactions, so edge `index` leads out of participant
+                // `index`.
+                self.participants[index].fact.push_str(&why);
             }
         }
 
@@ -146,7 +152,9 @@ impl ExplanationBuilder<'_> {
             first.fact.push_str(&format!("; if {orders}, there is a cycle: {reasons}"));
         }
         if is_truncated {
-            self.participants[0].fact.push_str(&format!("; the proof has more cycles than the {EVIDENCE_MAX} shown"));
+            self.participants[0]
+                .fact
+                .push_str(&format!("; the proof has more cycles than the {EXCLUDING_CYCLES_MAX} shown"));
         }
     }
 
@@ -170,9 +178,10 @@ impl ExplanationBuilder<'_> {
         orders
     }
 
+    /// Describes orders of writes, as in `1 came before 2 in key 5`.
     fn describe_orders(&self, orders: &[WriteOrder]) -> String {
         let clauses = orders.iter().map(|&(earlier, later)| {
-            format!("{} came before {} in {}", self.value(earlier), self.value(later), self.key(earlier))
+            format!("{} came before {} in {}", self.value_text(earlier), self.value_text(later), self.key_text(earlier))
         });
         Vec::from_iter(clauses).join(" and ")
     }
@@ -184,18 +193,18 @@ impl ExplanationBuilder<'_> {
 
     /// A clause that rules out an order of two writes, because it would close `cycle`.
     fn refute_order(&self, order: WriteOrder, mut cycle: Vec<Edge>) -> String {
-        let first = self.value(order.0);
-        let mut further = self.write_orders(&cycle);
+        let first = self.value_text(order.0);
+        let mut further_orders = self.write_orders(&cycle);
 
         // Begin the cycle at the edge that assumes the order.
         let assumed = cycle.iter().position(|edge| self.write_order(edge) == Some(order));
         cycle.rotate_left(assumed.expect("the cycle has that order"));
 
-        further.retain(|other| *other != order);
-        if !further.is_empty() {
-            let further = self.describe_orders(&further);
+        further_orders.retain(|other| *other != order);
+        if !further_orders.is_empty() {
+            let further_orders = self.describe_orders(&further_orders);
             let reasons = self.reasons(&cycle);
-            return format!("; if {first} came first and {further}, there is another cycle: {reasons}");
+            return format!("; if {first} came first and {further_orders}, there is another cycle: {reasons}");
         }
 
         // The first edge is the assumption itself. Only its read, if any, is mentioned: `T1 read key 5 as 3`.

@@ -1,4 +1,7 @@
 //! Explains a dependency cycle between transactions, with one sentence for each [`Edge`].
+//!
+//! The methods here fill the `participants` of an [`ExplanationBuilder`], which are the transactions that the witness
+//! shows. They look up micro-operations in its `versions`.
 
 use super::cases::Cases;
 use super::{Explanation, ExplanationBuilder, Role};
@@ -17,7 +20,7 @@ pub fn of_cycle(versions: &Versions<'_>, rule: Rule, refutation: &Refutation) ->
     // If the cycle has inferred edges, `others` are the cycles that the other orders of those writes would close.
     let mut builder = ExplanationBuilder::new(versions);
     builder.add_cycle(&cycle);
-    builder.rule_out(&cycle, others, refutation.justification.is_truncated);
+    builder.add_other_cycles(&cycle, others, refutation.justification.is_truncated);
 
     let sentence = match &cycle[..] {
         [first, second] => {
@@ -33,14 +36,14 @@ pub fn of_cycle(versions: &Versions<'_>, rule: Rule, refutation: &Refutation) ->
 /// Leaves out the transactions that only append between two others: a read of a list shows all appends before its end,
 /// and misses all after it.
 fn contract_cycle(versions: &Versions<'_>, mut cycle: Vec<Edge>) -> Vec<Edge> {
-    let mut at = 0;
-    while at < cycle.len() && cycle.len() > 2 {
-        match join_edges(versions, [0, 1, 2].map(|next| cycle[(at + next) % cycle.len()])) {
+    let mut index = 0;
+    while index < cycle.len() && cycle.len() > 2 {
+        match join_edges(versions, [0, 1, 2].map(|next| cycle[(index + next) % cycle.len()])) {
             Some(edge) => {
-                cycle[at] = edge;
-                cycle.remove((at + 1) % cycle.len());
+                cycle[index] = edge;
+                cycle.remove((index + 1) % cycle.len());
             }
-            None => at += 1,
+            None => index += 1,
         }
     }
     cycle
@@ -54,11 +57,12 @@ fn join_edges(versions: &Versions<'_>, [first, second, third]: [Edge; 3]) -> Opt
 
     // Both edges must be about the same list, and pass forwards through the transaction in the middle.
     let history = versions.history;
-    let (from, arrival) = first.ops?;
-    let (departure, to) = second.ops?;
+    let (from, into_middle) = first.ops?;
+    let (out_of_middle, to) = second.ops?;
     let key = history.op(from).key;
     let is_same_list = key == history.op(to).key && history.keys[key as usize].is_appended;
-    let goes_forwards = arrival == departure || versions.list_position(arrival) < versions.list_position(departure);
+    let goes_forwards =
+        into_middle == out_of_middle || versions.list_position(into_middle) < versions.list_position(out_of_middle);
     if !is_same_list || !goes_forwards {
         return None;
     }
@@ -86,7 +90,7 @@ impl ExplanationBuilder<'_> {
         }
 
         // Only now do all transactions have the names that the sentences use.
-        for (at, edge) in cycle.iter().enumerate() {
+        for (index, edge) in cycle.iter().enumerate() {
             let label = match edge.dependency {
                 Dependency::Ww => "ww",
                 Dependency::Wr => "wr",
@@ -94,7 +98,7 @@ impl ExplanationBuilder<'_> {
                 Dependency::Session => "process",
                 Dependency::RealTime => "realtime",
             };
-            self.participants[at].fact = format!("{} ({label})", self.reason(edge));
+            self.participants[index].fact = format!("{} ({label})", self.reason(edge));
         }
     }
 
@@ -121,10 +125,10 @@ impl ExplanationBuilder<'_> {
     /// Notes that the sentences mention an edge's micro-operations, and adds the transactions that the edge relies on.
     pub(super) fn cite_evidence_for(&mut self, edge: &Edge) {
         let Some((first, second)) = edge.ops else { return };
-        self.mentioned.extend([first, second]);
+        self.mentioned_ops.extend([first, second]);
         if let Some(read) = self.order_shown_by(edge) {
-            let fact = format!("this shows that {} comes before {}", self.value(first), self.value(second));
-            self.cite(read, &format!("{fact} in {}", self.key(read)));
+            let fact = format!("this shows that {} comes before {}", self.value_text(first), self.value_text(second));
+            self.cite(read, &format!("{fact} in {}", self.key_text(read)));
         }
 
         // For a read of a register that missed a write, show where its value came from, unless that is the initial one.
@@ -133,7 +137,7 @@ impl ExplanationBuilder<'_> {
             && let Some(write) = self.versions.base(first)
             && self.versions.writer(write).is_some()
         {
-            self.cite(write, &format!("it wrote {} to {}", self.value(write), self.key(write)));
+            self.cite(write, &format!("it wrote {} to {}", self.value_text(write), self.key_text(write)));
         }
     }
 
@@ -150,9 +154,9 @@ impl ExplanationBuilder<'_> {
             };
         };
 
-        let key = self.key(first);
-        let old = self.value(first);
-        let new = self.value(second);
+        let key = self.key_text(first);
+        let old = self.value_text(first);
+        let new = self.value_text(second);
         let verb = self.verb(first);
         let is_initial = self.versions.base(first).is_some_and(|version| self.versions.writer(version).is_none());
         if let Some(read) = self.order_shown_by(edge) {

@@ -38,5 +38,5 @@ fn missed_write(versions: &Versions<'_>, reader: u32, writer: u32) -> Option<(u3
 
     // Prefer a read whose transaction goes on to write the key. Cursor stability counts only those, and all other
     // levels count them too.
-    misses.min_by_key(|(read, _)| !versions.is_cursor(*read))
+    misses.min_by_key(|(read, _)| !versions.is_read_before_write(*read))
 }

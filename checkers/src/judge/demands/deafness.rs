@@ -1,11 +1,11 @@
 //! Finds the running subscribers that got no fresh message in a fault-free period.
 //!
-//! A session owes nothing before its first delivery, so one that never delivers has no hole. But once the system has
-//! settled, each subscriber owes a fresh message from each sender in each of its groups.
+//! A session owes nothing before its first delivery, so one that never delivers skips no message. But once the system
+//! has settled, each subscriber owes a fresh message (one sent after that time) from each sender in each of its groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Period, SentMessage, Shortfall, Traffic};
+use super::{Period, PeriodFindings, SentMessage, Traffic};
 use crate::ledger::logs::absence::Absence;
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
@@ -26,12 +26,15 @@ struct Received<'a> {
 }
 
 /// Adds the subscribers that got no fresh message in a period.
-pub(super) fn add(traffic: &Traffic<'_>, period: &Period, shortfall: &mut Shortfall) {
+pub(super) fn add(traffic: &Traffic<'_>, period: &Period, period_findings: &mut PeriodFindings) {
     let ledger = traffic.end.ledger;
+
+    // Collect the messages that were sent in the period, and were still owed at its end.
     let mut sent_by_channel: BTreeMap<Channel<'_>, Vec<&SentMessage<'_>>> = BTreeMap::new();
     for message in &traffic.sent {
-        let is_cut_off = period.is_final() && ledger.faulty(message.sender);
-        if period.times.contains(&message.time_ns) && message.released_ns >= period.times.end && !is_cut_off {
+        let is_sender_faulty = period.is_final() && ledger.faulty(message.sender);
+        if period.times.contains(&message.time_ns) && message.obligation_end_ns >= period.times.end && !is_sender_faulty
+        {
             sent_by_channel.entry((message.sender, message.group)).or_default().push(message);
         }
     }
@@ -41,9 +44,10 @@ pub(super) fn add(traffic: &Traffic<'_>, period: &Period, shortfall: &mut Shortf
         for (&channel, sent) in sent_by_channel.iter().filter(|(_, sent)| traffic.is_subscribed(node, sent[0])) {
             let (sender, group) = channel;
             let last_fresh = sent.iter().rposition(|message| {
-                message.time_ns >= period.fresh_ns && traffic.delivery(node, message.id).is_some()
+                message.time_ns >= period.settled_ns && traffic.delivery(node, message.id).is_some()
             });
-            // Before the heal, a node may stop receiving later. In the final period, its open session would show that.
+            // Only the messages after the last fresh delivery matter. In the final period one such delivery is enough,
+            // because the check of open sessions finds what is missing after it.
             let sent = &sent[last_fresh.map_or(0, |at| at + 1)..];
             if sent.is_empty() || last_fresh.is_some() && period.is_final() {
                 continue;
@@ -54,24 +58,25 @@ pub(super) fn add(traffic: &Traffic<'_>, period: &Period, shortfall: &mut Shortf
             let knows_group = is_declared || received.groups.contains(&group);
             let knows_sender = received.senders.contains(&sender) || ledger.logs.sends.is_probe(sent[0].id);
             if knows_group && (knows_sender || is_declared) || received.senders.is_empty() {
-                add_channel(traffic, period, (node, &received), sent, shortfall);
+                add_silent_channel(traffic, period, (node, &received), sent, period_findings);
             } else {
                 let name = traffic.end.name(node);
                 let source = describe(traffic, channel);
                 let hint = if group.is_some() { " (list what it should get in `subscribes`)" } else { "" };
-                shortfall.unproven.get_or_insert_with(|| format!("{name} never got a message {source}{hint}"));
+                period_findings.unproven.get_or_insert_with(|| format!("{name} never got a message {source}{hint}"));
             }
         }
     }
 }
 
-/// Adds a channel on which a subscriber got none of the fresh messages among those `offered`.
-fn add_channel(
+/// Judges a subscriber that got no fresh message among `sent`, which are all of one channel. That is a violation if one
+/// of them is overdue, and otherwise may leave the property unproven.
+fn add_silent_channel(
     traffic: &Traffic<'_>,
     period: &Period,
     (node, received): (Node, &Received<'_>),
     sent: &[&SentMessage<'_>],
-    shortfall: &mut Shortfall,
+    period_findings: &mut PeriodFindings,
 ) {
     let ledger = traffic.end.ledger;
     let channel = (sent[0].sender, sent[0].group);
@@ -82,39 +87,41 @@ fn add_channel(
             traffic.has_started(node, period) && traffic.is_overdue(message.time_ns, period)
         }
     };
-    let fresh = Vec::from_iter(sent.iter().copied().filter(|message| message.time_ns >= period.fresh_ns));
+    let fresh = Vec::from_iter(sent.iter().copied().filter(|message| message.time_ns >= period.settled_ns));
     let overdue = Vec::from_iter(fresh.iter().copied().filter(|message| is_overdue(message)));
     let latest_ns = received.latest_ns.get(&channel.0).copied();
 
     // A subscriber that reconnects by itself may miss the only message of a group between two sessions.
-    let is_preview = traffic.monitor.demand.is_some_and(|demand| demand.ended.is_none());
+    let is_demand_running = traffic.monitor.demand.is_some_and(|demand| demand.ended.is_none());
     let may_have_reconnected = ["session", "subscribed"].iter().any(|key| ledger.logs.declares_at(key, node))
         && overdue.len() == 1
-        && latest_ns >= Some(period.fresh_ns)
-        && !is_preview;
+        && latest_ns >= Some(period.settled_ns)
+        && !is_demand_running;
 
     if let Some(first) = overdue.first().filter(|_| !may_have_reconnected) {
-        let each = overdue.iter().map(|message| ledger.absence(node, message.id));
-        let mut absence = each.max().expect("there is a first one");
+        // Each overdue message needs an excuse, so the one with the weakest counts.
+        let absences = overdue.iter().map(|message| ledger.absence(node, message.id));
+        let mut absence = absences.max().expect("there is a first one");
         // A buffered line may seem fresh, although its message was sent while the subscriber was away.
         if ledger.is_buffered(channel.0) {
             absence = absence.min(Absence::Buffered);
         }
-        return shortfall.add(absence, traffic, period, || proof(traffic, period, node, first));
+        return period_findings.add(absence, traffic, period, || proof(traffic, period, node, first));
     }
 
-    // There was no time for a violation, or no fresh message. Yet the subscriber has not shown that it receives.
+    // No fresh message is overdue. But if older ones did not arrive either, the subscriber has not shown that it works.
     let is_silent = sent.iter().all(|message| traffic.delivery(node, message.id).is_none())
-        && sent.iter().any(|message| message.time_ns < period.fresh_ns)
+        && sent.iter().any(|message| message.time_ns < period.settled_ns)
         && (received.channels.contains(&channel) || latest_ns.is_none());
     if may_have_reconnected || is_silent && (period.is_final() || !fresh.is_empty()) {
         let name = traffic.end.name(node);
         let source = describe(traffic, channel);
-        shortfall.unproven.get_or_insert_with(|| format!("{name} got no message {source} {}", period.describe()));
+        period_findings.unproven.get_or_insert_with(|| format!("{name} got no message {source} {}", period.describe()));
     }
 }
 
 impl<'a> Received<'a> {
+    /// Collects what a node, or its consumer group, has delivered.
     fn of(traffic: &Traffic<'a>, node: Node, period: &Period) -> Self {
         let mut received = Self::default();
         for message in traffic.sent.iter().filter(|message| traffic.delivery(node, message.id).is_some()) {

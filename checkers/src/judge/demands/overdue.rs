@@ -1,6 +1,9 @@
 //! Finds the deliveries that validity or agreement required in a fault-free period, and that were missing at its end.
+//!
+//! Such a message may still arrive later, for example when a restart unblocks a node. The ordinary checkers, which only
+//! look at the end of the run, would then miss that the system had been stuck.
 
-use super::{Period, SentMessage, Shortfall, Traffic};
+use super::{Period, PeriodFindings, SentMessage, Traffic};
 use crate::ledger::logs::absence::Absence;
 use crate::ledger::logs::events::EventKind;
 use crate::logs::Flushing;
@@ -9,7 +12,7 @@ use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::listed;
 
 /// Adds the deliveries that one property required in a period, and that did not happen in time.
-pub(super) fn add(traffic: &Traffic<'_>, period: &Period, property: &str, shortfall: &mut Shortfall) {
+pub(super) fn add(traffic: &Traffic<'_>, period: &Period, property: &str, period_findings: &mut PeriodFindings) {
     let end = traffic.end;
     let receivers = Vec::from_iter(end.processes.iter().copied().filter(|node| end.ledger.is_receiver(*node)));
     let idle = Vec::from_iter(receivers.iter().copied().filter(|node| is_idle(traffic, *node, period)));
@@ -24,13 +27,15 @@ pub(super) fn add(traffic: &Traffic<'_>, period: &Period, property: &str, shortf
 
             let has_started = nodes.iter().any(|node| traffic.has_started(*node, period));
             if has_started && traffic.is_overdue(since_ns, period) {
-                let each = nodes.iter().map(|node| absence(traffic, *node, message));
-                let best_excuse = each.min().expect("there are nodes");
-                shortfall.add(best_excuse, traffic, period, || proof(traffic, &nodes, message, period));
-            } else if since_ns < period.fresh_ns && nodes.iter().all(|node| idle.contains(node)) {
+                let absences = nodes.iter().map(|node| absence(traffic, *node, message));
+                let best_excuse = absences.min().expect("there are nodes");
+                period_findings.add(best_excuse, traffic, period, || proof(traffic, &nodes, message, period));
+            } else if since_ns < period.settled_ns && nodes.iter().all(|node| idle.contains(node)) {
                 // The period proves no violation, but these nodes have not shown that they work.
                 let names = names(traffic, &nodes);
-                shortfall.unproven.get_or_insert_with(|| format!("{names} delivered nothing {}", period.describe()));
+                period_findings
+                    .unproven
+                    .get_or_insert_with(|| format!("{names} delivered nothing {}", period.describe()));
             }
         }
     }
@@ -47,17 +52,21 @@ fn obliged_nodes(
     let ledger = traffic.end.ledger;
     let last_line = period.last_line.map_or(u64::MAX, |at| at.index);
     let subscribers = receivers.iter().copied().filter(|node| traffic.is_subscribed(*node, message));
+
+    // Validity: a sender that receives its own group must deliver its message. Otherwise any one subscriber must.
     if property == "validity" {
-        if message.released_ns < period.times.end || ledger.is_forgotten(message.id, last_line) {
+        if message.obligation_end_ns < period.times.end || ledger.is_forgotten(message.id, last_line) {
             return Vec::new();
         }
         let is_peer = ledger.is_receiver(message.sender) && traffic.is_subscribed(message.sender, message);
         return vec![(if is_peer { vec![message.sender] } else { subscribers.collect() }, message.time_ns)];
     }
 
-    let binding =
+    // Agreement: after a first delivery, each subscriber or its consumer group must follow. For uniform agreement, a
+    // delivery at any node counts.
+    let obliging_nodes =
         receivers.iter().filter(|node| property != "agreement" || ledger.binds_others(**node, message.id, last_line));
-    let delivered = binding.filter_map(|node| traffic.delivery(*node, message.id));
+    let delivered = obliging_nodes.filter_map(|node| traffic.delivery(*node, message.id));
     let Some(first_ns) = delivered.map(|at| at.time).min() else { return Vec::new() };
     let mut obliged = Vec::from_iter(subscribers.map(|node| (Vec::from_iter(ledger.consumers.peers(node)), first_ns)));
     obliged.dedup();
@@ -66,8 +75,8 @@ fn obliged_nodes(
 
 /// Whether a node logged no new delivery in a period.
 fn is_idle(traffic: &Traffic<'_>, node: Node, period: &Period) -> bool {
-    let mut firsts = traffic.deliveries.get(&node).into_iter().flatten().flatten();
-    !firsts.any(|at| period.times.contains(&at.time))
+    let mut first_deliveries = traffic.deliveries.get(&node).into_iter().flatten().flatten();
+    !first_deliveries.any(|at| period.times.contains(&at.time))
 }
 
 /// Classifies a delivery that a node had not logged by the end of a period.
@@ -77,13 +86,13 @@ fn absence(traffic: &Traffic<'_>, node: Node, message: &SentMessage<'_>) -> Abse
 
     // The later line may repeat one that a kill has lost.
     let mut events = ledger.logs.events.of_node(node).iter();
-    let follows_cut = events.any(|event| {
+    let follows_lost_lines = events.any(|event| {
         event.kind == EventKind::DeliveryLogCut && message.time_ns <= event.at.time && event.at.index < later.index
     });
     match ledger.flushing(node) {
         Some(Flushing::Buffered) => Absence::Buffered,
         _ if ledger.may_be_left_out(node, message.id) => Absence::Ambiguous,
-        Some(Flushing::Undeclared) if follows_cut => Absence::Implausible,
+        Some(Flushing::Undeclared) if follows_lost_lines => Absence::Implausible,
         _ => Absence::Proven,
     }
 }

@@ -1,4 +1,7 @@
 //! Finds the senders that have sent nothing since the demand began, and decides how long to wait for them.
+//!
+//! The demand needs fresh messages to show that the system works again. They come from the nodes themselves, or from
+//! the user's `probe` command.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +12,15 @@ use crate::op::Node;
 use crate::property::listed;
 
 /// Why the run has not shown that messages arrive after the faults, if a sender fell silent.
-pub(super) fn silent(traffic: &Traffic<'_>) -> Option<String> {
+pub(super) fn describe_silent(traffic: &Traffic<'_>) -> Option<String> {
     let end = traffic.end;
     let logs = &end.ledger.logs;
     let demand = traffic.monitor.demand.filter(|_| !logs.summary.settled)?;
-    let is_probed = traffic.sent.iter().any(|message| logs.sends.is_probe(message.id));
+    let has_probe = traffic.sent.iter().any(|message| logs.sends.is_probe(message.id));
 
-    // A probe stands in for the senders that are slow or done, but not for one that a fault has left blocked.
+    // Collect the senders of which messages are expected.
     let mut senders = times_by_sender(traffic);
-    if !is_probed {
+    if !has_probe {
         // A node that only publishes is meant to send, unlike a peer.
         for node in end.correct() {
             if logs.declares_at(BROADCAST, node) && !end.ledger.is_receiver(node) {
@@ -25,15 +28,22 @@ pub(super) fn silent(traffic: &Traffic<'_>) -> Option<String> {
             }
         }
     }
-    let awaited = demand.began.time..=demand.ended.unwrap_or(end.last).time;
-    let has_fresh = is_probed || senders.values().flatten().any(|time_ns| awaited.contains(time_ns));
+
+    // Keep the silent senders that matter. Without any fresh message, all do. Otherwise only one that sends without
+    // being asked does, and a probe stands in even for that, unless a fault seems to have blocked it.
+    let demand_times = demand.began.time..=demand.ended.unwrap_or(end.last).time;
+    let has_fresh_message = has_probe || senders.values().flatten().any(|time_ns| demand_times.contains(time_ns));
     senders.retain(|sender, times| {
-        let is_silent = !times.iter().any(|time_ns| awaited.contains(time_ns));
+        let is_silent = !times.iter().any(|time_ns| demand_times.contains(time_ns));
         let sends_by_itself = logs.declares_at(BROADCAST, *sender) && end.requests.asked == 0;
-        is_silent && (!has_fresh || sends_by_itself && (!is_probed || seems_blocked(traffic, times)))
+        is_silent && (!has_fresh_message || sends_by_itself && (!has_probe || seems_blocked(traffic, times)))
     });
     if senders.is_empty() {
-        return if is_probed { None } else { traffic.periods().iter().find_map(|period| silent_in(traffic, period)) };
+        return if has_probe {
+            None
+        } else {
+            traffic.periods().iter().find_map(|period| describe_silent_in(traffic, period))
+        };
     }
 
     let names = listed(senders.keys().map(|sender| end.name(*sender).to_owned()).collect());
@@ -44,7 +54,7 @@ pub(super) fn silent(traffic: &Traffic<'_>) -> Option<String> {
     } else {
         "sent nothing"
     };
-    let hint = match (is_probed, logs.sends.has_probes()) {
+    let hint = match (has_probe, logs.sends.has_probes()) {
         (true, _) => "",
         (false, true) => ", and the `probe` command failed",
         (false, false) => " (if that is by design, add a `probe` command)",
@@ -54,7 +64,7 @@ pub(super) fn silent(traffic: &Traffic<'_>) -> Option<String> {
 
 /// Names a sender that sent nothing in a period of twice `settle`, although it did earlier. Only a later restart may
 /// have unblocked it.
-fn silent_in(traffic: &Traffic<'_>, period: &Period) -> Option<String> {
+fn describe_silent_in(traffic: &Traffic<'_>, period: &Period) -> Option<String> {
     let end = traffic.end;
     if period.is_final() || end.requests.asked > 0 || !traffic.is_overdue(0, period) {
         return None;
@@ -74,14 +84,16 @@ pub(super) fn awaited_until_ns(traffic: &Traffic<'_>, demand: Demand) -> u64 {
         return until_ns;
     }
 
-    let is_probed = traffic.end.ledger.logs.sends.has_probes();
+    let has_probe = traffic.end.ledger.logs.sends.has_probes();
     for mut times in times_by_sender(traffic).into_values() {
         // A sender that has been silent since the heal is not waited for.
         times.retain(|time_ns| *time_ns >= monitor.heal_ns);
         let Some(&last_ns) = times.last() else { continue };
 
         until_ns = until_ns.max(monitor.window_end_ns(demand));
-        if last_ns < demand.began.time && !is_probed {
+
+        // Give a sender without a fresh message twice its longest pause, but at most `settle`.
+        if last_ns < demand.began.time && !has_probe {
             times.insert(0, monitor.heal_ns);
             let expected_ns = last_ns.saturating_add(longest_pause_ns(&times).saturating_mul(2));
             until_ns = until_ns.max(expected_ns.min(demand.began.time.saturating_add(monitor.settle_ns)));
@@ -94,6 +106,8 @@ pub(super) fn awaited_until_ns(traffic: &Traffic<'_>, demand: Demand) -> u64 {
 fn times_by_sender(traffic: &Traffic<'_>) -> BTreeMap<Node, Vec<u64>> {
     let ledger = traffic.end.ledger;
     let sends = &ledger.logs.sends;
+
+    // A sender whose sends have all failed gets an empty list.
     let failed = ledger.messages.iter().filter(|(id, _)| sends.has_failed(*id) && !sends.is_probe(*id));
     let mut senders = BTreeMap::from_iter(failed.map(|(_, message)| (message.sender, Vec::new())));
     for message in traffic.sent.iter().filter(|message| !sends.is_probe(message.id)) {

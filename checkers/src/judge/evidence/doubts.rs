@@ -1,8 +1,8 @@
 //! The reasons why a history can't decide a property, although it may have the right events.
 //!
-//! `Evidence::apply_limits` calls `doubt` for each checker, and then `unproven` if the property is not unknown yet.
-//! Each method returns the sentence for the verdict, or `None` if its reason does not apply. The first reason that
-//! applies is shown.
+//! These methods read the finished ledger and the `limits`, and change nothing. The first two are called for each
+//! checker, and the others are their rules. Each returns the sentence for the verdict, or `None` if its reason does not
+//! apply. The first reason that applies is shown.
 
 use super::Evidence;
 use crate::ledger::logs::{BROADCAST, DELIVER, gaps};
@@ -12,7 +12,7 @@ use crate::text::seconds;
 
 impl Evidence<'_> {
     /// Why even a violation of this property would prove nothing.
-    pub(super) fn doubt(&self, checker: &Checker) -> Option<String> {
+    pub(super) fn why_violations_prove_nothing(&self, checker: &Checker) -> Option<String> {
         self.unsuitable_run(checker)
             .or_else(|| self.misread_lines(checker))
             .or_else(|| self.incomplete_history(checker))
@@ -21,11 +21,11 @@ impl Evidence<'_> {
 
     /// Why the lack of a violation would not prove this property. `is_by_index` is set if deliveries are compared by
     /// their index in a replicated log, or by their offset.
-    pub(super) fn unproven(&self, checker: &Checker, is_by_index: bool) -> Option<String> {
-        self.dropped(checker)
-            .or_else(|| self.uncompared(checker))
-            .or_else(|| self.uncovered(checker, is_by_index))
-            .or_else(|| self.overdue(checker))
+    pub(super) fn why_passing_proves_nothing(&self, checker: &Checker, is_by_index: bool) -> Option<String> {
+        self.dropped_at_limit(checker)
+            .or_else(|| self.only_one_node_logged(checker))
+            .or_else(|| self.logs_cover_too_little(checker, is_by_index))
+            .or_else(|| self.caught_up_late(checker))
     }
 
     /// Why the run, as it was set up, could not test the property.
@@ -41,11 +41,14 @@ impl Evidence<'_> {
         if checker.kind == PropertyKind::Liveness && ledger.service.unstarted.is_some() {
             return Some("the system never started".to_owned());
         }
-        // The user gave a log pattern for leaders, but the history has no such event. An `unsettled` history is left to
-        // `incomplete_history`.
-        if feed == Feed::Leaders && ledger.logs.declares("leader") && !self.has(feed) && self.limits.unsettled.is_none()
+        // The user gave a log pattern for leaders, but the history has no such event. If an importer doubts liveness
+        // anyway, `incomplete_history` gives that reason.
+        if feed == Feed::Leaders
+            && ledger.logs.declares("leader")
+            && !self.has(feed)
+            && self.limits.liveness_doubt.is_none()
         {
-            return Some(self.unreported("leader"));
+            return Some(self.explain_unreported("leader"));
         }
         if feed.is_of_messages() && self.limits.lacks_indexes {
             return Some("snapshots are reported with an index, but deliveries are not".to_owned());
@@ -78,19 +81,22 @@ impl Evidence<'_> {
     fn incomplete_history(&self, checker: &Checker) -> Option<String> {
         let limits = self.limits;
         let is_liveness = checker.kind == PropertyKind::Liveness;
-        if limits.doubt.is_some() {
-            return limits.doubt.clone();
+        if limits.import_doubt.is_some() {
+            return limits.import_doubt.clone();
         }
-        if is_liveness && limits.unsettled.is_some() {
-            return limits.unsettled.clone();
+        if is_liveness && limits.liveness_doubt.is_some() {
+            return limits.liveness_doubt.clone();
         }
 
         let needs_dropped_lines = match checker.name {
             "majority-serves" if self.end.ledger.faults.has_dropped => true,
             "reads-invent-nothing" => limits.has_too_many_nodes,
-            _ => is_liveness && (limits.has_too_many_nodes || limits.has_overflowed && checker.feed.is_of_messages()),
+            _ => {
+                is_liveness
+                    && (limits.has_too_many_nodes || limits.has_dropped_deliveries && checker.feed.is_of_messages())
+            }
         };
-        if needs_dropped_lines { self.dropped(checker) } else { None }
+        if needs_dropped_lines { self.dropped_at_limit(checker) } else { None }
     }
 
     /// Why the logs as a whole can't be trusted for this property.
@@ -101,7 +107,7 @@ impl Evidence<'_> {
 
         // A pattern that matches nowhere is more often a typo than a program that delivers nothing.
         if feed.is_of_messages() && logs.declares(DELIVER) && !self.has(feed) {
-            return Some(self.unreported(DELIVER));
+            return Some(self.explain_unreported(DELIVER));
         }
 
         // Lines that are spread over several files or pipes have no order.
@@ -125,8 +131,8 @@ impl Evidence<'_> {
         }
     }
 
-    /// Why a property that compares nodes can't hold: the log files show only one.
-    fn uncompared(&self, checker: &Checker) -> Option<String> {
+    /// Why a property that compares nodes is unknown: the log files show only one.
+    fn only_one_node_logged(&self, checker: &Checker) -> Option<String> {
         let compares_nodes = checker.feed == Feed::DeliveryOrder
             || [
                 "agreement",
@@ -142,8 +148,8 @@ impl Evidence<'_> {
         (compares_nodes && self.end.ledger.logs.summary.single_node).then(|| why.to_owned())
     }
 
-    /// Why a property can't hold: the logs don't cover all that it is about.
-    fn uncovered(&self, checker: &Checker, is_by_index: bool) -> Option<String> {
+    /// Why a property is unknown: the logs don't cover all that it is about.
+    fn logs_cover_too_little(&self, checker: &Checker, is_by_index: bool) -> Option<String> {
         let logs = &self.end.ledger.logs;
         let feed = checker.feed;
         let summary = &logs.summary;
@@ -157,7 +163,7 @@ impl Evidence<'_> {
         }
 
         // In log files from a run that temblor did not make, some delivery has no broadcast, and nothing explains that.
-        if summary.of_files && summary.has_invention && !self.end.promises.contains_key("no-creation") {
+        if summary.is_from_external_files() && summary.has_invention && !self.end.promises.contains_key("no-creation") {
             let why = "it skips deliveries whose broadcast is in no log (if logs lack lines, add --cut; if not, check no-creation)";
             return Some(why.to_owned());
         }
@@ -184,30 +190,30 @@ impl Evidence<'_> {
         if needs_broadcasts { gaps::unproven(summary.in_gaps, "broadcasts") } else { None }
     }
 
-    /// Why a property that needs replicas to catch up has not held in time.
-    fn overdue(&self, checker: &Checker) -> Option<String> {
+    /// Why a property is unknown: the system caught up only in the extra time that it got because the host was busy.
+    fn caught_up_late(&self, checker: &Checker) -> Option<String> {
         if !self.end.promises.contains_key(checker.name) {
             return None;
         }
 
-        let (us, what) = match checker.name {
-            "recovers" => (self.limits.unread_us?, "reads still failed"),
+        let (delay_us, what) = match checker.name {
+            "recovers" => (self.limits.reads_failing_us?, "reads still failed"),
             "validity" | "agreement" | "uniform-agreement" | "reads-complete" | "reads-lose-nothing"
             | "counter-sums" | "log-complete" | "watch-complete" => {
-                (self.limits.behind_us?, "a replica was still behind")
+                (self.limits.replica_lag_us?, "a replica was still behind")
             }
             _ => return None,
         };
-        Some(format!("{what} {} after the heal, but the host was busy", seconds(us.saturating_mul(1_000))))
+        Some(format!("{what} {} after the heal, but the host was busy", seconds(delay_us.saturating_mul(1_000))))
     }
 
     /// What the judge has dropped at one of its own limits, if this property needed it.
-    fn dropped(&self, checker: &Checker) -> Option<String> {
+    fn dropped_at_limit(&self, checker: &Checker) -> Option<String> {
         let ledger = self.end.ledger;
         let feed = checker.feed;
         let why = match checker.name {
             _ if self.limits.has_too_many_nodes => return Some(format!("temblor can check at most {MAX_NODES} nodes")),
-            _ if self.limits.has_overflowed && feed.is_of_messages() => {
+            _ if self.limits.has_dropped_deliveries && feed.is_of_messages() => {
                 "too many deliveries came before their broadcasts, so the rest was not checked"
             }
             _ if feed == Feed::SenderOrder && ledger.has_late_reporter => {

@@ -2,8 +2,10 @@
 //!
 //! Once the server has confirmed a subscription, the session owes what is provably sent afterwards. After a mere start
 //! or `session` op, the subscription may still be under way, so a long loss only leaves FIFO order unproven.
+//!
+//! This runs at the end of a group's replay, on the [`Sessions`] that were recorded during it.
 
-use super::sessions::{MISSING_MIN, OrderedDelivery, Session, Sessions};
+use super::sessions::{MIN_SUSPICIOUS_LOSS, OrderedDelivery, Session, Sessions};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::logs::absence::{Absence, Absences};
@@ -13,34 +15,43 @@ use crate::ledger::messages::Id;
 use crate::logs::Flushing;
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd};
+use crate::tally::ViolationKind;
 
 impl Sessions {
     /// The messages that are missing before the first deliveries of each session.
-    pub(super) fn missing_beginnings(&self, end: &Ending<'_>) -> Finding {
+    pub(super) fn missing_before_first_deliveries(&self, end: &HistoryEnd<'_>) -> Finding {
         let ledger = end.ledger;
-        let mut finding = Finding::of_safety(Tally::new(), 0);
-        if ledger.logs.summary.of_files {
+        let mut finding = Finding::empty();
+
+        // Log files from outside a run have no times that could relate a send to a subscription.
+        if ledger.logs.summary.is_from_external_files() {
             return finding;
         }
 
         let mut absences = Absences::default();
         let times = ledger.logs.send_times(ledger.messages.len());
-        for (&node, sessions) in self.by_node.iter().filter(|(node, _)| ledger.unreported != Some(**node)) {
+        for (&node, sessions) in self.by_node.iter().filter(|(node, _)| !ledger.has_unknown_snapshot(**node)) {
             let beginnings = Vec::from_iter(sessions.iter().map(Session::beginning));
-            let passed = times.as_ref().map(|times| times.count_passed(&beginnings, Certainty::Proven));
-            let confirms = sessions.iter().any(|session| session.is_confirmed);
+
+            // By message: how many of the node's sessions had provably begun when it was sent.
+            let sessions_begun_before = times.as_ref().map(|times| times.count_passed(&beginnings, Certainty::Proven));
+            let has_confirmed_session = sessions.iter().any(|session| session.is_confirmed);
 
             for (nth, session) in (0..).zip(sessions) {
-                let is_estimated_later = |id: Id| passed.as_ref().is_some_and(|passed| passed[id.at()] > nth);
-                let is_later = |id: Id| self.is_sent_after(id, session.beginning(), ledger) || is_estimated_later(id);
+                let is_estimated_later = |id: Id| {
+                    sessions_begun_before
+                        .as_ref()
+                        .is_some_and(|sessions_begun_before| sessions_begun_before[id.at()] > nth)
+                };
+                let is_sent_during_session =
+                    |id: Id| self.is_sent_after(id, session.beginning(), ledger) || is_estimated_later(id);
                 for first in session.by_sender(ledger).into_iter().map(|delivered| delivered[0]) {
-                    let missing = missing_before(first, node, is_later, ledger);
+                    let missing = missing_before(first, node, is_sent_during_session, ledger);
                     if session.is_confirmed {
-                        add_owed(&missing, (node, session, first), &mut finding, &mut absences, end);
-                    } else if missing.len() >= MISSING_MIN && !confirms {
-                        finding = finding.unproven_if_held(Some(late_start(missing.len(), node, first, end)));
+                        add_violations(&missing, (node, session, first), &mut finding, &mut absences, end);
+                    } else if missing.len() >= MIN_SUSPICIOUS_LOSS && !has_confirmed_session {
+                        finding = finding.unproven_if_held(Some(describe_late_start(missing.len(), node, first, end)));
                     }
                 }
             }
@@ -55,6 +66,8 @@ impl Sessions {
         if let Some(request) = self.requests.get(&entry.number) {
             return moment.index < *request;
         }
+
+        // A line from a log precedes the send only if the log is flushed at once. Logs are polled, so allow a margin.
         let reports_first = !ledger.logs.declares_at(BROADCAST, entry.sender)
             || ledger.flushing(entry.sender) == Some(Flushing::Declared);
         let reported_ns = self.broadcasts_ns.get(&entry.number);
@@ -64,14 +77,23 @@ impl Sessions {
 
 /// The messages that a node lacks before its first delivery from a sender, as far as they were sent later than the
 /// session began. The earliest comes first.
-fn missing_before(first: OrderedDelivery, node: Node, is_later: impl Fn(Id) -> bool, ledger: &Ledger) -> Vec<Id> {
+fn missing_before(
+    first: OrderedDelivery,
+    node: Node,
+    is_sent_during_session: impl Fn(Id) -> bool,
+    ledger: &Ledger,
+) -> Vec<Id> {
     let sender = first.position.sender;
+
+    // A buffered log does not show when its messages were sent.
     if ledger.is_buffered(sender) {
         return Vec::new();
     }
 
     let stream = ledger.stream(sender);
-    let ranks = (0..first.position.after).rev().take_while(|rank| is_later(stream.at(*rank)));
+    let ranks = (0..first.position.messages_before()).rev().take_while(|rank| is_sent_during_session(stream.at(*rank)));
+
+    // A message is owed if FIFO order puts it before the delivered one, or if the system has acknowledged it.
     let is_owed = |rank: u32| {
         ledger.precedes(rank, first.position) || ledger.logs.sends.acknowledgement(stream.at(rank)).is_some()
     };
@@ -81,17 +103,20 @@ fn missing_before(first: OrderedDelivery, node: Node, is_later: impl Fn(Id) -> b
     missing
 }
 
-fn add_owed(
+/// Counts the messages that a confirmed session lacks before its `first` delivery, unless they can be explained.
+fn add_violations(
     missing: &[Id],
     (node, session, first): (Node, &Session, OrderedDelivery),
     finding: &mut Finding,
     absences: &mut Absences,
-    end: &Ending<'_>,
+    end: &HistoryEnd<'_>,
 ) {
     let ledger = end.ledger;
-    let mut rank = Rank::First;
+    // Only the earliest missing message is an independent violation.
+    let mut kind = ViolationKind::Independent;
     for &id in missing {
-        // The session has a later line, so only another node can have lost this one.
+        // The node logged a later delivery in this session, so it has not lost this line. Another member of its
+        // consumer group may have.
         let absence = if ledger.consumers.is_member(node) {
             ledger.absence(node, id)
         } else if ledger.may_be_left_out(node, id) {
@@ -104,13 +129,13 @@ fn add_owed(
             continue;
         }
 
-        finding.gaps.add_message(rank == Rank::First);
-        finding.tally.add(Some(first.position.sender), rank, first.at.index, || proof(id, node, session, first, end));
-        rank = Rank::Consequence;
+        finding.gaps.add_message(kind == ViolationKind::Independent);
+        finding.tally.add(Some(first.position.sender), kind, first.at.index, || proof(id, node, session, first, end));
+        kind = ViolationKind::Consequence;
     }
 }
 
-fn late_start(count: usize, node: Node, first: OrderedDelivery, end: &Ending<'_>) -> String {
+fn describe_late_start(count: usize, node: Node, first: OrderedDelivery, end: &HistoryEnd<'_>) -> String {
     format!(
         "a session of {} lacks the first {count} messages of {} (add a `subscribed` pattern for the server's confirmation)",
         end.name(node),
@@ -118,7 +143,7 @@ fn late_start(count: usize, node: Node, first: OrderedDelivery, end: &Ending<'_>
     )
 }
 
-fn proof(id: Id, node: Node, session: &Session, first: OrderedDelivery, end: &Ending<'_>) -> Proof {
+fn proof(id: Id, node: Node, session: &Session, first: OrderedDelivery, end: &HistoryEnd<'_>) -> Proof {
     let [missing, delivered] = [id, first.id].map(|id| end.ledger.messages.get(id).number);
     let name = end.name(node);
     let sender = first.position.sender;

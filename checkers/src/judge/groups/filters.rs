@@ -13,31 +13,37 @@ const DIALECT_HINT: &str = "set `wildcards` to mqtt, nats or amqp, as the broker
 
 /// Which `session` ops apply to which group.
 pub(super) struct SessionFilters<'a> {
+    /// By group: the filters that match it.
     by_group: BTreeMap<&'a str, Vec<&'a str>>,
     /// The filters that match no group, but seem to be misspelt or in another dialect. Their ops apply to all groups.
     unmatched: Vec<&'a str>,
     /// The first other filter that matches no group. It may be for one without messages.
     unused: Option<&'a str>,
+    /// The broker's syntax of wildcards.
     wildcards: Wildcards,
+    /// The filters of all `session` ops, sorted.
     all: Vec<&'a str>,
 }
 
 impl Recording {
-    /// Whether a filter may be another spelling of a group, such as `orders-0` or `/orders`, or no message shows its
-    /// group.
+    /// Whether a filter that matches nothing may be another spelling of a group, such as `orders-0` or `/orders` for
+    /// `orders`. If no message names its group, any filter may be.
     fn may_spell_group(&self, filter: &str) -> bool {
+        // Either a prefix or suffix of the filter is a group, or the filter is a prefix of a group.
         let mut parts = filter.char_indices().flat_map(|(at, _)| [&filter[..at], &filter[at..]]);
-        let next = self.numbers.range::<str, _>((Bound::Included(filter), Bound::Unbounded)).next();
-        self.numbers.is_empty()
-            || parts.any(|part| self.numbers.contains_key(part))
+        let next = self.group_numbers.range::<str, _>((Bound::Included(filter), Bound::Unbounded)).next();
+        self.group_numbers.is_empty()
+            || parts.any(|part| self.group_numbers.contains_key(part))
             || next.is_some_and(|(name, _)| name.starts_with(filter))
     }
 
     /// The names of the groups that match a filter.
     pub(super) fn matching<'a>(&'a self, filter: &str, wildcards: Wildcards) -> impl Iterator<Item = &'a str> {
         let prefix = wildcards.prefix(filter);
-        let names =
-            self.numbers.range::<str, _>((Bound::Included(prefix), Bound::Unbounded)).map(|(name, _)| name.as_str());
+        let names = self
+            .group_numbers
+            .range::<str, _>((Bound::Included(prefix), Bound::Unbounded))
+            .map(|(name, _)| name.as_str());
         // A filter without wildcards can only match the first of them.
         let count = if filter == prefix { 1 } else { usize::MAX };
         names
@@ -48,10 +54,11 @@ impl Recording {
 }
 
 impl<'a> SessionFilters<'a> {
+    /// Matches the filter of each `session` op against the groups that have messages.
     pub fn new(recording: &'a Recording, rerouted: &[Rerouted<'a>], wildcards: Wildcards) -> Self {
         // A receiver may have a name of its own for a group.
         let mut aliases: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-        for delivery in rerouted.iter().filter(|delivery| !delivery.are_both_sent) {
+        for delivery in rerouted.iter().filter(|delivery| !delivery.are_both_groups_sent_to) {
             aliases.entry(delivery.to).or_default().insert(delivery.from);
         }
 
@@ -60,14 +67,16 @@ impl<'a> SessionFilters<'a> {
             Self { by_group: BTreeMap::new(), unmatched: Vec::new(), unused: None, wildcards, all: all.clone() };
         for filter in all {
             let mut groups = BTreeSet::from_iter(recording.matching(filter, wildcards));
-            // The placeholder `<group>` matches one word, so it truncates a list with spaces.
+            // A filter may be a list, such as `['a', 'b']`. The placeholder `<group>` of a log pattern matches only one
+            // word, so a trailing comma shows that it has cut such a list short.
             let is_truncated = groups.is_empty() && filter.ends_with(',');
             if groups.is_empty() && !is_truncated {
                 groups.extend(listed_filters(filter).flat_map(|part| recording.matching(part, wildcards)));
             }
-            let meant = Vec::from_iter(groups.iter().filter_map(|name| aliases.get(name)).flatten().copied());
-            groups.extend(meant);
+            let aliased_groups = Vec::from_iter(groups.iter().filter_map(|name| aliases.get(name)).flatten().copied());
+            groups.extend(aliased_groups);
 
+            // A foreign filter uses the wildcards of another kind of broker.
             if groups.is_empty() && (is_truncated || wildcards.is_foreign(filter) || recording.may_spell_group(filter))
             {
                 filters.unmatched.push(filter);
@@ -87,19 +96,21 @@ impl<'a> SessionFilters<'a> {
         match group {
             Some(group) => filters.extend(self.by_group.get(group).into_iter().flatten()),
             None => {
-                let is_of_all = |filter: &&str| self.wildcards.matches(filter, "") && !self.is_unmatched(filter);
-                filters.extend(self.all.iter().copied().filter(is_of_all));
+                let matches_everything =
+                    |filter: &&str| self.wildcards.matches(filter, "") && !self.is_unmatched(filter);
+                filters.extend(self.all.iter().copied().filter(matches_everything));
             }
         }
         filters
     }
 
+    /// Whether this filter matches no group, and seems to be a mistake.
     pub fn is_unmatched(&self, filter: &str) -> bool {
         self.unmatched.binary_search(&filter).is_ok()
     }
 
     /// Why the sessions may not be those that the user means.
-    pub fn mistake(&self) -> Option<String> {
+    pub fn describe_mistake(&self) -> Option<String> {
         let Some(filter) = self.unmatched.first() else {
             return Some(format!("a session is for {}, but no message has that group", quoted(self.unused?)));
         };

@@ -1,4 +1,7 @@
 //! Judges one group, by replaying its ops to a separate judge.
+//!
+//! That judge has only the checkers of messages, and sees no faults. It copies what it needs to know about those from
+//! the main judge, which has read the whole history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +12,7 @@ use super::sessions::Sessions;
 use super::silences::Silences;
 use crate::guarantees::Guarantees;
 use crate::judge::Judge;
-use crate::judge::finish::finding_of;
+use crate::judge::finish::finish_checker;
 use crate::ledger::logs::BROADCAST;
 use crate::ledger::nodes::OWES_NOTHING;
 use crate::messaging::{Group, Messaging, Redelivery, Subscriptions};
@@ -18,7 +21,6 @@ use crate::options::{FifoGaps, Options};
 use crate::properties::consumers;
 use crate::property::{Finding, Severity};
 use crate::table::{CHECKERS, Checker, Feed, PropertyKind};
-use crate::tally::Tally;
 
 /// Findings by property name.
 pub(super) type Findings = BTreeMap<&'static str, Finding>;
@@ -34,6 +36,7 @@ pub(super) struct Projection<'a> {
     pub rerouted_to: &'a BTreeSet<(&'a str, Node)>,
     /// The group's name; `None` for the messages without a group.
     pub name: Option<&'a str>,
+    /// The group's own ops and the shared ones that it needs, in the order of the history.
     pub ops: Vec<&'a Op>,
     pub processes: &'a [Node],
     pub names: &'a Names,
@@ -44,49 +47,59 @@ pub(super) struct GroupResult {
     pub group: Group,
     /// How many deliveries are out of order, unless they repeat lost lines.
     pub possible_repeats: u64,
+    /// Which receivers got nothing after the heal.
     pub silences: Silences,
 }
 
 impl Projection<'_> {
     /// Replays the group's ops, and applies the rules for sessions and redeliveries.
     pub fn judge(&self) -> GroupResult {
-        // A session may begin anywhere, so the checkers have to allow gaps. The holes within sessions are added below.
+        // A session may begin at any message, so the checkers have to allow gaps.
         let has_sessions = self.messaging.subscriptions == Subscriptions::FromNow;
         let mut judge = self.start(if has_sessions { FifoGaps::Allowed } else { self.main_judge.fifo_gaps });
         let sessions = self.replay(&mut judge);
         let mut findings = self.finish(&mut judge, self.names);
 
+        // Add the gaps that are violations after all: those within a session.
         let mut silences = Silences::default();
         if has_sessions
             && self.main_judge.fifo_gaps == FifoGaps::Forbidden
-            && let Some(swaps) = findings.remove("fifo-order")
+            && let Some(order_finding) = findings.remove("fifo-order")
         {
-            let is_settled = self.main_judge.limits.unsettled.is_none();
+            let can_judge_liveness = self.main_judge.limits.liveness_doubt.is_none();
             let finding = judge.with_evidence(self.processes, self.names, |evidence| {
-                let finding =
-                    swaps.worst(sessions.holes(evidence.end)).worst(sessions.missing_beginnings(evidence.end));
-                if !is_settled {
+                let finding = order_finding
+                    .worst(sessions.missing_between_deliveries(evidence.end))
+                    .worst(sessions.missing_before_first_deliveries(evidence.end));
+                if !can_judge_liveness {
                     return finding;
                 }
                 // A run that monitors its logs has a demand instead.
                 if evidence.end.ledger.logs.monitor.is_none() {
                     silences = sessions.silences(evidence.end);
                 }
-                finding.worst(sessions.missing_ends(evidence.end)).unknown_if_held(silences.deafness(self.names))
+                finding
+                    .worst(sessions.missing_after_last_deliveries(evidence.end))
+                    .unknown_if_held(silences.deafness(self.names))
             });
             findings.insert("fifo-order", finding);
         }
 
+        // The checkers only see first deliveries, so check the order of redeliveries separately.
         if self.messaging.redelivery == Redelivery::InOrder {
-            for (property, of_incarnations) in redeliveries::judge(self, &sessions) {
+            for (property, of_later_incarnations) in redeliveries::judge(self, &sessions) {
                 // The finding of later incarnations includes the violations among first deliveries, which must not
                 // count twice.
-                let of_firsts = findings.remove(property).expect("both judges have the same checkers");
-                let is_violated = of_firsts.severity() == Severity::Proven;
-                findings.insert(property, if is_violated { of_firsts } else { of_firsts.worst(of_incarnations) });
+                let of_first_deliveries = findings.remove(property).expect("both judges have the same checkers");
+                let is_violated = of_first_deliveries.severity() == Severity::Proven;
+                findings.insert(
+                    property,
+                    if is_violated { of_first_deliveries } else { of_first_deliveries.worst(of_later_incarnations) },
+                );
             }
         }
 
+        // That check proves nothing for consumers that log only offsets.
         if self.messaging.redelivery == Redelivery::InOrder
             && judge.with_evidence(self.processes, self.names, |evidence| consumers::judges_offsets(evidence.end))
             && let Some(finding) = findings.remove("fifo-order")
@@ -95,7 +108,7 @@ impl Projection<'_> {
             findings.insert("fifo-order", finding.unproven_if_held(Some(why.to_owned())));
         }
 
-        self.drop_what_is_not_owed(&mut findings, &judge);
+        self.drop_inapplicable_findings(&mut findings, &judge);
         GroupResult {
             findings,
             group: self.describe(&judge),
@@ -104,7 +117,7 @@ impl Projection<'_> {
         }
     }
 
-    /// The properties that are judged by group.
+    /// The properties that are judged by group: those of messages, and two more if deliveries carry a log index.
     fn checkers(&self) -> impl Iterator<Item = &'static Checker> {
         let has_indexes = self.main_judge.ledger.comparison.is_some();
         CHECKERS.iter().filter(move |checker| match checker.name {
@@ -126,6 +139,7 @@ impl Projection<'_> {
         judge.tracks_service = false;
         judge.ledger.judges_reads = false;
 
+        // The new judge sees no faults, so tell it whether they have affected any message of the group.
         let mut ids = self.ops.iter().filter_map(|op| full_ledger.messages.lookup(message_of(op)?));
         judge.is_group_disturbed = ids.any(|id| full_ledger.disturbed.contains(id.at()));
 
@@ -164,6 +178,8 @@ impl Projection<'_> {
     /// Copies the final state of the whole history to a group's judge, and collects its checkers' findings.
     pub fn finish(&self, judge: &mut Judge, names: &Names) -> Findings {
         let full_ledger = &self.main_judge.ledger;
+
+        // Copy how the run ended, and what is known about its logs.
         judge.last = self.main_judge.last;
         judge.close.clone_from(&self.main_judge.close);
         judge.ledger.service.overloaded = full_ledger.service.overloaded;
@@ -175,13 +191,13 @@ impl Projection<'_> {
 
         // This judge has not seen the faults, so it doesn't know which nodes are correct.
         for &node in self.processes {
-            let full_state = full_ledger.nodes.get(node);
+            let final_state = full_ledger.nodes.get(node);
             let state = judge.ledger.nodes.get_mut(node);
-            state.down = full_state.down;
-            state.crashes = full_state.crashes;
-            state.unprovoked_exits = full_state.unprovoked_exits;
-            state.left_gracefully = full_state.left_gracefully;
-            state.unhealed = full_ledger.is_out_of_action(node);
+            state.down = final_state.down;
+            state.crashes = final_state.crashes;
+            state.unprovoked_exits = final_state.unprovoked_exits;
+            state.left_gracefully = final_state.left_gracefully;
+            state.left_out_by_heal = full_ledger.is_out_of_action(node);
             state.only_sends = !full_ledger.is_receiver(node) || !self.is_subscribed(node);
         }
         self.unsubscribe_logs(judge);
@@ -190,7 +206,7 @@ impl Projection<'_> {
         let states = judge.checkers.take_all();
         judge.with_evidence(self.processes, names, |evidence| {
             let each = self.checkers().zip(states);
-            each.map(|(checker, state)| (checker.name, finding_of(checker, state, evidence.end))).collect()
+            each.map(|(checker, state)| (checker.name, finish_checker(checker, state, evidence.end))).collect()
         })
     }
 
@@ -209,25 +225,26 @@ impl Projection<'_> {
     }
 
     /// Replaces a finding by a note if it would require more of the nodes than they owe in this group.
-    fn drop_what_is_not_owed(&self, findings: &mut Findings, judge: &Judge) {
+    fn drop_inapplicable_findings(&self, findings: &mut Findings, judge: &Judge) {
         let ledger = &judge.ledger;
         let has_subscriptions = !self.messaging.subscribes.is_empty();
         let has_receiver = self.processes.iter().any(|node| ledger.members.serves(*node) && ledger.is_receiver(*node));
 
         // If `broadcast` lines name the groups, the messages without such a line may belong to any of them.
-        let is_mixed = self.name.is_none() && self.recording.has_names() && ledger.logs.declares(BROADCAST);
+        let has_unknown_groups =
+            self.name.is_none() && self.recording.has_named_groups() && ledger.logs.declares(BROADCAST);
 
         for checker in self.checkers() {
             let is_liveness = checker.kind == PropertyKind::Liveness;
-            let is_by_subscription = has_subscriptions && is_liveness && checker.feed == Feed::Deliveries;
-            let note = if is_mixed && (checker.feed.is_of_order() || is_by_subscription) {
+            let depends_on_subscriptions = has_subscriptions && is_liveness && checker.feed == Feed::Deliveries;
+            let note = if has_unknown_groups && (checker.feed.is_of_order() || depends_on_subscriptions) {
                 format!("messages not compared, since no line shows their group: {}", ledger.messages.len())
             } else if has_subscriptions && !has_receiver && is_liveness {
                 "no node subscribes".to_owned()
             } else {
                 continue;
             };
-            findings.insert(checker.name, Finding::of_safety(Tally::new(), 0).with_notes([Some(note)]));
+            findings.insert(checker.name, Finding::empty().with_notes([Some(note)]));
         }
     }
 

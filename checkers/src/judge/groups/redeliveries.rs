@@ -31,7 +31,7 @@ pub(super) fn judge(projection: &Projection<'_>, sessions: &Sessions) -> Finding
     }
 
     let mut judge = projection.start(FifoGaps::Allowed);
-    // Otherwise the checkers would forget a message once all real nodes have it.
+    // With a known number of nodes, the checkers would forget a message before the extra nodes deliver it.
     judge.ledger.size = None;
     projection.replay(&mut judge);
 
@@ -43,7 +43,7 @@ pub(super) fn judge(projection: &Projection<'_>, sessions: &Sessions) -> Finding
         extra_nodes.insert(extra_node, incarnation);
 
         let state = judge.ledger.nodes.get_mut(extra_node);
-        state.unhealed = projection.main_judge.ledger.faulty(incarnation.node);
+        state.left_out_by_heal = projection.main_judge.ledger.faulty(incarnation.node);
         state.first_owed_id = OWES_NOTHING;
         for &(message, at) in &incarnation.deliveries {
             judge.last = at;
@@ -53,15 +53,16 @@ pub(super) fn judge(projection: &Projection<'_>, sessions: &Sessions) -> Finding
 
     let unchecked = (extra_nodes.len() < incarnations.len())
         .then_some("there are too many incarnations to check their redeliveries");
-    let mut all = projection.finish(&mut judge, &names);
+
+    let mut all_findings = projection.finish(&mut judge, &names);
     // The extra nodes may have gaps, so a violation of `gap-free-order` only counts if `one-order` is violated too.
-    if all.get("one-order").is_none_or(|finding| finding.tally.count(|_| true) == 0) {
-        all.remove("gap-free-order");
+    if all_findings.get("one-order").is_none_or(|finding| finding.tally.total() == 0) {
+        all_findings.remove("gap-free-order");
     }
 
-    // Keep only the violations of order, and any doubt about them.
+    // Keep only the violations of order, and the reason why they may prove nothing.
     let mut findings = Findings::new();
-    for (property, finding) in all {
+    for (property, finding) in all_findings {
         if find(property).is_some_and(|checker| checker.feed.is_of_order()) {
             let tally = finding.tally.map(|proof| with_real_nodes(proof, &extra_nodes));
             findings.insert(

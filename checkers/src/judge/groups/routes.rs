@@ -6,13 +6,17 @@ use crate::messaging::Messaging;
 use crate::op::Names;
 use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::Finding;
-use crate::tally::{Rank, Tally};
+use crate::tally::{Tally, ViolationKind};
 use crate::text::quoted;
 
+/// Counts each delivery in another group as a violation, unless a route allows it or the receiver merely uses an alias.
 pub(super) fn judge(rerouted: &[Rerouted<'_>], messaging: &Messaging, names: &Names) -> Finding {
     let mut tally = Tally::new();
-    for delivery in rerouted.iter().filter(|it| it.are_both_sent && !messaging.has_route(it.from, it.to)) {
-        tally.add(None, Rank::First, delivery.at.index, || proof(delivery, names));
+    for delivery in rerouted
+        .iter()
+        .filter(|delivery| delivery.are_both_groups_sent_to && !messaging.has_route(delivery.from, delivery.to))
+    {
+        tally.add(None, ViolationKind::Independent, delivery.at.index, || proof(delivery, names));
     }
     Finding::of_safety(tally, 0)
 }

@@ -13,15 +13,16 @@ use crate::op::{Event, Node, Op, Process};
 
 #[derive(Default)]
 pub(super) struct SharedOps {
-    /// Ops that no other one can stand for.
-    unique: Vec<Op>,
-    /// By node and `f`.
+    /// The ops that are never left out: those of the nemesis, and log cuts that carry details.
+    always_needed: Vec<Op>,
+    /// The ops that repeat, by node and `f`.
     by_kind: BTreeMap<(Option<Node>, String), Vec<Op>>,
     /// The `session` ops that name groups, by their filter and node.
     pub sessions: BTreeMap<String, BTreeMap<Node, Vec<Op>>>,
 }
 
 impl SharedOps {
+    /// Files an op under its kind.
     pub fn add(&mut self, op: &Op) {
         let node = if let Process::Node(node) = op.process { Some(node) } else { None };
         let (f, value) = match &op.event {
@@ -32,8 +33,8 @@ impl SharedOps {
 
         let list = match (node, filter) {
             (Some(node), Some(filter)) => self.sessions.entry(filter).or_default().entry(node).or_default(),
-            (None, _) if f != "kill-process" => &mut self.unique,
-            _ if f == logs::CUT && !is_plain_cut(value) => &mut self.unique,
+            (None, _) if f != "kill-process" => &mut self.always_needed,
+            _ if f == logs::CUT && !is_plain_cut(value) => &mut self.always_needed,
             _ => self.by_kind.entry((node, f.to_owned())).or_default(),
         };
         list.push(op.clone());
@@ -43,9 +44,9 @@ impl SharedOps {
     /// sessions that apply to it.
     pub fn merge_into<'a>(&'a self, group_ops: Vec<&'a Op>, filters: &[&str]) -> Vec<&'a Op> {
         let sessions = filters.iter().flat_map(|filter| self.sessions[*filter].values());
-        let mut ops = Vec::from_iter(&self.unique);
-        for kind in self.by_kind.values().chain(sessions) {
-            add_needed(kind, &group_ops, &mut ops);
+        let mut ops = Vec::from_iter(&self.always_needed);
+        for same_kind in self.by_kind.values().chain(sessions) {
+            add_first_and_last(same_kind, &group_ops, &mut ops);
         }
 
         ops.extend(group_ops);
@@ -54,19 +55,21 @@ impl SharedOps {
     }
 }
 
-/// Whether a `log-cut` adds nothing to the next one: no thread was busy with a message, and it names no broadcast.
+/// Whether a `log-cut` only says that lines may be lost, so that another one can stand for it. Others name resent
+/// broadcasts, or threads that were busy with a message.
 fn is_plain_cut(value: &Value) -> bool {
     value.as_object().is_none_or(|fields| fields.iter().all(|(key, field)| key == "busy" && *field == 0))
 }
 
 /// Adds the first and the last op of a kind from each interval between a group's own ops.
-fn add_needed<'a>(mut kind: &'a [Op], mut group_ops: &[&Op], ops: &mut Vec<&'a Op>) {
-    while let Some(first) = kind.first() {
+fn add_first_and_last<'a>(mut same_kind: &'a [Op], mut group_ops: &[&Op], ops: &mut Vec<&'a Op>) {
+    while let Some(first) = same_kind.first() {
+        // The interval runs from `first` to the group's next own op.
         group_ops = &group_ops[group_ops.partition_point(|op| op.index < first.index)..];
         let until = group_ops.first().map_or(u64::MAX, |op| op.index);
-        let (interval, rest) = kind.split_at(kind.partition_point(|op| op.index <= until));
+        let (interval, rest) = same_kind.split_at(same_kind.partition_point(|op| op.index <= until));
         ops.push(first);
         ops.extend(interval[1..].last());
-        kind = rest;
+        same_kind = rest;
     }
 }

@@ -1,17 +1,18 @@
 //! Estimates which subscribers may have received nothing since the heal, in a history without a demand: one from an
 //! adapter, or from temblor 0.7 or earlier.
 //!
-//! A session owes nothing before its first delivery, so a silent one has no hole. Its silence proves no violation, but
-//! the run has not shown that messages arrive. The silences of all groups are added up too, because each may be short.
+//! A session owes nothing before its first delivery, so one without deliveries violates nothing. But the run has then
+//! not shown that messages arrive, and FIFO order is unknown. [`Sessions::silences`] measures this for one group. The
+//! results of all groups are added up too, because each group alone may have too few messages.
 
 use std::collections::BTreeMap;
 
-use super::sessions::{MISSING_MIN, Session, Sessions, until_drain};
+use super::sessions::{MIN_SUSPICIOUS_LOSS, Session, Sessions, sessions_until_drain};
 use crate::ledger::Ledger;
 use crate::ledger::logs::estimates::backlogs::Backlog;
 use crate::ledger::messages::Id;
 use crate::op::{Names, Node};
-use crate::property::Ending;
+use crate::property::HistoryEnd;
 
 /// What each receiver got after the heal, in one group or in several.
 #[derive(Default)]
@@ -21,6 +22,7 @@ pub(super) struct Silences {
     pub may_be_buffered: bool,
 }
 
+/// What one receiver got, and what it was sent.
 #[derive(Default)]
 pub(super) struct ReceiverActivity {
     /// Whether the receiver's open session has a delivery.
@@ -35,10 +37,12 @@ pub(super) struct ReceiverActivity {
     pub by_sender: BTreeMap<Node, SenderActivity>,
 }
 
-/// The messages that a correct sender broadcast during a receiver's last sessions, as the lines of those broadcasts.
+/// What became of the messages that a correct sender broadcast during a receiver's [`last_sessions`].
 #[derive(Default)]
 pub(super) struct SenderActivity {
+    /// The lines of the broadcasts that the receiver delivered.
     pub delivered: Vec<u64>,
+    /// The broadcasts that it did not deliver.
     pub missing: Vec<Broadcast>,
     /// The line of the last delivery from this sender. Without one, the receiver may not subscribe to its messages.
     pub last_delivery: Option<u64>,
@@ -49,14 +53,14 @@ pub(super) struct SenderActivity {
 pub(super) struct Broadcast {
     pub line: u64,
     /// The line at which that session began, unless it is still open.
-    pub closed_session: Option<u64>,
+    pub closed_session_line: Option<u64>,
 }
 
 impl Broadcast {
-    /// Whether the broadcast's session is open, or was silent. One that is silent in this group may have delivered in
-    /// another.
-    fn counts_after(&self, last_delivery: Option<u64>) -> bool {
-        self.closed_session.is_none_or(|began| Some(began) > last_delivery)
+    /// Whether the receiver had to get this broadcast: its session is still open, or began after the line of the
+    /// `last_delivery`. That line is a parameter because a session that is silent here may deliver in another group.
+    fn counts_as_missed(&self, last_delivery: Option<u64>) -> bool {
+        self.closed_session_line.is_none_or(|began| Some(began) > last_delivery)
     }
 }
 
@@ -88,15 +92,16 @@ impl Silences {
 }
 
 impl ReceiverActivity {
+    /// Describes how the receiver stopped receiving, as the end of a sentence about its last session.
     fn deafness(&self, names: &Names) -> Option<String> {
-        let sent = self.sent.iter().filter(|broadcast| broadcast.counts_after(self.last_delivery)).count();
-        if !self.has_delivery && sent >= MISSING_MIN {
+        let sent = self.sent.iter().filter(|broadcast| broadcast.counts_as_missed(self.last_delivery)).count();
+        if !self.has_delivery && sent >= MIN_SUSPICIOUS_LOSS {
             return Some(format!("got none of the {sent} messages after the heal"));
         }
 
         self.by_sender.iter().find_map(|(sender, activity)| {
             let backlog = activity.backlog();
-            if activity.last_delivery.is_none() || backlog.missing < MISSING_MIN || !backlog.is_too_large() {
+            if activity.last_delivery.is_none() || backlog.missing < MIN_SUSPICIOUS_LOSS || !backlog.is_too_large() {
                 return None;
             }
             let Backlog { missing, late } = backlog;
@@ -111,7 +116,8 @@ impl ReceiverActivity {
 }
 
 impl SenderActivity {
-    /// The messages that are missing after the last delivered one, among those from the first delivered one on.
+    /// How many messages are `missing` after the last delivered one, out of the `late` ones: all from the first
+    /// delivered one on.
     fn backlog(&self) -> Backlog {
         let (Some(&first), Some(&last)) = (self.delivered.iter().min(), self.delivered.iter().max()) else {
             let missing = self.missing_after(0);
@@ -120,21 +126,22 @@ impl SenderActivity {
         Backlog { missing: self.missing_after(last), late: self.delivered.len() + self.missing_after(first) }
     }
 
+    /// How many of the broadcasts after this line the receiver has missed.
     fn missing_after(&self, line: u64) -> usize {
         self.missing
             .iter()
-            .filter(|broadcast| broadcast.line > line && broadcast.counts_after(self.last_delivery))
+            .filter(|broadcast| broadcast.line > line && broadcast.counts_as_missed(self.last_delivery))
             .count()
     }
 }
 
 impl Sessions {
     /// What the last sessions of each correct receiver got after the heal.
-    pub fn silences(&self, end: &Ending<'_>) -> Silences {
+    pub fn silences(&self, end: &HistoryEnd<'_>) -> Silences {
         let mut silences = Silences { may_be_buffered: end.ledger.logs.summary.may_be_buffered, ..Silences::default() };
         // A member of a consumer group may have no partition.
         for node in end.correct_receivers().into_iter().filter(|node| !end.ledger.consumers.is_member(*node)) {
-            let sessions = self.by_node.get(&node).map_or(&[][..], |all| until_drain(all, &end.ledger.logs));
+            let sessions = self.by_node.get(&node).map_or(&[][..], |all| sessions_until_drain(all, &end.ledger.logs));
             if !sessions.is_empty() {
                 silences.by_receiver.insert(node, self.receiver(node, sessions, end.ledger));
             }
@@ -142,6 +149,7 @@ impl Sessions {
         silences
     }
 
+    /// Compares what a node delivered in its last sessions with what was broadcast meanwhile.
     fn receiver(&self, node: Node, sessions: &[Session], ledger: &Ledger) -> ReceiverActivity {
         let is_silent = |at: usize| sessions[at].deliveries.is_empty();
         let follows_heal = |at: usize| self.heal.is_some_and(|heal| heal.index < sessions[at].line);
@@ -152,12 +160,14 @@ impl Sessions {
             ..ReceiverActivity::default()
         };
 
+        // If the open session is silent, collect all that it could have received.
         if !receiver.has_delivery {
             receiver.sent =
-                self.all_broadcasts(last_sessions(sessions, |at| is_silent(at) && follows_heal(at)), ledger);
-            receiver.sent_since_heal = self.all_broadcasts(last_sessions(sessions, is_silent), ledger);
+                self.broadcasts_of_all_senders(last_sessions(sessions, |at| is_silent(at) && follows_heal(at)), ledger);
+            receiver.sent_since_heal = self.broadcasts_of_all_senders(last_sessions(sessions, is_silent), ledger);
         }
 
+        // The node may also have stopped receiving from a single sender, so do the same for each.
         let last_deliveries = Vec::from_iter(sessions.iter().map(|session| session.last_deliveries(ledger)));
         for (&sender, &line) in last_deliveries.iter().flatten() {
             receiver.by_sender.entry(sender).or_default().last_delivery = Some(line);
@@ -177,7 +187,7 @@ impl Sessions {
         receiver
     }
 
-    fn all_broadcasts(&self, sessions: &[Session], ledger: &Ledger) -> Vec<Broadcast> {
+    fn broadcasts_of_all_senders(&self, sessions: &[Session], ledger: &Ledger) -> Vec<Broadcast> {
         let broadcasts =
             self.broadcasts_after_heal.keys().flat_map(|sender| self.broadcasts(sessions, *sender, ledger));
         broadcasts.map(|(broadcast, _)| broadcast).collect()
@@ -188,17 +198,20 @@ impl Sessions {
         let logs = &ledger.logs;
         let since_ns = sessions[0].began_ns.max(self.heal.map_or(0, |heal| heal.time));
         // A buffered line may be much later than its message, which another log may have shown before.
-        let is_newer = |id: Id, time_ns: u64| {
+        let is_sent_after = |id: Id, time_ns: u64| {
             !logs.summary.may_be_buffered || logs.times.as_ref().is_some_and(|times| times.existed_by(id) > time_ns)
         };
 
         let mut broadcasts = Vec::new();
         for &(line, message) in self.broadcasts_after_heal[&sender].iter().filter(|(line, _)| *line > sessions[0].line)
         {
-            let Some(id) = ledger.messages.lookup(message).filter(|id| is_newer(*id, since_ns)) else { continue };
-            let during = sessions[1..].partition_point(|next| next.line < line && is_newer(id, next.began_ns));
-            let closed_session = (during + 1 < sessions.len()).then(|| sessions[during].line);
-            broadcasts.push((Broadcast { line, closed_session }, id));
+            let Some(id) = ledger.messages.lookup(message).filter(|id| is_sent_after(*id, since_ns)) else { continue };
+
+            // Find the session that was open at the broadcast.
+            let session_index =
+                sessions[1..].partition_point(|next| next.line < line && is_sent_after(id, next.began_ns));
+            let closed_session_line = (session_index + 1 < sessions.len()).then(|| sessions[session_index].line);
+            broadcasts.push((Broadcast { line, closed_session_line }, id));
         }
         broadcasts
     }

@@ -7,7 +7,7 @@
 use crate::header::{Condition, Header};
 use crate::op::Node;
 use crate::properties::majority;
-use crate::property::{Ending, listed};
+use crate::property::{HistoryEnd, listed};
 use crate::table::PropertyKind;
 use crate::verdict::Standing;
 
@@ -17,7 +17,7 @@ pub(super) fn standing(
     kind: PropertyKind,
     promised: Option<Condition>,
     header: Option<&Header>,
-    end: &Ending<'_>,
+    end: &HistoryEnd<'_>,
 ) -> Standing {
     let Some(condition) = promised else { return Standing::NotPromised };
     if let Some(why) = condition_broken(condition, end) {
@@ -38,7 +38,7 @@ pub(super) fn standing(
 
 /// Why the condition of a promise did not hold. `WhileSenderLives` and `AsStatistic` (a promise for only as many
 /// messages as probability predicts) concern single messages, and are applied by the caller.
-fn condition_broken(condition: Condition, end: &Ending<'_>) -> Option<String> {
+fn condition_broken(condition: Condition, end: &HistoryEnd<'_>) -> Option<String> {
     let crashed = |node: &&Node| end.ledger.nodes.get(**node).crashes > 0;
     match condition {
         Condition::Always | Condition::WhileSenderLives | Condition::AsStatistic => None,
@@ -49,7 +49,7 @@ fn condition_broken(condition: Condition, end: &Ending<'_>) -> Option<String> {
             Some(format!("{}, {what}, {verb}", end.name(*leader)))
         }
         Condition::WhileNobodyCrashes => {
-            let crashed: Vec<_> = end.processes.iter().filter(crashed).map(|n| end.name(*n).to_owned()).collect();
+            let crashed: Vec<_> = end.processes.iter().filter(crashed).map(|node| end.name(*node).to_owned()).collect();
             (!crashed.is_empty()).then(|| format!("{} crashed", listed(crashed)))
         }
         Condition::WhileMajorityLives => {
@@ -60,8 +60,8 @@ fn condition_broken(condition: Condition, end: &Ending<'_>) -> Option<String> {
 }
 
 /// The nodes that claimed to lead the highest term, and what to call them. Without a claim, the first node leads.
-fn leaders(end: &Ending<'_>) -> (Vec<Node>, String) {
-    match &end.ledger.led {
+fn leaders(end: &HistoryEnd<'_>) -> (Vec<Node>, String) {
+    match &end.ledger.highest_term_leaders {
         Some((term, leaders)) => (leaders.clone(), format!("the leader of term {term}")),
         None => (end.initial_replicas().take(1).collect(), "the leader".to_owned()),
     }
@@ -69,7 +69,7 @@ fn leaders(end: &Ending<'_>) -> (Vec<Node>, String) {
 
 /// A line up to which the run was certainly within the model: no fault beyond it had begun, and none had hit a faulty
 /// node. If that line is not known, the result is 0, so that no part of the run counts.
-fn within_model_until(header: &Header, end: &Ending<'_>) -> u64 {
+fn within_model_until(header: &Header, end: &HistoryEnd<'_>) -> u64 {
     let faults = &end.ledger.faults;
     // For each kind of fault beyond the model that had an effect, take the line of its first fault.
     let beyond = header.beyond.iter().filter(|name| faults.effects.has(name));
@@ -83,8 +83,10 @@ fn within_model_until(header: &Header, end: &Ending<'_>) -> u64 {
 }
 
 /// How the run exceeded the system's fault model, if it did.
-pub(in crate::judge) fn outside_the_model(header: &Header, end: &Ending<'_>) -> Option<String> {
+pub(in crate::judge) fn outside_the_model(header: &Header, end: &HistoryEnd<'_>) -> Option<String> {
     let names = |nodes: &[Node]| listed(nodes.iter().map(|node| end.name(*node).to_owned()).collect());
+
+    // A census counts the faulty nodes of one role.
     if let Some(role) = end.censuses.iter().find(|role| role.is_exceeded()) {
         let verb = if role.faulty.iter().all(|node| end.ledger.members.has(*node)) { "crashed" } else { "dropped out" };
         let who = names(&role.faulty);

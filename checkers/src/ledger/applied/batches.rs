@@ -1,4 +1,8 @@
 //! Splits the reports of each node into batches, and finds the mistakes that one node shows by itself.
+//!
+//! Within an incarnation, a node must apply the indexes of a replicated log in rising order. Consecutive entries with
+//! the same index form a [`Batch`]. An index that goes back is a mistake, unless the node may have restarted without
+//! the history showing it.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -47,14 +51,15 @@ pub struct Jump {
 #[derive(Default)]
 pub struct Batches {
     pub all: Vec<Batch>,
+    /// The entries of all batches, back to back.
     pub entries: Vec<Entry>,
-    /// A jump is a gap only if some node has applied an index in between.
+    /// The skipped indexes. They may be no-ops, so a jump is a violation only if some node has applied one of them.
     pub jumps: Vec<Jump>,
     /// Pairs of an entry and a later one with a lower index, which its node had left out.
     pub reordered: Vec<[NodeApplyReport; 2]>,
     /// Pairs of an entry and a later one at the same index, in one incarnation.
     pub repeated: Vec<[NodeApplyReport; 2]>,
-    /// How often a node went back, where the history can't show a restart.
+    /// How often a node's index went back although the history doesn't show its restarts, so that one was assumed.
     pub assumed_restarts: u64,
     /// Snapshots that were older than the state of their node, or newer than its next entry.
     pub misplaced_snapshots: u64,
@@ -65,33 +70,33 @@ pub struct Batches {
 /// A series of batches whose indexes have to rise: one incarnation, or its part after a snapshot has set the state
 /// back.
 #[derive(Default)]
-struct Pass {
+struct RisingSeries {
     /// The batches that raised the index, as positions in [`Batches::all`].
     rising: Vec<usize>,
     /// The entry or snapshot with the highest index.
     highest: Option<ApplyReport>,
     /// The batch of the latest entry, unless a snapshot has followed.
-    open: Option<usize>,
-    /// The contents and hashes in that batch, once it has several and restarts are unseen.
+    open_batch: Option<usize>,
+    /// The entries and hashes in that batch, to recognize a replay. Only kept if the history doesn't show restarts.
     contents: BTreeSet<(Content, Option<Text>)>,
 }
 
 impl Batches {
-    /// Adds the reports of a node. `sees_restarts` says that the history shows each of its starts.
-    pub fn add(&mut self, node: Node, reports: &[ApplyReport], sees_restarts: bool) {
+    /// Adds the reports of a node. `shows_restarts` says that the history shows each of its starts.
+    pub fn add(&mut self, node: Node, reports: &[ApplyReport], shows_restarts: bool) {
         for incarnation in reports.split(|report| report.kind == ApplyKind::Start) {
             let first_jump = self.jumps.len();
-            let mut pass = Pass::default();
+            let mut series = RisingSeries::default();
             for report in incarnation {
                 match report.kind {
                     ApplyKind::Entry(content) => {
-                        self.add_entry(&mut pass, NodeApplyReport { node, report: *report }, content, sees_restarts)
+                        self.add_entry(&mut series, NodeApplyReport { node, report: *report }, content, shows_restarts)
                     }
                     ApplyKind::Snapshot => {
-                        pass.open = None;
+                        series.open_batch = None;
                         self.misplaced_snapshots +=
-                            u64::from(pass.highest.is_some_and(|highest| report.index < highest.index));
-                        pass.advance(*report);
+                            u64::from(series.highest.is_some_and(|highest| report.index < highest.index));
+                        series.advance(*report);
                     }
                     ApplyKind::State | ApplyKind::Start => {}
                 }
@@ -114,27 +119,34 @@ impl Batches {
         }
     }
 
-    fn add_entry(&mut self, pass: &mut Pass, entry: NodeApplyReport, content: Content, sees_restarts: bool) {
+    /// Adds an entry to the open batch if it has that index, and otherwise begins a new batch with it.
+    fn add_entry(&mut self, series: &mut RisingSeries, entry: NodeApplyReport, content: Content, shows_restarts: bool) {
         let NodeApplyReport { node, report } = entry;
-        if let Some(open) = pass.open
+        if let Some(open) = series.open_batch
             && self.all[open].index == report.index
         {
-            return self.extend(pass, open, report, content, sees_restarts);
+            return self.extend_batch(series, open, report, content, shows_restarts);
         }
-        match pass.highest {
-            Some(highest) if report.index <= highest.index => self.go_back(pass, highest, entry, sees_restarts),
+
+        match series.highest {
+            Some(highest) if report.index <= highest.index => {
+                self.handle_backward_entry(series, highest, entry, shows_restarts)
+            }
             Some(from) if report.index - from.index > 1 => self.jumps.push(Jump { node, from, to: report }),
             _ => {}
         }
-        if let Some(previous) = pass.open {
+
+        // The node has moved on, so its previous batch is complete. The first batch of a series may have begun earlier.
+        if let Some(previous) = series.open_batch {
             self.all[previous].may_lack_tail = false;
         }
-        let may_lack_head = pass.highest.is_none();
-        if pass.advance(report) {
-            pass.rising.push(self.all.len());
+        let may_lack_head = series.highest.is_none();
+        if series.advance(report) {
+            series.rising.push(self.all.len());
         }
-        pass.open = Some(self.all.len());
-        pass.contents.clear();
+
+        series.open_batch = Some(self.all.len());
+        series.contents.clear();
         let first = self.entries.len() as u32;
         self.entries.push(Entry { content, at: report.at });
         self.all.push(Batch {
@@ -148,49 +160,71 @@ impl Batches {
     }
 
     /// Adds an entry to the open batch.
-    fn extend(&mut self, pass: &mut Pass, open: usize, report: ApplyReport, content: Content, sees_restarts: bool) {
+    fn extend_batch(
+        &mut self,
+        series: &mut RisingSeries,
+        open: usize,
+        report: ApplyReport,
+        content: Content,
+        shows_restarts: bool,
+    ) {
         let batch = &mut self.all[open];
         let previous = std::mem::replace(&mut batch.state, report.state);
-        if !sees_restarts {
-            pass.contents.insert((self.entries[batch.entries.end as usize - 1].content, previous));
-            if !pass.contents.insert((content, report.state)) {
+
+        // The same entry with the same hash again suggests that the node has restarted, and replays this batch.
+        if !shows_restarts {
+            series.contents.insert((self.entries[batch.entries.end as usize - 1].content, previous));
+            if !series.contents.insert((content, report.state)) {
                 self.assumed_restarts += 1;
                 batch.state = None;
                 return;
             }
         }
+
         batch.entries.end += 1;
         self.entries.push(Entry { content, at: report.at });
         self.has_multi_entry_batch = true;
     }
 
     /// Handles an entry whose index its node has already passed.
-    fn go_back(&mut self, pass: &mut Pass, highest: ApplyReport, entry: NodeApplyReport, sees_restarts: bool) {
+    fn handle_backward_entry(
+        &mut self,
+        series: &mut RisingSeries,
+        highest: ApplyReport,
+        entry: NodeApplyReport,
+        shows_restarts: bool,
+    ) {
         let NodeApplyReport { node, report } = entry;
-        let follows_snapshot = pass.open.is_none();
-        let earlier = pass.rising.binary_search_by_key(&report.index, |batch| self.all[*batch].index);
-        let is_left_out = || {
+        let follows_snapshot = series.open_batch.is_none();
+        let earlier = series.rising.binary_search_by_key(&report.index, |batch| self.all[*batch].index);
+        let was_skipped = || {
             let latest = self.jumps.last().filter(|jump| jump.node == node);
             latest.is_some_and(|jump| jump.from.index < report.index && report.index < jump.to.index)
         };
         match earlier {
+            // The snapshot was ahead of the entries that follow it, so start over.
             _ if follows_snapshot => {
                 self.misplaced_snapshots += u64::from(highest.kind == ApplyKind::Snapshot);
-                *pass = Pass::default();
+                *series = RisingSeries::default();
             }
-            Ok(at) if sees_restarts => self.repeated.push([self.report(&self.all[pass.rising[at]], 0), entry]),
-            Err(at) if sees_restarts || at > 0 && is_left_out() => {
+
+            // The node has applied this index before, without a restart in between.
+            Ok(at) if shows_restarts => self.repeated.push([self.report(&self.all[series.rising[at]], 0), entry]),
+            // The node had skipped this index, and applies it late.
+            Err(at) if shows_restarts || at > 0 && was_skipped() => {
                 self.reordered.push([NodeApplyReport { node, report: highest }, entry])
             }
+
+            // Otherwise take it for an unseen restart, after which the node applies its log again.
             _ => {
                 self.assumed_restarts += 1;
-                *pass = Pass::default();
+                *series = RisingSeries::default();
             }
         }
     }
 
-    /// Lets the jumps of an incarnation begin at a snapshot that ends within them. Another thread may have logged it
-    /// too early or too late.
+    /// Moves the start of each jump from `first` on to the last snapshot whose index lies within it, since that covers
+    /// the skipped entries. The snapshot's line may be anywhere in the incarnation, if another thread logged it.
     fn shorten_jumps(&mut self, first: usize, incarnation: &[ApplyReport]) {
         let mut snapshots: Vec<&ApplyReport> =
             incarnation.iter().filter(|report| report.kind == ApplyKind::Snapshot).collect();
@@ -206,7 +240,7 @@ impl Batches {
     }
 }
 
-impl Pass {
+impl RisingSeries {
     /// Records an entry or a snapshot. Returns whether it has the highest index so far.
     fn advance(&mut self, report: ApplyReport) -> bool {
         let is_higher = self.highest.is_none_or(|highest| highest.index < report.index);

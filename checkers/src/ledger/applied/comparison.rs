@@ -79,6 +79,7 @@ impl Comparison {
         {
             comparison.anomalies.extend(pairs.iter().map(|&[other, wrong]| Anomaly { kind, other, wrong }));
         }
+
         comparison.anomalies.sort_by_key(|anomaly| anomaly.other.report.index.min(anomaly.wrong.report.index));
         comparison.unreported = super::snapshots::unreported(&batches, ledger);
         Self { batches, ..comparison }
@@ -88,7 +89,7 @@ impl Comparison {
     /// that other nodes have shown.
     fn compare_entries(&mut self, at_index: &[Batch], batches: &Batches, ledger: &Ledger) {
         let mut versions: Vec<&Batch> = Vec::new();
-        let mut repeating: BTreeSet<Node> = BTreeSet::new();
+        let mut blamed_nodes: BTreeSet<Node> = BTreeSet::new();
         let mut longest_of_node: Option<&Batch> = None;
         for batch in at_index {
             longest_of_node.take_if(|same_node| same_node.node != batch.node);
@@ -100,7 +101,7 @@ impl Comparison {
 
             let others = versions.iter().copied().filter(|version| version.node != batch.node);
             for other in longest_of_node.into_iter().chain(others) {
-                self.compare_pair(other, batch, batches, &mut repeating);
+                self.compare_pair(other, batch, batches, &mut blamed_nodes);
             }
 
             let is_known = versions.iter().any(|version| are_interchangeable(version, batch, batches, ledger));
@@ -115,16 +116,16 @@ impl Comparison {
 
     /// Records how `batch` contradicts `other`. `repeating` has the nodes already blamed for a repetition at this
     /// index.
-    fn compare_pair(&mut self, other: &Batch, batch: &Batch, batches: &Batches, repeating: &mut BTreeSet<Node>) {
+    fn compare_pair(&mut self, other: &Batch, batch: &Batch, batches: &Batches, blamed_nodes: &mut BTreeSet<Node>) {
         if !can_be_same(other, batch, batches) {
             self.disputed.insert(batch.index);
-            self.anomalies.push(difference(other, batch, batches));
-            if let Some(anomaly) = repetition(other, batch, batches)
-                && repeating.insert(anomaly.wrong.node)
+            self.anomalies.push(first_difference(other, batch, batches));
+            if let Some(anomaly) = find_repeated_entry(other, batch, batches)
+                && blamed_nodes.insert(anomaly.wrong.node)
             {
                 self.anomalies.push(anomaly);
             }
-        } else if differ_within_batch(other, batch, batches) {
+        } else if hashes_differ_mid_batch(other, batch, batches) {
             self.anomalies.push(Anomaly {
                 kind: AnomalyKind::State,
                 other: batches.report(other, LAST_ENTRY),
@@ -152,6 +153,7 @@ impl Comparison {
             }
         }
 
+        // So far the map has every skipped index. Keep those that most nodes skipped.
         self.skipped_by_most.retain(|index, skipping| {
             let first = batches.all.partition_point(|batch| batch.index < *index);
             let applying: BTreeSet<Node> =
@@ -167,9 +169,9 @@ impl Comparison {
         let with_state = batches.all.iter().filter(|batch| batch.state.is_some()).filter(is_complete);
         let mut states: Vec<NodeApplyReport> = with_state.map(|batch| batches.report(batch, LAST_ENTRY)).collect();
         for (&node, reports) in &ledger.applied.nodes {
-            let alone =
+            let without_entry =
                 reports.iter().filter(|report| report.state.is_some() && !matches!(report.kind, ApplyKind::Entry(_)));
-            states.extend(alone.map(|&report| NodeApplyReport { node, report }));
+            states.extend(without_entry.map(|&report| NodeApplyReport { node, report }));
         }
 
         // The first hash at an index is the reference, so correct nodes come first.
@@ -214,6 +216,7 @@ impl Comparison {
     fn find_duplicates(&mut self, batches: &Batches) {
         let mut latest: BTreeMap<_, (&Batch, usize)> = BTreeMap::new();
         for batch in &batches.all {
+            // With `None`, the entries of all nodes count as one log.
             let owner = if self.disputed.is_empty() { None } else { Some(batch.node) };
             for (position, Entry { content, .. }) in batches.entries_of(batch).iter().enumerate() {
                 let Content::Message(message) = *content else { continue };
@@ -340,14 +343,14 @@ pub fn can_be_same(one: &Batch, other: &Batch, batches: &Batches) -> bool {
 }
 
 /// Whether two batches that may be cut short have different hashes after the same entries.
-fn differ_within_batch(one: &Batch, other: &Batch, batches: &Batches) -> bool {
+fn hashes_differ_mid_batch(one: &Batch, other: &Batch, batches: &Batches) -> bool {
     let may_be_cut = batches.has_multi_entry_batch && (one.may_lack_tail || other.may_lack_tail);
     let have_same_entries = !one.may_lack_head && !other.may_lack_head && one.entries.len() == other.entries.len();
     may_be_cut && have_same_entries && one.state.zip(other.state).is_some_and(|(one, other)| one != other)
 }
 
 /// The first place at which two batches differ.
-fn difference(one: &Batch, other: &Batch, batches: &Batches) -> Anomaly {
+fn first_difference(one: &Batch, other: &Batch, batches: &Batches) -> Anomaly {
     let common = contents(one, batches).zip(contents(other, batches)).take_while(|(one, other)| one == other).count();
     let (kind, reference, wrong) = if common == one.entries.len() {
         (AnomalyKind::ShortBatch, other, one)
@@ -361,7 +364,7 @@ fn difference(one: &Batch, other: &Batch, batches: &Batches) -> Anomaly {
 
 /// Finds an entry that the longer batch has twice, while the shorter one is whole and has it once. Messages are left to
 /// `find_duplicates`.
-fn repetition(one: &Batch, other: &Batch, batches: &Batches) -> Option<Anomaly> {
+fn find_repeated_entry(one: &Batch, other: &Batch, batches: &Batches) -> Option<Anomaly> {
     let (short, long) = if one.entries.len() < other.entries.len() { (one, other) } else { (other, one) };
     if short.may_lack_head || short.may_lack_tail {
         return None;

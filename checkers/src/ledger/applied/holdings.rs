@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::batches::{Batch, NodeApplyReport};
 use super::comparison::{Comparison, can_be_same};
-use super::snapshots::covers;
+use super::snapshots::snapshot_indexes;
 use super::{ApplyKind, ApplyReport, Content};
 use crate::ledger::Ledger;
 use crate::op::{Message, Node};
@@ -18,11 +18,13 @@ pub struct Deliveries<'a> {
     comparison: &'a Comparison,
     /// The messages that somebody sent; `None` if the logs may lack broadcasts.
     sent: Option<&'a BTreeSet<Message>>,
-    /// How many of all batches the node's snapshots have covered.
-    covered: usize,
+    /// How many batches of `comparison`, which are sorted by index, the node's snapshots have covered so far.
+    covered_batches: usize,
+    /// Whether the node has reported neither an entry nor a snapshot since its last start.
     is_new_incarnation: bool,
     /// Whether the node is in a consumer group. Then it only has the messages that it reports, and repeats count.
     pub is_member: bool,
+    /// The messages that have been returned already.
     delivered: BTreeSet<Message>,
 }
 
@@ -32,14 +34,14 @@ impl<'a> Deliveries<'a> {
             node,
             comparison,
             sent,
-            covered: 0,
+            covered_batches: 0,
             is_new_incarnation: true,
             is_member: false,
             delivered: BTreeSet::new(),
         }
     }
 
-    /// The messages that the node has for the first time after its next report.
+    /// Processes the node's next report, and returns the messages that the node has for the first time.
     pub fn after(&mut self, report: &ApplyReport) -> Vec<Message> {
         let mut messages = Vec::new();
         match report.kind {
@@ -48,11 +50,11 @@ impl<'a> Deliveries<'a> {
             ApplyKind::State => {}
             ApplyKind::Snapshot => {
                 self.is_new_incarnation = false;
-                messages = self.cover(report.index, None);
+                messages = self.messages_in_snapshot(report.index, None);
             }
             ApplyKind::Entry(content) => {
                 if std::mem::take(&mut self.is_new_incarnation) {
-                    messages = self.cover(report.index, Some(content));
+                    messages = self.messages_in_snapshot(report.index, Some(content));
                 }
                 if let Content::Message(message) = content {
                     messages.push(message);
@@ -63,19 +65,24 @@ impl<'a> Deliveries<'a> {
         messages
     }
 
-    /// The messages of all nodes through an index; at that index only those before `resumed_at`, if given.
-    fn cover(&mut self, through: u64, resumed_at: Option<Content>) -> Vec<Message> {
+    /// The messages that a snapshot through this index adds, as all nodes together have reported them. If the node
+    /// resumed at an entry of that index, only the messages before that entry count there.
+    fn messages_in_snapshot(&mut self, through: u64, resumed_at: Option<Content>) -> Vec<Message> {
         let batches = &self.comparison.batches;
-        let end = batches.all.partition_point(|batch| batch.index <= through).max(self.covered);
+        let end = batches.all.partition_point(|batch| batch.index <= through).max(self.covered_batches);
         let mut messages = Vec::new();
-        for at_index in batches.all[self.covered..end].chunk_by(|one, other| one.index == other.index) {
+        for at_index in batches.all[self.covered_batches..end].chunk_by(|one, other| one.index == other.index) {
             let is_resumed = resumed_at.is_some() && at_index[0].index == through;
             if !is_resumed {
-                self.covered += at_index.len();
+                self.covered_batches += at_index.len();
             }
-            if self.comparison.is_with_majority(self.node, at_index) {
+
+            // The node has reported its own version of this index, so it must not get the entries of the minority.
+            if self.comparison.sides_with_majority(self.node, at_index) {
                 continue;
             }
+
+            // Take the most complete batch first, so that the messages come in their true order.
             let mut ordered: Vec<&Batch> = at_index.iter().collect();
             ordered.sort_by_key(|batch| (batch.may_lack_head, std::cmp::Reverse(batch.entries.len())));
             for batch in ordered {
@@ -101,7 +108,7 @@ impl<'a> Deliveries<'a> {
 impl Comparison {
     /// Whether nodes disagree at an index, and this one has applied what most of them have. Any other node gets the
     /// benefit of the doubt: its snapshot may have any of the entries.
-    fn is_with_majority(&self, node: Node, at_index: &[Batch]) -> bool {
+    fn sides_with_majority(&self, node: Node, at_index: &[Batch]) -> bool {
         if self.skipped_by_most.get(&at_index[0].index).is_some_and(|nodes| nodes.contains(&node)) {
             return true;
         }
@@ -117,20 +124,21 @@ impl Comparison {
     /// The first entry that a node lacks in the end, among the batches that it `owes`.
     pub fn first_lacking(&self, node: Node, ledger: &Ledger, owes: impl Fn(&Batch) -> bool) -> Option<NodeApplyReport> {
         let reports = ledger.applied.nodes.get(&node).map_or(&[][..], Vec::as_slice);
-        let covered = covers(reports).max();
+        let covered = snapshot_indexes(reports).max();
         for at_index in self.batches.all.chunk_by(|one, other| one.index == other.index) {
-            if Some(at_index[0].index) <= covered && !self.is_with_majority(node, at_index) {
+            // A snapshot of the node may hold whatever others applied at this index.
+            if Some(at_index[0].index) <= covered && !self.sides_with_majority(node, at_index) {
                 continue;
             }
-            let same_node = &at_index[at_index.partition_point(|batch| batch.node < node)
-                ..at_index.partition_point(|batch| batch.node <= node)];
-            let has = |batch: &Batch| {
-                same_node.iter().any(|same_node| {
-                    can_be_same(same_node, batch, &self.batches)
-                        && (same_node.may_lack_head || same_node.entries.len() >= batch.entries.len())
+            let first = at_index.partition_point(|batch| batch.node < node);
+            let end = at_index.partition_point(|batch| batch.node <= node);
+            let has_batch = |batch: &Batch| {
+                at_index[first..end].iter().any(|own| {
+                    can_be_same(own, batch, &self.batches)
+                        && (own.may_lack_head || own.entries.len() >= batch.entries.len())
                 })
             };
-            if let Some(lacking) = at_index.iter().find(|batch| !has(batch) && owes(batch)) {
+            if let Some(lacking) = at_index.iter().find(|batch| !has_batch(batch) && owes(batch)) {
                 return Some(self.batches.report(lacking, usize::MAX));
             }
         }

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::KEPT;
+use super::MAX_FAULTS;
 use crate::faults::evidence::{self, ActionEvidence, CrashEvidence};
 use crate::faults::{FaultKind, FaultOp};
 
 /// How many reasons a verdict gives for faults without an effect.
-const REASONS: usize = 3;
+const MAX_REASONS: usize = 3;
 /// The longest reason, in characters.
 const REASON_MAX: usize = 200;
 
@@ -28,6 +28,7 @@ pub struct Effects {
     misses: Vec<Miss>,
 }
 
+/// Under which class a fault is counted in `by_class`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Counted {
     /// The fault has killed a node, and had no other effect so far.
@@ -35,8 +36,9 @@ enum Counted {
     InOwnClass,
 }
 
+/// A fault that had no effect.
 struct Miss {
-    /// The names that request the fault.
+    /// The names under which a user can request the fault.
     names: Vec<String>,
     reason: String,
 }
@@ -57,8 +59,8 @@ impl Effects {
     pub fn reasons(&self, name: Option<&str>) -> Vec<&str> {
         let mut reasons = Vec::new();
         for miss in &self.misses {
-            let is_meant = name.is_none_or(|name| miss.names.iter().any(|other| other == name));
-            if is_meant && reasons.len() < REASONS && !reasons.contains(&miss.reason.as_str()) {
+            let has_name = name.is_none_or(|name| miss.names.iter().any(|other| other == name));
+            if has_name && reasons.len() < MAX_REASONS && !reasons.contains(&miss.reason.as_str()) {
                 reasons.push(miss.reason.as_str());
             }
         }
@@ -81,13 +83,15 @@ impl Effects {
 
     /// Records an `info` or a `fail`, whose evidence is in `value`.
     pub(super) fn add_miss(&mut self, op: &FaultOp, value: &Value) {
-        if op.id.is_some() && self.misses.len() < KEPT {
+        if op.id.is_some() && self.misses.len() < MAX_FAULTS {
             self.misses.push(Miss { names: names_of(op), reason: reason(op, value) });
         }
     }
 
     /// Counts a fault once, however many nodes it kills. If it has no other effect, it counts as a kill.
     fn count_fault(&mut self, op: &FaultOp) {
+        // An op with `of` is a kill that its parent fault has made. When the parent itself completes, it moves from the
+        // kills to its own class.
         if let Some(parent_id) = op.of {
             if self.counted.contains_key(&parent_id) {
                 return;

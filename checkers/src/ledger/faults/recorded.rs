@@ -1,4 +1,7 @@
-//! One fault as the checker keeps it, with its nodes resolved.
+//! One fault of the run, with the names of its nodes resolved.
+//!
+//! The ledger creates it when the nemesis invokes the fault, and completes it as later ops arrive. Checkers use it to
+//! excuse a system, and witnesses list it as a suspect.
 
 use serde_json::Value;
 
@@ -32,6 +35,7 @@ pub struct RecordedFault {
     pub process: Option<String>,
     /// Whether the fault has killed a node, whatever else it was meant to do.
     pub has_killed: bool,
+    /// Whether the fault was seen to have an effect, is known to have missed, or neither yet.
     pub effect: Effect,
     /// The remote call that it hit, once it has ended.
     pub hit: Option<CallHit>,
@@ -72,6 +76,7 @@ impl RecordedFault {
         matches!(self.kind, FaultKind::Pause | FaultKind::Stutter | FaultKind::PauseProcess) || self.stalls_disk()
     }
 
+    /// Whether the fault makes its node's disk calls hang or crawl.
     pub fn stalls_disk(&self) -> bool {
         ["stall-at-io", "disk-slow"].contains(&&*self.f)
     }
@@ -95,7 +100,7 @@ impl RecordedFault {
         let Some(link) = names.find(&hit.from).zip(names.find(&hit.to)) else { return };
 
         self.links = vec![link];
-        // The ops of that kill come after the fault's end.
+        // The fault may have killed the caller. The ops of that kill only follow the fault's end, so note it now.
         self.has_killed |= hit.got == Some(CallerResult::Killed);
         self.hit = Some(hit);
     }

@@ -1,4 +1,7 @@
 //! Decides what it proves that a node's log has no delivery of a message.
+//!
+//! The checkers of liveness call [`Ledger::absence`] at the end of a history, which reads `Ledger::logs`. They count
+//! each answer other than [`Absence::Proven`] in [`Absences`], which words the caveats for the verdict.
 
 use super::{BROADCAST, Logs, gaps};
 use crate::ledger::Ledger;
@@ -19,7 +22,7 @@ pub enum Absence {
     Buffered,
     /// The line may be among those that were left out, because their numbers fit several incarnations of the sender.
     Ambiguous,
-    /// A kill can have lost the line, but that is not plausible.
+    /// A kill can have lost the line, but only under unlikely assumptions. The property is then unknown.
     Implausible,
     /// The line may be in a gap of the log.
     InGap,
@@ -39,6 +42,7 @@ impl Ledger {
         self.consumers.peers(node).map(|peer| self.absence_at(peer, id)).min().unwrap_or(Absence::Proven)
     }
 
+    /// Returns the most harmless explanation that applies at a single node.
     fn absence_at(&self, node: Node, id: Id) -> Absence {
         let logs = &self.logs;
         if !logs.has_deliveries {
@@ -90,7 +94,7 @@ impl Ledger {
         proven
     }
 
-    /// Whether a message is too recent to be due, in logs that do show earlier ones in time.
+    /// Whether a message was sent too late to be due, and the logs are timely enough to show that.
     pub fn may_be_in_flight(&self, id: Id) -> bool {
         let logs = &self.logs;
         let Some(due) = &logs.due else { return false };
@@ -106,7 +110,8 @@ impl Ledger {
         shows_times && !due.contains(id.at())
     }
 
-    /// Whether the delivery may have been left out. That happens only to the messages of a sender that restarted.
+    /// Whether the log parser may have dropped the delivery as ambiguous, because its number fits several incarnations
+    /// of its sender. That takes a sender that has restarted, or an unknown one.
     pub fn may_be_left_out(&self, node: Node, id: Id) -> bool {
         let message = self.messages.get(id);
         let has_restarted =

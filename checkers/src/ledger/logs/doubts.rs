@@ -35,7 +35,8 @@ impl Logs {
             key => key,
         };
         let name = quoted(self.summary.unknown_names.get(key)?);
-        let missing = if self.summary.of_files { "; for a node without a log, pass NAME=empty.log" } else { "" };
+        let missing =
+            if self.summary.is_from_external_files() { "; for a node without a log, pass NAME=empty.log" } else { "" };
         Some(format!(
             "a `{key}` line names {name}, which is not a known node (an `identity` pattern can name each node{missing})"
         ))

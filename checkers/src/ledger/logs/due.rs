@@ -1,6 +1,9 @@
 //! Decides which messages were sent early enough to have arrived by the end.
 //!
-//! A message is due once it has had `settle` without faults. Those from before the heal are always due.
+//! A message is due once it has had `settle` without faults. Those from before the heal are always due. Only a due
+//! message is a violation if it is missing.
+//!
+//! These methods run at the end of a history, and read the events and sends in `Ledger::logs`.
 
 use std::collections::BTreeMap;
 
@@ -28,13 +31,15 @@ impl Ledger {
     pub fn due_messages(&self, last: Moment) -> Option<Bits> {
         let heal = self.applied.heal.filter(|_| !self.logs.summary.settled)?;
         let owed_from = self.owed_from();
+
+        // If the run monitored its logs, the messages from after the heal are due too, up to this time.
         let due_by_ns = self.logs.monitor.as_ref().map(|monitor| {
             let demand = monitor.demand;
             let ended = demand.and_then(|demand| demand.ended).unwrap_or(last);
             let by_age_ns = ended.time.saturating_sub(monitor.settle_ns);
             // While the demand lasts, show what would be missing if it had had its whole time.
-            let open = demand.filter(|demand| demand.ended.is_none());
-            by_age_ns.max(open.map_or(0, |demand| self.awaited_until_ns(monitor, demand, &owed_from)))
+            let running_demand = demand.filter(|demand| demand.ended.is_none());
+            by_age_ns.max(running_demand.map_or(0, |demand| self.awaited_until_ns(monitor, demand, &owed_from)))
         });
 
         let mut due = Bits::default();
@@ -44,14 +49,13 @@ impl Ledger {
             }
         }
 
-        // A sender's line may come late. Its message is older than the next one, though, which a receiver may have
-        // shown.
+        // A sender's line may arrive late. So if one of its messages is due, its earlier ones are too.
         for (_, stream) in self.streams().filter(|(_, stream)| stream.reporting == Reporting::Reports) {
-            let is_shown = |rank: &u32| {
+            let is_due_by_log = |rank: &u32| {
                 let id = stream.at(*rank);
                 due.contains(id.at()) && !self.messages.get(id).is(MessageFlag::Invoked)
             };
-            for id in (0..(0..stream.len()).rfind(is_shown).unwrap_or(0)).map(|rank| stream.at(rank)) {
+            for id in (0..(0..stream.len()).rfind(is_due_by_log).unwrap_or(0)).map(|rank| stream.at(rank)) {
                 // The system may have taken an earlier message later, which its acknowledgement shows.
                 if self.logs.sends.acknowledgement(id).is_none() {
                     due.insert(id.at());
@@ -61,22 +65,22 @@ impl Ledger {
         Some(due)
     }
 
-    /// By message: the first line that shows that the system has it. That is a delivery or else, if the log shows
-    /// outcomes, the acknowledgement or the last attempt.
+    /// By message: the first line that shows that the system has it. That is a delivery or a send. If the log shows the
+    /// outcomes of sends, the acknowledgement or else the last attempt counts as the send.
     pub fn owed_from(&self) -> Vec<Option<Moment>> {
         let sends = &self.logs.sends;
-        let mut firsts: Vec<Option<Moment>> = vec![None; self.messages.len()];
+        let mut first_seen: Vec<Option<Moment>> = vec![None; self.messages.len()];
         for event in self.logs.events.iter().flat_map(|(_, events)| events) {
             let Some(id) = event.kind.message() else { continue };
             let at = match event.kind {
                 EventKind::Deliver(_) => event.at,
                 _ => sends.acknowledgement(id).or(sends.last_attempt(id)).unwrap_or(event.at),
             };
-            if firsts[id.at()].is_none_or(|first| at.index < first.index) {
-                firsts[id.at()] = Some(at);
+            if first_seen[id.at()].is_none_or(|first| at.index < first.index) {
+                first_seen[id.at()] = Some(at);
             }
         }
-        firsts
+        first_seen
     }
 
     /// The messages that count as broadcast, each with its sender and its time from `owed_from`, in ns.

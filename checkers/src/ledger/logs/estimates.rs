@@ -13,7 +13,8 @@ use crate::ledger::faults::Moment;
 /// Lines that arrive within this time may have come out of a block buffer together, ns.
 const BLOCK_NS: u64 = 5_000_000;
 
-/// Whether a line arrived before the final SIGTERM. The later ones all have the same time.
+/// Whether the time of a line shows when it arrived. The lines after the final SIGTERM are read at once, and all get
+/// the same time.
 fn has_arrival_time(at: Moment, logs: &Logs) -> bool {
     logs.stopped.is_none_or(|line| at.index < line)
 }

@@ -1,4 +1,6 @@
 //! The broadcasts, deliveries and restarts of each node, kept to decide in the end what lost lines can explain.
+//!
+//! A killed program may lose the lines that it had not flushed. The history marks each such place with a `log-cut` op.
 
 use crate::ledger::faults::Moment;
 use crate::ledger::messages::Id;
@@ -38,6 +40,7 @@ pub enum EventKind {
 }
 
 impl EventKind {
+    /// The message that the event is about, if any.
     pub fn message(self) -> Option<Id> {
         match self {
             Self::Deliver(id) | Self::Broadcast(id) | Self::Send(id) | Self::Request(id) => Some(id),
@@ -80,8 +83,8 @@ impl LogEvents {
 
     /// Adds a cut at every place where a program may have restarted unseen.
     ///
-    /// If only its numbers show the restart, the history has one cut, after the last old broadcast. The restart may
-    /// have come at any time until the first new one.
+    /// If only a sender's sequence numbers, which start over, reveal the restart, then the history has one cut, after
+    /// the last old broadcast. But the restart may have come at any time until the first new one.
     pub fn widen_unseen_restarts(&mut self) {
         for events in &mut self.nodes {
             let mut unexplained_cut = None;

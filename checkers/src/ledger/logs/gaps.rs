@@ -13,28 +13,32 @@ use crate::op::Node;
 pub struct Gaps {
     nodes: BTreeMap<Node, NodeGaps>,
     /// By node: the latest line that says whether it leads.
-    roles: BTreeMap<Node, u64>,
+    last_role_lines: BTreeMap<Node, u64>,
     /// Whether a node seems to have restarted after a gap. If it delivers messages from the gap again, they look late.
     pub may_replay: bool,
 }
 
+/// The gaps in one node's log.
 #[derive(Default)]
 struct NodeGaps {
+    /// The line of each gap, in order.
     lines: Vec<u64>,
     /// Whether lines may be missing anywhere, so that each line is a segment of its own.
     is_anywhere: bool,
-    /// The nodes whose next events happen after the last gap.
-    later: Bits,
-    /// The messages that were broadcast after the last gap.
-    covered: Bits,
+    /// The nodes that have delivered a message from after the last gap. Whatever they send next is later than the gap
+    /// too.
+    nodes_after_gap: Bits,
+    /// The messages that were provably broadcast after the last gap, so that their deliveries can't be hidden in it.
+    sent_after_gap: Bits,
 }
 
 impl Gaps {
+    /// Records a gap before this line. Nothing is known to be later than it yet.
     pub fn add(&mut self, node: Node, line: u64, is_anywhere: bool) {
         let gaps = self.nodes.entry(node).or_default();
         gaps.lines.push(line);
         gaps.is_anywhere |= is_anywhere;
-        (gaps.later, gaps.covered) = Default::default();
+        (gaps.nodes_after_gap, gaps.sent_after_gap) = Default::default();
     }
 
     pub fn is_empty(&self) -> bool {
@@ -60,34 +64,37 @@ impl Gaps {
         self.nodes.get(&node).is_some_and(|gaps| gaps.is_anywhere)
     }
 
+    /// Records a line that says whether a node leads.
     pub fn note_role(&mut self, node: Node, line: u64) {
-        self.roles.insert(node, line);
+        self.last_role_lines.insert(node, line);
     }
 
     /// Whether a gap may hide that a node began or ceased to lead for the last time.
     pub fn hides_role(&self, node: Node) -> bool {
-        self.is_after(node, self.roles.get(&node).copied().unwrap_or(0))
+        self.is_after(node, self.last_role_lines.get(&node).copied().unwrap_or(0))
     }
 
-    /// Follows happens-before from each node's last gap. It starts at a delivery of the node's own message, not at the
-    /// broadcast, because a program may log all its broadcasts in the end.
+    /// Records a delivery, to follow happens-before from each node's last gap. The chain starts where that node
+    /// delivers its own message after the gap. Its `broadcast` line would not do, because a program may log those at
+    /// the end.
     pub fn delivered(&mut self, node: Node, id: Id, sender: Node, line: u64) {
         for (owner, gaps) in &mut self.nodes {
-            if gaps.covered.contains(id.at()) || node == *owner && sender == node && !gaps.is_after(line) {
-                gaps.later.insert(node.at());
+            if gaps.sent_after_gap.contains(id.at()) || node == *owner && sender == node && !gaps.is_after(line) {
+                gaps.nodes_after_gap.insert(node.at());
             }
         }
     }
 
+    /// Records a broadcast. If its node is known to be past a gap, so is the message.
     pub fn broadcast(&mut self, node: Node, id: Id) {
-        for gaps in self.nodes.values_mut().filter(|gaps| gaps.later.contains(node.at())) {
-            gaps.covered.insert(id.at());
+        for gaps in self.nodes.values_mut().filter(|gaps| gaps.nodes_after_gap.contains(node.at())) {
+            gaps.sent_after_gap.insert(id.at());
         }
     }
 
     /// Whether the log of this node would show a delivery of this message.
     pub fn covers(&self, node: Node, id: Id) -> bool {
-        self.nodes.get(&node).is_none_or(|gaps| gaps.covered.contains(id.at()))
+        self.nodes.get(&node).is_none_or(|gaps| gaps.sent_after_gap.contains(id.at()))
     }
 }
 

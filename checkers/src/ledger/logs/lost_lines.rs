@@ -1,4 +1,4 @@
-//! Decides which deliveries can be among a killed program's lost lines.
+//! Decides which deliveries can be among a killed program's lost lines. The result is an [`Excuse`] for each.
 //!
 //! The lines lost at a `log-cut` can hold a message only if both of these are true:
 //! - It may have been sent before the kill ([`happens_before`]).
@@ -24,7 +24,7 @@ mod receiver;
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::constraints::{Constraints, Orders};
+use self::constraints::{Constraints, RequiredOrders};
 use self::delivery_order::{SenderOrder, logged_order};
 use self::happens_before::HappensBefore;
 use self::receiver::{LogCut, Receiver, Repeats};
@@ -45,7 +45,7 @@ pub struct LostLines {
     pub may_repeat: bool,
     /// How many lines are out of order, unless they repeat a lost one.
     pub possible_repeats: u64,
-    /// How many deliveries that some property may ask for are assumed to be among lost lines.
+    /// How many deliveries are assumed to be among lost lines, counting only those that a property may require.
     pub assumed: usize,
 }
 
@@ -63,7 +63,7 @@ pub struct Excuse {
 }
 
 /// By node and position of a cut: the messages that its lost lines are assumed to hold.
-type Placements = BTreeMap<(Node, u32), Vec<Id>>;
+type AssumedDeliveries = BTreeMap<(Node, u32), Vec<Id>>;
 
 /// The inputs of the search for excuses.
 struct Context<'a> {
@@ -73,7 +73,8 @@ struct Context<'a> {
     times: Option<SendTimes>,
     receivers: Vec<Receiver>,
     may_repeat: bool,
-    /// Whether the indexes of deliveries, if they have any, leave room for a message that nobody logged.
+    /// Whether a message that nobody logged can have been delivered. If deliveries have log indexes, that takes an
+    /// index which no log shows.
     has_free_index: bool,
 }
 
@@ -83,7 +84,8 @@ struct Promises {
     total_order: TotalOrder,
     at_most_once: bool,
     validity: bool,
-    /// Whether a property can depend on the last lines of a node that stays down.
+    /// Whether a property can depend on the lost lines of a node that stays down. Validity without agreement does: that
+    /// node may be the only one that delivered a message.
     needs_last_lines: bool,
 }
 
@@ -98,18 +100,20 @@ enum TotalOrder {
 impl LostLines {
     /// Finds the excuses, once the ledger has all events of the logs.
     pub fn find(ledger: &Ledger, promises: &BTreeMap<String, Condition>) -> Self {
-        let Some(cx) = Context::new(ledger, Promises::new(promises)) else { return Self::default() };
-        let mut lost = Self { may_repeat: cx.may_repeat, ..Self::default() };
+        let Some(context) = Context::new(ledger, Promises::new(promises)) else { return Self::default() };
+        let mut lost = Self { may_repeat: context.may_repeat, ..Self::default() };
 
-        let (in_one_order, others): (Vec<_>, Vec<_>) = cx.receivers.iter().partition(|one| cx.shares_order(one.node));
-        let mut placements = lost.excuse_group(&in_one_order, &in_one_order, &cx);
-        placements.extend(lost.excuse_group(&others, &[], &cx));
+        // The receivers that total order binds constrain each other. The others are independent.
+        let (in_one_order, others): (Vec<_>, Vec<_>) =
+            context.receivers.iter().partition(|receiver| context.shares_order(receiver.node));
+        let mut assumed_deliveries = lost.excuse_receivers(&in_one_order, &in_one_order, &context);
+        assumed_deliveries.extend(lost.excuse_receivers(&others, &[], &context));
 
         // Each excuse fits by itself, but those of different nodes may exclude each other.
-        if !placements.is_empty() && !cx.fit_together(&placements, &in_one_order) {
+        if !assumed_deliveries.is_empty() && !context.fit_together(&assumed_deliveries, &in_one_order) {
             lost.excuses.values_mut().for_each(|excuse| excuse.is_plausible = false);
         }
-        lost.assumed = placements.values().map(Vec::len).sum();
+        lost.assumed = assumed_deliveries.values().map(Vec::len).sum();
         lost
     }
 
@@ -138,60 +142,71 @@ impl LostLines {
         self.excuses.is_empty()
     }
 
+    /// All excuses of one node, by message.
     pub fn at_node(&self, node: Node) -> impl Iterator<Item = (Id, Excuse)> {
         self.excuses.range((node, Id(0))..=(node, Id(u32::MAX))).map(|((_, id), excuse)| (*id, *excuse))
     }
 
     /// Adds the excuses of receivers that have to deliver in the order of these peers. Returns where the plausible ones
     /// fit.
-    fn excuse_group(&mut self, group: &[&Receiver], peers: &[&Receiver], cx: &Context<'_>) -> Placements {
-        let likely = LazyCell::new(|| HappensBefore::new(cx, Certainty::Likely, &Placements::new()));
-        let promised = cx.promises.sender_order;
+    fn excuse_receivers(
+        &mut self,
+        group: &[&Receiver],
+        peers: &[&Receiver],
+        context: &Context<'_>,
+    ) -> AssumedDeliveries {
+        let likely_happens_before =
+            LazyCell::new(|| HappensBefore::new(context, Certainty::Likely, &AssumedDeliveries::new()));
+        let promised = context.promises.sender_order;
+
+        // Try the promised orders first. If the logs break those anyway, drop total order, then causal, and then FIFO.
         let strongest_first =
             [(promised, peers), (promised, &[]), (promised.min(SenderOrder::Fifo), &[]), (SenderOrder::None, &[])]
-                .map(|(senders, peers)| LazyCell::new(move || Orders::new(senders, peers, cx)));
+                .map(|(senders, peers)| LazyCell::new(move || RequiredOrders::new(senders, peers, context)));
 
-        let mut placements = Placements::new();
-        for receiver in group.iter().filter(|receiver| cx.needs_excuses(receiver.node)) {
-            for (nth, orders) in strongest_first.iter().enumerate() {
-                let constraints = Constraints::new(cx, receiver, orders, &likely);
-                if nth == 0 && cx.ledger.flushing(receiver.node) != Some(Flushing::Declared) {
-                    self.excuse_late(&constraints, orders);
+        let mut assumed_deliveries = AssumedDeliveries::new();
+        for receiver in group.iter().filter(|receiver| context.needs_excuses(receiver.node)) {
+            for (attempt, orders) in strongest_first.iter().enumerate() {
+                let constraints = Constraints::new(context, receiver, orders, &likely_happens_before);
+                if attempt == 0 && context.ledger.flushing(receiver.node) != Some(Flushing::Declared) {
+                    self.excuse_out_of_order(&constraints, orders);
                 }
 
                 // An order that the logs visibly break must not be used to convict the system of a loss too.
-                if !orders.has_cycle && constraints.late_lines().next().is_none() {
-                    self.excuse_missing(&constraints, &mut placements);
+                if !orders.has_cycle && constraints.out_of_order_lines().next().is_none() {
+                    self.excuse_missing(&constraints, &mut assumed_deliveries);
                     break;
                 }
             }
         }
-        placements
+        assumed_deliveries
     }
 
     /// Adds the messages that a receiver never logged.
-    fn excuse_missing(&mut self, constraints: &Constraints<'_>, placements: &mut Placements) {
-        let Constraints { cx, receiver, .. } = constraints;
-        let flushing = cx.ledger.flushing(receiver.node);
+    fn excuse_missing(&mut self, constraints: &Constraints<'_>, assumed_deliveries: &mut AssumedDeliveries) {
+        let Constraints { context, receiver, .. } = constraints;
+        let flushing = context.ledger.flushing(receiver.node);
         let in_progress = in_progress::assign(constraints, self);
-        for (id, _) in cx.ledger.messages.iter().filter(|(id, _)| !receiver.logged.contains(id.at())) {
+        for (id, _) in context.ledger.messages.iter().filter(|(id, _)| !receiver.logged.contains(id.at())) {
             let Some(first) = constraints.first_possible_cut(id) else { continue };
-            let has_index = cx.has_free_index || cx.is_logged(id);
-            let plausible = match (in_progress.get(&id), flushing) {
+            let has_index = context.has_free_index || context.is_logged(id);
+
+            // A log that flushes each line can only lack a message that was in progress.
+            let plausible_cut = match (in_progress.get(&id), flushing) {
                 (Some(cut), _) => Some(*cut),
                 (None, Some(Flushing::Declared)) => continue,
                 (None, Some(Flushing::Undeclared)) => None,
                 (None, None | Some(Flushing::Buffered)) => constraints.last_plausible_cut(id).filter(|_| has_index),
             };
-            if let Some(cut) = plausible
-                && cx.is_needed(id)
+            if let Some(cut) = plausible_cut
+                && context.is_needed(id)
             {
-                placements.entry((receiver.node, cut.position)).or_default().push(id);
+                assumed_deliveries.entry((receiver.node, cut.position)).or_default().push(id);
             }
 
             let excuse = Excuse {
                 line: first.at.index,
-                is_plausible: plausible.is_some() || flushing == Some(Flushing::Buffered),
+                is_plausible: plausible_cut.is_some() || flushing == Some(Flushing::Buffered),
                 is_logged_later: false,
                 is_in_progress: in_progress.contains_key(&id),
             };
@@ -200,12 +215,12 @@ impl LostLines {
     }
 
     /// Adds the messages that a receiver logged out of order.
-    fn excuse_late(&mut self, constraints: &Constraints<'_>, orders: &Orders) {
+    fn excuse_out_of_order(&mut self, constraints: &Constraints<'_>, orders: &RequiredOrders) {
         let receiver = constraints.receiver;
         let Some(proven) = &orders.proven else { return };
         let proven = LazyCell::new(|| receiver.bounds_as_logged(proven));
 
-        for line in constraints.late_lines() {
+        for line in constraints.out_of_order_lines() {
             if let Some(cut) = constraints.cut_with_original(line, &proven) {
                 let excuse =
                     Excuse { line: cut.at.index, is_plausible: false, is_logged_later: true, is_in_progress: false };
@@ -225,17 +240,17 @@ fn has_free_index(comparison: &Comparison) -> bool {
 
 impl Promises {
     fn new(promises: &BTreeMap<String, Condition>) -> Self {
-        let any = |names: &[&str]| names.iter().any(|name| promises.contains_key(*name));
-        let sender_order = if any(&["causal-order"]) {
+        let promises_any = |names: &[&str]| names.iter().any(|name| promises.contains_key(*name));
+        let sender_order = if promises_any(&["causal-order"]) {
             SenderOrder::Causal
-        } else if any(&["fifo-order"]) {
+        } else if promises_any(&["fifo-order"]) {
             SenderOrder::Fifo
         } else {
             SenderOrder::None
         };
-        let total_order = if any(&["uniform-total-order", "one-order", "gap-free-order"]) {
+        let total_order = if promises_any(&["uniform-total-order", "one-order", "gap-free-order"]) {
             TotalOrder::All
-        } else if any(&["total-order"]) {
+        } else if promises_any(&["total-order"]) {
             TotalOrder::Correct
         } else {
             TotalOrder::None
@@ -244,9 +259,9 @@ impl Promises {
         Self {
             sender_order,
             total_order,
-            at_most_once: any(&["no-duplication"]),
-            validity: any(&["validity"]),
-            needs_last_lines: any(&["validity"]) && !any(&["agreement", "uniform-agreement"]),
+            at_most_once: promises_any(&["no-duplication"]),
+            validity: promises_any(&["validity"]),
+            needs_last_lines: promises_any(&["validity"]) && !promises_any(&["agreement", "uniform-agreement"]),
         }
     }
 }
@@ -254,17 +269,18 @@ impl Promises {
 impl<'a> Context<'a> {
     /// `None` if no lost line can matter.
     fn new(ledger: &'a Ledger, promises: Promises) -> Option<Self> {
-        let mut cx =
+        let mut context =
             Self { ledger, promises, times: None, receivers: Vec::new(), may_repeat: false, has_free_index: true };
-        if !ledger.logs.events.iter().any(|(node, _)| cx.needs_excuses(node)) {
+        if !ledger.logs.events.iter().any(|(node, _)| context.needs_excuses(node)) {
             return None;
         }
 
-        cx.times = ledger.logs.send_times(ledger.messages.len());
-        cx.receivers = cx.read_receivers();
-        cx.may_repeat = !cx.promises.at_most_once || cx.receivers.iter().any(|one| one.repeats != Repeats::Never);
-        cx.has_free_index = ledger.comparison.as_ref().is_none_or(has_free_index);
-        Some(cx)
+        context.times = ledger.logs.send_times(ledger.messages.len());
+        context.receivers = context.read_receivers();
+        context.may_repeat = !context.promises.at_most_once
+            || context.receivers.iter().any(|receiver| receiver.repeats != Repeats::Never);
+        context.has_free_index = ledger.comparison.as_ref().is_none_or(has_free_index);
+        Some(context)
     }
 
     /// Whether the lost lines of a node can matter.
@@ -275,8 +291,9 @@ impl<'a> Context<'a> {
             && (!self.ledger.faulty(node) || self.promises.needs_last_lines || logs.delivers_after_lost_lines(node))
     }
 
+    /// Summarizes the log of each node.
     fn read_receivers(&self) -> Vec<Receiver> {
-        let happens_before = HappensBefore::new(self, Certainty::Proven, &Placements::new());
+        let happens_before = HappensBefore::new(self, Certainty::Proven, &AssumedDeliveries::new());
         let mut receivers = Vec::new();
         for (node, events) in self.ledger.logs.events.iter() {
             let mut receiver = Receiver::new(node, events);
@@ -309,14 +326,17 @@ impl<'a> Context<'a> {
         self.promises.validity && !self.ledger.may_be_unsent(id) && logs.is_due(id) && !logs.sends.has_failed(id)
     }
 
+    /// Whether any receiver has logged a delivery of this message.
     fn is_logged(&self, id: Id) -> bool {
         self.receivers.iter().any(|receiver| receiver.logged.contains(id.at()))
     }
 
     /// Whether these assumed deliveries can all have happened in one run.
-    fn fit_together(&self, placements: &Placements, in_one_order: &[&Receiver]) -> bool {
-        !HappensBefore::new(self, Certainty::Likely, placements).has_cycle()
-            && !logged_order(self.promises.sender_order, in_one_order, placements, self.ledger).forwards().has_cycle()
+    fn fit_together(&self, assumed_deliveries: &AssumedDeliveries, in_one_order: &[&Receiver]) -> bool {
+        !HappensBefore::new(self, Certainty::Likely, assumed_deliveries).has_cycle()
+            && !logged_order(self.promises.sender_order, in_one_order, assumed_deliveries, self.ledger)
+                .forwards()
+                .has_cycle()
     }
 
     /// Whether some log showed a message by about the time of a cut.

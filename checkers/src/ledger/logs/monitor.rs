@@ -10,9 +10,12 @@ use crate::ledger::faults::Moment;
 use crate::logs::{DEMAND, FAULT_FREE, Flushing};
 use crate::op::{Node, Op, Other};
 
+/// Exists if temblor followed the logs during the run, rather than reading log files afterwards.
 #[derive(Clone, Default)]
 pub struct LogMonitor {
+    /// How long the system may take to recover, in ns.
     pub settle_ns: u64,
+    /// By node: whether its program writes each line at once.
     pub flushing: BTreeMap<Node, Flushing>,
     /// The fault-free periods before the heal: when each began, in ns, and the line that ends it.
     pub fault_free_periods: Vec<(u64, Moment)>,
@@ -50,6 +53,7 @@ impl LogMonitor {
         true
     }
 
+    /// Records a heal. An earlier demand no longer counts.
     pub fn heal(&mut self, at: Moment) {
         self.heal_ns = at.time;
         self.demand = None;
@@ -59,6 +63,7 @@ impl LogMonitor {
         self.flushing.values().any(|flushing| *flushing == Flushing::Buffered)
     }
 
+    /// Whether the user has not said of some program whether it flushes its lines.
     pub fn has_undeclared(&self) -> bool {
         self.flushing.values().any(|flushing| *flushing == Flushing::Undeclared)
     }

@@ -8,13 +8,14 @@ use crate::op::Node;
 
 #[derive(Default)]
 pub struct Neighbours {
-    /// By message: the first pair that was seen to end with it, and the first that begins with it.
-    arriving: Vec<Option<Succession>>,
-    leaving: Vec<Option<Succession>>,
+    /// By message: the first pair that was seen to end with it.
+    pair_ending_with: Vec<Option<Succession>>,
+    /// By message: the first pair that was seen to begin with it.
+    pair_starting_with: Vec<Option<Succession>>,
     /// By node: its latest delivery, with the number of its segment of the log.
     latest: BTreeMap<Node, (u64, Id)>,
     /// The first delivery after each gap.
-    resumed: Vec<(Node, Id)>,
+    first_after_gaps: Vec<(Node, Id)>,
     /// The first two pairs that fit no common sequence.
     pub fork: Option<[Succession; 2]>,
 }
@@ -28,30 +29,36 @@ pub struct Succession {
 }
 
 impl Neighbours {
-    /// Records the first delivery of a message at a node.
+    /// Records the first delivery of a message at a node. `segment` numbers the parts of its log between missing lines,
+    /// and is 0 while the log is complete.
     pub fn delivered(&mut self, node: Node, to: Id, segment: u64) {
+        // The previous delivery is a neighbour only if no lines are missing in between.
         let from = match self.latest.insert(node, (segment, to)) {
             None if segment == 0 => None,
             Some((earlier, from)) if earlier == segment => Some(from),
-            _ => return self.resumed.push((node, to)),
+            _ => return self.first_after_gaps.push((node, to)),
         };
+
+        // Another pair with the same end, or the same beginning, must be this very pair.
         let succession = Succession { node, from, to };
-        let others = [
-            Some(first(&mut self.arriving, to, succession)),
-            from.map(|from| first(&mut self.leaving, from, succession)),
+        let known_pairs = [
+            Some(first_recorded(&mut self.pair_ending_with, to, succession)),
+            from.map(|from| first_recorded(&mut self.pair_starting_with, from, succession)),
         ];
-        let other = others.into_iter().flatten().find(|other| (other.from, other.to) != (from, to));
+        let other = known_pairs.into_iter().flatten().find(|other| (other.from, other.to) != (from, to));
         self.fork = self.fork.or(other.map(|other| [other, succession]));
     }
 
     /// For each first delivery after a gap, the message that has to come just before it, if any log shows one.
     pub fn presumed(&self) -> impl Iterator<Item = (Node, Id)> {
-        self.resumed.iter().filter_map(|(node, id)| Some((*node, self.arriving.get(id.at())?.as_ref()?.from?)))
+        self.first_after_gaps
+            .iter()
+            .filter_map(|(node, id)| Some((*node, self.pair_ending_with.get(id.at())?.as_ref()?.from?)))
     }
 }
 
 /// The first pair that was recorded for this message, which may be the given one.
-fn first(successions: &mut Vec<Option<Succession>>, id: Id, succession: Succession) -> Succession {
+fn first_recorded(successions: &mut Vec<Option<Succession>>, id: Id, succession: Succession) -> Succession {
     if successions.len() <= id.at() {
         successions.resize(id.at() + 1, None);
     }

@@ -12,10 +12,11 @@ use crate::ledger::messages::Id;
 #[derive(Default)]
 pub struct Sends {
     /// By message without a position: the last attempt to send it.
-    attempts: BTreeMap<Id, Moment>,
+    last_attempts: BTreeMap<Id, Moment>,
     /// By message without a position: the first attempt, with the part of the sender's stream that precedes it. A probe
     /// has no entry.
     first_attempts: BTreeMap<Id, (Moment, StreamPosition)>,
+    /// By message: the line of its acknowledgement.
     acknowledgements: BTreeMap<Id, Moment>,
     /// By message: its refusal, or where it was abandoned.
     failures: BTreeMap<Id, Moment>,
@@ -33,13 +34,14 @@ impl Sends {
             Some(position) => _ = self.first_attempts.entry(id).or_insert((at, position)),
             None => _ = self.probes.insert(id),
         }
-        self.attempts.insert(id, at).is_none()
+        self.last_attempts.insert(id, at).is_none()
     }
 
     pub fn acknowledge(&mut self, id: Id, at: Moment) {
         self.acknowledgements.insert(id, at);
     }
 
+    /// Records that a send was refused or abandoned. It `is_unanswered` if the log has no line with its outcome.
     pub fn fail(&mut self, id: Id, at: Moment, is_unanswered: bool) {
         self.failures.insert(id, at);
         if is_unanswered {
@@ -52,7 +54,7 @@ impl Sends {
     }
 
     pub fn last_attempt(&self, id: Id) -> Option<Moment> {
-        self.attempts.get(&id).copied()
+        self.last_attempts.get(&id).copied()
     }
 
     pub fn acknowledgement(&self, id: Id) -> Option<Moment> {
@@ -77,11 +79,12 @@ impl Sends {
 
     /// Whether a message without a position counts as broadcast.
     pub fn counts_as_broadcast(&self, id: Id) -> bool {
-        self.attempts.contains_key(&id) && !self.has_failed(id)
+        self.last_attempts.contains_key(&id) && !self.has_failed(id)
     }
 
+    /// Whether any send has no position in its sender's order.
     pub fn has_unordered(&self) -> bool {
-        !self.attempts.is_empty()
+        !self.last_attempts.is_empty()
     }
 
     /// A note on the sends that are not owed.
@@ -92,7 +95,7 @@ impl Sends {
 
     /// A note on the sends whose order is not checked.
     pub fn unordered(&self) -> Option<String> {
-        let count = self.attempts.len() - self.probes.len();
+        let count = self.last_attempts.len() - self.probes.len();
         (count > 0).then(|| format!("sends without an order, as they failed or were retried: {count}"))
     }
 }

@@ -112,7 +112,9 @@ impl MicroOps {
 /// Whether the JSON reader may have rounded a number in this value, so that different values look the same.
 fn is_rounded(value: &Value) -> bool {
     match value {
-        Value::Number(number) => number.is_f64() && number.as_f64().is_some_and(|n| n.abs() >= (1_u64 << 53) as f64),
+        Value::Number(number) => {
+            number.is_f64() && number.as_f64().is_some_and(|float| float.abs() >= (1_u64 << 53) as f64)
+        }
         Value::Array(items) => items.iter().any(is_rounded),
         Value::Object(fields) => fields.values().any(is_rounded),
         _ => false,

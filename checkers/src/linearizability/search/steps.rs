@@ -1,8 +1,12 @@
 //! One step of the linearizability search: an operation takes effect in a [`Configuration`], on the way to the return
 //! of the operation in the slot `returning`.
 //!
-//! The result of a step is kept for after the return (`keep`), queued for further steps (`enqueue`), or pruned by one
-//! of the rules that the parent module names. Times, such as `now`, are positions in the order of calls and returns.
+//! The result of a step is kept for after the return (`keep_unless_dominated`), queued for further steps (`enqueue`),
+//! or pruned by one of the rules that the parent module names. Times, such as `now`, are positions in the order of
+//! calls and returns.
+//!
+//! `Search::explore` calls the two `step_` methods for each item of the work list. They read `open_operations`,
+//! `unanswered` and `states`, and add to `work_list` and `configurations`.
 
 use super::{Search, SearchMode, WorkItem, changes_nothing};
 use crate::linearizability::configuration::Configuration;
@@ -13,9 +17,9 @@ use crate::linearizability::states::{Outlook, States, UNOBSERVED};
 /// What one step costs of the search's budget, in comparisons of two configurations (about 10 ns).
 const STEP_COST: usize = 8;
 
-/// How an operation takes effect.
+/// Which operation takes effect in a step.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Source {
+enum StepSource {
     /// The operation is open, in this slot.
     Open(usize),
     /// The operation never returned, and has the effect with this number.
@@ -25,19 +29,19 @@ enum Source {
 impl<T: States, S: Slots> Search<'_, T, S> {
     /// Takes every possible step of an open operation from here, on the way to the return of the operation in slot
     /// `returning`.
-    pub(super) fn try_open(&mut self, from: &WorkItem<S>, returning: usize) {
+    pub(super) fn step_open_operations(&mut self, from: &WorkItem<S>, returning: usize) {
         self.spend(STEP_COST);
         for slot in from.configuration.available.iter() {
-            self.step(from, Source::Open(slot), self.open[slot].action, returning);
+            self.step(from, StepSource::Open(slot), self.open_operations[slot].action, returning);
         }
     }
 
     /// Takes every possible step of an unanswered operation from here, on the way to the return of the operation in
     /// slot `returning`.
-    pub(super) fn try_unanswered(&mut self, from: &WorkItem<S>, returning: usize) {
+    pub(super) fn step_unanswered_operations(&mut self, from: &WorkItem<S>, returning: usize) {
         for effect in 0..self.unanswered.len() as u32 {
             if self.unanswered.is_left(effect, &from.configuration.used) {
-                self.step(from, Source::Unanswered(effect), self.unanswered.action(effect), returning);
+                self.step(from, StepSource::Unanswered(effect), self.unanswered.action(effect), returning);
             }
         }
     }
@@ -46,7 +50,7 @@ impl<T: States, S: Slots> Search<'_, T, S> {
     fn step(
         &mut self,
         WorkItem { configuration: from, is_unseen }: &WorkItem<S>,
-        source: Source,
+        source: StepSource,
         action: Action,
         returning: usize,
     ) {
@@ -64,8 +68,8 @@ impl<T: States, S: Slots> Search<'_, T, S> {
         // Unless the operation is the returning one, skip a step that gains nothing: it leaves the state as it is (a
         // write may still absorb required operations), or leads to one that nobody reads. A required cas can't be
         // hidden behind a write, so it may have to take that step.
-        let is_returning = source == Source::Open(returning);
-        let is_required = matches!(source, Source::Open(slot) if from.required.has(slot));
+        let is_returning = source == StepSource::Open(returning);
+        let is_required = matches!(source, StepSource::Open(slot) if from.required.has(slot));
         let must_be_seen = is_required && matches!(action, Action::Cas(..));
         if state == from.state && !is_returning && !is_write {
             return;
@@ -83,28 +87,28 @@ impl<T: States, S: Slots> Search<'_, T, S> {
         let mut to = from.clone();
         to.state = state;
         match source {
-            Source::Open(slot) => to = to.without(slot),
-            Source::Unanswered(_) if self.mode == SearchMode::Relaxed => self.may_have_reused_unanswered = true,
-            Source::Unanswered(effect) => to.used.add(effect),
+            StepSource::Open(slot) => to = to.without(slot),
+            StepSource::Unanswered(_) if self.mode == SearchMode::Relaxed => self.may_have_reused_unanswered = true,
+            StepSource::Unanswered(effect) => to.used.add(effect),
         }
-        // Rule "Absorb": the open writes and appends (`unconditional`) may have taken effect just before this write,
+        // Rule "Absorb": the open writes and appends (`open_writes`) may have taken effect just before this write,
         // which hides them.
         if is_write {
-            to.required.subtract(&self.unconditional);
+            to.required.subtract(&self.open_writes);
         }
-        let Self { states, open, now, .. } = self;
+        let Self { states, open_operations, now, .. } = self;
         // Rule "No-op": an operation that is possible in the new state and leaves it as it is takes effect at once.
         // `retain` returns whether it removed one, that is, whether some operation has noticed the new state.
-        let is_seen = to.required.retain(|slot| !changes_nothing(states, state, open[slot].action, *now));
+        let is_seen = to.required.retain(|slot| !changes_nothing(states, state, open_operations[slot].action, *now));
 
         // Drop the result if nothing has changed, or if the old state is still needed and can't come back ("Needed").
         let gains_nothing = state == from.state && !is_returning && to.required == from.required;
-        if gains_nothing || state != from.state && self.is_out_of_reach(from.state, &to) {
+        if gains_nothing || state != from.state && self.is_needed_but_unreachable(from.state, &to) {
             return;
         }
 
         if is_returning {
-            self.keep(to.without(returning));
+            self.keep_unless_dominated(to.without(returning));
         } else {
             self.continue_towards(returning, to, !is_seen && !must_be_seen);
         }
@@ -115,7 +119,7 @@ impl<T: States, S: Slots> Search<'_, T, S> {
     /// taking effect later.
     #[inline]
     fn continue_towards(&mut self, returning: usize, to: Configuration<S>, is_unseen: bool) {
-        let returning_action = self.open[returning].action;
+        let returning_action = self.open_operations[returning].action;
         let is_returning_satisfied = if returning_action.is_read() {
             !to.required.has(returning)
         } else {
@@ -123,7 +127,7 @@ impl<T: States, S: Slots> Search<'_, T, S> {
         };
 
         if is_returning_satisfied {
-            self.keep(to.clone().without(returning));
+            self.keep_unless_dominated(to.clone().without(returning));
         }
         if !is_returning_satisfied || !returning_action.is_read() {
             self.enqueue(WorkItem { configuration: to, is_unseen });
@@ -135,16 +139,18 @@ impl<T: States, S: Slots> Search<'_, T, S> {
     fn has_sooner_equivalent(
         &self,
         from: &Configuration<S>,
-        source: Source,
+        source: StepSource,
         action: Action,
         is_required: bool,
     ) -> bool {
         let end = match source {
-            Source::Open(slot) => self.end_of(slot),
-            Source::Unanswered(_) => NEVER,
+            StepSource::Open(slot) => self.return_position(slot),
+            StepSource::Unanswered(_) => NEVER,
         };
         from.available.iter().any(|slot| {
-            self.open[slot].action == action && (!is_required || from.required.has(slot)) && self.end_of(slot) < end
+            self.open_operations[slot].action == action
+                && (!is_required || from.required.has(slot))
+                && self.return_position(slot) < end
         })
     }
 
@@ -165,31 +171,34 @@ impl<T: States, S: Slots> Search<'_, T, S> {
         }
     }
 
-    /// Whether the operation in this slot, which returns now, can't find what it needs.
-    pub(super) fn is_too_late(&mut self, slot: usize, configuration: &Configuration<S>) -> bool {
-        let Some(needed) = self.open[slot].action.needs() else { return false };
+    /// Whether the operation in this slot, which returns now, needs another value than the current one, and no
+    /// operation can write that value in time.
+    pub(super) fn cannot_find_needed_value(&mut self, slot: usize, configuration: &Configuration<S>) -> bool {
+        let Some(needed) = self.open_operations[slot].action.needs() else { return false };
         needed != configuration.state
             && self.states.outlook(needed, self.now).next_written_at > self.now
-            && !self.can_make(needed, configuration)
+            && !self.can_be_written(needed, configuration)
     }
 
     /// Whether an operation still must see this state, but none can lead to it again in time.
-    pub(super) fn is_out_of_reach(&mut self, state: u32, configuration: &Configuration<S>) -> bool {
+    pub(super) fn is_needed_but_unreachable(&mut self, state: u32, configuration: &Configuration<S>) -> bool {
         let Outlook { last_needed_at, next_written_at } = self.states.outlook(state, self.now);
-        let needs = |slot: usize| self.open[slot].action.needs() == Some(state) && self.end_of(slot) < next_written_at;
+        let needs_before_next_write = |slot: usize| {
+            self.open_operations[slot].action.needs() == Some(state) && self.return_position(slot) < next_written_at
+        };
         configuration.state != state
-            && (last_needed_at > self.now || configuration.required.iter().any(needs))
-            && !self.can_make(state, configuration)
+            && (last_needed_at > self.now || configuration.required.iter().any(needs_before_next_write))
+            && !self.can_be_written(state, configuration)
     }
 
     /// When the operation in this slot returns.
-    fn end_of(&self, slot: usize) -> u32 {
-        self.operations[self.open[slot].index as usize].end
+    fn return_position(&self, slot: usize) -> u32 {
+        self.operations[self.open_operations[slot].index as usize].end
     }
 
     /// Whether an operation that was called can lead to this state.
-    fn can_make(&self, state: u32, configuration: &Configuration<S>) -> bool {
-        configuration.available.iter().any(|slot| self.open[slot].action.makes() == Some(state))
+    fn can_be_written(&self, state: u32, configuration: &Configuration<S>) -> bool {
+        configuration.available.iter().any(|slot| self.open_operations[slot].action.makes() == Some(state))
             || self.unanswered.makes(state, &configuration.used)
     }
 }

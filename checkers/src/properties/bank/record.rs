@@ -24,7 +24,9 @@ pub(super) struct BankHistory {
     pub unreadable: Option<String>,
     /// Whether a transfer is among the ops that were left out.
     pub lacks_transfer: bool,
+    /// The number of each account, by its name in the history.
     accounts: BTreeMap<String, Account>,
+    /// By account: its name, shortened for sentences.
     names: Vec<String>,
 }
 
@@ -34,20 +36,20 @@ pub(super) struct Transfer {
     pub to: Account,
     pub amount: i64,
     /// The line of the request.
-    pub asked: u64,
+    pub invoke_line: u64,
     /// The type and the line of its completion.
-    pub end: Option<(Kind, u64)>,
+    pub completion: Option<(Kind, u64)>,
 }
 
 /// A read of all balances.
 pub(super) struct Read {
     pub node: Node,
     /// The line of the request.
-    pub asked: u64,
+    pub invoke_line: u64,
     /// The time of the request.
-    pub asked_ns: u64,
+    pub invoke_ns: u64,
     /// The line of the reply.
-    pub at: u64,
+    pub reply_line: u64,
     pub balances: Vec<(Account, i64)>,
     /// An account whose balance is null.
     pub null_account: Option<Account>,
@@ -67,10 +69,10 @@ impl BankHistory {
     }
 
     /// Records a transfer, or its completion.
-    pub fn transfer(&mut self, request: &RecordedRequest, value: &Value) {
-        let end = (request.kind != Kind::Invoke).then_some((request.kind, request.at.index));
-        if let Ok(at) = self.transfers.binary_search_by_key(&request.asked.index, |transfer| transfer.asked) {
-            self.transfers[at].end = end;
+    pub fn record_transfer(&mut self, request: &RecordedRequest, value: &Value) {
+        let completion = (request.kind != Kind::Invoke).then_some((request.kind, request.at.index));
+        if let Ok(index) = self.transfers.binary_search_by_key(&request.asked.index, |transfer| transfer.invoke_line) {
+            self.transfers[index].completion = completion;
             return;
         }
 
@@ -86,15 +88,15 @@ impl BankHistory {
         };
         let from = self.account_of(from);
         let to = self.account_of(to);
-        self.transfers.push(Transfer { from, to, amount, asked: request.at.index, end });
+        self.transfers.push(Transfer { from, to, amount, invoke_line: request.at.index, completion });
     }
 
     /// Records a read once it has succeeded.
-    pub fn read(&mut self, request: &RecordedRequest, balances: &Value) {
+    pub fn record_read(&mut self, request: &RecordedRequest, balances: &Value) {
         if request.kind != Kind::Ok {
             return;
         }
-        let Some(all) = self.balances(balances) else {
+        let Some(all) = self.parse_balances(balances) else {
             return self.mark_unreadable(format!(
                 "a read returned {}, which are not balances in whole numbers",
                 excerpt(balances)
@@ -102,9 +104,9 @@ impl BankHistory {
         };
         self.reads.push(Read {
             node: request.node,
-            asked: request.asked.index,
-            asked_ns: request.asked.time,
-            at: request.at.index,
+            invoke_line: request.asked.index,
+            invoke_ns: request.asked.time,
+            reply_line: request.at.index,
             balances: all.iter().filter_map(|(account, balance)| Some((*account, (*balance)?))).collect(),
             null_account: all.iter().find(|(_, balance)| balance.is_none()).map(|(account, _)| *account),
         });
@@ -118,7 +120,7 @@ impl BankHistory {
         }
         let require_balance = |(account, balance): (Account, Option<i64>)| Some((account, balance?));
         let balances: Option<BTreeMap<_, _>> =
-            self.balances(initially).and_then(|all| all.into_iter().map(require_balance).collect());
+            self.parse_balances(initially).and_then(|all| all.into_iter().map(require_balance).collect());
         if balances.is_none() {
             self.mark_unreadable(format!(
                 "the bank opens with {}, which is neither a total nor balances",
@@ -134,7 +136,7 @@ impl BankHistory {
     }
 
     /// The balances of a map by account, or of a list by position; `None` in place of a balance that is null.
-    fn balances(&mut self, value: &Value) -> Option<Vec<(Account, Option<i64>)>> {
+    fn parse_balances(&mut self, value: &Value) -> Option<Vec<(Account, Option<i64>)>> {
         let named: Vec<(Account, &Value)> = match value {
             Value::Object(map) => map.iter().map(|(name, balance)| (self.account(name), balance)).collect(),
             Value::Array(list) => {
@@ -154,6 +156,7 @@ impl BankHistory {
         }
     }
 
+    /// The account with this name, which is numbered on first use.
     fn account(&mut self, name: &str) -> Account {
         if let Some(account) = self.accounts.get(name) {
             return *account;
@@ -170,13 +173,13 @@ impl BankHistory {
 
 impl Transfer {
     /// The line of the transfer's acknowledgement.
-    pub fn acknowledged(&self) -> Option<u64> {
-        self.end.filter(|(kind, _)| *kind == Kind::Ok).map(|(_, line)| line)
+    pub fn acknowledgement_line(&self) -> Option<u64> {
+        self.completion.filter(|(kind, _)| *kind == Kind::Ok).map(|(_, line)| line)
     }
 
     /// Whether the transfer may have taken effect before `read`.
     pub fn may_precede(&self, read: &Read) -> bool {
-        self.asked < read.at && !matches!(self.end, Some((Kind::Fail, _)))
+        self.invoke_line < read.reply_line && !matches!(self.completion, Some((Kind::Fail, _)))
     }
 
     /// How the transfer changes each of its accounts.

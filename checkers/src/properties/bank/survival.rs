@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use super::proof;
 use super::record::{Account, BankHistory, InitialBalances, Read, Transfer};
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding};
+use crate::property::{Finding, HistoryEnd};
 use crate::sums::Sums;
-use crate::tally::{Rank, Tally};
+use crate::tally::{Tally, ViolationKind};
 
 /// Balances from which the transfers count.
 struct Baseline {
@@ -48,23 +48,23 @@ struct FinalReadCheck<'a> {
 }
 
 /// Checks `transfers-survive`.
-pub(super) fn final_balances(record: &BankHistory, opening: &InitialBalances, end: &Ending<'_>) -> Finding {
-    // Without any balances, there are no violations and no tested transfers.
-    let Some(baseline) = baseline(record, opening) else { return Finding::of_safety(Tally::new(), 0) };
-    let reads = final_reads(record, end);
+pub(super) fn final_balances(history: &BankHistory, opening: &InitialBalances, end: &HistoryEnd<'_>) -> Finding {
+    // Without any balances, nothing can be checked.
+    let Some(baseline) = baseline(history, opening) else { return Finding::empty() };
+    let reads = final_reads(history, end);
     let checks: Vec<FinalReadCheck<'_>> =
-        reads.iter().map(|read| FinalReadCheck::new(read, record, &baseline)).collect();
+        reads.iter().map(|read| FinalReadCheck::new(read, history, &baseline)).collect();
 
     let mut tally = Tally::new();
     for check in &checks {
         if let Some(account) = check.wrong_account() {
-            tally.add(None, Rank::First, check.read.at, || check.proof(account, record, end));
+            tally.add(None, ViolationKind::Independent, check.read.reply_line, || check.proof(account, history, end));
         }
     }
     // A finding of liveness puts its violations in doubt if the history was cut short or the host was too busy.
     let finding =
         end.finding_of_liveness(tally, checks.iter().map(FinalReadCheck::tested_transfers).max().unwrap_or(0));
-    let finding = finding.unknown_if_violated(doubt(&checks, record, end));
+    let finding = finding.unknown_if_violated(reason_to_doubt(&checks, history, end));
 
     // Balances that never moved may fit by luck, but they earn no OK.
     let unchanged = checks.iter().find(|check| check.wrong_account().is_none() && check.is_unchanged(&baseline));
@@ -72,38 +72,38 @@ pub(super) fn final_balances(record: &BankHistory, opening: &InitialBalances, en
         let node = end.name(check.read.node);
         format!("the final balances of {node} are the opening ones, which only transfers without a reply explain")
     });
-    finding.unknown_if_held(missing_final_read(&reads, record, end)).unknown_if_held(unchanged)
+    finding.unknown_if_held(missing_final_read(&reads, history, end)).unknown_if_held(unchanged)
 }
 
 /// The opening balances, or else those of the first read.
-fn baseline(record: &BankHistory, opening: &InitialBalances) -> Option<Baseline> {
+fn baseline(history: &BankHistory, opening: &InitialBalances) -> Option<Baseline> {
     if let Some(balances) = &opening.balances {
         return Some(Baseline { balances: balances.clone(), line: 0 });
     }
-    let read = record.reads.first()?;
-    Some(Baseline { balances: read.balances.iter().copied().collect(), line: read.at })
+    let read = history.reads.first()?;
+    Some(Baseline { balances: read.balances.iter().copied().collect(), line: read.reply_line })
 }
 
 /// The last read of each correct node after the heal; without a heal, the last read of all.
-fn final_reads<'a>(record: &'a BankHistory, end: &Ending<'_>) -> Vec<&'a Read> {
+fn final_reads<'a>(history: &'a BankHistory, end: &HistoryEnd<'_>) -> Vec<&'a Read> {
     let Some(healed) = end.ledger.service.healed else {
-        return record.reads.iter().max_by_key(|read| read.asked).into_iter().collect();
+        return history.reads.iter().max_by_key(|read| read.invoke_line).into_iter().collect();
     };
     end.correct()
         .into_iter()
-        .filter_map(|node| record.reads.iter().rfind(|read| read.node == node && read.asked > healed.index))
+        .filter_map(|node| history.reads.iter().rfind(|read| read.node == node && read.invoke_line > healed.index))
         .collect()
 }
 
 /// Names a correct node that lacks a final read, if there was a heal. That makes the result unknown.
-fn missing_final_read(reads: &[&Read], record: &BankHistory, end: &Ending<'_>) -> Option<String> {
+fn missing_final_read(reads: &[&Read], history: &BankHistory, end: &HistoryEnd<'_>) -> Option<String> {
     end.ledger.service.healed?;
     let members = &end.ledger.members;
 
     // If one of the initial nodes never answered a read, only a leader may be serving. One final read is then all that
     // we can expect. `members.first` maps a replacement to the first node with its name.
     let all_nodes_serve =
-        end.initial_replicas().all(|node| record.reads.iter().any(|read| members.first(read.node) == node));
+        end.initial_replicas().all(|node| history.reads.iter().any(|read| members.first(read.node) == node));
     if !all_nodes_serve && !reads.is_empty() {
         return None;
     }
@@ -113,10 +113,10 @@ fn missing_final_read(reads: &[&Read], record: &BankHistory, end: &Ending<'_>) -
 }
 
 /// Why wrong balances prove nothing, if they don't.
-fn doubt(checks: &[FinalReadCheck<'_>], record: &BankHistory, end: &Ending<'_>) -> Option<String> {
+fn reason_to_doubt(checks: &[FinalReadCheck<'_>], history: &BankHistory, end: &HistoryEnd<'_>) -> Option<String> {
     // A transfer could not be parsed, so the expected balances are incomplete.
-    if record.lacks_transfer {
-        return record.unreadable.clone();
+    if history.lacks_transfer {
+        return history.unreadable.clone();
     }
     // The time to settle begins again if nodes that the first heal left out come back.
     let Some(healed) = end.ledger.service.last_heal() else {
@@ -124,20 +124,21 @@ fn doubt(checks: &[FinalReadCheck<'_>], record: &BankHistory, end: &Ending<'_>) 
     };
 
     // If one node has the right balances, the others get the whole time to settle.
-    let (fitting, others): (Vec<_>, Vec<_>) = checks.iter().partition(|check| check.wrong_account().is_none());
+    let (fitting, wrong): (Vec<_>, Vec<_>) = checks.iter().partition(|check| check.wrong_account().is_none());
     let settled_ns = healed.time.saturating_add(end.settle_us?.saturating_mul(1_000));
-    let is_catching_up = !fitting.is_empty() && others.iter().all(|check| check.read.asked_ns < settled_ns);
+    let is_catching_up = !fitting.is_empty() && wrong.iter().all(|check| check.read.invoke_ns < settled_ns);
     is_catching_up.then(|| "a node may still have been catching up with the others".to_owned())
 }
 
 impl<'a> FinalReadCheck<'a> {
     /// Works out what each account should hold in a read.
-    fn new(read: &'a Read, record: &'a BankHistory, baseline: &Baseline) -> Self {
+    fn new(read: &'a Read, history: &'a BankHistory, baseline: &Baseline) -> Self {
         // Candidates were requested before the read's reply, and not refused. One is certain if it began after the
         // baseline, and was acknowledged before the read began.
-        let candidates = record.transfers.iter().filter(|transfer| transfer.may_precede(read));
+        let candidates = history.transfers.iter().filter(|transfer| transfer.may_precede(read));
         let (certain, possible): (Vec<_>, Vec<_>) = candidates.partition(|transfer| {
-            transfer.asked >= baseline.line && transfer.acknowledged().is_some_and(|line| line < read.asked)
+            transfer.invoke_line >= baseline.line
+                && transfer.acknowledgement_line().is_some_and(|line| line < read.invoke_line)
         });
 
         let mut totals: BTreeMap<Account, AccountTotals> = BTreeMap::new();
@@ -197,34 +198,36 @@ impl<'a> FinalReadCheck<'a> {
     }
 
     /// The acknowledgement to show for a wrong account: that of the lost transfer, or else of the account's last one.
-    fn transfer_point(&self, account: Account) -> Option<CitedOp> {
+    fn cited_transfer(&self, account: Account) -> Option<CitedOp> {
         if let Some(lost_transfer) = self.lost_transfer() {
             return Some(CitedOp::find(
-                OpRef::Line(lost_transfer.acknowledged()?),
+                OpRef::Line(lost_transfer.acknowledgement_line()?),
                 "the balances would fit without this transfer",
             ));
         }
         let last = self.certain.iter().rfind(|transfer| transfer.changes().any(|(changed, _)| changed == account))?;
-        Some(CitedOp::find(OpRef::Line(last.acknowledged()?), "the account's last transfer"))
+        Some(CitedOp::find(OpRef::Line(last.acknowledgement_line()?), "the account's last transfer"))
     }
 
     /// Builds the witness of a wrong balance.
-    fn proof(&self, account: Account, record: &BankHistory, end: &Ending<'_>) -> Proof {
+    fn proof(&self, account: Account, history: &BankHistory, end: &HistoryEnd<'_>) -> Proof {
         let Expectation { balance, observed, uncertain_sums } = &self.accounts[&account];
-        let name = record.name(account);
-        let mut cited_ops = Vec::from_iter(self.transfer_point(account));
-        cited_ops
-            .push(CitedOp::find(OpRef::Line(self.read.at), format!("account {name} is at {observed}, not {balance}")));
+        let name = history.name(account);
+        let mut cited_ops = Vec::from_iter(self.cited_transfer(account));
+        cited_ops.push(CitedOp::find(
+            OpRef::Line(self.read.reply_line),
+            format!("account {name} is at {observed}, not {balance}"),
+        ));
 
         // `ends` gives the least and the greatest sum, so two zeros mean that the balance is certain.
-        let others = match uncertain_sums.ends() {
+        let caveat = match uncertain_sums.ends() {
             (0, 0) => String::new(),
             _ => ", and no choice of the transfers without a reply explains the difference".to_owned(),
         };
         let node = end.name(self.read.node);
         let sentence = format!(
             "in the final read of {node}, account {name} is at {observed}, but the acknowledged transfers make \
-             {balance}{others}"
+             {balance}{caveat}"
         );
         proof("wrong-balance", sentence, cited_ops, self.read)
     }

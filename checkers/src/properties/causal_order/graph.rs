@@ -21,7 +21,7 @@ use crate::ledger::messages::Id;
 use crate::op::Node;
 use crate::options::FifoGaps;
 use crate::property::Delivery;
-use crate::tally::{Rank, Tally};
+use crate::tally::{Tally, ViolationKind};
 
 /// No vertex; as a position, a message that was never delivered.
 const NONE: u32 = u32::MAX;
@@ -30,6 +30,7 @@ const NONE: u32 = u32::MAX;
 #[derive(Default)]
 pub(super) struct Trace(Vec<NodeTrace>);
 
+/// What one node delivered and broadcast.
 #[derive(Default)]
 struct NodeTrace {
     deliveries: Vec<Delivered>,
@@ -37,6 +38,7 @@ struct NodeTrace {
     broadcasts: Vec<(Id, u32)>,
 }
 
+/// One delivery, and the line of the history that reports it.
 struct Delivered {
     id: Id,
     line: u64,
@@ -74,9 +76,9 @@ pub(super) struct Graph<'a> {
     /// All vertices, causes first.
     order: Vec<u32>,
     /// The messages whose order is checked.
-    judged: Bits,
+    checked_messages: Bits,
     /// The messages with a new cause from another sender. Only these test more than FIFO order.
-    with_foreign_cause: Bits,
+    with_cross_sender_cause: Bits,
 }
 
 impl Trace {
@@ -105,8 +107,8 @@ impl<'a> Graph<'a> {
             ledger,
             causes: vec![[NONE; 2]; ledger.messages.len()],
             order: Vec::new(),
-            judged: Bits::default(),
-            with_foreign_cause: Bits::default(),
+            checked_messages: Bits::default(),
+            with_cross_sender_cause: Bits::default(),
         };
 
         graph.add_streams();
@@ -121,7 +123,7 @@ impl<'a> Graph<'a> {
     }
 
     /// Adds the vertex for `prefix` followed by the message `id`, and returns it.
-    fn extend(&mut self, prefix: u32, id: Id) -> u32 {
+    fn add_prefix(&mut self, prefix: u32, id: Id) -> u32 {
         self.causes.push([prefix, id.0]);
         u32::try_from(self.causes.len() - 1).expect("so many lines don't fit into memory")
     }
@@ -138,22 +140,23 @@ impl<'a> Graph<'a> {
             bases.push(base);
             for rank in 0..stream.len() {
                 let first = stream.incarnation_begins(stream.incarnation_of(rank)).unwrap_or(rank);
-                self.extend(
+                self.add_prefix(
                     stream.nearest_predecessor(first..rank).map_or(NONE, |previous| base + previous),
                     stream.at(rank),
                 );
             }
         }
 
-        // Link each message to the prefix of its predecessors, the ranks `place.first..place.after`. Later incarnations
-        // of a sender count only if nodes recover their state. Messages without a known sender have the highest ids.
+        // Link each message to the prefix of its predecessors, the ranks `position.first..position.after`. Later
+        // incarnations of a sender count only if nodes recover their state. Messages without a known sender have the
+        // highest ids.
         let with_known_sender = ledger.messages.len() - ledger.logs.delivery_only_messages;
         for (id, _) in ledger.messages.iter() {
             let position =
                 ledger.position(id).filter(|position| position.incarnation == 0 || ledger.crashes == Crashes::Recover);
             // A message without a known sender has no known causes, but can be one.
             if position.is_some() || id.at() >= with_known_sender {
-                self.judged.insert(id.at());
+                self.checked_messages.insert(id.at());
             }
             if let Some(position) = position
                 && let Some(previous) =
@@ -184,7 +187,7 @@ impl<'a> Graph<'a> {
         let mut prefix = NONE;
         let mut covered = 0..0;
         for (id, Range { start, end }) in reported.chain(requested) {
-            if start >= end || !self.judged.contains(id.at()) {
+            if start >= end || !self.checked_messages.contains(id.at()) {
                 continue;
             }
             if start != covered.start || end < covered.end {
@@ -193,11 +196,11 @@ impl<'a> Graph<'a> {
             }
 
             for Delivered { id: cause, .. } in &deliveries[covered.end..end] {
-                if self.judged.contains(cause.at()) {
-                    prefix = self.extend(prefix, *cause);
+                if self.checked_messages.contains(cause.at()) {
+                    prefix = self.add_prefix(prefix, *cause);
                 }
                 if ledger.messages.get(*cause).sender != node {
-                    self.with_foreign_cause.insert(id.at());
+                    self.with_cross_sender_cause.insert(id.at());
                 }
             }
             self.causes[id.at()][1] = prefix;
@@ -209,74 +212,76 @@ impl<'a> Graph<'a> {
     /// backwards.
     fn topological_order(&self) -> Option<Vec<u32>> {
         let vertices = 0..self.causes.len() as u32;
-        let mut effects = vec![0_u32; self.causes.len()];
+        let mut unsorted_effects = vec![0_u32; self.causes.len()];
         for cause in vertices.clone().flat_map(|vertex| self.causes_of(vertex)) {
-            effects[cause] += 1;
+            unsorted_effects[cause] += 1;
         }
 
         // `order` doubles as the queue: a vertex joins it once all its effects have.
-        let mut order = Vec::from_iter(vertices.filter(|vertex| effects[*vertex as usize] == 0));
-        let mut done = 0;
-        while let Some(&vertex) = order.get(done) {
+        let mut order = Vec::from_iter(vertices.filter(|vertex| unsorted_effects[*vertex as usize] == 0));
+        let mut next = 0;
+        while let Some(&vertex) = order.get(next) {
             for cause in self.causes_of(vertex) {
-                effects[cause] -= 1;
-                if effects[cause] == 0 {
+                unsorted_effects[cause] -= 1;
+                if unsorted_effects[cause] == 0 {
                     order.push(cause as u32);
                 }
             }
-            done += 1;
+            next += 1;
         }
 
         order.reverse();
         (order.len() == self.causes.len()).then_some(order)
     }
 
+    /// The direct causes of a vertex: at most two.
     fn causes_of(&self, vertex: u32) -> impl Iterator<Item = usize> {
         self.causes[vertex as usize].into_iter().filter(|cause| *cause != NONE).map(|cause| cause as usize)
     }
 
     /// Checks the deliveries of all nodes: by the weak form if `gaps` are allowed, otherwise by the strict one.
-    pub fn judge(&self, gaps: FifoGaps) -> Outcome {
+    pub fn check(&self, gaps: FifoGaps) -> Outcome {
         let mut outcome = Outcome { tally: Tally::new(), exercised: 0, implausible: 0 };
         for (node, trace) in (0..).map(Node).zip(&self.trace.0) {
-            self.judge_node(node, trace, gaps, &mut outcome);
+            self.check_node(node, trace, gaps, &mut outcome);
         }
         outcome
     }
 
     /// Checks one node's deliveries, and adds the results to `outcome`.
-    fn judge_node(&self, node: Node, trace: &NodeTrace, gaps: FifoGaps, outcome: &mut Outcome) {
+    fn check_node(&self, node: Node, trace: &NodeTrace, gaps: FifoGaps, outcome: &mut Outcome) {
         let first_deliveries = (1..)
             .zip(&trace.deliveries)
-            .filter(|(_, delivery)| !delivery.is_repeat && self.judged.contains(delivery.id.at()));
+            .filter(|(_, delivery)| !delivery.is_repeat && self.checked_messages.contains(delivery.id.at()));
         let mut positions = vec![NONE; self.ledger.messages.len()];
         for (position, delivery) in first_deliveries.clone() {
             positions[delivery.id.at()] = position;
         }
 
         // Each table takes a pass over the graph, and usually only one is needed.
-        let earliest = LazyCell::new(|| self.earliest_effects(&positions));
-        let latest = LazyCell::new(|| self.latest_causes(&self.with_lost_lines(node, &positions)));
-        let mut reported = BTreeSet::new();
+        let first_effect = LazyCell::new(|| self.earliest_effects(&positions));
+        let last_cause = LazyCell::new(|| self.latest_causes(&self.with_lost_lines(node, &positions)));
+
+        let mut reported_causes = BTreeSet::new();
         for (position, &Delivered { id, line, contested, is_partial, .. }) in first_deliveries {
-            if contested && self.with_foreign_cause.contains(id.at()) {
+            if contested && self.with_cross_sender_cause.contains(id.at()) {
                 outcome.exercised += 1;
             }
 
             // The weak form is violated if an effect came earlier, the strict form if a cause comes later or never.
-            let pair = if is_partial || gaps == FifoGaps::Allowed {
-                let (other_position, effect) = earliest[id.at()];
+            let inversion = if is_partial || gaps == FifoGaps::Allowed {
+                let (other_position, effect) = first_effect[id.at()];
                 (other_position < position).then_some((id, effect))
             } else {
-                let (other_position, cause) = latest[id.at()];
+                let (other_position, cause) = last_cause[id.at()];
                 (other_position > position).then_some((cause, id))
             };
-            let Some((cause, effect)) = pair else { continue };
+            let Some((cause, effect)) = inversion else { continue };
 
             // Each cause is one violation at a node; further reports of it are consequences. The tally counts both by
-            // sender, and keeps the earliest few of each `Rank` (which is unrelated to a rank in a stream).
-            let is_consequence = !reported.insert(cause);
-            let rank = if is_consequence { Rank::Consequence } else { Rank::First };
+            // sender, and keeps the earliest few of each `ViolationKind` (which is unrelated to a rank in a stream).
+            let is_consequence = !reported_causes.insert(cause);
+            let rank = if is_consequence { ViolationKind::Consequence } else { ViolationKind::Independent };
             outcome.tally.add(Some(self.ledger.messages.get(id).sender), rank, line, || Inversion {
                 node,
                 // `None`: the trace does not keep the times of deliveries.
@@ -284,16 +289,16 @@ impl<'a> Graph<'a> {
                 cause: (cause, None),
                 is_consequence,
                 // Whether the report may say that the effect's sender had itself delivered the cause.
-                may_be_direct: self.was_delivered_before(cause, effect),
+                may_have_delivered_cause: self.was_delivered_before(cause, effect),
             });
         }
 
-        // Count the implausible excuses (possible, but too unlikely to support a pass) that the strict form relied on:
-        // the node delivered an effect of the message. A message that the node logs later, out of order, is not
-        // counted, because it already makes every order property unknown.
+        // The strict form has excused each missing cause that may be among the node's lost lines. Count the cases in
+        // which such a loss is too unlikely to support a pass. A message that the node logs later is left out, because
+        // it already makes every order property unknown.
         for (id, excuse) in self.ledger.logs.lost.at_node(node) {
             let is_implausible = !excuse.is_plausible && !excuse.is_logged_later;
-            if gaps == FifoGaps::Forbidden && is_implausible && earliest[id.at()].0 != NONE {
+            if gaps == FifoGaps::Forbidden && is_implausible && first_effect[id.at()].0 != NONE {
                 outcome.implausible += 1;
             }
         }

@@ -4,7 +4,7 @@
 
 use super::Inversion;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::Ending;
+use crate::property::HistoryEnd;
 
 /// Why the cause precedes the effect.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -19,16 +19,18 @@ enum Dependency {
 
 impl Inversion {
     /// Builds the witness. Its shape is `swap` if the node delivered the cause in the end, and `gap` otherwise.
-    pub(super) fn into_proof(self, end: &Ending<'_>) -> Proof {
+    pub(super) fn into_proof(self, end: &HistoryEnd<'_>) -> Proof {
         let cause = end.ledger.messages.get(self.cause.0);
         let effect = end.ledger.messages.get(self.effect.0);
 
         // Messages without a known sender have the highest ids. The ledger files them under their first receiver.
         let has_known_sender = self.cause.0.at() < end.ledger.messages.len() - end.ledger.logs.delivery_only_messages;
-        // `may_be_direct` is false if the checker has ruled out that the sender delivered the cause before sending.
+        // `may_have_delivered_cause` is false if the checker has ruled out that the sender delivered the cause before
+        // sending.
         let dependency = if has_known_sender && cause.sender == effect.sender {
             Dependency::SameSender
-        } else if self.may_be_direct && end.ledger.nodes.get(effect.sender).has_ever_delivered(self.cause.0) {
+        } else if self.may_have_delivered_cause && end.ledger.nodes.get(effect.sender).has_ever_delivered(self.cause.0)
+        {
             Dependency::Delivered
         } else {
             Dependency::Transitive
@@ -39,7 +41,7 @@ impl Inversion {
             cited_ops: self.cited_ops(dependency, end),
             nodes: vec![self.node, effect.sender, cause.sender],
             messages: vec![cause.number, effect.number],
-            shape: if self.is_swap(end) { "swap" } else { "gap" },
+            shape: if self.is_cause_delivered_late(end) { "swap" } else { "gap" },
             consequence_of: self
                 .is_consequence
                 .then(|| format!("{} is missing at {}", end.message(self.cause.0), end.name(self.node))),
@@ -47,12 +49,12 @@ impl Inversion {
     }
 
     /// Whether the node ever delivered the cause.
-    fn is_swap(&self, end: &Ending<'_>) -> bool {
+    fn is_cause_delivered_late(&self, end: &HistoryEnd<'_>) -> bool {
         end.ledger.nodes.get(self.node).has_ever_delivered(self.cause.0)
     }
 
     /// States the violation in one sentence.
-    fn sentence(&self, dependency: Dependency, end: &Ending<'_>) -> String {
+    fn sentence(&self, dependency: Dependency, end: &HistoryEnd<'_>) -> String {
         let cause = end.message(self.cause.0);
         let effect = end.message(self.effect.0);
         let sender = end.name(end.ledger.messages.get(self.effect.0).sender);
@@ -62,18 +64,19 @@ impl Inversion {
             Dependency::Transitive => format!("which precedes {effect}"),
         };
 
-        if self.is_swap(end) {
+        if self.is_cause_delivered_late(end) {
             format!("{} delivered {effect} before {cause}, {why}", end.name(self.node))
         } else {
             let node = end.distinct_name(self.node);
-            // `except` is empty unless the node reported the message at a log position that already held another.
-            let except = end.except_in_conflict(&[self.node], self.cause.0);
-            format!("{node} delivered {effect} but never {cause}{except}, {why}")
+            // `conflict_caveat` is empty unless the node reported the message at a log position that already held
+            // another.
+            let conflict_caveat = end.except_in_conflict(&[self.node], self.cause.0);
+            format!("{node} delivered {effect} but never {cause}{conflict_caveat}, {why}")
         }
     }
 
     /// The lines of the history that show the violation.
-    fn cited_ops(&self, dependency: Dependency, end: &Ending<'_>) -> Vec<CitedOp> {
+    fn cited_ops(&self, dependency: Dependency, end: &HistoryEnd<'_>) -> Vec<CitedOp> {
         let (cause_id, cause_at) = self.cause;
         let (effect_id, effect_at) = self.effect;
         let cause = end.ledger.messages.get(cause_id);
@@ -100,7 +103,7 @@ impl Inversion {
         });
         if let Some(at) = cause_at {
             cited_ops.push(CitedOp::delivery(at, node, cause.number, "too late"));
-        } else if self.is_swap(end) {
+        } else if self.is_cause_delivered_late(end) {
             cited_ops.push(CitedOp::find(OpRef::DeliveryAt(cause.number, self.node), "too late"));
         }
         cited_ops

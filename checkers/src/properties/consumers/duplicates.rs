@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use super::{Item, MemberDelivery, Receiver};
 use crate::ledger::Ledger;
 use crate::proof::Proof;
-use crate::property::{Ending, Finding};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd};
+use crate::tally::{Tally, ViolationKind};
 
-pub(super) fn judge(receiver: &Receiver, end: &Ending<'_>) -> Finding {
+/// Reports each item that a receiver delivered again, unless a restart of its node may explain the second report.
+pub(super) fn check(receiver: &Receiver, end: &HistoryEnd<'_>) -> Finding {
     let mut tally = Tally::new();
     let mut reported_after_restart = 0;
     let mut latest: BTreeMap<Item, MemberDelivery> = BTreeMap::new();
@@ -17,7 +18,7 @@ pub(super) fn judge(receiver: &Receiver, end: &Ending<'_>) -> Finding {
         if first.node == second.node && has_restarted(first, second, end.ledger) {
             reported_after_restart += 1;
         } else {
-            tally.add(None, Rank::First, second.at.index, || proof(first, second, end));
+            tally.add(None, ViolationKind::Independent, second.at.index, || proof(first, second, end));
         }
     }
 
@@ -38,7 +39,7 @@ fn has_restarted(first: MemberDelivery, second: MemberDelivery, ledger: &Ledger)
     first.at.index < ledger.nodes.get(node).started
 }
 
-fn proof(first: MemberDelivery, second: MemberDelivery, end: &Ending<'_>) -> Proof {
+fn proof(first: MemberDelivery, second: MemberDelivery, end: &HistoryEnd<'_>) -> Proof {
     let item = second.item.name(end);
     let sentence = if first.node == second.node {
         format!("{} delivered {item} more than once", end.name(first.node))

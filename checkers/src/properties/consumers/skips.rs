@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Item, MemberDelivery, Receiver, steps_of};
+use super::{Item, MemberDelivery, Receiver, apply_reports};
 use crate::ledger::applied::ApplyKind;
 use crate::ledger::logs::absence::{Absence, Absences};
 use crate::ledger::messages::Id;
@@ -10,26 +10,27 @@ use crate::ledger::{Ledger, StreamPosition};
 use crate::messaging::Gaps;
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd};
+use crate::tally::ViolationKind;
 
 /// Ends the sentence about a skip in numbers whose sender has no log.
 pub const GAPS_HINT: &str = " (if numbers may be left out, as in a compacted or transactional topic, set `gaps = \
                              \"allowed\"` or pass --fifo-gaps allowed)";
 
 /// Two offsets that a receiver delivered, and between which it delivered none.
-struct Hole {
+struct SkippedOffsets {
     earlier: MemberDelivery,
     later: MemberDelivery,
     /// The first and the last offset that is missing.
     missing: [u64; 2],
+    /// How many offsets are missing.
     count: u64,
 }
 
 /// The messages that a consumer group has skipped. If there are sessions, the check of sessions finds those instead.
-pub(super) fn of_messages(receiver: &Receiver, end: &Ending<'_>) -> Finding {
+pub(super) fn check_messages(receiver: &Receiver, end: &HistoryEnd<'_>) -> Finding {
     let ledger = end.ledger;
-    let mut finding = Finding::of_safety(Tally::new(), 0);
+    let mut finding = Finding::empty();
     if !ledger.consumers.forbids_gaps || ledger.consumers.has_sessions() {
         return finding;
     }
@@ -47,7 +48,9 @@ pub(super) fn of_messages(receiver: &Receiver, end: &Ending<'_>) -> Finding {
     for (sender, mut delivered) in by_sender {
         delivered.sort_by_key(|(position, _)| position.after);
         let stream = ledger.stream(sender);
-        let mut previous = None;
+        let mut last_skipped_rank = None;
+
+        // A message that no member received was skipped if a member delivered one that must follow it.
         for rank in (0..stream.len()).filter(|rank| !ledger.has_received(receiver.members[0], stream.at(*rank))) {
             let Some(&(position, later)) =
                 delivered.get(delivered.partition_point(|(position, _)| position.after <= rank))
@@ -60,9 +63,10 @@ pub(super) fn of_messages(receiver: &Receiver, end: &Ending<'_>) -> Finding {
             }
             match ledger.absence(later.node, id) {
                 Absence::Proven => {
-                    let is_new = previous.replace(rank).is_none_or(|previous| previous + 1 < rank);
-                    finding.gaps.add_message(is_new);
-                    let kind = if is_new { Rank::First } else { Rank::Consequence };
+                    let begins_gap =
+                        last_skipped_rank.replace(rank).is_none_or(|last_skipped_rank| last_skipped_rank + 1 < rank);
+                    finding.gaps.add_message(begins_gap);
+                    let kind = if begins_gap { ViolationKind::Independent } else { ViolationKind::Consequence };
                     finding.tally.add(Some(sender), kind, later.at.index, || message_proof(receiver, id, later, end));
                 }
                 absence => absences.add(absence),
@@ -72,7 +76,8 @@ pub(super) fn of_messages(receiver: &Receiver, end: &Ending<'_>) -> Finding {
     finding.with_absences(&absences, &ledger.logs)
 }
 
-/// The smallest distance between two offsets of these receivers. Offsets that are all so far apart skip nothing.
+/// The smallest distance between two offsets of these receivers. Some brokers count offsets in larger steps than 1, so
+/// only a greater distance is a skip.
 pub(super) fn offset_stride(receivers: &[Receiver]) -> u64 {
     let mut offsets = Vec::from_iter(receivers.iter().flat_map(|receiver| first_deliveries(receiver).into_keys()));
     offsets.sort_unstable();
@@ -81,24 +86,26 @@ pub(super) fn offset_stride(receivers: &[Receiver]) -> u64 {
 }
 
 /// The offsets that a receiver has skipped.
-pub(super) fn of_offsets(receiver: &Receiver, stride: u64, end: &Ending<'_>) -> Finding {
+pub(super) fn check_offsets(receiver: &Receiver, stride: u64, end: &HistoryEnd<'_>) -> Finding {
     let ledger = end.ledger;
-    let mut finding = Finding::of_safety(Tally::new(), 0);
+    let mut finding = Finding::empty();
     if !ledger.consumers.forbids_gaps {
         return finding;
     }
 
     let mut absences = Absences::default();
     let mut between_sessions: u64 = 0;
-    for hole in holes(receiver, stride, ledger) {
-        if ledger.consumers.has_sessions() && !hole.is_within_session(ledger) {
-            between_sessions = between_sessions.saturating_add(hole.count);
+    for skipped in skipped_offsets(receiver, stride, ledger) {
+        if ledger.consumers.has_sessions() && !skipped.is_within_session(ledger) {
+            between_sessions = between_sessions.saturating_add(skipped.count);
             continue;
         }
-        match receiver.lost_between(hole.earlier, hole.later, hole.count, ledger) {
+        match receiver.absence_between(skipped.earlier, skipped.later, skipped.count, ledger) {
             Absence::Proven => {
-                finding.gaps.add(Gaps { count: 1, messages: hole.count });
-                finding.tally.add(None, Rank::First, hole.later.at.index, || hole.proof(receiver, end));
+                finding.gaps.add(Gaps { count: 1, messages: skipped.count });
+                finding
+                    .tally
+                    .add(None, ViolationKind::Independent, skipped.later.at.index, || skipped.proof(receiver, end));
             }
             absence => absences.add(absence),
         }
@@ -113,6 +120,7 @@ pub(super) fn of_offsets(receiver: &Receiver, stride: u64, end: &Ending<'_>) -> 
     finding.with_absences(&absences, &ledger.logs).unproven_if_held(unproven).with_notes([note, spacing])
 }
 
+/// By offset: its first delivery at any member.
 fn first_deliveries(receiver: &Receiver) -> BTreeMap<u64, MemberDelivery> {
     let mut firsts = BTreeMap::new();
     for &delivery in &receiver.deliveries {
@@ -123,32 +131,33 @@ fn first_deliveries(receiver: &Receiver) -> BTreeMap<u64, MemberDelivery> {
     firsts
 }
 
-/// The holes in a receiver's offsets that no snapshot covers.
-fn holes(receiver: &Receiver, stride: u64, ledger: &Ledger) -> Vec<Hole> {
-    let steps = receiver.members.iter().flat_map(|node| steps_of(*node, ledger));
-    let covered = steps.filter(|report| report.kind == ApplyKind::Snapshot).map(|report| report.index).max();
+/// The ranges of offsets that a receiver skipped, and that no snapshot covers.
+fn skipped_offsets(receiver: &Receiver, stride: u64, ledger: &Ledger) -> Vec<SkippedOffsets> {
+    let reports = receiver.members.iter().flat_map(|node| apply_reports(*node, ledger));
+    let last_snapshot_offset =
+        reports.filter(|report| report.kind == ApplyKind::Snapshot).map(|report| report.index).max();
 
     let mut firsts = first_deliveries(receiver);
     if let Some(Item::Offset(first)) = receiver.first_offset_of_partial_log(ledger) {
         firsts = firsts.split_off(&first);
     }
-    let mut holes = Vec::new();
+    let mut ranges = Vec::new();
     for ((&from, &earlier), (&to, &later)) in firsts.iter().zip(firsts.iter().skip(1)) {
         let count = (to - from - 1) / stride;
         let missing = [from + stride, from + count * stride];
-        if count > 0 && covered < Some(missing[1]) {
-            holes.push(Hole { earlier, later, missing, count });
+        if count > 0 && last_snapshot_offset < Some(missing[1]) {
+            ranges.push(SkippedOffsets { earlier, later, missing, count });
         }
     }
-    holes
+    ranges
 }
 
-impl Hole {
+impl SkippedOffsets {
     /// Whether the node of the later offset got there from a lower one, in one session.
     fn is_within_session(&self, ledger: &Ledger) -> bool {
         let MemberDelivery { node, at, .. } = self.later;
-        let steps = steps_of(node, ledger);
-        let before = &steps[..steps.partition_point(|report| report.at.index < at.index)];
+        let reports = apply_reports(node, ledger);
+        let before = &reports[..reports.partition_point(|report| report.at.index < at.index)];
         let Some(previous) = before.iter().rfind(|report| report.kind != ApplyKind::State) else { return false };
 
         matches!(previous.kind, ApplyKind::Entry(_))
@@ -156,7 +165,7 @@ impl Hole {
             && !ledger.consumers.has_session_between(node, previous.at.index, at.index)
     }
 
-    fn proof(&self, receiver: &Receiver, end: &Ending<'_>) -> Proof {
+    fn proof(&self, receiver: &Receiver, end: &HistoryEnd<'_>) -> Proof {
         let Self { earlier, later, missing: [first, last], .. } = *self;
         let missing = if first == last { format!("offset {first}") } else { format!("the offsets {first} to {last}") };
         let mut nodes = vec![later.node, earlier.node];
@@ -180,7 +189,8 @@ impl Hole {
     }
 }
 
-fn message_proof(receiver: &Receiver, id: Id, later: MemberDelivery, end: &Ending<'_>) -> Proof {
+/// Builds the witness of the message `id`, which the receiver skipped before the delivery `later`.
+fn message_proof(receiver: &Receiver, id: Id, later: MemberDelivery, end: &HistoryEnd<'_>) -> Proof {
     let entry = end.ledger.messages.get(id);
     let missing = end.message(id);
     let early = later.item.name(end);

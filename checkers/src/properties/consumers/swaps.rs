@@ -12,8 +12,8 @@ use crate::ledger::logs::POLLING_NS;
 use crate::ledger::logs::absence::{Absence, Absences};
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd};
+use crate::tally::{Tally, ViolationKind};
 
 /// How certain it is that a later message came before a delivery.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,11 +26,13 @@ enum Lateness {
     Proven,
 }
 
-/// A delivery, and the furthest one that came before it.
+/// The result of checking whether a delivery was overtaken by a later message of its sender.
 #[derive(Clone, Copy)]
-struct Comparison {
+struct OrderCheck {
     lateness: Lateness,
+    /// The delivery that is checked.
     late: MemberDelivery,
+    /// The delivery that overtook `late`; `late` itself if none did.
     early: MemberDelivery,
 }
 
@@ -39,25 +41,30 @@ struct Comparison {
 #[derive(Default)]
 struct Watermarks(BTreeMap<Option<Node>, (u64, MemberDelivery)>);
 
-pub(super) fn judge(receiver: &Receiver, end: &Ending<'_>) -> Finding {
+/// Reports each item whose first delivery provably came after that of a later item.
+pub(super) fn check(receiver: &Receiver, end: &HistoryEnd<'_>) -> Finding {
     let ledger = end.ledger;
-    let comparisons = compare(receiver, ledger);
-    let excerpt_begins = receiver.first_offset_of_partial_log(ledger);
+    let order_checks = check_each_item(receiver, ledger);
+    let first_logged_offset = receiver.first_offset_of_partial_log(ledger);
 
-    let mut finding = Finding::of_safety(Tally::new(), comparisons.len().saturating_sub(1) as u64);
+    let mut finding = Finding::of_safety(Tally::new(), order_checks.len().saturating_sub(1) as u64);
     let mut absences = Absences::default();
     let mut too_close = 0;
-    for comparison in comparisons.values().filter(|other| excerpt_begins.is_none_or(|first| other.late.item > first)) {
-        match comparison.lateness {
+    for order_check in
+        order_checks.values().filter(|other| first_logged_offset.is_none_or(|first| other.late.item > first))
+    {
+        match order_check.lateness {
             Lateness::InOrder => {}
             Lateness::TooClose => too_close += 1,
             Lateness::BusyHost => {
-                finding =
-                    finding.unknown_if_held(Some(format!("{}, but the host was busy", comparison.proof(end).sentence)));
+                finding = finding
+                    .unknown_if_held(Some(format!("{}, but the host was busy", order_check.proof(end).sentence)));
             }
-            Lateness::Proven => match comparison.lost_delivery(receiver, &comparisons, ledger) {
+            Lateness::Proven => match order_check.absence_of_earlier_delivery(receiver, &order_checks, ledger) {
                 Absence::Proven => {
-                    finding.tally.add(None, Rank::First, comparison.late.at.index, || comparison.proof(end))
+                    finding
+                        .tally
+                        .add(None, ViolationKind::Independent, order_check.late.at.index, || order_check.proof(end))
                 }
                 absence => absences.add(absence),
             },
@@ -70,7 +77,7 @@ pub(super) fn judge(receiver: &Receiver, end: &Ending<'_>) -> Finding {
 }
 
 /// Why the order between the members is unknown, if several have deliveries.
-fn lacks_clock(receiver: &Receiver, end: &Ending<'_>) -> Option<String> {
+fn lacks_clock(receiver: &Receiver, end: &HistoryEnd<'_>) -> Option<String> {
     let first = receiver.deliveries.first()?.node;
     receiver.deliveries.iter().find(|delivery| delivery.node != first)?;
 
@@ -81,23 +88,25 @@ fn lacks_clock(receiver: &Receiver, end: &Ending<'_>) -> Option<String> {
     Some(format!("{} buffers its log, so nothing shows the order between consumers", end.name(*buffered)))
 }
 
-/// By item: its delivery that is least certain to be late. Any of them may have been the first.
-fn compare(receiver: &Receiver, ledger: &Ledger) -> BTreeMap<Item, Comparison> {
+/// Checks every delivery, and keeps for each item the one that is least certain to be late, because any of an item's
+/// deliveries may have been its first.
+fn check_each_item(receiver: &Receiver, ledger: &Ledger) -> BTreeMap<Item, OrderCheck> {
     let mut by_node: BTreeMap<Node, Watermarks> = BTreeMap::new();
     // The deliveries of all members so far, and those among them whose lines came clearly earlier.
     let mut arrived = Watermarks::default();
     let mut clearly_arrived = Watermarks::default();
     let mut pending = receiver.deliveries.iter().peekable();
 
-    let mut comparisons: BTreeMap<Item, Comparison> = BTreeMap::new();
+    let mut order_checks: BTreeMap<Item, OrderCheck> = BTreeMap::new();
     for &late in &receiver.deliveries {
         while let Some(earlier) = pending.next_if(|earlier| earlier.at.time.saturating_add(POLLING_NS) < late.at.time) {
             clearly_arrived.raise(*earlier, ledger);
         }
 
-        let of_node = by_node.entry(late.node).or_default();
+        // One node's log proves an order by itself. Between members, the lines must have arrived far enough apart.
+        let own_deliveries = by_node.entry(late.node).or_default();
         let has_clock = !ledger.logs.summary.of_files && !ledger.is_buffered(late.node);
-        let (lateness, early) = if let Some(early) = of_node.ahead_of(late, ledger) {
+        let (lateness, early) = if let Some(early) = own_deliveries.ahead_of(late, ledger) {
             (Lateness::Proven, early)
         } else if has_clock && let Some(early) = clearly_arrived.ahead_of(late, ledger) {
             let was_busy = ledger
@@ -112,23 +121,24 @@ fn compare(receiver: &Receiver, ledger: &Ledger) -> BTreeMap<Item, Comparison> {
             (Lateness::InOrder, late)
         };
 
-        let comparison = Comparison { lateness, late, early };
-        let least_late = comparisons.entry(late.item).or_insert(comparison);
+        let order_check = OrderCheck { lateness, late, early };
+        let least_late = order_checks.entry(late.item).or_insert(order_check);
         if lateness < least_late.lateness {
-            *least_late = comparison;
+            *least_late = order_check;
         }
-        of_node.raise(late, ledger);
+        own_deliveries.raise(late, ledger);
         arrived.raise(late, ledger);
     }
-    comparisons
+    order_checks
 }
 
 impl Watermarks {
+    /// Records a delivery, if it is the furthest of its sender so far.
     fn raise(&mut self, delivery: MemberDelivery, ledger: &Ledger) {
-        let Some((sender, after)) = position(delivery.item, ledger) else { return };
-        let furthest = self.0.entry(sender).or_insert((after, delivery));
-        if after > furthest.0 {
-            *furthest = (after, delivery);
+        let Some((sender, predecessors)) = position(delivery.item, ledger) else { return };
+        let furthest = self.0.entry(sender).or_insert((predecessors, delivery));
+        if predecessors > furthest.0 {
+            *furthest = (predecessors, delivery);
         }
     }
 
@@ -152,17 +162,23 @@ fn position(item: Item, ledger: &Ledger) -> Option<(Option<Node>, u64)> {
     }
 }
 
-impl Comparison {
+impl OrderCheck {
     /// Whether the late delivery may repeat one that is in lost lines; [`Absence::Proven`] if it can't.
-    fn lost_delivery(&self, receiver: &Receiver, all: &BTreeMap<Item, Comparison>, ledger: &Ledger) -> Absence {
+    fn absence_of_earlier_delivery(
+        &self,
+        receiver: &Receiver,
+        all: &BTreeMap<Item, OrderCheck>,
+        ledger: &Ledger,
+    ) -> Absence {
+        // A lost delivery of an offset would lie between the last lower offset that was in order and `early`.
         let Item::Message(id) = self.late.item else {
             let Some((_, previous)) =
                 all.range(..self.late.item).rfind(|(_, other)| other.lateness == Lateness::InOrder)
             else {
                 let beginning = MemberDelivery { at: Moment { index: 0, time: 0 }, ..self.early };
-                return receiver.lost_between(beginning, self.early, 1, ledger);
+                return receiver.absence_between(beginning, self.early, 1, ledger);
             };
-            return receiver.lost_between(previous.late, self.early, 1, ledger);
+            return receiver.absence_between(previous.late, self.early, 1, ledger);
         };
 
         let logs = &ledger.logs;
@@ -180,7 +196,7 @@ impl Comparison {
         absences.min().unwrap_or(Absence::Proven)
     }
 
-    fn proof(&self, end: &Ending<'_>) -> Proof {
+    fn proof(&self, end: &HistoryEnd<'_>) -> Proof {
         let Self { early, late, .. } = *self;
         let [first, second] = [late, early].map(|delivery| delivery.item.name(end));
         let mut sentence = if early.node == late.node {

@@ -15,7 +15,8 @@ use crate::property::Delivery;
 /// How many of the messages before a failed or retried send are compared with it.
 const PREDECESSORS_MAX: usize = 1_000;
 
-/// By node and a message that it lacks: the delivery that has overtaken that message, if it still comes.
+/// The key is a node and a message that it has not delivered yet. The value is the failed or retried send that the node
+/// delivered ahead of that message, with the moment. If the message still arrives, that is a violation.
 #[derive(Default)]
 pub(super) struct Overtakers(BTreeMap<(Node, Id), (Id, Moment)>);
 
@@ -24,11 +25,12 @@ impl Overtakers {
     #[cold]
     pub fn record(&mut self, ledger: &Ledger, delivery: &Delivery) {
         let sends = &ledger.logs.sends;
-        let Some((attempt, position)) = sends.first_attempt(delivery.id) else { return };
+        let Some((first_attempt, position)) = sends.first_attempt(delivery.id) else { return };
         let stream = ledger.stream(position.sender);
 
+        // `position` is where the send would be in its stream, so these are its predecessors, nearest first.
         for id in (position.first..position.after).rev().take(PREDECESSORS_MAX).map(|rank| stream.at(rank)) {
-            let was_acknowledged = sends.acknowledgement(id).is_some_and(|at| at.index < attempt.index);
+            let was_acknowledged = sends.acknowledgement(id).is_some_and(|at| at.index < first_attempt.index);
             if was_acknowledged && !ledger.nodes.has(delivery.node, id) {
                 self.0.entry((delivery.node, id)).or_insert((delivery.id, delivery.at));
             }

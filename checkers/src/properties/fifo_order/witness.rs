@@ -8,7 +8,7 @@ use crate::ledger::messages::Id;
 use crate::ledger::streams::Reporting;
 use crate::op::{Message, Node};
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::Ending;
+use crate::property::HistoryEnd;
 
 /// `node` delivered `early` too early: without `late`, which was broadcast before it.
 pub(super) struct Inversion {
@@ -26,7 +26,7 @@ pub(super) struct Inversion {
 
 impl Inversion {
     /// Builds the witness: first the order at the sender, then the deliveries that contradict it.
-    pub(super) fn into_proof(self, end: &Ending<'_>) -> Proof {
+    pub(super) fn into_proof(self, end: &HistoryEnd<'_>) -> Proof {
         let early_number = end.ledger.messages.get(self.early).number;
         let late_number = end.ledger.messages.get(self.late).number;
         let sender = end.ledger.messages.get(self.late).sender;
@@ -61,15 +61,15 @@ impl Inversion {
     }
 
     /// States the violation in one sentence.
-    fn sentence(&self, sender: Node, end: &Ending<'_>) -> String {
+    fn sentence(&self, sender: Node, end: &HistoryEnd<'_>) -> String {
         let early = end.message(self.early);
         let late = end.message(self.late);
         let node = end.name(self.node);
-        let from = end.name(sender);
+        let sender_name = end.name(sender);
         let why = match end.ledger.stream(sender).reporting {
-            Reporting::Reports => format!("though {from} broadcast {late} first"),
+            Reporting::Reports => format!("though {sender_name} broadcast {late} first"),
             Reporting::Silent | Reporting::Unknown => {
-                format!("though {from} acknowledged {late} before {early} was requested")
+                format!("though {sender_name} acknowledged {late} before {early} was requested")
             }
         };
 
@@ -84,9 +84,10 @@ impl Inversion {
         } else {
             // This says "the new n1" or "an earlier n1" if several nodes have had the name.
             let node = end.distinct_name(self.node);
-            // `except` is empty unless the node reported the message at a log position that already held another.
-            let except = end.except_in_conflict(&[self.node], self.late);
-            format!("{node} delivered {early} but never {late}{except}, {why}")
+            // `conflict_caveat` is empty unless the node reported the message at a log position that already held
+            // another.
+            let conflict_caveat = end.except_in_conflict(&[self.node], self.late);
+            format!("{node} delivered {early} but never {late}{conflict_caveat}, {why}")
         }
     }
 }

@@ -20,13 +20,14 @@ pub struct Problem<'a> {
     pub object: Object,
     /// The operations, in the order of their calls.
     pub operations: Vec<TimedOperation>,
-    /// The ledger's number for each operand.
+    /// By the number that `operations` use for a value: the ledger's number for it. Number 0 is the initial value.
     pub values: Vec<u64>,
 }
 
 impl<'a> Problem<'a> {
     /// The problem for this register.
     pub fn of(register: &'a RegisterHistory, registers: &'a RegisterLedger) -> Problem<'a> {
+        // Number the values in the order of their appearance, beginning with the initial one.
         let mut values = vec![registers.initially.unwrap_or(NULL)];
         let mut numbers: HashMap<u64, u32, BuildHasherDefault<Mixer>> = HashMap::default();
         numbers.insert(values[0], 0);

@@ -14,7 +14,7 @@ use crate::linearizability::core::core;
 use crate::linearizability::operation::{Action, NEVER, Object, TimedOperation};
 use crate::op::{NULL, Node};
 use crate::proof::{CitedOp, Proof};
-use crate::property::Ending;
+use crate::property::HistoryEnd;
 use crate::steps;
 use crate::text::shortened;
 use crate::verdict::Bar;
@@ -34,9 +34,9 @@ struct Violation<'a> {
     /// The operation that does not fit the others: the last of the core to return.
     wrong: TimedOperation,
     /// The last write of the value that `wrong` saw.
-    written: Option<TimedOperation>,
+    last_write: Option<TimedOperation>,
     /// A change that had certainly replaced that value before `wrong` began.
-    replaced: Option<TimedOperation>,
+    replacement: Option<TimedOperation>,
     /// The first write of that value, if all of them began after `wrong` had returned.
     written_later: Option<TimedOperation>,
     /// The values that were possible instead, in words.
@@ -44,7 +44,7 @@ struct Violation<'a> {
 }
 
 /// The witness that a register is not linearizable, or the reason why we can't show one.
-pub fn explain_violation(problem: &Problem<'_>, end: &Ending<'_>) -> Result<Proof, String> {
+pub fn explain_violation(problem: &Problem<'_>, end: &HistoryEnd<'_>) -> Result<Proof, String> {
     // Cross-check the core by brute force, which returns `None` if there are too many orders to try.
     let (object, core) = core(&problem.object, &problem.operations);
     let brute_force_finds_order = has_order(&object, &core);
@@ -58,13 +58,13 @@ pub fn explain_violation(problem: &Problem<'_>, end: &Ending<'_>) -> Result<Proo
     };
 
     // A core of one operation does not show why its value was impossible, so look for that in the full history.
-    let (written, replaced) = if core.len() == 1 { replacement(problem, &wrong) } else { (None, None) };
+    let (last_write, replacement) = if core.len() == 1 { write_and_replacement(problem, &wrong) } else { (None, None) };
     let written_later = if core.len() == 1 { later_write(problem, &wrong) } else { None };
-    let alternatives = if replaced.is_none() { describe_alternatives(problem, &wrong) } else { None };
-    let violation = Violation { problem, core, wrong, written, replaced, written_later, alternatives };
+    let alternatives = if replacement.is_none() { describe_alternatives(problem, &wrong) } else { None };
+    let violation = Violation { problem, core, wrong, last_write, replacement, written_later, alternatives };
 
     let mut sentence = violation.sentence();
-    if let Some(stale_or_lost) = violation.stale_or_lost() {
+    if let Some(stale_or_lost) = violation.describe_stale_or_lost() {
         sentence += &stale_or_lost;
     }
     if brute_force_finds_order.is_none() {
@@ -75,13 +75,14 @@ pub fn explain_violation(problem: &Problem<'_>, end: &Ending<'_>) -> Result<Proo
             &format!("; the proof takes {} operations, and here are the last {OPERATIONS_SHOWN}", violation.core.len());
     }
 
-    let mut cited_ops: Vec<CitedOp> = violation.shown().map(|operation| violation.cited_op(operation, end)).collect();
-    if let Some(refused) = violation.refused() {
-        let by = format!("client {}", refused.client);
+    let mut cited_ops: Vec<CitedOp> =
+        violation.shown_operations().map(|operation| violation.cited_op(operation, end)).collect();
+    if let Some(refused) = violation.refused_write() {
+        let client = format!("client {}", refused.client);
         let node = end.name(refused.node);
-        sentence += &format!("; {node} refused {by}'s request to write it");
+        sentence += &format!("; {node} refused {client}'s request to write it");
         let what = format!("gets a refusal from {node}");
-        cited_ops.push(CitedOp::known(refused.answered, &by, what, "a refused write must not take effect"));
+        cited_ops.push(CitedOp::known(refused.answered, &client, what, "a refused write must not take effect"));
     }
     Ok(Proof {
         sentence,
@@ -94,25 +95,28 @@ pub fn explain_violation(problem: &Problem<'_>, end: &Ending<'_>) -> Result<Proo
 }
 
 /// The last write of the value that an operation saw, and a later change that had certainly replaced it.
-fn replacement(problem: &Problem<'_>, seen: &TimedOperation) -> (Option<TimedOperation>, Option<TimedOperation>) {
-    let Some(value) = seen.action.needs() else { return (None, None) };
-    let written = problem.writes_of(value).rfind(|write| write.call < seen.end);
+fn write_and_replacement(
+    problem: &Problem<'_>,
+    observer: &TimedOperation,
+) -> (Option<TimedOperation>, Option<TimedOperation>) {
+    let Some(value) = observer.action.needs() else { return (None, None) };
+    let written = problem.writes_of(value).rfind(|write| write.call < observer.end);
     // Only the initial value is there without a write, and it precedes every change.
     if written.is_none() && value != 0 {
         return (None, None);
     }
 
     let replaced = problem.changes().rfind(|change| {
-        change.returned() && change.end < seen.call && written.is_none_or(|written| change.call > written.end)
+        change.returned() && change.end < observer.call && written.is_none_or(|written| change.call > written.end)
     });
     (written.copied(), replaced.copied())
 }
 
 /// The first write of the value that an operation saw, if none began before it returned.
-fn later_write(problem: &Problem<'_>, seen: &TimedOperation) -> Option<TimedOperation> {
-    let value = problem.original(seen).action.needs()?;
+fn later_write(problem: &Problem<'_>, observer: &TimedOperation) -> Option<TimedOperation> {
+    let value = problem.original(observer).action.needs()?;
     let first = problem.writes_of(value).next()?;
-    (first.call > seen.end).then_some(*first)
+    (first.call > observer.end).then_some(*first)
 }
 
 /// Describes the values that an operation could have found instead. The core can't show them, since it lacks writes.
@@ -135,7 +139,7 @@ fn describe_alternatives(problem: &Problem<'_>, wrong: &TimedOperation) -> Optio
     if values.len() > VALUES_NAMED {
         return Some(format!("one of {} other values", values.len()));
     }
-    let mut words = Vec::from_iter(values.into_iter().map(|value| problem.value(value)));
+    let mut words = Vec::from_iter(values.into_iter().map(|value| problem.value_text(value)));
     let last = words.pop()?;
     Some(if words.is_empty() { last } else { format!("{} or {last}", words.join(", ")) })
 }
@@ -143,7 +147,7 @@ fn describe_alternatives(problem: &Problem<'_>, wrong: &TimedOperation) -> Optio
 impl Violation<'_> {
     /// The name of this kind of violation in a verdict.
     fn shape(&self) -> &'static str {
-        match (self.replaced, self.core.len()) {
+        match (self.replacement, self.core.len()) {
             (Some(_), _) => "stale",
             (None, 1) => "unwritten",
             _ => "no-order",
@@ -164,10 +168,14 @@ impl Violation<'_> {
 
     /// The operations to show, in the order of their calls. These are the original ones, which the core may have
     /// weakened.
-    fn shown(&self) -> impl Iterator<Item = &TimedOperation> {
+    fn shown_operations(&self) -> impl Iterator<Item = &TimedOperation> {
         let last = &self.core[self.core.len().saturating_sub(OPERATIONS_SHOWN)..];
-        let all =
-            last.iter().chain([&self.wrong]).chain(&self.written).chain(&self.replaced).chain(&self.written_later);
+        let all = last
+            .iter()
+            .chain([&self.wrong])
+            .chain(&self.last_write)
+            .chain(&self.replacement)
+            .chain(&self.written_later);
         let calls: Vec<u32> = all.map(|operation| operation.call).collect();
         self.problem.operations.iter().filter(move |operation| calls.contains(&operation.call))
     }
@@ -177,9 +185,11 @@ impl Violation<'_> {
         let key = self.problem.key();
         let wrong = self.problem.original(&self.wrong);
         let client = self.problem.request(wrong).client;
-        let value = |number| self.problem.value(number);
-        let (did, seen) = match wrong.action {
-            Action::Read(seen) => (format!("client {client} read {} from key {key}", value(seen)), seen),
+        let value = |number| self.problem.value_text(number);
+        let (observation, seen_value) = match wrong.action {
+            Action::Read(seen_value) => {
+                (format!("client {client} read {} from key {key}", value(seen_value)), seen_value)
+            }
             Action::Cas(from, to) => {
                 (format!("client {client} replaced {} by {} in key {key}", value(from), value(to)), from)
             }
@@ -188,27 +198,31 @@ impl Violation<'_> {
         };
 
         if let Some(missing) = self.missing_append() {
-            return format!("{did}, but {missing}");
+            return format!("{observation}, but {missing}");
         }
-        let began = if matches!(wrong.action, Action::Read(_)) { "the read" } else { "that" };
-        match (self.core.len(), self.replaced.and_then(|operation| operation.action.makes())) {
+        let subject = if matches!(wrong.action, Action::Read(_)) { "the read" } else { "that" };
+        match (self.core.len(), self.replacement.and_then(|operation| operation.action.makes())) {
             (1, Some(new)) => {
-                format!("{did}, though {} had been replaced by {} before {began} began", value(seen), value(new))
+                format!(
+                    "{observation}, though {} had been replaced by {} before {subject} began",
+                    value(seen_value),
+                    value(new)
+                )
             }
-            (1, None) if self.written_later.is_some() => format!("{did}, before any client wrote it"),
-            (1, None) if wrong.action.needs().is_some() && !self.is_written(seen) => {
-                format!("{did}, though no accepted request wrote it")
+            (1, None) if self.written_later.is_some() => format!("{observation}, before any client wrote it"),
+            (1, None) if wrong.action.needs().is_some() && !self.is_written(seen_value) => {
+                format!("{observation}, though no accepted request wrote it")
             }
-            _ => match (self.rival(seen), &self.alternatives) {
-                (Some(rival), _) => format!("{did}, and client {rival} replaced it too"),
-                (None, Some(others)) => format!("{did}, but only {others} was possible"),
-                (None, None) => format!("{did}, which fits no order of the operations"),
+            _ => match (self.rival_client(seen_value), &self.alternatives) {
+                (Some(rival_client), _) => format!("{observation}, and client {rival_client} replaced it too"),
+                (None, Some(others)) => format!("{observation}, but only {others} was possible"),
+                (None, None) => format!("{observation}, which fits no order of the operations"),
             },
         }
     }
 
     /// The refused request to write the value that was read, if nothing else could have written it.
-    fn refused(&self) -> Option<&RegisterRequest> {
+    fn refused_write(&self) -> Option<&RegisterRequest> {
         let seen = self.wrong.action.needs()?;
         if self.shape() != "unwritten" || self.is_written(seen) {
             return None;
@@ -220,32 +234,32 @@ impl Violation<'_> {
         self.problem.register.requests.iter().find(|request| request.access == Access::Refused(value))
     }
 
-    /// What became of the write that a read missed: later reads return its value if the read was only stale, and don't
-    /// if the write is lost.
-    fn stale_or_lost(&self) -> Option<String> {
+    /// A clause on what became of the write that the wrong read missed. If a later read returns its value, the wrong
+    /// read was only stale. If none does, the write is probably lost.
+    fn describe_stale_or_lost(&self) -> Option<String> {
         let wrong = self.problem.original(&self.wrong);
         let (Action::Read(seen), Object::Register) = (wrong.action, &self.problem.object) else { return None };
         let (missed, value) = self.missed_write(wrong, seen)?;
-        let shown = self.problem.value(value);
+        let value_text = self.problem.value_text(value);
 
         let mut later_reads = self.problem.operations.iter().filter(|operation| {
             operation.call > wrong.end && operation.returned() && matches!(operation.action, Action::Read(_))
         });
         if later_reads.clone().any(|read| read.action.needs() == Some(value)) {
-            return Some(format!("; a later read returned {shown}, so this one was stale"));
+            return Some(format!("; a later read returned {value_text}, so this one was stale"));
         }
 
         // Once another change may have replaced the value, its absence proves nothing.
         let others = self.problem.changes().filter(|change| change.end > missed.call && change.call != missed.call);
-        let replaced = others.map(|change| change.call).min().unwrap_or(NEVER);
-        let is_missed_again = later_reads.any(|read| read.end < replaced);
+        let next_change_call = others.map(|change| change.call).min().unwrap_or(NEVER);
+        let is_missed_again = later_reads.any(|read| read.end < next_change_call);
 
         // A concurrent read or a cas may still have found the value.
         let is_found = self.problem.operations.iter().any(|operation| {
             operation.returned() && operation.end > wrong.call && operation.action.needs() == Some(value)
         });
         (is_missed_again && !is_found)
-            .then(|| format!("; no later read returned {shown} either, so that write is probably lost"))
+            .then(|| format!("; no later read returned {value_text} either, so that write is probably lost"))
     }
 
     /// The last write that returned before `read` began, and its value. `None` unless no other write has that value,
@@ -307,8 +321,8 @@ impl Violation<'_> {
         Some(&texts[text as usize])
     }
 
-    /// The client that replaced the same value, which had been there only once.
-    fn rival(&self, value: u32) -> Option<u32> {
+    /// Another client whose compare-and-set replaced `value`, if the register held that value only once.
+    fn rival_client(&self, value: u32) -> Option<u32> {
         let writes = self.problem.operations.iter().filter(|operation| operation.action.makes() == Some(value)).count();
         // The initial value was there once without being written.
         let occurrences = if value == 0 { writes + 1 } else { writes };
@@ -316,13 +330,13 @@ impl Violation<'_> {
             return None;
         }
 
-        let rival =
+        let rival_client =
             self.core.iter().find(|operation| operation.call != self.wrong.call && is_cas_from(operation, value))?;
-        Some(self.problem.request(rival).client)
+        Some(self.problem.request(rival_client).client)
     }
 
     /// An operation as an op of the witness, with its interval (a [`Bar`]) for the diagram.
-    fn cited_op(&self, operation: &TimedOperation, end: &Ending<'_>) -> CitedOp {
+    fn cited_op(&self, operation: &TimedOperation, end: &HistoryEnd<'_>) -> CitedOp {
         let request = self.problem.request(operation);
         let node = end.name(request.node);
         let what = self.problem.label(operation);
@@ -347,23 +361,23 @@ impl Violation<'_> {
         let cited_op = CitedOp::known(
             at,
             &process,
-            format!("{} at {node}", self.problem.step_text(operation)),
+            format!("{} at {node}", self.problem.verb_phrase(operation)),
             self.fact(operation),
         );
-        self.problem.tag_point(operation, cited_op.with_bar(bar))
+        self.problem.tag_cited_op(operation, cited_op.with_bar(bar))
     }
 
     /// The note beside an operation in the witness; empty if there is nothing to add.
     fn fact(&self, operation: &TimedOperation) -> String {
         if operation.call == self.wrong.call {
             return match &self.alternatives {
-                _ if self.replaced.is_some() => "no client can have written it again since".to_owned(),
+                _ if self.replacement.is_some() => "no client can have written it again since".to_owned(),
                 Some(others) => format!("only {others} was possible"),
                 None => "this is impossible".to_owned(),
             };
         }
 
-        if self.replaced.is_some_and(|change| change.call == operation.call) {
+        if self.replacement.is_some_and(|change| change.call == operation.call) {
             "the old value is gone from here on".to_owned()
         } else if self.written_later.is_some_and(|write| write.call == operation.call) {
             "this began only after that had ended".to_owned()
@@ -387,12 +401,13 @@ impl Problem<'_> {
         self.changes().filter(move |change| change.action.makes() == Some(value))
     }
 
+    /// The register's key, for a sentence.
     fn key(&self) -> String {
         self.registers.value(self.register.key).to_string()
     }
 
     /// The value with this number, shortened for a sentence.
-    fn value(&self, number: u32) -> String {
+    fn value_text(&self, number: u32) -> String {
         // `values` gives the value's number in the whole history, under which `registers` stores it.
         let text = self.registers.value(self.values[number as usize]).to_string();
         if self.object == Object::Register { shortened(&text) } else { abridged(&text) }
@@ -405,36 +420,36 @@ impl Problem<'_> {
     }
 
     /// Describes an operation as a verb phrase that follows the client's name.
-    fn step_text(&self, operation: &TimedOperation) -> String {
+    fn verb_phrase(&self, operation: &TimedOperation) -> String {
         match self.original(operation).action {
-            Action::Read(value) => format!("reads {}", self.value(value)),
-            Action::Differs(value) => format!("learns that the value is not {}", self.value(value)),
+            Action::Read(value) => format!("reads {}", self.value_text(value)),
+            Action::Differs(value) => format!("learns that the value is not {}", self.value_text(value)),
             Action::Write(value) if self.values[value as usize] == NULL => "deletes the key".to_owned(),
-            Action::Write(value) => format!("writes {}", self.value(value)),
-            Action::Cas(from, to) => format!("changes {} to {}", self.value(from), self.value(to)),
-            Action::Append(value) => format!("appends {}", self.value(value)),
+            Action::Write(value) => format!("writes {}", self.value_text(value)),
+            Action::Cas(from, to) => format!("changes {} to {}", self.value_text(from), self.value_text(to)),
+            Action::Append(value) => format!("appends {}", self.value_text(value)),
         }
     }
 
     /// Describes an operation as a short label for its interval.
     fn label(&self, operation: &TimedOperation) -> String {
         match self.original(operation).action {
-            Action::Read(value) => format!("read {}", self.value(value)),
-            Action::Differs(value) => format!("cas from {} refused", self.value(value)),
+            Action::Read(value) => format!("read {}", self.value_text(value)),
+            Action::Differs(value) => format!("cas from {} refused", self.value_text(value)),
             Action::Write(value) if self.values[value as usize] == NULL => "delete".to_owned(),
-            Action::Write(value) => format!("write {}", self.value(value)),
-            Action::Cas(from, to) => format!("cas {} to {}", self.value(from), self.value(to)),
-            Action::Append(value) => format!("append {}", self.value(value)),
+            Action::Write(value) => format!("write {}", self.value_text(value)),
+            Action::Cas(from, to) => format!("cas {} to {}", self.value_text(from), self.value_text(to)),
+            Action::Append(value) => format!("append {}", self.value_text(value)),
         }
     }
 
     /// Tags an op of the witness for reports: as a read, or with the value that it writes if that is a number.
-    pub fn tag_point(&self, operation: &TimedOperation, cited_op: CitedOp) -> CitedOp {
+    pub fn tag_cited_op(&self, operation: &TimedOperation, cited_op: CitedOp) -> CitedOp {
         match self.original(operation).action {
             Action::Read(_) => cited_op.doing(steps::Action::Reads),
             Action::Differs(_) => cited_op,
             Action::Write(value) | Action::Cas(_, value) | Action::Append(value) => {
-                cited_op.about(self.value(value).parse().map(steps::Subject::Value))
+                cited_op.about(self.value_text(value).parse().map(steps::Subject::Value))
             }
         }
     }

@@ -6,10 +6,10 @@
 //! for one overtaken element. Of a value that was enqueued several times, only the first copy is judged.
 
 use super::proof;
-use super::record::{Element, QueueHistory, Reply};
+use super::record::{Dequeue, Element, QueueHistory};
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding};
-use crate::tally::{Rank, Tally};
+use crate::property::{Finding, HistoryEnd};
+use crate::tally::{Tally, ViolationKind};
 
 /// When the first copy of a value entered and left the queue.
 struct ElementTimes {
@@ -19,22 +19,17 @@ struct ElementTimes {
     /// The line of the first acknowledgement.
     acknowledged: Option<u64>,
     /// The value's dequeue that began first.
-    first_asked: Reply,
+    first_begun: Dequeue,
     /// The value's dequeue that ended first.
-    first_returned: Reply,
+    first_ended: Dequeue,
 }
 
-pub(super) fn check_order(record: &QueueHistory, end: &Ending<'_>) -> Finding {
+/// Checks `dequeued-in-order`.
+pub(super) fn check_order(history: &QueueHistory, end: &HistoryEnd<'_>) -> Finding {
     let mut elements: Vec<ElementTimes> =
-        record.elements().filter_map(|(name, element)| ElementTimes::of(name(), element)).collect();
+        history.elements().filter_map(|(name, element)| ElementTimes::of(name(), element)).collect();
     elements.sort_by_key(|element| element.sent);
-    // For each position: of the elements from there on, the one that left the queue first.
-    let mut first_to_leave: Vec<&ElementTimes> = elements.iter().collect();
-    for at in (1..first_to_leave.len()).rev() {
-        if first_to_leave[at].first_returned.at < first_to_leave[at - 1].first_returned.at {
-            first_to_leave[at - 1] = first_to_leave[at];
-        }
-    }
+    let first_to_leave = first_to_leave_from_each(&elements);
 
     // Compare each element with the first to leave among those that were sent after its acknowledgement.
     let mut overtaken = Vec::new();
@@ -43,65 +38,89 @@ pub(super) fn check_order(record: &QueueHistory, end: &Ending<'_>) -> Finding {
         let Some(acknowledged) = early.acknowledged else { continue };
         let next = elements.partition_point(|later| later.sent < acknowledged);
         let Some(late) = first_to_leave.get(next) else { continue };
-        if elements[next].sent < early.first_returned.at {
+
+        // The order is tested only if a later element was sent while this one was still in the queue.
+        if elements[next].sent < early.first_ended.reply_line {
             exercised += 1;
         }
-        if late.first_returned.at < early.first_asked.asked {
+        if late.first_ended.reply_line < early.first_begun.invoke_line {
             overtaken.push((early, *late));
         }
     }
-    overtaken.sort_by_key(|(_, late)| late.first_returned.at);
+    overtaken.sort_by_key(|(_, late)| late.first_ended.reply_line);
 
     // A dequeue without a reply excuses one overtaken element, and a `drain` request without one excuses all.
     let mut tally = Tally::new();
     let mut unknown = None;
-    let mut unanswered = record.unanswered.iter().peekable();
+    let mut unanswered = history.unanswered_dequeues.iter().peekable();
     for (early, late) in overtaken {
-        let is_in_time = |asked: &&u64| **asked < late.first_returned.at;
-        if record.unanswered_drains.first().filter(is_in_time).or_else(|| unanswered.next_if(is_in_time)).is_some() {
+        let began_before_overtaking = |invoke_line: &&u64| **invoke_line < late.first_ended.reply_line;
+        if history
+            .unanswered_drains
+            .first()
+            .filter(began_before_overtaking)
+            .or_else(|| unanswered.next_if(began_before_overtaking))
+            .is_some()
+        {
             let early = &early.name;
             let late = &late.name;
             unknown.get_or_insert_with(|| {
                 format!("{late} overtook {early}, but a dequeue without a reply may have held {early} for a while")
             });
         } else {
-            tally.add(None, Rank::First, early.first_asked.at, || overtaking_proof(early, late, end));
+            tally.add(None, ViolationKind::Independent, early.first_begun.reply_line, || {
+                overtaking_proof(early, late, end)
+            });
         }
     }
-    Finding::of_safety(tally, exercised).unknown_if_held(unknown.or_else(|| repeated_enqueue(record)))
+    Finding::of_safety(tally, exercised).unknown_if_held(unknown.or_else(|| repeated_enqueue(history)))
+}
+
+/// For each index: of the elements from there on, the one that left the queue first.
+fn first_to_leave_from_each(elements: &[ElementTimes]) -> Vec<&ElementTimes> {
+    let mut first: Vec<&ElementTimes> = elements.iter().collect();
+    for index in (1..first.len()).rev() {
+        if first[index].first_ended.reply_line < first[index - 1].first_ended.reply_line {
+            first[index - 1] = first[index];
+        }
+    }
+    first
 }
 
 /// Why the order is unknown, if a value was enqueued more than once.
-fn repeated_enqueue(record: &QueueHistory) -> Option<String> {
-    let (name, _) = record.elements().find(|(_, element)| element.sent().count() > 1)?;
+fn repeated_enqueue(history: &QueueHistory) -> Option<String> {
+    let (name, _) = history.elements().find(|(_, element)| element.sent().count() > 1)?;
     Some(format!("{} was enqueued more than once, and its copies can't be told apart", name()))
 }
 
-fn overtaking_proof(early: &ElementTimes, late: &ElementTimes, end: &Ending<'_>) -> Proof {
-    let a = &early.name;
-    let b = &late.name;
-    let acknowledged = early.acknowledged.map(|line| (line, format!("{a} is in the queue")));
+fn overtaking_proof(early: &ElementTimes, late: &ElementTimes, end: &HistoryEnd<'_>) -> Proof {
+    let early_name = &early.name;
+    let late_name = &late.name;
+    let acknowledged = early.acknowledged.map(|line| (line, format!("{early_name} is in the queue")));
     let facts = acknowledged.into_iter().chain([
-        (late.sent, format!("{b} comes after {a}")),
-        (late.first_returned.at, format!("{b} leaves first")),
-        (early.first_asked.at, format!("{a} was still in the queue")),
+        (late.sent, format!("{late_name} comes after {early_name}")),
+        (late.first_ended.reply_line, format!("{late_name} leaves first")),
+        (early.first_begun.reply_line, format!("{early_name} was still in the queue")),
     ]);
     let cited_ops = facts.map(|(line, fact)| CitedOp::find(OpRef::Line(line), fact)).collect();
-    let node = late.first_returned.node;
-    let sentence = format!("{} returned {b} while {a}, which was enqueued earlier, was still waiting", end.name(node));
-    proof("overtaken", sentence, cited_ops, vec![node, early.first_asked.node])
+    let node = late.first_ended.node;
+    let sentence = format!(
+        "{} returned {late_name} while {early_name}, which was enqueued earlier, was still waiting",
+        end.name(node)
+    );
+    proof("overtaken", sentence, cited_ops, vec![node, early.first_begun.node])
 }
 
 impl ElementTimes {
     /// `None` unless a client sent the value, and got it afterwards.
     fn of(name: String, element: &Element) -> Option<Self> {
-        let sent = element.sent().next()?.asked;
+        let sent = element.sent().next()?.invoke_line;
         Some(Self {
             name,
             sent,
             acknowledged: element.acknowledged().map(|(line, _)| line).min(),
-            first_asked: *element.dequeues.iter().min_by_key(|dequeue| dequeue.asked)?,
-            first_returned: *element.dequeues.first().filter(|dequeue| sent < dequeue.at)?,
+            first_begun: *element.dequeues.iter().min_by_key(|dequeue| dequeue.invoke_line)?,
+            first_ended: *element.dequeues.first().filter(|dequeue| sent < dequeue.reply_line)?,
         })
     }
 }

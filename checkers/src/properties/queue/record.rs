@@ -18,17 +18,18 @@ pub const REQUESTS: &[&str] = &["enqueue", "dequeue", "drain"];
 #[derive(Default)]
 pub struct QueueHistory {
     /// The lines of the dequeues that have no definite reply.
-    pub(super) unanswered: BTreeSet<u64>,
+    pub(super) unanswered_dequeues: BTreeSet<u64>,
     /// The lines of the `drain` requests that have no definite reply. Each may have taken any number of elements.
     pub(super) unanswered_drains: BTreeSet<u64>,
     /// By node: of the dequeues that it answered, the one that began last, and whether it found the queue empty.
-    pub(super) last: BTreeMap<Node, (Reply, bool)>,
+    pub(super) last_dequeues: BTreeMap<Node, (Dequeue, bool)>,
     /// A description of the first op whose element can't be read.
     pub(super) unreadable: Option<String>,
+    /// Gives each distinct value an id.
     values: Values,
     elements: BTreeMap<Id, Element>,
-    /// The enqueues that are still open, by their lines.
-    open: BTreeMap<u64, (Id, usize)>,
+    /// The enqueues without a completion yet, by their lines: the value, and the index among its enqueues.
+    open_enqueues: BTreeMap<u64, (Id, usize)>,
 }
 
 /// What became of one value.
@@ -37,40 +38,43 @@ pub(super) struct Element {
     /// The enqueues of the value, in the order of their requests.
     pub enqueues: Vec<Enqueue>,
     /// The dequeues that returned the value, in the order of their replies.
-    pub dequeues: Vec<Reply>,
+    pub dequeues: Vec<Dequeue>,
 }
 
 /// A request to enqueue.
 pub(super) struct Enqueue {
     pub node: Node,
     /// The line of the request.
-    pub asked: u64,
+    pub invoke_line: u64,
     /// The type and the line of its completion.
-    end: Option<(Kind, u64)>,
+    completion: Option<(Kind, u64)>,
 }
 
 /// A successful dequeue.
 #[derive(Clone, Copy)]
-pub(super) struct Reply {
+pub(super) struct Dequeue {
     pub node: Node,
     /// The line of the request.
-    pub asked: u64,
+    pub invoke_line: u64,
     /// The line of the reply.
-    pub at: u64,
+    pub reply_line: u64,
 }
 
 impl QueueHistory {
     /// Records one of the [`REQUESTS`], or its completion.
     pub fn add(&mut self, request: &RecordedRequest, f: &str, value: &Value) {
         if f == "enqueue" {
-            return self.enqueue(request, &value["value"]);
+            return self.record_enqueue(request, &value["value"]);
         }
-        let unanswered = if f == "drain" { &mut self.unanswered_drains } else { &mut self.unanswered };
+
+        // A request counts as unanswered from its invocation until an `ok` or a `fail`.
+        let unanswered = if f == "drain" { &mut self.unanswered_drains } else { &mut self.unanswered_dequeues };
         match request.kind {
             Kind::Invoke | Kind::Info => unanswered.insert(request.asked.index),
             Kind::Ok | Kind::Fail => unanswered.remove(&request.asked.index),
         };
-        let reply = Reply { node: request.node, asked: request.asked.index, at: request.at.index };
+
+        let reply = Dequeue { node: request.node, invoke_line: request.asked.index, reply_line: request.at.index };
         match (f, request.kind, &value["value"]) {
             ("dequeue", Kind::Ok, Value::Null) => self.record_dequeue(reply, &[], true),
             ("dequeue", Kind::Ok, element) => self.record_dequeue(reply, std::slice::from_ref(element), false),
@@ -78,7 +82,7 @@ impl QueueHistory {
             // A drain that broke off may still say what it got so far.
             ("drain", Kind::Info, Value::Array(elements)) => self.record_dequeue(reply, elements, false),
             ("drain", Kind::Ok, other) => {
-                self.unanswered_drains.insert(reply.asked);
+                self.unanswered_drains.insert(reply.invoke_line);
                 self.unreadable.get_or_insert_with(|| format!("a drain returned {}, not a list", excerpt(other)));
             }
             _ => {}
@@ -95,10 +99,11 @@ impl QueueHistory {
         self.elements.iter().map(|(id, element)| (|| self.values.text(*id), element))
     }
 
-    fn enqueue(&mut self, request: &RecordedRequest, value: &Value) {
-        let end = (request.kind != Kind::Invoke).then_some((request.kind, request.at.index));
-        if let Some((id, nth)) = self.open.remove(&request.asked.index) {
-            self.elements.entry(id).or_default().enqueues[nth].end = end;
+    /// Records an enqueue, or its completion.
+    fn record_enqueue(&mut self, request: &RecordedRequest, value: &Value) {
+        let completion = (request.kind != Kind::Invoke).then_some((request.kind, request.at.index));
+        if let Some((id, nth)) = self.open_enqueues.remove(&request.asked.index) {
+            self.elements.entry(id).or_default().enqueues[nth].completion = completion;
             return;
         }
         if value.is_null() {
@@ -107,19 +112,20 @@ impl QueueHistory {
         }
         let id = self.id(value);
         let enqueues = &mut self.elements.entry(id).or_default().enqueues;
-        if end.is_none() {
-            self.open.insert(request.at.index, (id, enqueues.len()));
+        if completion.is_none() {
+            self.open_enqueues.insert(request.at.index, (id, enqueues.len()));
         }
-        enqueues.push(Enqueue { node: request.node, asked: request.at.index, end });
+        enqueues.push(Enqueue { node: request.node, invoke_line: request.at.index, completion });
     }
 
-    fn record_dequeue(&mut self, reply: Reply, elements: &[Value], is_empty: bool) {
+    /// Records the `elements` that a reply returned, and whether it left the queue empty.
+    fn record_dequeue(&mut self, reply: Dequeue, elements: &[Value], is_empty: bool) {
         for element in elements {
             let id = self.id(element);
             self.elements.entry(id).or_default().dequeues.push(reply);
         }
-        if self.last.get(&reply.node).is_none_or(|(last, _)| last.asked < reply.asked) {
-            self.last.insert(reply.node, (reply, is_empty));
+        if self.last_dequeues.get(&reply.node).is_none_or(|(last, _)| last.invoke_line < reply.invoke_line) {
+            self.last_dequeues.insert(reply.node, (reply, is_empty));
         }
     }
 
@@ -139,17 +145,17 @@ impl Element {
 
     /// The acknowledged enqueues, with the lines of their acknowledgements.
     pub fn acknowledged(&self) -> impl Iterator<Item = (u64, &Enqueue)> {
-        self.enqueues.iter().filter_map(|enqueue| Some((enqueue.ended(Kind::Ok)?, enqueue)))
+        self.enqueues.iter().filter_map(|enqueue| Some((enqueue.completion_line(Kind::Ok)?, enqueue)))
     }
 }
 
 impl Enqueue {
     /// The line of the enqueue's refusal.
     pub fn refused(&self) -> Option<u64> {
-        self.ended(Kind::Fail)
+        self.completion_line(Kind::Fail)
     }
 
-    fn ended(&self, how: Kind) -> Option<u64> {
-        self.end.filter(|(kind, _)| *kind == how).map(|(_, line)| line)
+    fn completion_line(&self, how: Kind) -> Option<u64> {
+        self.completion.filter(|(kind, _)| *kind == how).map(|(_, line)| line)
     }
 }

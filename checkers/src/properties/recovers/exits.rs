@@ -3,21 +3,22 @@
 
 use std::collections::BTreeMap;
 
-use super::{heal_point, unavailable_node};
+use super::{cite_heal, unavailable_node};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
 use crate::proof::{CitedOp, Proof};
-use crate::property::{Ending, NodeReport, ReportContent};
-use crate::tally::{Rank, Tally};
+use crate::property::{HistoryEnd, NodeReport, ReportContent};
+use crate::tally::{Tally, ViolationKind};
 use crate::text::seconds;
 
 /// The exits of daemons with a restart policy.
 #[derive(Default)]
 pub(super) struct Exits {
+    /// Whether any such daemon exited, even before the heal.
     pub has_any: bool,
     /// The last exit on each node after the heal.
-    last: BTreeMap<Node, Exit>,
+    last_exits: BTreeMap<Node, Exit>,
 }
 
 struct Exit {
@@ -28,20 +29,27 @@ struct Exit {
 }
 
 impl Exits {
+    /// Records a report, if it is the exit of a daemon.
     pub fn record(&mut self, ledger: &Ledger, report: &NodeReport) {
         let ReportContent::ProcessExited { daemon, status, error, .. } = &report.what else { return };
         self.has_any = true;
         if ledger.service.healed.is_some() {
             let exit = Exit { at: report.at, daemon: daemon.clone(), status: status.clone(), error: error.clone() };
-            self.last.insert(report.node, exit);
+            self.last_exits.insert(report.node, exit);
         }
     }
 
     /// Adds a violation for each exit that came too late. Returns a doubt about the first late exit that has an excuse.
-    pub fn judge(&self, healed: Moment, settle_ns: u64, tally: &mut Tally<Proof>, end: &Ending<'_>) -> Option<String> {
+    pub fn check(
+        &self,
+        healed: Moment,
+        settle_ns: u64,
+        tally: &mut Tally<Proof>,
+        end: &HistoryEnd<'_>,
+    ) -> Option<String> {
         let ledger = end.ledger;
         let mut doubt = None;
-        for (node, exit) in &self.last {
+        for (node, exit) in &self.last_exits {
             let may_stay_down = ledger.faulty(*node) || ledger.nodes.get(*node).is_excused();
             if may_stay_down || exit.at.time.saturating_sub(healed.time) <= settle_ns {
                 continue;
@@ -52,7 +60,7 @@ impl Exits {
                 .or(was_host_busy.then(|| "the harness or a node waited for a processor".to_owned()))
             {
                 Some(excuse) => doubt = doubt.or(Some(format!("{}, but {excuse}", proof.sentence))),
-                None => tally.add(None, Rank::First, exit.at.index, || proof),
+                None => tally.add(None, ViolationKind::Independent, exit.at.index, || proof),
             }
         }
         doubt
@@ -60,7 +68,7 @@ impl Exits {
 }
 
 impl Exit {
-    fn proof(&self, node: Node, healed: Moment, end: &Ending<'_>) -> Proof {
+    fn proof(&self, node: Node, healed: Moment, end: &HistoryEnd<'_>) -> Proof {
         let Exit { at, daemon, status, error } = self;
         let name = end.name(node);
         let after = seconds(at.time - healed.time);
@@ -71,7 +79,7 @@ impl Exit {
                 "{daemon} on {name} still exited ({status}) {after} after the heal{}",
                 error.unwrap_or_default()
             ),
-            cited_ops: vec![heal_point(healed, end), exit],
+            cited_ops: vec![cite_heal(healed, end), exit],
             nodes: vec![node],
             messages: Vec::new(),
             shape: "keeps-exiting",

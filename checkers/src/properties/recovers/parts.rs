@@ -5,7 +5,7 @@ use crate::ledger::faults::Moment;
 use crate::ledger::parts::{DataItemState, Failures};
 use crate::ledger::service::Period;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::Ending;
+use crate::property::HistoryEnd;
 use crate::text::seconds;
 
 /// A key, lock or log for which every request of one kind (read or write) failed after the heal.
@@ -16,7 +16,7 @@ pub(super) struct Unserved<'a> {
 }
 
 /// Everything that stayed unserved; nothing if the whole system never came back.
-pub(super) fn unserved<'a>(end: &Ending<'a>) -> impl Iterator<Item = Unserved<'a>> {
+pub(super) fn unserved<'a>(end: &HistoryEnd<'a>) -> impl Iterator<Item = Unserved<'a>> {
     let parts = &end.ledger.parts;
     let is_system_back = parts.back_ns.is_some();
     parts
@@ -32,40 +32,39 @@ pub(super) fn unserved<'a>(end: &Ending<'a>) -> impl Iterator<Item = Unserved<'a
 impl Unserved<'_> {
     /// The witness that the part is gone: it was served before, and every correct node has refused it for longer than
     /// the time to settle.
-    pub(super) fn proof(&self, healed: Moment, settle_ns: u64, end: &Ending<'_>) -> Option<Proof> {
-        let served = self.state.last_success(self.access)?;
+    pub(super) fn proof(&self, healed: Moment, settle_ns: u64, end: &HistoryEnd<'_>) -> Option<Proof> {
+        let last_success = self.state.last_success(self.access)?;
         let failures = self.failures()?;
-        let first = failures.first.0;
-        let last = failures.last.0;
+        let first_failure = failures.first.0;
+        let last_failure = failures.last.0;
+
+        // The failures must last for the time to settle after service was due (`owed_ns`), and for half of it after
+        // both they began and the rest of the system was back.
         let since_ns = failures.since_ns.max(end.ledger.parts.back_ns?);
-        let is_long = last.time >= failures.owed_ns.saturating_add(settle_ns) && last.time >= since_ns + settle_ns / 2;
-        let before = end.ledger.service.of(Period::FaultFree).and(&end.ledger.service.of(Period::Faulty));
-        // A system that never took a write, or never served a read, was probably set up wrongly.
-        let was_read =
-            |state: &DataItemState| state.of(Access::Read).last_success.is_some() || state.of(Access::Read).is_back;
-        let must_be_served = match self.access {
-            Access::Read => end.ledger.parts.all.values().any(was_read),
-            Access::Write => matches!(self.part, DataItem::Requests(_)) || before.writes().succeeded > 0,
-        };
-        if !is_long || !must_be_served || !end.correct().iter().all(|node| failures.nodes.contains(node)) {
+        let has_failed_long_enough = last_failure.time >= failures.owed_ns.saturating_add(settle_ns)
+            && last_failure.time >= since_ns + settle_ns / 2;
+        if !has_failed_long_enough
+            || !self.has_system_served_such_access(end)
+            || !end.correct().iter().all(|node| failures.nodes.contains(node))
+        {
             return None;
         }
 
-        let attempt_point = |(at, error): &(Moment, Option<String>), which: &str| {
+        let cite_attempt = |(at, error): &(Moment, Option<String>), which: &str| {
             let error = error.as_ref().map_or(String::new(), |error| format!(": {error}"));
             CitedOp::find(OpRef::Line(at.index), format!("the {which} attempt{error}"))
         };
         let mut cited_ops =
-            vec![CitedOp::find(OpRef::Line(served.index), "the last success"), super::heal_point(healed, end)];
-        cited_ops.push(attempt_point(&failures.first, "first"));
-        if first != last {
-            cited_ops.push(attempt_point(&failures.last, "last"));
+            vec![CitedOp::find(OpRef::Line(last_success.index), "the last success"), super::cite_heal(healed, end)];
+        cited_ops.push(cite_attempt(&failures.first, "first"));
+        if first_failure != last_failure {
+            cited_ops.push(cite_attempt(&failures.last, "last"));
         }
 
         let sentence = format!(
             "{} in the {} after the heal, while the rest was served; {} failed{}",
             self.describe(),
-            seconds(last.time - healed.time),
+            seconds(last_failure.time - healed.time),
             if failures.count == 1 { "1 attempt".to_owned() } else { format!("{} attempts", failures.count) },
             self.errors(),
         );
@@ -84,13 +83,25 @@ impl Unserved<'_> {
         })
     }
 
-    /// Why the run can't pass, even without a witness. A probe may use a key once, and a kind of request may be tried
-    /// once.
-    pub(super) fn doubt(&self, end: &Ending<'_>) -> Option<String> {
-        let is_rewritten =
+    /// Whether the system has ever served this kind of access. If not, it was probably set up wrongly.
+    fn has_system_served_such_access(&self, end: &HistoryEnd<'_>) -> bool {
+        let service = &end.ledger.service;
+        let before_heal = service.of(Period::FaultFree).and(&service.of(Period::Faulty));
+        let was_read =
+            |state: &DataItemState| state.of(Access::Read).last_success.is_some() || state.of(Access::Read).is_back;
+        match self.access {
+            Access::Read => end.ledger.parts.all.values().any(was_read),
+            Access::Write => matches!(self.part, DataItem::Requests(_)) || before_heal.writes().succeeded > 0,
+        }
+    }
+
+    /// A reason why the run can't pass, although the failures prove no violation. Returns `None` if the failures mean
+    /// nothing: a probe may use a key only once, and a kind of request may be tried only once.
+    pub(super) fn doubt(&self, end: &HistoryEnd<'_>) -> Option<String> {
+        let failed_in_rewrite =
             |rewrite: Moment| self.failures().is_some_and(|failures| failures.last.0.index > rewrite.index);
         let must_be_served =
-            self.state.last_success(self.access).is_some() || end.ledger.parts.rewrite.is_some_and(is_rewritten);
+            self.state.last_success(self.access).is_some() || end.ledger.parts.rewrite.is_some_and(failed_in_rewrite);
         // Without the final rewrite of all keys, nobody has waited for a lease or repeated a write.
         let was_retried = self.access == Access::Read || end.ledger.parts.rewrite.is_some();
         (must_be_served && was_retried && !matches!(self.part, DataItem::Requests(_)))
@@ -102,10 +113,12 @@ impl Unserved<'_> {
         self.failures().map_or(0, |failures| failures.first.0.index)
     }
 
+    /// The failed attempts after the heal.
     fn failures(&self) -> Option<&Failures> {
         self.state.of(self.access).failures.as_ref()
     }
 
+    /// What stayed unserved, as the beginning of a sentence.
     fn describe(&self) -> String {
         let part = self.part;
         match (part, self.access) {
@@ -116,6 +129,7 @@ impl Unserved<'_> {
         }
     }
 
+    /// The errors of the failed attempts in parentheses, or nothing.
     fn errors(&self) -> String {
         let errors = self.failures().map_or(&[][..], |failures| &failures.errors);
         if errors.is_empty() { String::new() } else { format!(" ({})", errors.join(", ")) }

@@ -13,8 +13,8 @@ use crate::ledger::logs::lost_lines::Excuse;
 use crate::ledger::messages::Id;
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Ending, Finding};
-use crate::tally::Rank;
+use crate::property::{Finding, HistoryEnd};
+use crate::tally::ViolationKind;
 
 /// `node` delivered `later` but never `skipped`, which `other` delivered first.
 struct Skip {
@@ -25,12 +25,12 @@ struct Skip {
 }
 
 /// Adds the first proven skip to a finding that has no violation yet. Skips that are only likely make it unknown.
-pub(super) fn check_skips_after_kills(mut finding: Finding, end: &Ending<'_>) -> Finding {
+pub(super) fn check_skips_after_kills(mut finding: Finding, end: &HistoryEnd<'_>) -> Finding {
     let ledger = end.ledger;
     // `processes` lists all nodes, including those that have left the cluster.
     let nodes = Vec::from_iter(end.processes.iter().copied().filter(|node| is_comparable(*node, ledger)));
     // This check needs a log that has deliveries after a kill may have lost lines.
-    if finding.tally.count(|_| true) > 0 || !nodes.iter().any(|node| ledger.logs.delivers_after_lost_lines(*node)) {
+    if finding.tally.total() > 0 || !nodes.iter().any(|node| ledger.logs.delivers_after_lost_lines(*node)) {
         return finding;
     }
 
@@ -40,7 +40,7 @@ pub(super) fn check_skips_after_kills(mut finding: Finding, end: &Ending<'_>) ->
             continue;
         }
         if let Some(skip) = find_skip(node, other, Certainty::Proven, end) {
-            finding.tally.add(None, Rank::First, end.last.index, || skip.into_proof(end));
+            finding.tally.add(None, ViolationKind::Independent, end.last.index, || skip.into_proof(end));
             return finding;
         }
         likely_skips += 1;
@@ -65,37 +65,38 @@ fn lacks_any(node: Node, other: Node, ledger: &Ledger) -> bool {
 }
 
 /// Finds a message of `other` that `node` skipped, with at least this certainty.
-fn find_skip(node: Node, other: Node, certainty: Certainty, end: &Ending<'_>) -> Option<Skip> {
+fn find_skip(node: Node, other: Node, certainty: Certainty, end: &HistoryEnd<'_>) -> Option<Skip> {
     let ledger = end.ledger;
     let logs = &ledger.logs;
     // A proof must survive every excuse, and a likely skip only the plausible ones.
     let is_accepted = |excuse: Excuse| excuse.is_plausible || certainty == Certainty::Proven;
 
-    // Find the first delivery of `other` that `node` lacks without an excuse, and collect those up to there. `ever`
-    // says whether a node delivered a message, before or after any restart.
-    let mut earlier = Bits::default();
+    // Find the first delivery of `other` that `node` lacks without an excuse, and collect those up to there.
+    let mut delivered_by_other = Bits::default();
     let (position, skipped) = logs.events.deliveries(other).find(|(_, id)| {
-        earlier.insert(id.at());
+        delivered_by_other.insert(id.at());
         !ledger.nodes.get(node).has_ever_delivered(*id) && !logs.lost.excuse(node, *id).is_some_and(is_accepted)
     })?;
-    let line = logs.events.of_node(other)[position].at.index;
+    let skipped_line = logs.events.of_node(other)[position].at.index;
 
     // Find a message of `node` that `other` can't have delivered by then: not in its log, not in a lost line, and not
     // in a lost line that a later redelivery repeats. `lost.may_repeat` says that the system may redeliver, and
     // `excuse.line` is the first kill that can hide the delivery.
     let may_repeat =
-        certainty == Certainty::Proven && logs.lost.may_repeat && logs.may_lack_deliveries_before(other, line);
+        certainty == Certainty::Proven && logs.lost.may_repeat && logs.may_lack_deliveries_before(other, skipped_line);
     let (_, later) = logs.events.deliveries(node).find(|(_, id)| {
-        let may_be_lost = logs.lost.excuse(other, *id).is_some_and(|excuse| is_accepted(excuse) && excuse.line < line);
-        let may_be_earlier =
-            earlier.contains(id.at()) || may_be_lost || (may_repeat && ledger.nodes.get(other).has_ever_delivered(*id));
+        let may_be_lost =
+            logs.lost.excuse(other, *id).is_some_and(|excuse| is_accepted(excuse) && excuse.line < skipped_line);
+        let may_be_earlier = delivered_by_other.contains(id.at())
+            || may_be_lost
+            || (may_repeat && ledger.nodes.get(other).has_ever_delivered(*id));
         !may_be_earlier
     })?;
     Some(Skip { node, other, skipped, later })
 }
 
 impl Skip {
-    fn into_proof(self, end: &Ending<'_>) -> Proof {
+    fn into_proof(self, end: &HistoryEnd<'_>) -> Proof {
         let [node, other] = [self.node, self.other].map(|node| end.name(node));
         let [skipped, later] = [self.skipped, self.later].map(|id| end.ledger.messages.get(id).number);
         Proof {

@@ -27,7 +27,7 @@ impl Default for TransactionLine {
 
 impl TransactionLine {
     /// Reads the line at the beginning of these bytes, if it is a canonical one. Returns its length with the LF.
-    pub(in crate::reader) fn read(&mut self, bytes: &[u8], table: &NameTable, names: &Names) -> Option<usize> {
+    pub(in crate::reader) fn read(&mut self, bytes: &[u8], node_table: &NameTable, names: &Names) -> Option<usize> {
         let mut cursor = Cursor { rest: bytes };
         let op = &mut self.op;
         (op.index, op.time) = cursor.index_and_time()?;
@@ -37,7 +37,7 @@ impl TransactionLine {
         cursor.literal(b"\",\"f\":\"txn\",\"value\":{")?;
         self.node = Node::UNNAMED;
         if cursor.literal(b"\"node\":").is_some() {
-            self.node = table.find_packed(cursor.name()?)?;
+            self.node = node_table.find_packed(cursor.name()?)?;
             cursor.literal(b",")?;
         }
 
@@ -54,6 +54,9 @@ impl TransactionLine {
 
         let code = if cursor.literal(b",\"error\":[").is_some() { cursor.error()? } else { 0 };
         cursor.literal(b"}\n")?;
+
+        // Update the two fields of the op's value in place, without allocating: the node's name, which is the only
+        // string, and the error code.
         if let (Event::Other(other), false) = (&mut op.event, op.kind == Kind::Invoke) {
             for field in other.value.as_object_mut()?.values_mut() {
                 match field {
@@ -67,6 +70,7 @@ impl TransactionLine {
     }
 }
 
+/// Reads one micro-operation, such as `["append",5,3]`, and adds it to `ops`.
 #[inline(always)]
 fn micro_op(cursor: &mut Cursor<'_>, ops: &mut MicroOps) -> Option<()> {
     let (key, action) = if cursor.literal(b"[\"r\",").is_some() {
@@ -121,6 +125,7 @@ fn elements<'a>(mut rest: &'a [u8], elements: &mut Vec<Scalar>) -> Option<&'a [u
     }
 }
 
+/// Reads a key, and the comma after it.
 #[inline(always)]
 fn key(cursor: &mut Cursor<'_>) -> Option<Scalar> {
     let key = scalar(cursor)?;

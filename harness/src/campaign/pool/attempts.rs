@@ -1,4 +1,7 @@
 //! Runs one plan of a campaign, repeats it as the scheduler decides, and classifies each attempt.
+//!
+//! A worker calls `run_until_counted` for each plan, whether it comes from a seed or from a search. Of the pool's
+//! shared state, these methods only update the run's entry in `running`.
 
 use std::time::Instant;
 
@@ -42,6 +45,7 @@ pub(super) struct AttemptResult {
     pub awaited: Option<Awaited>,
     /// The class of the latest earlier attempt that had no verdict.
     pub earlier_without_verdict: Option<Class>,
+    /// Whether the scheduler keeps this result, or wants another plan.
     pub next: Next,
 }
 
@@ -54,27 +58,28 @@ impl AttemptResult {
 impl WorkerPool<'_> {
     /// Runs a plan until an attempt counts; `None` if the campaign ended before any violation. `planned` is set if the
     /// plan comes from a search.
-    pub(super) fn attempts(
+    pub(super) fn run_until_counted(
         &self,
-        k: u64,
+        run_number: u64,
         plan: &Plan,
         planned: Option<&PlannedRun>,
         request: Request,
         slot: &Slot,
     ) -> Result<Option<AttemptResult>> {
-        let cell = &self.context.definition.cells[self.rotation.cell(k)];
+        let cell = self.cell_of(run_number);
         let request = Request { starts_processes: cell.executor == Executor::Processes, ..request };
         let mut is_disk_full = false;
         let Repeated { attempts, earlier, last: mut result, next } = slot.attempts(request, |stop| {
             let begun = Instant::now();
-            self.state().running.entry(k).and_modify(|running| running.begun = begun);
-            let (attempt, mut result) = self.attempt(k, plan, planned, stop, slot).unwrap_or_else(|error| {
+            self.state().running.entry(run_number).and_modify(|running| running.begun = begun);
+            let (attempt, mut result) = self.attempt(run_number, plan, planned, stop, slot).unwrap_or_else(|error| {
                 // Another attempt would only fill the disk again.
                 is_disk_full = error.is::<DiskFull>();
-                let why = if is_disk_full { error.to_string() } else { self.keep_failed(k, &error) };
+                let why =
+                    if is_disk_full { error.to_string() } else { self.keep_files_after_error(run_number, &error) };
                 (
                     Attempt { is_final: is_disk_full, ..broken_attempt(&error) },
-                    AttemptResult::new(Draft::broken(k, cell, plan, why)),
+                    AttemptResult::new(Draft::broken(run_number, cell, plan, why)),
                 )
             });
             result.draft.line.took_ms = begun.elapsed().as_millis() as u64;
@@ -84,13 +89,14 @@ impl WorkerPool<'_> {
 
         self.end_if(is_disk_full);
         if self.is_over() && !result.draft.is_violation() {
-            self.context.folder.remove_run(k)?;
+            self.context.folder.remove_run(run_number)?;
             if is_disk_full {
                 self.record_result(result.draft.into_line())?;
             }
             return Ok(None);
         }
 
+        // Fold the earlier attempts into the last one's line, latest first. Each gets the reason why it didn't count.
         for (AttemptResult { mut draft, .. }, attempt) in earlier.into_iter().zip(&attempts).rev() {
             if attempt.is_excused_by_limit() {
                 if let Some(limit) = attempt.limit {
@@ -112,29 +118,33 @@ impl WorkerPool<'_> {
         Ok(Some(AttemptResult { next, ..result }))
     }
 
-    /// Makes a run once.
+    /// Executes a plan once. Returns what the scheduler needs to decide on a repeat, and the result for the campaign.
     fn attempt(
         &self,
-        k: u64,
+        run_number: u64,
         plan: &Plan,
         planned: Option<&PlannedRun>,
         stop: &Interrupts,
         slot: &Slot,
     ) -> Result<(Attempt, AttemptResult)> {
-        self.context.folder.remove_run(k)?;
-        let cell = &self.context.definition.cells[self.rotation.cell(k)];
-        let in_memory = self.run_in_memory(k, cell, plan, slot)?;
+        self.context.folder.remove_run(run_number)?;
+        let cell = self.cell_of(run_number);
+        let in_memory = self.run_in_memory(run_number, cell, plan, slot)?;
         let (mut attempt, mut result) = match in_memory {
             Some(result) => (Attempt::new(result.draft.class.outcome.clone()), result),
             // A simulated run is not stopped: it ends in a moment, and may have shown a violation in memory already.
-            None if cell.executor == Executor::Sim => self.run_with_files(k, cell, plan, planned, &slot.interrupts)?,
-            None => self.run_with_files(k, cell, plan, planned, stop)?,
+            None if cell.executor == Executor::Sim => {
+                self.run_with_files(run_number, cell, plan, planned, &slot.interrupts)?
+            }
+            None => self.run_with_files(run_number, cell, plan, planned, stop)?,
         };
 
         if let Some(planned) = planned {
             result.draft.class = class_in_search(&result, planned, attempt.is_final);
         }
         attempt.outcome = result.draft.class.outcome.clone();
+
+        // A final attempt is not repeated, even if it proved nothing.
         attempt.is_final = match attempt.outcome {
             // In virtual time, a plan always gives the same history.
             RunOutcome::Untested { gap: Gap::PlantedBug, .. } => cell.executor != Executor::Processes,
@@ -149,7 +159,7 @@ impl WorkerPool<'_> {
     }
 
     /// Makes a run in `sim` without any files; `None` if it needs them.
-    fn run_in_memory(&self, k: u64, cell: &Cell, plan: &Plan, slot: &Slot) -> Result<Option<AttemptResult>> {
+    fn run_in_memory(&self, run_number: u64, cell: &Cell, plan: &Plan, slot: &Slot) -> Result<Option<AttemptResult>> {
         if cell.executor != Executor::Sim || self.context.definition.keep == Keep::All {
             return Ok(None);
         }
@@ -158,10 +168,10 @@ impl WorkerPool<'_> {
         let trials = Trials::new(subject, Executor::Sim, self.context.folder.path())?.judged_by(options(cell));
         let TypedTrial { judged, facts, .. } = trials.run_observed(plan, RunIo::default(), &mut sequences)?;
 
-        let mut draft = Draft::in_memory(k, cell, plan, &judged, &facts, self.context.folder.path());
-        let is_plain =
+        let mut draft = Draft::in_memory(run_number, cell, plan, &judged, &facts, self.context.folder.path());
+        let needs_no_files =
             cell.planted.is_none() && matches!(draft.class.outcome, RunOutcome::Ok | RunOutcome::Untested { .. });
-        if !is_plain && !self.skip_repeat(cell, &mut draft.line, slot) {
+        if !needs_no_files && !self.skip_repeat(cell, &mut draft.line, slot) {
             return Ok(None);
         }
         Ok(Some(AttemptResult {
@@ -170,9 +180,10 @@ impl WorkerPool<'_> {
         }))
     }
 
+    /// Executes a plan in the run's folder, and collects what a search learns from it.
     fn run_with_files(
         &self,
-        k: u64,
+        run_number: u64,
         cell: &Cell,
         plan: &Plan,
         planned: Option<&PlannedRun>,
@@ -180,11 +191,13 @@ impl WorkerPool<'_> {
     ) -> Result<(Attempt, AttemptResult)> {
         self.context.folder.make_scratch()?;
         let mut load = Load::begin();
+        // A search may want a copy of the disk at the crash point, for screening.
         let mut capture = planned.map(|planned| planned.capture.borrow_mut());
         let capture = capture.as_mut().and_then(|capture| capture.as_mut());
-        let mut run = cell.settings().runner()?.capture_at(plan, &self.context.folder.running(k), stop, capture)?;
+        let mut run =
+            cell.settings().runner()?.capture_at(plan, &self.context.folder.running(run_number), stop, capture)?;
         let record = &run.record;
-        let mut draft = Draft::of_run(k, cell, plan, record);
+        let mut draft = Draft::of_run(run_number, cell, plan, record);
         if !run.failures.is_empty() && !draft.is_violation() {
             return Err(run.failures.remove(0));
         }
@@ -201,10 +214,12 @@ impl WorkerPool<'_> {
 
         let has_started = !RunOutcome::of(&record.judged).never_started();
         let mut observed = (planned.is_some() && has_started).then(|| observed_in(&run, &plan.nodes));
+        // In a chain, the time of the first harm tells the search which episode failed.
         if let Some(observed) = observed.as_mut().filter(|_| draft.is_violation() && plan.episodes().len() > 1) {
             let unexpected = sort(&cell.system.expected_failures(), &record.judged, record.path()).others;
             observed.harm_ns = harm_ns(&History::open(record.path())?, record.verdict(), unexpected);
         }
+
         let awaited = (run.is_aborted && stop.count() > 0).then(|| {
             let reported = run.observed.as_ref().and_then(|observed| observed.awaited.clone());
             reported.unwrap_or(Awaited { what: "the end of the run".to_owned(), is_overdue: false })
@@ -219,11 +234,12 @@ fn class_in_search(
     planned: &PlannedRun,
     is_final: bool,
 ) -> Class {
-    // These prove nothing, and the next plan may: a start that faults kept from ending, and more requests than the
-    // system can serve.
-    let is_unfair = observed.as_ref().is_some_and(|observed| observed.is_unstarted || planned.saturates && !is_final);
+    // Two kinds of plan give the system no fair chance, so the next plan may still get a verdict: those whose faults
+    // kept the start from finishing, and those with more requests than the system can serve.
+    let is_plan_unfair =
+        observed.as_ref().is_some_and(|observed| observed.is_unstarted || planned.saturates && !is_final);
     match draft.class.outcome {
-        RunOutcome::NoVerdict(_) if is_unfair && awaited.is_none() => {
+        RunOutcome::NoVerdict(_) if is_plan_unfair && awaited.is_none() => {
             Class::new(RunOutcome::untested(Gap::Everything), &draft.class.why)
         }
         RunOutcome::Ok if planned.items.is_some() && draft.line.bites.values().all(|count| *count == 0) => {

@@ -22,17 +22,20 @@ const ATTEMPTS: usize = 3;
 
 /// The executors of a campaign, each with its planted bug.
 pub fn canaries(context: &CampaignContext<'_>) -> Vec<(Executor, &'static BugEntry)> {
-    let known = [Executor::Processes, Executor::Lockstep, Executor::Sim];
-    let used = known.into_iter().filter(|executor| context.definition.cells.iter().any(|c| c.executor == *executor));
+    let executors = [Executor::Processes, Executor::Lockstep, Executor::Sim];
+    let used =
+        executors.into_iter().filter(|executor| context.definition.cells.iter().any(|cell| cell.executor == *executor));
     used.map(|executor| (executor, bug(context, executor))).collect()
 }
 
+/// A planted bug in one of the campaign's algorithms that always shows on this executor, or else the fallback.
 fn bug(context: &CampaignContext<'_>, executor: Executor) -> &'static BugEntry {
-    let fits = |entry: &&BugEntry| executor != Executor::Processes || !entry.is_of_consensus();
-    let of = |algorithm: &str| BUGS.iter().filter(|entry| entry.algorithm == algorithm).find(fits);
+    let always_shows = |entry: &&BugEntry| executor != Executor::Processes || !entry.is_of_consensus();
+    let first_bug_of = |algorithm: &str| BUGS.iter().filter(|entry| entry.algorithm == algorithm).find(always_shows);
     let cells = context.definition.cells.iter().filter(|cell| cell.executor == executor && !cell.has_user_program());
-    let own = cells.map(|cell| cell.system.setting(Vec::new()).algorithm).find_map(|algorithm| of(&algorithm));
-    own.or_else(|| temblor_node::bugs::find(FALLBACK_BUG)).expect("the bug stands in the table")
+    let own_bug =
+        cells.map(|cell| cell.system.setting(Vec::new()).algorithm).find_map(|algorithm| first_bug_of(&algorithm));
+    own_bug.or_else(|| temblor_node::bugs::find(FALLBACK_BUG)).expect("the bug stands in the table")
 }
 
 /// Runs the demonstration of a planted bug, and returns whether the checker found it.

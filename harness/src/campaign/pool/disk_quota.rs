@@ -1,4 +1,4 @@
-//! Keeps the run folders of a campaign within its `disk` limit. Runs are identified by their number `k`.
+//! Keeps the run folders of a campaign within its `disk` limit. A journal line names its run by the number in `k`.
 //!
 //! Over the limit, the nodes' data directories go first, then the whole folders of runs that repeat a kept one. The
 //! first run of each distinct failure keeps all but its data, even if the limit is then exceeded. The campaign's
@@ -24,7 +24,7 @@ use crate::campaign::settings::file::DISK;
 use crate::campaign::triage::causes::failures;
 use crate::host::files::read_within;
 use crate::host::size::shown;
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::host::text::counted;
 use crate::store::excused_exits::KEPT_EXITS_MAX;
 use crate::testbed::launcher::Workspace;
@@ -34,6 +34,7 @@ use crate::testbed::launcher::Workspace;
 pub(crate) struct Quota {
     folder: CampaignFolder,
     bound_bytes: u64,
+    /// The runs that still have a folder, by their numbers.
     kept: BTreeMap<u64, KeptRun>,
 }
 
@@ -49,9 +50,9 @@ struct KeptRun {
     data_bytes: u64,
 }
 
-/// Files of run `k` that may be removed.
+/// Files of a run that may be removed.
 struct Removal {
-    k: u64,
+    run_number: u64,
     /// Whether the whole folder goes, and not only the nodes' data.
     is_whole: bool,
 }
@@ -75,20 +76,23 @@ impl Quota {
 
     /// Measures the run that a new line of the journal is about. A triage may have added files to its folder.
     pub(crate) fn observe(&mut self, line: &Line) {
-        let k = match line {
+        let run_number = match line {
             Line::Run(run) if run.folder.is_some() => {
-                self.kept.insert(run.k, KeptRun { run: (**run).clone(), triages: Vec::new(), bytes: 0, data_bytes: 0 });
-                run.k
+                self.kept.insert(
+                    run.number(),
+                    KeptRun { run: (**run).clone(), triages: Vec::new(), bytes: 0, data_bytes: 0 },
+                );
+                run.number()
             }
             Line::Triage(triage) => {
-                self.kept.entry(triage.k).and_modify(|kept| kept.triages.push(triage.clone()));
-                triage.k
+                self.kept.entry(triage.run_number()).and_modify(|kept| kept.triages.push(triage.clone()));
+                triage.run_number()
             }
             _ => return,
         };
 
-        let path = self.folder.below(&CampaignFolder::run(k));
-        if let Some(kept) = self.kept.get_mut(&k) {
+        let path = self.folder.below(&CampaignFolder::run(run_number));
+        if let Some(kept) = self.kept.get_mut(&run_number) {
             kept.bytes = size(&path);
             kept.data_bytes = data_directories(&path).iter().map(|folder| size(folder)).sum();
         }
@@ -102,14 +106,14 @@ impl Quota {
         }
 
         let mut lines = Vec::new();
-        for Removal { k, is_whole } in self.removal_order() {
+        for Removal { run_number, is_whole } in self.removal_order() {
             if kept_bytes <= self.bound_bytes {
                 break;
             }
-            let bytes = if is_whole { self.kept[&k].bytes } else { self.kept[&k].data_bytes };
+            let bytes = if is_whole { self.kept[&run_number].bytes } else { self.kept[&run_number].data_bytes };
             kept_bytes = kept_bytes.saturating_sub(bytes);
 
-            let dropped = DroppedLine { k, is_whole, bytes, kept_bytes, bound_bytes: self.bound_bytes };
+            let dropped = DroppedLine { k: run_number, is_whole, bytes, kept_bytes, bound_bytes: self.bound_bytes };
             let line = Line::Dropped(dropped.clone());
             journal.append(&line)?;
             self.remove(&dropped)?;
@@ -125,12 +129,13 @@ impl Quota {
         // A run stays until each of its failures has had its triage.
         runs.retain(|kept| kept.triages.len() >= kept.run.causes().len());
         // Marks are ordered from a pass to a violation. Among equals, the latest run goes first.
-        runs.sort_cold_by_key(|kept| (protected.contains(&kept.run.k), kept.run.mark));
+        runs.stable_sort_by_key(|kept| (protected.contains(&kept.run.number()), kept.run.mark));
 
         let with_data = runs.iter().filter(|kept| kept.data_bytes > 0);
-        let mut order = Vec::from_iter(with_data.map(|kept| Removal { k: kept.run.k, is_whole: false }));
-        let unprotected = runs.iter().filter(|kept| !protected.contains(&kept.run.k));
-        order.extend(unprotected.map(|kept| Removal { k: kept.run.k, is_whole: true }));
+        let mut order =
+            Vec::from_iter(with_data.map(|kept| Removal { run_number: kept.run.number(), is_whole: false }));
+        let unprotected = runs.iter().filter(|kept| !protected.contains(&kept.run.number()));
+        order.extend(unprotected.map(|kept| Removal { run_number: kept.run.number(), is_whole: true }));
         order
     }
 
@@ -145,17 +150,19 @@ impl Quota {
 
         // The reports also name a run for each process exit that a fault excuses, each reason for a missing verdict,
         // and each failure that the user expects.
-        let mut seen = BTreeSet::new();
-        let with_new_exit = runs.iter().filter(|run| insert_all(&mut seen, run.excused_exits()));
-        protected.extend(with_new_exit.map(|run| run.k));
-        let with_new_reason = runs.iter().filter(|run| run.undecided().is_some_and(|why| seen.insert(why.key())));
-        protected.extend(with_new_reason.map(|run| run.k).take(KEPT_EXITS_MAX));
-        let with_new_cause = runs.iter().filter(|run| insert_all(&mut seen, run.expected_causes().cloned()));
-        protected.extend(with_new_cause.map(|run| run.k).take(KEPT_EXITS_MAX));
+        let mut keys_with_example = BTreeSet::new();
+        let with_new_exit = runs.iter().filter(|run| insert_all(&mut keys_with_example, run.excused_exits()));
+        protected.extend(with_new_exit.map(|run| run.number()));
+        let with_new_reason =
+            runs.iter().filter(|run| run.undecided().is_some_and(|why| keys_with_example.insert(why.key())));
+        protected.extend(with_new_reason.map(|run| run.number()).take(KEPT_EXITS_MAX));
+        let with_new_cause =
+            runs.iter().filter(|run| insert_all(&mut keys_with_example, run.expected_causes().cloned()));
+        protected.extend(with_new_cause.map(|run| run.number()).take(KEPT_EXITS_MAX));
         protected
     }
 
-    /// The first run of each kind, among those that did not pass. Kinds are finer than today's distinct failures,
+    /// The first run of each kind, among those that did not pass. Kinds are finer than the distinct failures so far,
     /// because later runs or other shards may split a failure in two.
     fn first_of_each_kind(&self) -> BTreeSet<u64> {
         let mut kinds = BTreeSet::new();
@@ -173,7 +180,7 @@ impl Quota {
             let needs = triages.last().map(|triage| (&triage.needs, triage.reproduced.is_some()));
             let cell = if failure.is_none() { Some(run.place()) } else { None };
             if kinds.insert((&run.system, run.mark, failure, needs, cell)) {
-                first.insert(run.k);
+                first.insert(run.number());
             }
         }
         first
@@ -181,13 +188,13 @@ impl Quota {
 
     /// Carries out a removal that the journal has recorded.
     fn remove(&mut self, dropped: &DroppedLine) -> Result<()> {
-        let run = CampaignFolder::run(dropped.k);
+        let run = CampaignFolder::run(dropped.run_number());
         if dropped.is_whole {
-            self.kept.remove(&dropped.k);
+            self.kept.remove(&dropped.run_number());
             return self.folder.remove(&run);
         }
 
-        if let Some(kept) = self.kept.get_mut(&dropped.k) {
+        if let Some(kept) = self.kept.get_mut(&dropped.run_number()) {
             kept.bytes = kept.bytes.saturating_sub(kept.data_bytes);
             kept.data_bytes = 0;
         }
@@ -233,8 +240,8 @@ fn size(folder: &Path) -> u64 {
 /// A sentence on the files that a campaign has removed; `None` if there are none.
 pub(crate) fn in_words(dropped: &[DroppedLine]) -> Option<String> {
     let last = dropped.last()?;
-    let whole: BTreeSet<u64> = dropped.iter().filter(|line| line.is_whole).map(|line| line.k).collect();
-    let data_only = dropped.iter().filter(|line| !whole.contains(&line.k)).count();
+    let whole: BTreeSet<u64> = dropped.iter().filter(|line| line.is_whole).map(|line| line.run_number()).collect();
+    let data_only = dropped.iter().filter(|line| !whole.contains(&line.run_number())).count();
 
     let mut parts = Vec::new();
     for (count, what) in [(data_only, "the nodes' data"), (whole.len(), "the whole directory")] {

@@ -1,5 +1,7 @@
 //! Makes the runs of a cell that explores crash states. Each line of the journal is one [`Batch`] of the exploration,
 //! with the counts of many states.
+//!
+//! The pool has an [`Explorer`] for each such cell, and `make_run` calls `explore` in place of running a plan.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -30,15 +32,15 @@ impl<'a> WorkerPool<'a> {
     ///
     /// # Errors
     /// This host can't serve disks.
-    pub(crate) fn exploring(mut self) -> Result<Self> {
+    pub(crate) fn with_explorers(mut self) -> Result<Self> {
         let context = self.context;
         let earlier_runs = self.state().earlier_runs;
-        for (at, cell) in context.definition.cells.iter().enumerate() {
+        for (cell_index, cell) in context.definition.cells.iter().enumerate() {
             // Other shards and later invocations make other recordings.
-            let first = (0..).find(|k| context.shard.has(*k)).expect("each shard has runs");
-            let seed = mix(context.seed, &[at as u64, first, earlier_runs]);
+            let first_run = (0..).find(|run_number| context.shard.has(*run_number)).expect("each shard has runs");
+            let seed = mix(context.seed, &[cell_index as u64, first_run, earlier_runs]);
             if let Some(store) = cell.explored_store() {
-                self.explorers.insert(at, Explorer::new(store, seed, context.scratch()?)?);
+                self.explorers.insert(cell_index, Explorer::new(store, seed, context.scratch()?)?);
             }
         }
         Ok(self)
@@ -49,15 +51,21 @@ impl<'a> WorkerPool<'a> {
         self.explorers.len() == self.context.definition.cells.len() && self.explorers.values().all(Explorer::is_done)
     }
 
-    /// Explores one batch as run `k`; `None` if the batch is empty.
-    pub(super) fn explore(&self, explorer: &Explorer<'_>, k: u64, cell: &Cell, slot: &Slot) -> Result<Option<RunLine>> {
+    /// Explores one batch, which counts as one run; `None` if the batch is empty.
+    pub(super) fn explore(
+        &self,
+        explorer: &Explorer<'_>,
+        run_number: u64,
+        cell: &Cell,
+        slot: &Slot,
+    ) -> Result<Option<RunLine>> {
         let begun = Instant::now();
-        let folder = CampaignFolder::run(k);
+        let folder = CampaignFolder::run(run_number);
         self.context.folder.remove(&folder)?;
         let is_enough = |batch: &Batch| {
             let is_full =
                 batch.counts.reopened >= BATCH_STATES || batch.counts.reopened > 0 && begun.elapsed() >= BATCH_TIME;
-            is_full || self.is_over() || self.left_to_search().is_zero()
+            is_full || self.is_over() || self.time_left_or_max().is_zero()
         };
         let batch = match explorer.work(&self.context.folder.below(&folder), slot, is_enough) {
             Ok(batch) if batch.counts == Default::default() && batch.kept.is_none() => return Ok(None),
@@ -66,8 +74,8 @@ impl<'a> WorkerPool<'a> {
 
         let plan = Plan { nodes: cell.system.node_names(1), workload: cell.workloads[0].to_owned(), ..Plan::default() };
         let mut line = match batch {
-            Ok(batch) => batch_line(k, cell, &plan, batch),
-            Err(error) => RunLine::failed(k, cell, &plan, &format!("{error:#}")),
+            Ok(batch) => batch_line(run_number, cell, &plan, batch),
+            Err(error) => RunLine::failed(run_number, cell, &plan, &format!("{error:#}")),
         };
         line.took_ms = begun.elapsed().as_millis() as u64;
         line.at_ms = self.begun.elapsed().as_millis() as u64;
@@ -77,32 +85,36 @@ impl<'a> WorkerPool<'a> {
 
 /// The journal line for a batch. `plan` is a placeholder for a batch that has kept no run.
 fn batch_line(
-    k: u64,
+    run_number: u64,
     cell: &Cell,
     plan: &Plan,
     Batch { counts, exercised, expected, mut excused_exits, kept }: Batch,
 ) -> RunLine {
-    let mut line = RunLine::failed(k, cell, kept.as_ref().map_or(plan, |kept| &kept.plan), "");
+    // Start from the line of a run that didn't start. Its class is replaced at the end.
+    let mut line = RunLine::failed(run_number, cell, kept.as_ref().map_or(plan, |kept| &kept.plan), "");
+
+    // The reports list every expected failure and every requested fault, even with a count of zero.
     let mut all_expected: BTreeMap<_, _> =
         cell.system.expected_failures().iter().map(|entry| (entry.label(), 0)).collect();
     all_expected.extend(expected);
-    let named = cell
+    let explored_faults = cell
         .faults
         .iter()
         .filter(|name| ["kill", "power-failure", "disk-full", "fsync-error"].contains(&name.as_str()));
-    let faults = named.map(|name| (name.clone(), counts.faults.get(name).copied().unwrap_or(0))).collect();
+    let faults = explored_faults.map(|name| (name.clone(), counts.faults.get(name).copied().unwrap_or(0))).collect();
     let states = counts.states;
     // Survival alone proves nothing about the data.
     let has_checked_data =
         exercised.iter().any(|(name, count)| !["survives", "recovers"].contains(&name.as_str()) && *count > 0);
 
+    // An exploration's faults all count as class `io`, with one hit for each state on which the store was reopened.
     line.exercised = exercised;
     line.bites = [("io".to_owned(), counts.reopened)].into();
     if let Some(kept) = &kept {
-        line.folder = Some(CampaignFolder::run(k));
+        line.folder = Some(CampaignFolder::run(run_number));
         if let KeptFor::ExcusedExits(exits) = &kept.reason {
             let mut exits = exits.clone();
-            exits.set_run(&CampaignFolder::run(k));
+            exits.set_run(&CampaignFolder::run(run_number));
             excused_exits.add_all(&exits);
         }
     }

@@ -1,5 +1,8 @@
-//! Schedules the *follow-ups* of new failures: their replays and their shrinking. These run beside the other runs, so
-//! that a campaign that is killed leaves something to read.
+//! Schedules the replays and the shrinking of new failures. One [`Stage`] of that work is a follow-up. Follow-ups run
+//! beside the other runs, so that a campaign that is killed leaves something to read.
+//!
+//! A triage requests them in [`FollowUps`], which is part of the pool's shared state. The dispatcher calls
+//! `begin_follow_up` before it begins a new run, and the job is `follow_up`.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -38,8 +41,8 @@ pub(super) fn job_id(stage: Stage) -> u64 {
     }
 }
 
-pub(super) fn is_job_id(k: u64) -> bool {
-    Stage::ALL.map(job_id).contains(&k)
+pub(super) fn is_job_id(id: u64) -> bool {
+    Stage::ALL.map(job_id).contains(&id)
 }
 
 /// The follow-ups that are due, and the time that they have used.
@@ -60,12 +63,13 @@ pub(super) struct FollowUps {
 
 /// What one follow-up may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Allowance {
+pub(super) struct FollowUpBudget {
     pub stage: Stage,
     /// The number of slots.
     pub width: usize,
-    /// The number of all runs at once.
-    pace: usize,
+    /// The number of slots that the whole campaign has now.
+    total_slots: usize,
+    /// How long the follow-up may take; `None` if the campaign has no time limit.
     time: Option<Duration>,
 }
 
@@ -75,6 +79,7 @@ impl FollowUps {
         Self { due: BTreeSet::from_iter(entries.triages().next().map(|_| Stage::Replay)), ..Self::default() }
     }
 
+    /// Makes the first stages due for a failure, unless it has been requested before.
     pub fn request(&mut self, failure: String) {
         if self.requested.insert(failure) {
             // Isolation and anomalies have time of their own, even if none is left for replays.
@@ -104,18 +109,22 @@ impl FollowUps {
         }
     }
 
-    /// What a stage may use. `time` is the campaign's total and remaining time, `longest` the time of its longest run,
-    /// and `free` the number of free slots.
+    /// What a stage may use. `time` is the campaign's total and remaining time, `longest_run` the time of its longest
+    /// run, and `free_slots` the number of free slots.
     fn allowance(
         &self,
         stage: Stage,
         time: Option<(Duration, Duration)>,
-        longest: Duration,
-        pace: usize,
-        free: usize,
-    ) -> Allowance {
-        let half = pace.div_ceil(2);
-        let Some((time, left)) = time else { return Allowance { stage, width: half, pace, time: None } };
+        longest_run: Duration,
+        total_slots: usize,
+        free_slots: usize,
+    ) -> FollowUpBudget {
+        let half_of_slots = total_slots.div_ceil(2);
+        let Some((time, left)) = time else {
+            return FollowUpBudget { stage, width: half_of_slots, total_slots, time: None };
+        };
+
+        // What is left of each budget, as time on all slots.
         let for_replays = self.stage_time(time).saturating_sub(self.replaying);
         let for_shrinking =
             for_replays.saturating_sub(self.isolating + self.shrinking_anomalies + self.shrinking_outages);
@@ -127,19 +136,28 @@ impl FollowUps {
             Stage::ShrinkAnomalies => (for_shrinking.max(for_anomalies), SHRINKING_RUNS),
             Stage::ShrinkOutages => (for_shrinking, SHRINKING_RUNS),
         };
-        let at_half = share.saturating_mul(pace as u32) / half as u32;
-        let (width, share) = if left < at_half { (free.max(half), left) } else { (half, at_half) };
-        // Later failures need a share too.
-        let wanted = (share / 2).clamp(longest.saturating_mul(usual_runs), longest.saturating_mul(RUNS_MAX));
-        Allowance { stage, width, pace, time: Some(wanted.min(share)) }
+
+        // A follow-up gets half of the slots, for correspondingly longer. If the campaign would end before that, it
+        // gets all free slots for the time that is left.
+        let time_on_half_of_slots = share.saturating_mul(total_slots as u32) / half_of_slots as u32;
+        let (width, share) = if left < time_on_half_of_slots {
+            (free_slots.max(half_of_slots), left)
+        } else {
+            (half_of_slots, time_on_half_of_slots)
+        };
+
+        // Take half of the share, because later failures need some too. The time for the usual runs is the minimum.
+        let wanted = (share / 2).clamp(longest_run.saturating_mul(usual_runs), longest_run.saturating_mul(RUNS_MAX));
+        FollowUpBudget { stage, width, total_slots, time: Some(wanted.min(share)) }
     }
 }
 
 impl PoolState {
-    /// Asks for the isolation of each run that lacks a fault which its failure needs.
-    pub(super) fn request_outliers(&mut self) {
+    /// Requests the isolation of each run that may fail without a fault that its failure needs, and so may have
+    /// another bug.
+    pub(super) fn request_outlier_isolation(&mut self) {
         for outlier in outliers(self.journal.entries()) {
-            if self.follow_ups.requested.insert(format!("run {}", outlier.run.k)) {
+            if self.follow_ups.requested.insert(format!("run {}", outlier.run.number())) {
                 self.follow_ups.due.insert(Stage::Isolate);
             }
         }
@@ -154,18 +172,19 @@ impl PoolState {
 }
 
 impl WorkerPool<'_> {
-    /// Chooses a follow-up, if one is due, at this pace and with this many free slots. It comes before any new run.
-    pub(super) fn begin_follow_up(&self, pace: usize, free: usize) -> Option<Allowance> {
+    /// Chooses a follow-up, if one is due, and reserves its slots. It comes before any new run.
+    pub(super) fn begin_follow_up(&self, total_slots: usize, free_slots: usize) -> Option<FollowUpBudget> {
         if self.is_over() {
             return None;
         }
         let mut state = self.state();
-        let time = self.time.map(|(time, _)| time).zip(self.left());
-        let shrinking = state.running.get(&job_id(Stage::ShrinkOutages)).map_or(0, |running| running.slots);
+        let time = self.time_budget.map(|budget| budget.total).zip(self.time_left());
+        // Isolation and shrinking share one job, which may hold slots while a replay begins.
+        let shrinking_slots = state.running.get(&job_id(Stage::ShrinkOutages)).map_or(0, |running| running.slots);
         while let Some(stage) = state.next_stage() {
             state.follow_ups.due.remove(&stage);
-            let mut allowance = state.follow_ups.allowance(stage, time, state.longest, pace, free);
-            allowance.width = allowance.width.min(pace.saturating_sub(shrinking)).max(1);
+            let mut allowance = state.follow_ups.allowance(stage, time, state.longest_run, total_slots, free_slots);
+            allowance.width = allowance.width.min(total_slots.saturating_sub(shrinking_slots)).max(1);
             if allowance.time != Some(Duration::ZERO) {
                 state.running.insert(job_id(stage), Running::new(allowance.width));
                 return Some(allowance);
@@ -174,7 +193,12 @@ impl WorkerPool<'_> {
         None
     }
 
-    pub(super) fn follow_up(&self, Allowance { stage, width, pace, time }: Allowance, slot: &Slot) -> Result<()> {
+    /// Runs one stage for all failures that wait for it, and charges the time to that stage.
+    pub(super) fn follow_up(
+        &self,
+        FollowUpBudget { stage, width, total_slots, time }: FollowUpBudget,
+        slot: &Slot,
+    ) -> Result<()> {
         let begun = Instant::now();
         let entries = self.state().journal.entries().clone();
         let save = |regression: Option<&Regression>, entry: &Entry| {
@@ -183,7 +207,8 @@ impl WorkerPool<'_> {
             self.state().append(entry)
         };
         let result = follow_up(self.context, stage, &entries, &save, time.map(|time| begun + time), &slot.pool);
-        let spent = begun.elapsed() * width as u32 / pace as u32;
+
+        let spent = begun.elapsed() * width as u32 / total_slots as u32;
         let mut state = self.state();
         match stage {
             Stage::Replay => {
@@ -194,7 +219,7 @@ impl WorkerPool<'_> {
             Stage::ShrinkAnomalies => state.follow_ups.shrinking_anomalies += spent,
             Stage::ShrinkOutages => state.follow_ups.shrinking_outages += spent,
         }
-        state.request_outliers();
+        state.request_outlier_isolation();
         result
     }
 }

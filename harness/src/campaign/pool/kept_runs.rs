@@ -1,4 +1,7 @@
 //! Decides which runs of a campaign keep their files, and moves or deletes those files.
+//!
+//! A worker calls `keep_or_remove_files` after a plan's last attempt, before the run's line is recorded. The pool's
+//! `kept_examples` says of which expected failures and excused exits a run has been kept already.
 
 use anyhow::Result;
 
@@ -23,7 +26,7 @@ impl WorkerPool<'_> {
     ) -> Result<RunLine> {
         let mut line = draft.into_line();
         let Some(files) = files else { return Ok(line) };
-        let cell = &self.context.definition.cells[self.rotation.cell(line.k)];
+        let cell = self.cell_of(line.number());
 
         // In `sim`, a repeat was recognised before it got any files.
         let is_repeat = cell.executor != Executor::Sim && self.skip_repeat(cell, &mut line, slot);
@@ -31,21 +34,21 @@ impl WorkerPool<'_> {
         if is_wanted && line.is_expected() {
             is_wanted = self.state().kept_examples.add_expected(&line);
         }
-        // A run that is only counted has no line that could name its folder.
+        // Once the journal is full, a run that passes is only counted, and has no line that could name its folder.
         let keeps_all = self.context.definition.keep == Keep::All && !self.state().journal.is_full();
         if is_wanted || keeps_all || self.state().kept_examples.lacks_exit_of(&line) {
-            line.folder = Some(CampaignFolder::run(line.k));
+            line.folder = Some(CampaignFolder::run(line.number()));
             // The verdict stands without these files.
-            self.keep(line.k, &files).unwrap_or_else(|error| note(&format!("warning: {error:#}")));
+            self.move_into_campaign(line.number(), &files).unwrap_or_else(|error| note(&format!("warning: {error:#}")));
         } else {
-            self.context.folder.remove_run(line.k)?;
+            self.context.folder.remove_run(line.number())?;
         }
         Ok(line)
     }
 
     /// Moves a run into the campaign's folder, if it was made on another disk.
-    fn keep(&self, k: u64, run: &RunRecord) -> Result<()> {
-        let path = self.context.folder.below(&CampaignFolder::run(k));
+    fn move_into_campaign(&self, run_number: u64, run: &RunRecord) -> Result<()> {
+        let path = self.context.folder.below(&CampaignFolder::run(run_number));
         if run.path() == path {
             return Ok(());
         }
@@ -60,9 +63,9 @@ impl WorkerPool<'_> {
 
     /// Moves the files of a run that ended with an error into the campaign's folder. Returns the error with their new
     /// path.
-    pub(super) fn keep_failed(&self, k: u64, error: &anyhow::Error) -> String {
-        let from = self.context.folder.running(k);
-        let to = self.context.folder.below(&CampaignFolder::run(k));
+    pub(super) fn keep_files_after_error(&self, run_number: u64, error: &anyhow::Error) -> String {
+        let from = self.context.folder.running(run_number);
+        let to = self.context.folder.below(&CampaignFolder::run(run_number));
         let why = format!("{error:#}");
         if from == to || !from.exists() || move_run(&from, &to).is_err() {
             return why;

@@ -1,12 +1,11 @@
 //! The worker pool: chooses the runs of a campaign and makes them, until the budget ends or the user interrupts.
 //!
-//! Runs are numbered (`k`), and rotate over the campaign's cells, which are referred to by their position (`at`). A
-//! cell gets its plans from plain seeds, from a search or from an exploration. A resumed campaign skips the runs in its
-//! journal.
+//! Runs are numbered, and rotate over the campaign's cells. A cell gets its plans from plain seeds, from a search or
+//! from an exploration. A resumed campaign skips the runs in its journal.
 //!
 //! `work` hands the campaign to `dispatch::run`, which offers the scheduler a job for each run that `begin_run`
-//! chooses. The job is `make_run`. It continues in the submodules: `explore`, `search` or `attempts` runs the plan,
-//! `record_result` writes the journal, and `triage_run` triages a failure.
+//! chooses. The job is `make_run`. It continues in the submodules: `explore`, `search` or `run_until_counted` runs the
+//! plan, `record_result` writes the journal, and `triage_run` triages a failure.
 
 mod attempts;
 pub mod canary;
@@ -78,42 +77,56 @@ pub struct WorkerPool<'a> {
     usual_width: usize,
     /// The number of runs at once in the beginning.
     first_width: usize,
+    /// When this invocation began.
     begun: Instant,
-    /// The time budget for the runs, and its deadline.
-    time: Option<(Duration, Instant)>,
+    /// `None` if the budget is a number of runs.
+    time_budget: Option<TimeBudget>,
     /// The results of retrying the failures of earlier campaigns.
-    earlier: Earlier,
+    retry_results: Earlier,
+    /// Chooses the plans of the cells that are searched.
     searcher: Option<&'a Searcher>,
     /// The explorations, by the positions of their cells.
     explorers: BTreeMap<usize, Explorer<'a>>,
     /// A thread has failed, so no new runs begin.
-    over: AtomicBool,
+    is_ended: AtomicBool,
     state: Mutex<PoolState>,
     /// Held while a thread changes the regressions, and always taken before `state`.
-    regressions: Mutex<()>,
+    regressions_lock: Mutex<()>,
+}
+
+/// The time that a campaign has for its runs.
+#[derive(Clone, Copy)]
+struct TimeBudget {
+    total: Duration,
+    deadline: Instant,
 }
 
 /// The state that the threads share: the journal, and the counts of what the runs have shown.
 struct PoolState {
     journal: Journal,
+    /// Keeps the run folders within the campaign's `disk` limit.
     quota: Option<Quota>,
     /// The runs of earlier invocations, and their number.
-    done: RunNumbers,
+    earlier_run_numbers: RunNumbers,
     earlier_runs: u64,
     /// The lowest number that the next run may have.
-    next: u64,
+    next_run_number: u64,
     /// The runs that this invocation has finished, and those of them with a violation.
     finished: u64,
     violations: u64,
+    /// The latest runs in a row that could not be executed.
     failed_in_a_row: u32,
+    /// How often the system has started or failed to.
     starts: OrderedStarts,
+    /// When progress was last printed.
     last_progress: Instant,
     /// How long the longest run took.
-    longest: Duration,
+    longest_run: Duration,
     /// The replays and shrinking of new failures, which share the threads with the runs.
     follow_ups: FollowUps,
     /// Bounds the time that is spent on a frequent failure.
     repeats: Repeats,
+    /// The counts for the status line of a search.
     status: Status,
     /// The runs and follow-ups that are under way, by their ids as jobs.
     running: BTreeMap<u64, Running>,
@@ -128,12 +141,12 @@ struct Running {
     begun: Instant,
     slots: usize,
     /// For the first run of a search's system, the time that it probably takes.
-    first_expected: Option<Duration>,
+    expected_time_of_first_run: Option<Duration>,
 }
 
 impl Running {
     fn new(slots: usize) -> Self {
-        Self { begun: Instant::now(), slots, first_expected: None }
+        Self { begun: Instant::now(), slots, expected_time_of_first_run: None }
     }
 }
 
@@ -155,15 +168,15 @@ impl PoolState {
             kept_examples: KeptExamples::default(),
             journal,
             quota: None,
-            done: entries.counts().finished.clone(),
+            earlier_run_numbers: entries.counts().finished.clone(),
             earlier_runs: total(&earlier),
-            next: 0,
+            next_run_number: 0,
             finished: 0,
             violations: 0,
             failed_in_a_row: 0,
             starts: OrderedStarts::default(),
             last_progress: begun,
-            longest: Duration::from_millis(longest_ms),
+            longest_run: Duration::from_millis(longest_ms),
             follow_ups: FollowUps::after(entries),
             repeats: Repeats::default(),
         }
@@ -176,8 +189,10 @@ fn initial_progress(context: &CampaignContext<'_>, rotation: &Rotation, done: &R
     let mut cell_progress = vec![CellProgress::default(); cells.len()];
 
     // In a search, the cells that differ only in their workloads form a group, and take turns.
-    for (at, progress) in cell_progress.iter_mut().enumerate().filter(|(at, _)| cells[*at].system.search.is_some()) {
-        progress.group = context.definition.workload_siblings(at);
+    for (cell_index, progress) in
+        cell_progress.iter_mut().enumerate().filter(|(cell_index, _)| cells[*cell_index].system.search.is_some())
+    {
+        progress.group = context.definition.workload_siblings(cell_index);
         // Shards take the later workloads in different orders, since each may have the time for only a few.
         let later = &mut progress.group[1..];
         later.rotate_left((context.shard.number as usize - 1) % later.len().max(1));
@@ -185,8 +200,8 @@ fn initial_progress(context: &CampaignContext<'_>, rotation: &Rotation, done: &R
 
     // Mark the cells that already have a run. `done` stores ranges of runs, and the cells take turns, so the first
     // `cells.len()` runs of each range are enough.
-    for k in done.within(0..u64::MAX, cells.len()) {
-        cell_progress[rotation.cell(k)].has_tested = true;
+    for run_number in done.within(0..u64::MAX, cells.len()) {
+        cell_progress[rotation.cell(run_number)].has_tested = true;
     }
     cell_progress
 }
@@ -200,7 +215,8 @@ pub struct PoolResult {
 }
 
 impl<'a> WorkerPool<'a> {
-    /// A new pool of at most `width` threads, which skips the runs in these lines of the journal.
+    /// A new pool of at most `width` threads, which skips the runs in these lines of the journal. `time` is the length
+    /// of the time budget, and its deadline.
     pub fn new(
         context: &'a CampaignContext<'a>,
         journal: Journal,
@@ -208,11 +224,11 @@ impl<'a> WorkerPool<'a> {
         width: usize,
         time: Option<(Duration, Instant)>,
     ) -> Self {
-        Self::after(context, journal, &migration::entries(lines), width, time)
+        Self::from_entries(context, journal, &migration::entries(lines), width, time)
     }
 
     /// Like [`WorkerPool::new`], for a journal with this content.
-    pub(crate) fn after(
+    pub(crate) fn from_entries(
         context: &'a CampaignContext<'a>,
         journal: Journal,
         entries: &Entries,
@@ -220,7 +236,7 @@ impl<'a> WorkerPool<'a> {
         time: Option<(Duration, Instant)>,
     ) -> Self {
         let begun = Instant::now();
-        let earlier = entries.regressions().map(|(line, _)| (line.name.clone(), line.today)).collect();
+        let retry_results = entries.regressions().map(|(line, _)| (line.name.clone(), line.outcome())).collect();
         let rotation = Rotation::new(context.definition, context.shard);
         let cell_progress = initial_progress(context, &rotation, &entries.counts().finished);
         Self {
@@ -230,30 +246,30 @@ impl<'a> WorkerPool<'a> {
             usual_width: width,
             first_width: width,
             begun,
-            time,
-            earlier,
+            time_budget: time.map(|(total, deadline)| TimeBudget { total, deadline }),
+            retry_results,
             searcher: None,
             explorers: BTreeMap::new(),
-            over: AtomicBool::new(false),
+            is_ended: AtomicBool::new(false),
             state: Mutex::new(PoolState::new(journal, entries, cell_progress, begun)),
-            regressions: Mutex::new(()),
+            regressions_lock: Mutex::new(()),
         }
     }
 
     /// Sets a bound on the files that the pool keeps.
-    pub(crate) fn within(self, quota: Quota) -> Self {
+    pub(crate) fn with_quota(self, quota: Quota) -> Self {
         self.state().quota = Some(quota);
         self
     }
 
     /// Sets the source of plans for the cells that are searched.
-    pub(crate) fn searching(self, searcher: Option<&'a Searcher>) -> Self {
+    pub(crate) fn with_searcher(self, searcher: Option<&'a Searcher>) -> Self {
         Self { searcher, ..self }
     }
 
     /// Lets the pool begin with `first_width` runs at once. It goes beyond `usual_width` only while processors are
     /// idle.
-    pub(crate) fn paced(self, first_width: usize, usual_width: usize) -> Self {
+    pub(crate) fn with_pace(self, first_width: usize, usual_width: usize) -> Self {
         Self { first_width, usual_width, ..self }
     }
 
@@ -266,7 +282,7 @@ impl<'a> WorkerPool<'a> {
         let pool = Pool::new(pool::Settings {
             pace: Pace::growing(self.first_width.clamp(1, width_max), self.usual_width.clamp(1, width_max), width_max),
             spares: self.spares(width_max),
-            deadline: self.time.map(|(_, until)| until),
+            deadline: self.deadline(),
             run_bytes: run_bytes(self.context.definition),
         });
         dispatch::run(&self, &pool)?;
@@ -287,7 +303,7 @@ impl<'a> WorkerPool<'a> {
 
     /// Keeps new runs from beginning, if `is_over`.
     pub(crate) fn end_if(&self, is_over: bool) {
-        self.over.fetch_or(is_over, Ordering::Relaxed);
+        self.is_ended.fetch_or(is_over, Ordering::Relaxed);
     }
 
     /// Whether the pool shows a status line, instead of a line for each run.
@@ -304,22 +320,32 @@ impl<'a> WorkerPool<'a> {
         for explorer in self.explorers.values() {
             explored.get_or_insert_default().add(&explorer.total());
         }
-        self.state().status.show(self.left(), explored.as_ref());
+        self.state().status.show(self.time_left(), explored.as_ref());
+    }
+
+    /// When the time budget ends, if there is one.
+    fn deadline(&self) -> Option<Instant> {
+        self.time_budget.map(|budget| budget.deadline)
+    }
+
+    /// The cell that a run belongs to.
+    fn cell_of(&self, run_number: u64) -> &'a Cell {
+        &self.context.definition.cells[self.rotation.cell(run_number)]
     }
 
     /// The time that is left; `None` if the budget is a number of runs.
-    fn left(&self) -> Option<Duration> {
-        self.time.map(|(_, until)| until.saturating_duration_since(Instant::now()))
+    fn time_left(&self) -> Option<Duration> {
+        self.deadline().map(|deadline| deadline.saturating_duration_since(Instant::now()))
     }
 
     /// The time that is left, which is unlimited if the budget is a number of runs.
-    fn left_to_search(&self) -> Duration {
-        self.left().unwrap_or(Duration::MAX)
+    fn time_left_or_max(&self) -> Duration {
+        self.time_left().unwrap_or(Duration::MAX)
     }
 
     /// Whether no new runs begin. Runs on real processes get an interrupt too, and end early.
     fn is_over(&self) -> bool {
-        self.over.load(Ordering::Relaxed) || self.context.is_interrupted()
+        self.is_ended.load(Ordering::Relaxed) || self.context.is_interrupted()
     }
 
     /// Chooses the next run, if one may begin. Returns its number, and whether it is the first of its system.
@@ -329,66 +355,70 @@ impl<'a> WorkerPool<'a> {
         }
 
         let mut state = self.state();
-        let k = self.upcoming(&state)?;
-        let at = self.rotation.cell(k);
+        let run_number = self.next_run_in_time(&state)?;
+        let cell_index = self.rotation.cell(run_number);
         // A search may have nothing to aim at until a run has recorded the system's steps.
-        if self.searcher.is_some_and(|searcher| searcher.awaits_recording(at)) {
+        if self.searcher.is_some_and(|searcher| searcher.awaits_recording(cell_index)) {
             return None;
         }
 
-        let is_first = state.is_first(at);
-        state.running.insert(k, Running::new(1));
-        state.next = k + 1;
-        state.cell_progress[at].begun += 1;
-        Some((k, is_first))
+        let is_first = state.is_first_of_system(cell_index);
+        state.running.insert(run_number, Running::new(1));
+        state.next_run_number = run_number + 1;
+        state.cell_progress[cell_index].begun += 1;
+        Some((run_number, is_first))
     }
 
     /// The next run for this host, unless the time is over.
-    fn upcoming(&self, state: &PoolState) -> Option<u64> {
+    fn next_run_in_time(&self, state: &PoolState) -> Option<u64> {
         let runs_max = match self.context.definition.budget {
             Budget::Runs(runs) => runs,
             Budget::Time(_) => u64::MAX,
         };
         // With a time budget, a cell in a group of workloads waits for its turn. The group's first gets every other
         // one.
-        let candidates = (state.next..runs_max)
-            .filter(|k| self.context.shard.has(*k) && !state.done.contains(*k))
-            .filter(|k| self.time.is_none() || searching::has_turn(&state.cell_progress, self.rotation.cell(*k)));
+        let candidates = (state.next_run_number..runs_max)
+            .filter(|run_number| {
+                self.context.shard.has(*run_number) && !state.earlier_run_numbers.contains(*run_number)
+            })
+            .filter(|run_number| {
+                self.time_budget.is_none() || searching::has_turn(&state.cell_progress, self.rotation.cell(*run_number))
+            });
 
         // In a search, the runs of one cell may fit into the remaining time when those of another don't.
         let lookahead = if self.searcher.is_some() { self.context.definition.cells.len() } else { 1 };
-        candidates.take(lookahead).find(|k| self.has_time(*k, state))
+        candidates.take(lookahead).find(|run_number| self.has_time(*run_number, state))
     }
 
-    /// Whether there is time for run `k`. Each cell gets one run, even if that doubles the campaign's time. Later runs
+    /// Whether there is time for a run. Each cell gets one run, even if that doubles the campaign's time. Later runs
     /// must be likely to end in time.
-    fn has_time(&self, k: u64, state: &PoolState) -> bool {
+    fn has_time(&self, run_number: u64, state: &PoolState) -> bool {
         if self.has_explored_all() {
             return false;
         }
-        let Some((time, until)) = self.time else { return true };
-        let at = self.rotation.cell(k);
-        let cell = &self.context.definition.cells[at];
+        let Some(TimeBudget { total: time, deadline }) = self.time_budget else { return true };
+        let cell_index = self.rotation.cell(run_number);
+        let cell = &self.context.definition.cells[cell_index];
 
         if let Some(searcher) = self.searcher_for(cell) {
-            let is_first_of_system = state.is_first(at);
+            let is_first_of_system = state.is_first_of_system(cell_index);
             // In a search, that one run is per system, and the invocation's first run begins however late it is.
-            if is_first_of_system && (state.next == 0 || self.begun.elapsed() < time * 2) {
+            if is_first_of_system && (state.next_run_number == 0 || self.begun.elapsed() < time * 2) {
                 return true;
             }
             // A recovery that has failed in screening gets a full run, even a little after the deadline.
-            return searcher.has_time(at, cell, self.left_to_search())
-                || self.may_overrun() && searcher.owes_run(at, cell);
+            return searcher.has_time(cell_index, cell, self.time_left_or_max())
+                || self.may_overrun() && searcher.owes_run(cell_index, cell);
         }
 
-        let is_first_round = k < state.cell_progress.len() as u64;
+        let is_first_round = run_number < state.cell_progress.len() as u64;
         if is_first_round {
             return self.begun.elapsed() < time * 2;
         }
         if cell.system.explore.is_some() {
-            return !self.left_to_search().is_zero();
+            return !self.time_left_or_max().is_zero();
         }
-        Instant::now() + state.longest < until
+        Instant::now() + state.longest_run < deadline
     }
 
     /// The searcher, if this cell is searched.
@@ -397,15 +427,15 @@ impl<'a> WorkerPool<'a> {
     }
 
     /// Makes a run, records the result, and triages its failure.
-    fn make_run(&self, k: u64, is_first: bool, slot: &Slot) -> Result<()> {
-        let at = self.rotation.cell(k);
-        let cell = &self.context.definition.cells[at];
+    fn make_run(&self, run_number: u64, is_first: bool, slot: &Slot) -> Result<()> {
+        let cell_index = self.rotation.cell(run_number);
+        let cell = &self.context.definition.cells[cell_index];
         let searcher = self.searcher_for(cell);
 
-        let line = match (self.explorers.get(&at), searcher) {
-            (Some(explorer), _) => self.explore(explorer, k, cell, slot)?,
-            (None, Some(searcher)) => self.search(searcher, k, is_first, slot)?,
-            (None, None) => self.run_from_seed(k, cell, slot)?,
+        let line = match (self.explorers.get(&cell_index), searcher) {
+            (Some(explorer), _) => self.explore(explorer, run_number, cell, slot)?,
+            (None, Some(searcher)) => self.search(searcher, run_number, is_first, slot)?,
+            (None, None) => self.run_from_seed(run_number, cell, slot)?,
         };
         let Some(line) = line else { return Ok(()) };
 
@@ -427,20 +457,22 @@ impl<'a> WorkerPool<'a> {
         Ok(())
     }
 
-    /// Makes run `k` with a random plan. While there is time, a plan that has tested nothing is replaced by another.
-    fn run_from_seed(&self, k: u64, cell: &Cell, slot: &Slot) -> Result<Option<RunLine>> {
+    /// Makes a run with a random plan. While there is time, a plan that has tested nothing is replaced by another.
+    fn run_from_seed(&self, run_number: u64, cell: &Cell, slot: &Slot) -> Result<Option<RunLine>> {
         let cells = self.context.definition.cells.len();
         let mut request = Request::new(Policy::CAMPAIGN);
-        match self.time {
-            Some((time, _)) if k < cells as u64 => request.overrun = time,
-            _ => request.expected = self.state().longest,
+        match self.time_budget {
+            // The first run of each cell may begin late, by up to the campaign's whole time.
+            Some(budget) if run_number < cells as u64 => request.overrun = budget.total,
+            _ => request.expected = self.state().longest_run,
         }
 
         let mut line = None;
         for nth in 0..request.policy.plans {
             // The round selects the workload, so a new plan also moves on to the cell's next workload.
-            let plan = cell.plan(schedule::round(k, cells) + nth, schedule::seed(self.context.seed, k, nth))?;
-            let Some(result) = self.attempts(k, &plan, None, request, slot)? else { return Ok(None) };
+            let plan = cell
+                .plan(schedule::round(run_number, cells) + nth, schedule::seed(self.context.seed, run_number, nth))?;
+            let Some(result) = self.run_until_counted(run_number, &plan, None, request, slot)? else { return Ok(None) };
             let next = result.next;
             line = Some(self.keep_or_remove_files(result, slot)?);
             if next != Next::ReplacePlan {
@@ -458,7 +490,7 @@ impl<'a> WorkerPool<'a> {
 /// The numbers of the finished runs in these lines of a journal.
 pub fn done(lines: &[Line]) -> BTreeSet<u64> {
     let runs = lines.iter().filter_map(|line| match line {
-        Line::Run(run) => Some(run.k),
+        Line::Run(run) => Some(run.number()),
         _ => None,
     });
     runs.collect()

@@ -12,27 +12,34 @@ use crate::runner::engine::starts::Starts;
 pub(super) struct OrderedStarts {
     starts: Starts,
     /// `starts` covers the runs with lower numbers than this.
-    counted: u64,
+    first_uncounted: u64,
     /// The outcomes that wait for an earlier run to end, by the numbers of their runs.
     waiting: BTreeMap<u64, RunOutcome>,
 }
 
 impl OrderedStarts {
-    /// Adds the outcome of run `k`, which counts as soon as all runs with lower numbers have ended. `running` yields
+    /// Adds the outcome of a run, which counts as soon as all runs with lower numbers have ended. `running` yields
     /// the numbers of the runs under way in ascending order, and `earlier` has the runs of earlier invocations.
-    pub fn add(&mut self, k: u64, outcome: RunOutcome, mut running: impl Iterator<Item = u64>, earlier: &RunNumbers) {
-        self.waiting.insert(k, outcome);
-        let first_unfinished =
-            running.find(|k| *k >= self.counted && !self.waiting.contains_key(k)).unwrap_or(u64::MAX);
+    pub fn add(
+        &mut self,
+        run_number: u64,
+        outcome: RunOutcome,
+        mut running: impl Iterator<Item = u64>,
+        earlier: &RunNumbers,
+    ) {
+        self.waiting.insert(run_number, outcome);
+        let first_unfinished = running
+            .find(|run_number| *run_number >= self.first_uncounted && !self.waiting.contains_key(run_number))
+            .unwrap_or(u64::MAX);
 
         while let Some(entry) = self.waiting.first_entry().filter(|entry| *entry.key() < first_unfinished) {
-            let (k, outcome) = entry.remove_entry();
+            let (run_number, outcome) = entry.remove_entry();
             // A run of an earlier invocation in between counts as a successful start, which ends a streak of failures.
-            if earlier.within(self.counted.min(k)..k, 1).next().is_some() {
+            if earlier.within(self.first_uncounted.min(run_number)..run_number, 1).next().is_some() {
                 self.starts.add(&RunOutcome::Ok);
             }
             self.starts.add(&outcome);
-            self.counted = k + 1;
+            self.first_uncounted = run_number + 1;
         }
     }
 

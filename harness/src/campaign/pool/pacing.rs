@@ -1,5 +1,7 @@
 //! Reads from their histories whether the runs under way have finished starting their nodes. The number of concurrent
 //! runs and the deadline of a first run depend on that.
+//!
+//! These methods use the pool's list of `running` jobs and the runs' folders, and change nothing.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
@@ -22,31 +24,33 @@ impl WorkerPool<'_> {
             return false;
         }
         let mut runs = Vec::from_iter(self.state().running.keys().copied());
-        runs.retain(|k| !follow_ups::is_job_id(*k));
-        !runs.is_empty() && 2 * runs.iter().filter(|k| self.has_load(**k)).count() <= runs.len()
+        runs.retain(|run_number| !follow_ups::is_job_id(*run_number));
+        !runs.is_empty() && 2 * runs.iter().filter(|run_number| self.has_begun_work(**run_number)).count() <= runs.len()
     }
 
     /// Whether a run that is under way has begun its real work.
-    fn has_load(&self, k: u64) -> bool {
-        let mut ops = self.first_ops(k);
-        if !makes_own_load(&self.context.definition.cells[self.rotation.cell(k)]) {
-            return ops.enumerate().any(|(at, op)| op["process"].is_number() || at + 1 == START_LINES);
+    fn has_begun_work(&self, run_number: u64) -> bool {
+        let mut ops = self.first_ops(run_number);
+        // Work begins with the first op of a client, whose process is a number.
+        if !makes_own_load(self.cell_of(run_number)) {
+            return ops.enumerate().any(|(index, op)| op["process"].is_number() || index + 1 == START_LINES);
         }
 
-        // The events of logs only reach the history at its end.
+        // Without clients, only log events would show the work, and they reach the history at the run's end. So it
+        // counts as begun once every node in the header has been started.
         let nodes = ops.next().and_then(|header| header["value"]["nodes"].as_array().map(Vec::len));
         nodes.is_some_and(|nodes| ops.filter(|op| op["f"] == "start").count() >= nodes)
     }
 
     /// How long the nodes of a run that is under way took to start, if they have: the time of its first request.
-    pub(super) fn start_of(&self, k: u64) -> Option<Duration> {
-        let first = self.first_ops(k).find(|op| op["process"].is_number()).filter(|op| op["f"] != "test")?;
+    pub(super) fn time_to_start(&self, run_number: u64) -> Option<Duration> {
+        let first = self.first_ops(run_number).find(|op| op["process"].is_number()).filter(|op| op["f"] != "test")?;
         first["time"].as_u64().map(Duration::from_nanos)
     }
 
     /// The beginning of the history of a run that is under way.
-    fn first_ops(&self, k: u64) -> impl Iterator<Item = Value> + use<> {
-        let history = File::open(self.context.folder.running(k).join("history.jsonl"));
+    fn first_ops(&self, run_number: u64) -> impl Iterator<Item = Value> + use<> {
+        let history = File::open(self.context.folder.running(run_number).join("history.jsonl"));
         let lines = history.into_iter().flat_map(|history| BufReader::new(history).lines()).take(START_LINES);
         lines.map_while(|line| serde_json::from_str(&line.ok()?).ok())
     }

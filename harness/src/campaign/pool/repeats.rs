@@ -1,5 +1,5 @@
 //! Bounds the time that a frequent failure takes from a campaign. Some of its runs are still shrunk, since that tells
-//! failures apart.
+//! failures apart. A worker calls `skip_repeat` before it keeps the files of a failed run.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use crate::runner::engine::pool::Slot;
 /// A repeated failure is shrunk only while shrinking has taken less than the time so far divided by this.
 const TIME_DIVISOR: u32 = 5;
 
+/// The failures that have been seen, and the time that their triage has taken.
 #[derive(Default)]
 pub(super) struct Repeats {
     /// The symptoms of the kept runs, each with its system, and whether it was a cause.
@@ -27,29 +28,30 @@ impl Repeats {
         self.spent += took;
     }
 
-    /// Whether a failing run is kept and shrunk. `worked` is the time of all threads so far.
-    fn admit(&mut self, run: &RunLine, worked: Duration) -> bool {
-        let known = self.known.len();
+    /// Whether a failing run is kept and shrunk: if it shows anything new, or failures have taken little time so far.
+    fn admit(&mut self, run: &RunLine, total_thread_time: Duration) -> bool {
+        let known_before = self.known.len();
         let causes = Vec::from_iter(run.causes().iter().map(Symptom::of_cause));
-        let beside = run.failure.iter().flat_map(|failure| failure.symptoms.iter().cloned());
+        let accompanying = run.failure.iter().flat_map(|failure| failure.symptoms.iter().cloned());
         // A symptom that has only followed others so far is new as the first one too.
-        let all = causes.into_iter().map(|symptom| (symptom, true)).chain(beside.map(|symptom| (symptom, false)));
-        self.known.extend(all.map(|(symptom, is_cause)| (run.system.clone(), symptom, is_cause)));
-        self.known.len() > known || self.spent * TIME_DIVISOR < worked
+        let symptoms =
+            causes.into_iter().map(|symptom| (symptom, true)).chain(accompanying.map(|symptom| (symptom, false)));
+        self.known.extend(symptoms.map(|(symptom, is_cause)| (run.system.clone(), symptom, is_cause)));
+        self.known.len() > known_before || self.spent * TIME_DIVISOR < total_thread_time
     }
 }
 
 impl WorkerPool<'_> {
     /// Marks a failing run as a repeat, if it is one and there is no time for it. Returns whether it did.
     pub(super) fn skip_repeat(&self, cell: &Cell, run: &mut RunLine, slot: &Slot) -> bool {
-        // With a number of runs as the budget, the result is the same on every host. A real system's run is triaged at
-        // once.
-        let is_bounded = self.time.is_some() && cell.system.real().is_none();
+        // With a number of runs as the budget, nothing is skipped, so that the result is the same on every host. The
+        // triage of a real system makes no runs, so it costs no time.
+        let is_bounded = self.time_budget.is_some() && cell.system.real().is_none();
         if run.failure.is_none() || !is_bounded || self.context.definition.keep == Keep::All {
             return false;
         }
-        let worked = self.begun.elapsed() * slot.pool.pace().now() as u32;
-        if self.state().repeats.admit(run, worked) {
+        let total_thread_time = self.begun.elapsed() * slot.pool.pace().now() as u32;
+        if self.state().repeats.admit(run, total_thread_time) {
             return false;
         }
         run.reached.get_or_insert_default().unexamined_repeats = 1;

@@ -1,6 +1,7 @@
 //! Records the finished runs of a campaign's worker pool, reports progress, and gives up if the system never starts.
 //!
-//! A worker calls `record_result` after each run. Runs end out of order.
+//! A worker calls `record_result` after each run. It appends to the journal and updates the counters in [`PoolState`].
+//! Runs end out of order.
 
 use std::time::{Duration, Instant};
 
@@ -24,8 +25,8 @@ const FILE_INTERVAL: Duration = Duration::from_secs(60);
 impl WorkerPool<'_> {
     /// Records and reports the result of a run.
     pub(super) fn record_result(&self, mut line: RunLine) -> Result<()> {
-        let at = self.rotation.cell(line.k);
-        if let Some(version) = self.context.definition.cells[at].tested_version() {
+        let cell_index = self.rotation.cell(line.number());
+        if let Some(version) = self.context.definition.cells[cell_index].tested_version() {
             line.reached.get_or_insert_default().versions.insert(version);
         }
 
@@ -42,7 +43,7 @@ impl WorkerPool<'_> {
             state.kept_examples.add_exits(reached.excused_exits.keys());
         }
         state.append(&Entry::plain(Line::Run(Box::new(line.clone()))))?;
-        state.count_run(at, &line);
+        state.count_run(cell_index, &line);
 
         // Searches and explorations have a status line instead of progress messages.
         if let Some(searcher) = self.searcher {
@@ -82,7 +83,12 @@ impl WorkerPool<'_> {
         if is_terminal {
             let (system, faults) = line.place();
             let setup = format!("{system} under {faults}, {} nodes, {}", line.nodes, line.executor);
-            progress(&format!("{done}{of_total} done; run {}: {setup}: {}, {}", line.k, line.mark.label(), line.why));
+            progress(&format!(
+                "{done}{of_total} done; run {}: {setup}: {}, {}",
+                line.number(),
+                line.mark.label(),
+                line.why
+            ));
         } else {
             progress(&format!("{done}{of_total} runs done; {} with a violation", state.violations));
         }
@@ -107,21 +113,21 @@ impl PoolState {
         quota.enforce(&mut self.journal).map(drop)
     }
 
-    /// Adds a finished run to the statistics of the campaign, and to those of its cell, which has the position `at`.
-    fn count_run(&mut self, at: usize, line: &RunLine) {
+    /// Adds a finished run to the statistics of the campaign, and to those of its cell.
+    fn count_run(&mut self, cell_index: usize, line: &RunLine) {
         let took = Duration::from_millis(line.took_ms);
-        let progress = &mut self.cell_progress[at];
+        let progress = &mut self.cell_progress[cell_index];
         progress.has_tested |= line.mark != RunMark::HardlyTested;
         progress.shortest = Some(progress.shortest.map_or(took, |shortest| shortest.min(took)));
 
         self.finished += 1;
-        self.longest = self.longest.max(took);
+        self.longest_run = self.longest_run.max(took);
         if line.mark == RunMark::Violation {
             self.violations += 1;
         }
         self.failed_in_a_row = if line.mark == RunMark::DidNotRun { self.failed_in_a_row + 1 } else { 0 };
         self.status.add(Runs { line, count: 1 });
-        self.starts.add(line.k, line.outcome(), self.running.keys().copied(), &self.done);
+        self.starts.add(line.number(), line.outcome(), self.running.keys().copied(), &self.earlier_run_numbers);
     }
 
     /// Whether more runs would show nothing new: no system has ever started, or the only one no longer starts.

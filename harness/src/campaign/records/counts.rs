@@ -12,7 +12,7 @@ use super::record::RunLine;
 use super::run_groups::RunGroups;
 use super::run_numbers::RunNumbers;
 use crate::host::files::{read_text, replace};
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::host::text::counted;
 
 /// After this many lines of runs, a journal only counts the runs that no report needs.
@@ -28,6 +28,7 @@ const POINTS_MAX: usize = 4_096;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Counts {
+    /// The sums of the runs that are alike.
     pub groups: RunGroups,
     /// The sum of a hash of each run's number and plan.
     pub plans: u64,
@@ -42,21 +43,23 @@ pub(crate) struct Counts {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Timeline {
+    /// When the latest run ended.
     pub latest_ms: u64,
     /// The runs with new behaviours: the time, the number of the run, and how many.
     pub new: Vec<(u64, u64, u64)>,
 }
 
 impl Timeline {
+    /// Adds up neighbouring points until there are at most [`POINTS_MAX`].
     fn thin_out(&mut self) {
         while self.new.len() > POINTS_MAX {
-            self.new.sort_cold_by_key(|(at_ms, ..)| *at_ms);
-            // Points of equal spans are added up, so that early ones don't get ever coarser.
+            self.new.stable_sort_by_key(|(at_ms, ..)| *at_ms);
+            // Points are merged in equal spans of time. Merging pairs would make the early ones ever coarser.
             let span_ms = self.new[self.new.len() - 1].0 / (POINTS_MAX as u64 / 2) + 1;
             let spans = self.new.chunk_by(|one, next| one.0 / span_ms == next.0 / span_ms);
             let sum = |span: &[(u64, u64, u64)]| {
-                let (at_ms, k, _) = span[span.len() - 1];
-                (at_ms, k, span.iter().map(|(.., new)| *new).fold(0, u64::saturating_add))
+                let (at_ms, run_number, _) = span[span.len() - 1];
+                (at_ms, run_number, span.iter().map(|(.., new)| *new).fold(0, u64::saturating_add))
             };
             self.new = spans.map(sum).collect();
         }
@@ -66,11 +69,11 @@ impl Timeline {
 impl Counts {
     /// Adds a run's plan and its time.
     pub fn observe(&mut self, invocation: usize, run: &RunLine) {
-        self.plans = self.plans.wrapping_add(mix(run.k, &[of_bytes(run.plan.as_bytes())]));
+        self.plans = self.plans.wrapping_add(mix(run.number(), &[of_bytes(run.plan.as_bytes())]));
         let timeline = self.invocations.entry(invocation).or_default();
         timeline.latest_ms = timeline.latest_ms.max(run.at_ms);
         let new = run.reached.as_ref().and_then(|reached| reached.new_behaviours).filter(|new| *new > 0);
-        timeline.new.extend(new.map(|new| (timeline.latest_ms, run.k, new)));
+        timeline.new.extend(new.map(|new| (timeline.latest_ms, run.number(), new)));
         timeline.thin_out();
     }
 
@@ -90,7 +93,7 @@ impl Counts {
     /// Removes the counted run that has the same number as this one.
     pub fn remove(&mut self, run: &RunLine) {
         self.groups.remove_one_like(run);
-        self.plans = self.plans.wrapping_sub(mix(run.k, &[of_bytes(run.plan.as_bytes())]));
+        self.plans = self.plans.wrapping_sub(mix(run.number(), &[of_bytes(run.plan.as_bytes())]));
     }
 
     /// Reads the counts beside a journal. They are empty if the journal has a line for each run.
@@ -102,8 +105,9 @@ impl Counts {
         };
         let counts: Self =
             serde_json::from_str(&text).with_context(|| format!("{}: not the counts of a campaign", path.display()))?;
-        let is_sound = counts.groups.runs() <= RUNS_MAX && counts.groups.iter().all(|group| group.sum.is_countable());
-        ensure!(is_sound, "{}: it counts runs that need a line of their own, or impossibly many", path.display());
+        let is_plausible =
+            counts.groups.runs() <= RUNS_MAX && counts.groups.iter().all(|group| group.sum.is_countable());
+        ensure!(is_plausible, "{}: it counts runs that need a line of their own, or impossibly many", path.display());
         Ok(counts)
     }
 
@@ -136,8 +140,8 @@ mod tests {
     #[test]
     fn a_long_timeline_keeps_its_sums_and_its_last_run() {
         let mut timeline = Timeline::default();
-        for k in 0..100_000 {
-            timeline.new.push((k * 7, k, 2));
+        for run_number in 0..100_000 {
+            timeline.new.push((run_number * 7, run_number, 2));
             timeline.thin_out();
         }
         let until = |ms| timeline.new.iter().filter(|point| point.0 < ms).map(|point| point.2).sum::<u64>();

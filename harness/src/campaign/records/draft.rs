@@ -19,7 +19,7 @@ use crate::runner::engine::cause::{causes_in, wording};
 use crate::runner::engine::class::Class;
 use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
 use crate::runner::engine::tally::Tolerance;
-use crate::runner::expected::{Sorted, sort};
+use crate::runner::expected::{SplitViolations, sort};
 use crate::runner::hunt::violates;
 use crate::runner::trial::first_failure;
 use crate::store::record::RunRecord;
@@ -30,14 +30,14 @@ pub(crate) struct Draft {
     /// The line, without its mark and the reason for that.
     pub line: RunLine,
     pub class: Class,
-    /// Whether all that counts is whether the run found a planted bug.
+    /// Whether the run's only purpose is to find a planted bug.
     has_planted_bug: bool,
 }
 
 impl Draft {
     /// A run of this class without any statistics.
-    pub fn new(k: u64, cell: &Cell, plan: &Plan, class: Class) -> Self {
-        Self { line: RunLine::failed(k, cell, plan, ""), class, has_planted_bug: cell.planted.is_some() }
+    pub fn new(run_number: u64, cell: &Cell, plan: &Plan, class: Class) -> Self {
+        Self { line: RunLine::failed(run_number, cell, plan, ""), class, has_planted_bug: cell.planted.is_some() }
     }
 
     /// A batch of an exploration, which stands for many runs.
@@ -46,15 +46,15 @@ impl Draft {
     }
 
     /// A run that temblor could not make.
-    pub fn broken(k: u64, cell: &Cell, plan: &Plan, why: String) -> Self {
-        Self::new(k, cell, plan, Class::new(RunOutcome::NoVerdict(Doubt::Harness), why))
+    pub fn broken(run_number: u64, cell: &Cell, plan: &Plan, why: String) -> Self {
+        Self::new(run_number, cell, plan, Class::new(RunOutcome::NoVerdict(Doubt::Harness), why))
     }
 
     /// A judged run, with all that it reached.
-    pub fn of_run(k: u64, cell: &Cell, plan: &Plan, run: &RunRecord) -> Self {
+    pub fn of_run(run_number: u64, cell: &Cell, plan: &Plan, run: &RunRecord) -> Self {
         let sorted = sort(&cell.system.expected_failures(), &run.judged, run.path());
         let class = Class::of(&run.judged, &sorted, Some(run), &cell.system);
-        let mut draft = Self::of_verdict(k, cell, plan, run.verdict(), class);
+        let mut draft = Self::of_verdict(run_number, cell, plan, run.verdict(), class);
         draft.add_facts(cell, run.verdict(), run.facts());
         draft.set_expected_aside(sorted);
         if has_causes(cell) {
@@ -65,7 +65,7 @@ impl Draft {
 
     /// Like [`Draft::of_run`], for a run that has left no files in its `scratch` folder.
     pub fn in_memory(
-        k: u64,
+        run_number: u64,
         cell: &Cell,
         plan: &Plan,
         judged: &TypedVerdict,
@@ -74,14 +74,15 @@ impl Draft {
     ) -> Self {
         let sorted = sort(&cell.system.expected_failures(), judged, scratch);
         let class = Class::of(judged, &sorted, None, &cell.system);
-        let mut draft = Self::of_verdict(k, cell, plan, &judged.verdict, class);
+        let mut draft = Self::of_verdict(run_number, cell, plan, &judged.verdict, class);
         draft.add_facts(cell, &judged.verdict, facts);
         draft.set_expected_aside(sorted);
         draft
     }
 
-    /// A run with the statistics of its verdict. `class` is what it has proved, whatever its cell is meant to test.
-    pub(super) fn of_verdict(k: u64, cell: &Cell, plan: &Plan, verdict: &Verdict, class: Class) -> Self {
+    /// A run with the statistics of its verdict. `class` is what it has proved by itself, and is adapted here to what
+    /// its cell is meant to test: a planted bug, or certain faults.
+    pub(super) fn of_verdict(run_number: u64, cell: &Cell, plan: &Plan, verdict: &Verdict, class: Class) -> Self {
         let class = match cell.planted {
             Some(bug) if violates(verdict, bug.property) => {
                 Class::new(RunOutcome::Ok, format!("{} violated {}", bug.name, bug.property))
@@ -92,7 +93,8 @@ impl Draft {
             ),
             None => class.under_faults(&cell.classes(), verdict),
         };
-        let mut draft = Self::new(k, cell, plan, Class { outcome: Tolerance::SEARCH.apply(class.outcome), ..class });
+        let mut draft =
+            Self::new(run_number, cell, plan, Class { outcome: Tolerance::SEARCH.apply(class.outcome), ..class });
 
         let promised = verdict.properties.iter().filter(|property| is_promised(property));
         let recoveries = verdict.counts.recoveries.iter().filter(|(_, times)| times.seen > 0);
@@ -116,6 +118,8 @@ impl Draft {
     /// The line for the journal.
     pub fn into_line(self) -> RunLine {
         let Self { mut line, class: Class { outcome, why, declared_by }, has_planted_bug } = self;
+
+        // A run that proves nothing also stores why, as data.
         let reason = match outcome {
             RunOutcome::NoVerdict(Doubt::Harness) | RunOutcome::Untested { gap: Gap::PlantedBug, .. } => None,
             RunOutcome::NoVerdict(doubt) => Some(MarkReason::of(doubt)),
@@ -152,9 +156,10 @@ impl Draft {
     }
 
     /// Makes the first unexpected violation the run's failure, and counts the expected ones.
-    fn set_expected_aside(&mut self, sorted: Sorted<'_>) {
+    fn set_expected_aside(&mut self, sorted: SplitViolations<'_>) {
         let line = &mut self.line;
-        if sorted.met.values().any(|count| *count > 0) {
+        // `expected_counts` has a count for each `[[expected]]` entry, and `others` the violations that none has matched.
+        if sorted.expected_counts.values().any(|count| *count > 0) {
             line.failure = sorted.others.first().map(|(property, witness)| FailureLine {
                 property: property.property.clone(),
                 shape: witness.shape.clone(),
@@ -165,16 +170,16 @@ impl Draft {
 
         // An independent witness with the property and shape of the failure, but another wording, may show another bug.
         if let Some(failure) = &line.failure {
-            let mut seen = BTreeSet::from([wording(&failure.sentence)]);
+            let mut wordings = BTreeSet::from([wording(&failure.sentence)]);
             for (judged, witness) in &sorted.others {
                 let is_alike = judged.property == failure.property && witness.shape == failure.shape;
-                if is_alike && witness.consequence_of.is_none() && seen.insert(wording(&witness.sentence)) {
+                if is_alike && witness.consequence_of.is_none() && wordings.insert(wording(&witness.sentence)) {
                     line.reached.get_or_insert_default().other_witnesses.push(witness.sentence.clone());
                 }
             }
         }
-        if !sorted.met.is_empty() {
-            line.reached.get_or_insert_default().expected = sorted.met;
+        if !sorted.expected_counts.is_empty() {
+            line.reached.get_or_insert_default().expected = sorted.expected_counts;
         }
     }
 

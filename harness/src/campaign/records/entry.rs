@@ -10,7 +10,7 @@ use super::counts::{Counts, LINES_MAX};
 use super::line_state::{RetryState, TriageState};
 use super::record::{Line, RegressionLine, RunLine, TriageLine};
 use crate::campaign::settings::shard::Shard;
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 
 /// One line of a journal.
 #[derive(Clone, Debug, Serialize)]
@@ -21,6 +21,7 @@ pub(crate) struct Entry {
     state: Option<State>,
 }
 
+/// The typed state of a triage line or a regression line.
 #[derive(Clone, Debug, Serialize)]
 #[serde(untagged)]
 enum State {
@@ -71,20 +72,21 @@ impl Entries {
         match entry.line {
             Line::Run(run) if run.is_countable() => {
                 self.observe(&run);
-                self.counts.groups.add(self.shard_of(run.k), *run);
+                self.counts.groups.add(self.shard_of(run.number()), *run);
             }
-            _ => self.keep(entry),
+            _ => self.keep_line(entry),
         }
     }
 
     /// Like [`Entries::add`], for a line of a file, which may have a run twice.
     pub fn add_once(&mut self, entry: Entry) {
-        if !matches!(&entry.line, Line::Run(run) if run.is_countable() && self.counts.finished.contains(run.k)) {
+        if !matches!(&entry.line, Line::Run(run) if run.is_countable() && self.counts.finished.contains(run.number())) {
             self.add(entry);
         }
     }
 
-    fn keep(&mut self, Entry { line, state }: Entry) {
+    /// Stores a line with its state.
+    fn keep_line(&mut self, Entry { line, state }: Entry) {
         match &line {
             Line::Began(began) => {
                 self.invocations += 1;
@@ -97,16 +99,18 @@ impl Entries {
         self.states.push(state);
     }
 
+    /// Records a run's number, plan and time.
     fn observe(&mut self, run: &RunLine) {
         self.counts.observe(self.invocations, run);
-        self.counts.finished.insert(self.shard_of(run.k), run.k);
+        self.counts.finished.insert(self.shard_of(run.number()), run.number());
         if (self.plans.len() as u64) < LINES_MAX {
-            self.plans.push((run.k, of_bytes(run.plan.as_bytes())));
+            self.plans.push((run.number(), of_bytes(run.plan.as_bytes())));
         }
     }
 
-    pub(super) fn shard_of(&self, k: u64) -> Shard {
-        if self.shard.has(k) { self.shard } else { Shard::default() }
+    /// The shard that made a run: that of the latest invocation or, in a merged journal, the whole campaign.
+    pub(super) fn shard_of(&self, run_number: u64) -> Shard {
+        if self.shard.has(run_number) { self.shard } else { Shard::default() }
     }
 
     /// How many invocations have begun.
@@ -134,24 +138,26 @@ impl Entries {
             _ => None,
         });
         let mut all = Vec::from_iter(single);
-        all.sort_cold_by_key(|runs| runs.line.k);
-        all.dedup_by_key(|runs| runs.line.k);
+        all.stable_sort_by_key(|runs| runs.line.number());
+        all.dedup_by_key(|runs| runs.line.number());
         all.extend(self.counts.groups.iter().map(|group| Runs { line: &group.sum, count: group.runs }));
-        all.sort_cold_by_key(|runs| runs.line.k);
+        all.stable_sort_by_key(|runs| runs.line.number());
         all
     }
 
     /// A hash over the plans of all runs, which does not depend on the order in which they ended.
     pub fn plans_hash(&self) -> u64 {
+        // With too many runs to list their plans, their sum stands in.
         if total(&self.runs()) > self.plans.len() as u64 {
             return self.counts.plans;
         }
         let mut plans = self.plans.clone();
-        plans.sort_cold_by_key(|(k, _)| *k);
-        plans.dedup_by_key(|(k, _)| *k);
-        plans.iter().fold(0, |hash, (k, plan)| mix(hash, &[*k, *plan]))
+        plans.stable_sort_by_key(|(run_number, _)| *run_number);
+        plans.dedup_by_key(|(run_number, _)| *run_number);
+        plans.iter().fold(0, |hash, (run_number, plan)| mix(hash, &[*run_number, *plan]))
     }
 
+    /// The triage lines with their states, oldest first.
     pub fn triages(&self) -> impl Iterator<Item = (&TriageLine, &TriageState)> {
         self.lines.iter().zip(&self.states).filter_map(|entry| match entry {
             (Line::Triage(line), Some(State::Triage(state))) => Some((line, state)),
@@ -159,6 +165,7 @@ impl Entries {
         })
     }
 
+    /// The regression lines with their states, oldest first.
     pub fn regressions(&self) -> impl Iterator<Item = (&RegressionLine, RetryState)> {
         self.lines.iter().zip(&self.states).filter_map(|entry| match entry {
             (Line::Regression(line), Some(State::Retry(state))) => Some((line, *state)),
@@ -171,7 +178,7 @@ impl Entries {
 impl FromIterator<Entry> for Entries {
     fn from_iter<I: IntoIterator<Item = Entry>>(entries: I) -> Self {
         let mut all = Self::default();
-        entries.into_iter().for_each(|entry| all.keep(entry));
+        entries.into_iter().for_each(|entry| all.keep_line(entry));
         all
     }
 }

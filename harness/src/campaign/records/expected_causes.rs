@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::identity::Symptom;
 use crate::host::text::{clipped, counted, harmless};
 use crate::runner::engine::cause::{Cause, causes};
-use crate::runner::expected::OF_SERVICE;
+use crate::runner::expected::SERVICE_PROPERTIES;
 use crate::store::crashes::is_crash;
 use crate::store::ranking::violations;
 use crate::store::record::RunRecord;
@@ -18,8 +18,9 @@ use crate::store::record::RunRecord;
 pub(crate) const HEADING: &str = "Expected failures by cause (check that you meant each):";
 /// The most causes to list, and to keep a run for. An error with random words is new each time.
 pub(crate) const CAUSES_MAX: usize = 20;
-/// The most causes in a sum, and the key of the entry that counts all further ones.
+/// The most causes in a sum.
 const STORED_MAX: usize = 200;
+/// The key of the entry that counts all further causes.
 const OTHERS: &str = "";
 /// How much of a witness is kept, in columns.
 const SENTENCE_MAX: usize = 400;
@@ -28,6 +29,7 @@ const SENTENCE_MAX: usize = 400;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ExpectedCauses(BTreeMap<String, Occurrences>);
 
+/// The runs with one cause.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Occurrences {
     /// The witness of the kept run, or else of the first one.
@@ -43,10 +45,10 @@ impl ExpectedCauses {
     pub fn of_run(run: &RunRecord, met: &BTreeMap<String, u64>) -> Self {
         let violations = violations(run.verdict());
         let mut found = causes(&violations, run);
-        // Nobody will fix the first failure and then see the next one, so those behind it count too.
+        // An expected failure stays unfixed, so the violations behind it would never come first. They count too.
         for (judged, witness) in violations {
             let is_consequence = witness.consequence_of.is_some()
-                || OF_SERVICE.contains(&&*judged.property)
+                || SERVICE_PROPERTIES.contains(&&*judged.property)
                 || run.judged.down.properties.contains(&judged.property);
             if !is_consequence && !is_crash(&judged.property, &witness.shape) {
                 found.push(Cause::of((judged, witness), run));
@@ -60,7 +62,7 @@ impl ExpectedCauses {
         let mut all = BTreeMap::new();
         for cause in causes {
             // One crash can break several properties, so its error alone identifies it.
-            let key = match cause.crash() {
+            let key = match cause.crash_error() {
                 Some(error) => format!("{labels}: crash: {error}"),
                 None => format!("{labels}: {}: {}", cause.property, Symptom::of_cause(cause).shape),
             };
@@ -94,7 +96,7 @@ impl ExpectedCauses {
             let has_room = self.0.len() < STORED_MAX || self.0.contains_key(key);
             let key = if has_room { key.as_str() } else { OTHERS };
             let sum = self.0.entry(key.to_owned()).or_default();
-            // The disk limit spares the earliest kept run.
+            // Name the earliest kept run, because the disk quota spares that one.
             let is_earlier = new.run.is_some() && (sum.run.is_none() || new.run < sum.run);
             if sum.count == 0 || is_earlier {
                 sum.sentence.clone_from(&new.sentence);
@@ -107,6 +109,7 @@ impl ExpectedCauses {
     /// Each cause in words, with the folder of its run. A relative folder is below `base`.
     pub fn listed(&self, base: &Path) -> Vec<(String, Option<String>)> {
         let mut named = Vec::from_iter(self.0.iter().filter(|(key, _)| key.as_str() != OTHERS).map(|(_, cause)| cause));
+        // Causes with a kept run come first.
         named.sort_by_key(|cause| cause.run.is_none());
         let mut unlisted = self.0.get(OTHERS).map_or(0, |others| others.count);
         let mut items = Vec::new();

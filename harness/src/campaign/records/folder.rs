@@ -29,7 +29,7 @@ use crate::config::options::Keep;
 use crate::host::exit::usage;
 use crate::host::files::{RECORD_MAX, read_text, read_within, remove_folder, replace};
 use crate::host::paths::seen_from;
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::store::folder;
 
 /// The name of the folder for temporary runs.
@@ -40,7 +40,7 @@ pub(crate) const SAVED: &str = "saved-";
 /// The format version of a campaign's files.
 pub const FORMAT: u32 = 1;
 /// The most earlier campaigns to read.
-const EARLIER: usize = 30;
+const EARLIER_CAMPAIGNS_MAX: usize = 30;
 
 /// The folder of a campaign's files.
 #[derive(Clone, Debug)]
@@ -132,16 +132,16 @@ impl Invocation {
     /// the same file, because it knows more algorithms or allows more faults.
     fn as_begun(&self, text: &str) -> Result<Definition> {
         let Self { outline, base, .. } = self;
-        let today = match Definition::with_purpose(&outline.name, text, base, Purpose::Resume) {
-            Ok(today) => today,
+        let current = match Definition::with_purpose(&outline.name, text, base, Purpose::Resume) {
+            Ok(current) => current,
             Err(mistake) => return self.migrated(text).ok_or_else(|| usage(mistake.show("campaign.toml", text))),
         };
 
         // `select` fails with a cell of the outline that the definition lacks. Then try the rules of earlier releases.
-        match outline.select(&today).or_else(|missing| self.migrated(text).ok_or(missing)) {
+        match outline.select(&current).or_else(|missing| self.migrated(text).ok_or(missing)) {
             Ok(definition) => Ok(definition),
             // An equal count suffices: a real system is named by its file's path, which depends on the current folder.
-            Err(_) if today.cells.len() == outline.cells.len() => Ok(today),
+            Err(_) if current.cells.len() == outline.cells.len() => Ok(current),
             // These are the cell's system, its faults, and its sizes and executor.
             Err(Combination { row, under, on }) => Err(usage(format!(
                 "campaign.toml: the campaign started with {row} under {under} ({on}), which can't run here; \
@@ -208,9 +208,9 @@ impl CampaignFolder {
         self.path.join("runs.jsonl")
     }
 
-    /// The folder of run `k`, relative to this one.
-    pub fn run(k: u64) -> String {
-        format!("runs/{k:06}")
+    /// The folder of the run with this number, relative to this one.
+    pub fn run(run_number: u64) -> String {
+        format!("runs/{run_number:06}")
     }
 
     /// The folder of the run in which the plan of a regression failed, relative to this one.
@@ -292,13 +292,13 @@ pub fn before(folder: &Path, campaign: &str) -> Vec<(String, Value)> {
     let Ok(own) = folder.canonicalize() else { return Vec::new() };
     let Some(Ok(siblings)) = own.parent().map(fs::read_dir) else { return Vec::new() };
 
-    // The names of folders begin with the time, so they sort chronologically. `sort_cold_by_key` is a stable sort.
+    // The names of folders begin with the time, so they sort chronologically. `stable_sort_by_key` is a stable sort.
     let mut paths: Vec<PathBuf> = siblings.flatten().map(|entry| entry.path()).collect();
     paths.retain(|path| !path.is_symlink() && name(path) < name(&own));
-    paths.sort_cold_by_key(|path| Reverse(name(path)));
+    paths.stable_sort_by_key(|path| Reverse(name(path)));
 
     let results = paths.iter().filter_map(|path| Some((name(path), read_json(path, "campaign.json")?)));
-    results.filter(|(_, result)| result["name"] == campaign).take(EARLIER).collect()
+    results.filter(|(_, result)| result["name"] == campaign).take(EARLIER_CAMPAIGNS_MAX).collect()
 }
 
 fn read_json(folder: &Path, name: &str) -> Option<Value> {

@@ -21,27 +21,28 @@ use crate::runner::engine::cause::{Cause, has_random_shape};
 use crate::store::ranking::Violation;
 
 /// What stands between a shape and its error.
-const ERROR: &str = "; error: ";
+const ERROR_SEPARATOR: &str = "; error: ";
 
 /// A shape with the error of its cause.
 pub(crate) fn with_error(shape: &str, error: Option<&str>) -> String {
-    error.map_or(shape.to_owned(), |error| format!("{shape}{ERROR}{error}"))
+    error.map_or(shape.to_owned(), |error| format!("{shape}{ERROR_SEPARATOR}{error}"))
 }
 
 /// Splits the result of [`with_error`] into the shape and the error.
 pub(crate) fn split_error(shape: &str) -> (&str, Option<&str>) {
-    shape.split_once(ERROR).map_or((shape, None), |(shape, error)| (shape, Some(error)))
+    shape.split_once(ERROR_SEPARATOR).map_or((shape, None), |(shape, error)| (shape, Some(error)))
 }
 
 /// Whether two names, such as `etcd (lock)` and `etcd (watch)`, differ at most in their workloads. A bug may show under
 /// each.
 pub(crate) fn is_same_system(one: &str, other: &str) -> bool {
-    fn rest(name: &str) -> Option<(&str, &str)> {
+    /// Splits `etcd (lock, my-etcd)` into `etcd` and `my-etcd`.
+    fn system_and_program(name: &str) -> Option<(&str, &str)> {
         let (system, details) = name.strip_suffix(')')?.rsplit_once(" (")?;
         let is_workload = details == workloads::TESTS || workloads::find(details).is_some();
         Some((system, details.split_once(", ").map_or(if is_workload { "" } else { details }, |(_, program)| program)))
     }
-    one == other || rest(one).is_some_and(|rest_of_one| Some(rest_of_one) == rest(other))
+    one == other || system_and_program(one).is_some_and(|parts| Some(parts) == system_and_program(other))
 }
 
 /// `etcd (my-etcd)` for the row `etcd (lock, my-etcd)`.
@@ -93,16 +94,22 @@ pub struct Tries {
 }
 
 impl Identity {
+    /// Whether the failure's plan was shrunk.
+    pub(crate) fn is_shrunk(&self) -> bool {
+        self.is_small
+    }
+
     /// Whether `other` is this failure, compared by their causes.
     pub(crate) fn is_cause_of(&self, other: &Identity) -> bool {
         let own = self.symptom.cause();
         let theirs = other.symptom.cause();
         is_same_system(&self.system, &other.system)
             && match (&own.error, &theirs.error) {
-                (None, None) if self.is_small || other.is_small => self.explains(other),
-                // Earlier releases kept no errors.
-                (None, Some(_)) => own.is(&Cause { error: None, ..theirs }),
-                _ => own.is(&theirs),
+                // Without errors, a shrunk failure is compared by its symptoms and faults.
+                (None, None) if self.is_shrunk() || other.is_shrunk() => self.explains(other),
+                // Earlier releases saved no errors, so a failure without one matches any.
+                (None, Some(_)) => own.is_same_failure(&Cause { error: None, ..theirs }),
+                _ => own.is_same_failure(&theirs),
             }
     }
 
@@ -113,15 +120,16 @@ impl Identity {
 
     /// Whether `other` is this failure, with the same kinds of fault or more.
     pub fn explains(&self, other: &Identity) -> bool {
-        // On real processes, messages are late without any fault.
-        let is_late = self.is_small && !other.is_small;
-        let has = |trouble: &Trouble| other.needs.contains(trouble) || is_late && *trouble == Trouble::Messages;
-        let is_alike = self.shows(other) || other.is_small && other.shows(self);
+        // An unshrunk failure comes from real processes, where messages are late without any fault.
+        let had_late_messages = self.is_shrunk() && !other.is_shrunk();
+        let has =
+            |trouble: &Trouble| other.needs.contains(trouble) || had_late_messages && *trouble == Trouble::Messages;
+        let is_alike = self.shows(other) || other.is_shrunk() && other.shows(self);
         self.system == other.system && self.needs.iter().all(has) && is_alike
     }
 
-    /// Whether a failure that this one explains is probably the same, though nobody has seen this one today: a promise
-    /// breaks in the same way, or the trouble is the same.
+    /// Whether a failure that this one explains is probably the same, although this one has not failed again: a promise
+    /// breaks in the same way, or both need the same kinds of fault.
     pub fn resembles(&self, other: &Identity) -> bool {
         let has = |one: &Identity, symptom: &Symptom| {
             let mut own = one.shows.iter().chain([&one.symptom]);
@@ -133,19 +141,21 @@ impl Identity {
     /// Whether what is known of this failure includes the other one's symptom.
     fn shows(&self, other: &Identity) -> bool {
         // In a long run, it is a matter of chance how a promise breaks.
-        let ignores_shape = !other.is_small || has_random_shape(&other.symptom.property);
-        let is_it = |symptom: &Symptom| {
+        let ignores_shape = !other.is_shrunk() || has_random_shape(&other.symptom.property);
+        let is_same_symptom = |symptom: &Symptom| {
             *symptom == other.symptom || ignores_shape && symptom.property == other.symptom.property
         };
-        is_it(&self.symptom) || self.shows.iter().any(is_it)
+        is_same_symptom(&self.symptom) || self.shows.iter().any(is_same_symptom)
     }
 }
 
 impl Symptom {
+    /// The symptom of a cause, whose error becomes a part of the shape.
     pub(crate) fn of_cause(cause: &Cause) -> Self {
         Self { property: cause.property.clone(), shape: with_error(&cause.shape, cause.error.as_deref()) }
     }
 
+    /// The reverse of [`Symptom::of_cause`], without the sentence and the signature.
     pub(crate) fn cause(&self) -> Cause {
         let (shape, error) = split_error(&self.shape);
         Cause {

@@ -152,8 +152,9 @@ impl Journal {
         self.save_counts()
     }
 
+    /// Whether this run needs no line, and has been counted before.
     fn has_counted(&self, run: &RunLine) -> bool {
-        run.is_countable() && self.entries.counts().finished.contains(run.k)
+        run.is_countable() && self.entries.counts().finished.contains(run.number())
     }
 
     /// Adds an entry, either to the counts or as a line with this text.
@@ -178,7 +179,7 @@ impl Journal {
     /// Adds a run to the timeline of this invocation, and to the sum of the runs that are like it.
     fn count_without_line(&mut self, run: &RunLine) {
         self.counts.observe(self.entries.invocations(), run);
-        self.counts.groups.add(self.entries.shard_of(run.k), run.clone());
+        self.counts.groups.add(self.entries.shard_of(run.number()), run.clone());
     }
 
     /// Notes that the counts have changed, and saves them if the oldest unsaved change has waited long enough.
@@ -209,6 +210,7 @@ impl Journal {
         Ok(facts.len())
     }
 
+    /// Appends this text to the file, either whole or not at all.
     fn write(&mut self, text: &[u8], syncing: Syncing) -> Result<()> {
         let before = self.length()?;
         let mut written = self.file.write_all(text);

@@ -68,7 +68,9 @@ pub(crate) enum RetryState {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct TriageState {
+    /// What its replays on real processes have shown.
     pub replays: Replays,
+    /// How far its plan has been shrunk.
     pub shrinking: Shrinking,
     /// `shrinking` in words. The note is put together again when the replays are done.
     #[serde(skip_serializing_if = "String::is_empty")]

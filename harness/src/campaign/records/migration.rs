@@ -1,7 +1,8 @@
 //! Migration: reads the campaign folders of earlier releases, in memory only.
 //!
-//! Run k belongs to cell k mod n, so a campaign has to keep the cells that it began with. Release 621c35f did not
-//! record them. They follow from its campaign file, read with the defaults of that release.
+//! Runs are dealt to the cells in turn, so a campaign has to keep the cells that it began with. The first release,
+//! which is known by its commit `621c35f`, did not record them. They follow from its campaign file, read with the
+//! defaults of that release.
 
 mod sentences;
 
@@ -17,7 +18,7 @@ pub(super) use self::sentences::entry as with_state;
 pub(crate) use self::sentences::{entries, error, read_note, signature, triage_state};
 use super::entry::Entry;
 use super::identity::{Identity, Symptom, Trouble};
-use super::record::{Line, RegressionLine, Today};
+use super::record::{Line, RegressionLine, RetryOutcome};
 use super::shape::trouble;
 use super::status::RunMark;
 use crate::campaign::settings::cells::Cell;
@@ -27,9 +28,9 @@ use crate::campaign::settings::file::{self, Mistake};
 /// The shape of an earlier failure in a journal of 621c35f.
 pub(crate) const UNRECORDED: &str = "shape not recorded";
 /// The default size of a cluster in 621c35f.
-const NODES: u16 = 5;
+const FIRST_RELEASE_NODES: u16 = 5;
 /// The meaning of `all` in 621c35f.
-const ALL: &str = "best-effort, retransmit, eager, eager over durable-links, fifo over eager, \
+const FIRST_RELEASE_ALL: &str = "best-effort, retransmit, eager, eager over durable-links, fifo over eager, \
     fifo over retransmit, fifo over best-effort, fifo over durable-eager, eager-uniform, gossip, \
     causal over eager, causal over retransmit, causal over best-effort, causal over durable-eager, total-sequencer, \
     total-lamport, fifo-total, election, paxos, multi-paxos, \
@@ -37,7 +38,7 @@ const ALL: &str = "best-effort, retransmit, eager, eager over durable-links, fif
     rpc over memory-keys, rpc over retry, rpc over no-retry, broadcast over eager, broadcast over durable-eager, \
     echo, unique-ids";
 
-/// A [`RegressionLine`] of 621c35f.
+/// A [`RegressionLine`] of 621c35f, which gave its result as a run's mark.
 #[derive(Deserialize)]
 struct MarkedRegression {
     name: String,
@@ -52,19 +53,19 @@ pub(crate) fn definition(name: &str, text: &str, base: &Path, purpose: Purpose) 
     let mut file = file::parse(text)?;
     for scenario in file.scenario.iter_mut().map(Spanned::get_mut) {
         if scenario.nodes.is_empty() {
-            scenario.nodes.push(Spanned::new(0..0, NODES));
+            scenario.nodes.push(Spanned::new(0..0, FIRST_RELEASE_NODES));
         }
-        let meant = |named: &Spanned<String>| match named.get_ref().as_str() {
-            "all" => ALL.split(", ").map(|name| Spanned::new(named.span(), name.to_owned())).collect(),
+        let expand_all = |named: &Spanned<String>| match named.get_ref().as_str() {
+            "all" => FIRST_RELEASE_ALL.split(", ").map(|name| Spanned::new(named.span(), name.to_owned())).collect(),
             _ => vec![named.clone()],
         };
-        scenario.algorithms = scenario.algorithms.iter().flat_map(meant).collect();
+        scenario.algorithms = scenario.algorithms.iter().flat_map(expand_all).collect();
     }
-    Definition::of_file(file, name, text, base, purpose, as_in_621c35f)
+    Definition::of_file(file, name, text, base, purpose, as_in_first_release)
 }
 
 /// Adapts a cell to the rules of 621c35f; `None` if that release skipped it.
-fn as_in_621c35f(mut cell: Cell) -> Option<Cell> {
+fn as_in_first_release(mut cell: Cell) -> Option<Cell> {
     // A single node could only be paused.
     if *cell.nodes.end() == 1 && cell.classes().iter().any(|class| *class != "pause") {
         return None;
@@ -94,6 +95,7 @@ pub(crate) fn entry(bytes: &[u8]) -> serde_json::Result<Entry> {
     })
 }
 
+/// Parses a line, and fills in what 621c35f did not store: the kinds of fault of a triage, and a regression's identity.
 fn line(bytes: &[u8]) -> serde_json::Result<Line> {
     match serde_json::from_slice(bytes) {
         Ok(Line::Triage(mut triage)) if serde_json::from_slice::<Value>(bytes)?.get("needs").is_none() => {
@@ -111,11 +113,12 @@ fn needs(shape: &str) -> BTreeSet<Trouble> {
     names.map(|name| faults::find(name).map_or(Trouble::Messages, |fault| trouble(fault.class))).collect()
 }
 
+/// Converts a regression's line of 621c35f.
 fn regression(MarkedRegression { name, system, property, mark, why }: MarkedRegression) -> Line {
-    let today = match mark {
-        RunMark::Violation => Today::Fails,
-        RunMark::Ok => Today::Fixed,
-        _ => Today::Unclear,
+    let result = match mark {
+        RunMark::Violation => RetryOutcome::Fails,
+        RunMark::Ok => RetryOutcome::Fixed,
+        _ => RetryOutcome::Unclear,
     };
     let identity = Identity {
         system,
@@ -125,7 +128,7 @@ fn regression(MarkedRegression { name, system, property, mark, why }: MarkedRegr
         is_small: false,
     };
     let why = why.trim_start_matches("still there: ").to_owned();
-    Line::Regression(RegressionLine { name, identity, today, is_changed: false, why })
+    Line::Regression(RegressionLine { name, identity, today: result, is_changed: false, why })
 }
 
 /// Writes the regressions of a summary with the fields of 621c35f too, which scripts may read.
@@ -134,11 +137,11 @@ pub(crate) fn with_marks<S: Serializer>(lines: &[RegressionLine], serializer: S)
         let mut fields = json!(line);
         fields["system"] = json!(line.identity.system);
         fields["property"] = json!(line.identity.symptom.property);
-        fields["mark"] = json!(match line.today {
-            Today::Fails | Today::FailsOtherwise => RunMark::Violation,
-            Today::Fixed | Today::NotSeen => RunMark::Ok,
-            Today::Unclear => RunMark::DidNotRun,
-            Today::NotRun | Today::Untried => RunMark::NoVerdict,
+        fields["mark"] = json!(match line.outcome() {
+            RetryOutcome::Fails | RetryOutcome::FailsOtherwise => RunMark::Violation,
+            RetryOutcome::Fixed | RetryOutcome::NotSeen => RunMark::Ok,
+            RetryOutcome::Unclear => RunMark::DidNotRun,
+            RetryOutcome::NotRun | RetryOutcome::Untried => RunMark::NoVerdict,
         });
         fields
     }))

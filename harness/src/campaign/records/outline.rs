@@ -45,7 +45,7 @@ impl Outline {
     pub fn of(definition: &Definition) -> Self {
         let cells = definition.cells.iter().map(|cell| Combination {
             row: cell.row(),
-            under: cell.under(),
+            under: cell.fault_list(),
             on: format!("{}, {}", cell.sizes(), cell.executor.name()),
         });
         Self {
@@ -65,26 +65,27 @@ impl Outline {
         let mut offered: Vec<_> = Self::of(definition).cells.into_iter().zip(&definition.cells).collect();
         let mut cells = Vec::new();
         for wanted in &self.cells {
-            let at = offered.iter().position(|(combination, _)| combination == wanted).ok_or(wanted)?;
-            cells.push(offered.remove(at).1.clone());
+            let index = offered.iter().position(|(combination, _)| combination == wanted).ok_or(wanted)?;
+            cells.push(offered.remove(index).1.clone());
         }
         Ok(Definition { cells, left_out: self.left_out.clone(), ..definition.clone() })
     }
 
-    /// The row and column of a run. A shard of another version may have had other cells; then the run's own names
-    /// count.
+    /// The row and column of a run. A shard of another version may have had other cells. If none fits, the run's own
+    /// names are used.
     pub(crate) fn place<'a>(&'a self, run: &'a RunLine) -> (&'a str, &'a str) {
+        // A row is `SYSTEM`, or `SCENARIO: SYSTEM`.
         let fits = |cell: &&Combination| {
             let scenario = cell.row.strip_suffix(&run.system);
             cell.under == run.under
                 && scenario.is_some_and(|name| name.is_empty() || name.strip_suffix(": ") == Some(&run.scenario))
         };
-        let cell = std::iter::once(self.cell(run.k)).chain(&self.cells).find(fits);
+        let cell = std::iter::once(self.cell(run.number())).chain(&self.cells).find(fits);
         cell.map_or((&run.system, &run.under), Combination::place)
     }
 
-    /// The cell of run `k`.
-    pub fn cell(&self, k: u64) -> &Combination {
-        &self.cells[schedule::cell(k, self.cells.len())]
+    /// The cell of the run with this number.
+    pub fn cell(&self, run_number: u64) -> &Combination {
+        &self.cells[schedule::cell(run_number, self.cells.len())]
     }
 }

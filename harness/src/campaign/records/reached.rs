@@ -1,5 +1,8 @@
 //! What the runs of a campaign reached: elections, restarts, actions and named events. A cell that is OK but reached
 //! none of them proves little about the code behind them.
+//!
+//! The public types of a journal line and of a summary's cell can't get new fields, so [`Reached`] also carries their
+//! later additions. Those are marked "Of one run" or "Of a cell of the summary", and most are not added up.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,15 +57,19 @@ pub struct Reached {
     /// How often an `always` was evaluated, if the system has assertions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) always_evaluated: Option<u64>,
+    /// The failures of test commands that only serve as load, and so are no violations.
     #[serde(skip_serializing_if = "LoadFailures::is_empty")]
     pub(crate) load_failures: LoadFailures,
+    /// The programming errors in the logs, which decide no verdict.
     #[serde(skip_serializing_if = "LoggedErrors::is_empty")]
     pub(crate) logged_errors: LoggedErrors,
+    /// The exits of processes that a fault has excused.
     #[serde(skip_serializing_if = "ExcusedExits::is_empty")]
     pub(crate) excused_exits: ExcusedExits,
     /// How often each kind of background requests succeeded.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) background: BTreeMap<String, u64>,
+    /// How often, and how much of, the replicas were compared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) copies: Option<CopyFacts>,
     /// The faults that took effect at each role.
@@ -242,6 +249,7 @@ impl Reached {
         all.flatten().fold(None, |sum: Option<Self>, one| Some(sum.unwrap_or_default().plus(one)))
     }
 
+    /// Adds the counts of another run or sum.
     pub(super) fn plus(mut self, other: &Self) -> Self {
         self.elections = self.elections.into_iter().chain(other.elections).reduce(u64::saturating_add);
         self.exits = self.exits.into_iter().chain(other.exits).reduce(u64::saturating_add);
@@ -256,12 +264,14 @@ impl Reached {
         self.new_behaviours = self.new_behaviours.into_iter().chain(other.new_behaviours).reduce(u64::saturating_add);
         self.always_evaluated =
             self.always_evaluated.into_iter().chain(other.always_evaluated).reduce(u64::saturating_add);
+
         add_all(&mut self.background, &other.background);
         self.copies = self.copies.into_iter().chain(other.copies).reduce(|one, other| CopyFacts {
             rounds_under_faults: one.rounds_under_faults.saturating_add(other.rounds_under_faults),
             differing_rounds: one.differing_rounds.saturating_add(other.differing_rounds),
             checked_parts: one.checked_parts.into_iter().chain(other.checked_parts).reduce(u64::saturating_add),
         });
+
         self.roles.add_all(&other.roles);
         self.load_failures.add_all(&other.load_failures);
         self.logged_errors.add_all(&other.logged_errors);
@@ -269,13 +279,19 @@ impl Reached {
         self.expected_causes.add_all(&other.expected_causes);
         self.versions.extend(other.versions.iter().cloned());
         self.undecided.add_all(&other.undecided);
-        let sums = [&mut self.actions, &mut self.events, &mut self.faults, &mut self.expected, &mut self.assertions];
-        let counts = [&other.actions, &other.events, &other.faults, &other.expected, &other.assertions];
-        sums.into_iter().zip(counts).for_each(|(sums, counts)| add_all(sums, counts));
-        other.explored.iter().for_each(|explored| self.explored.get_or_insert_default().add(explored));
+
+        add_all(&mut self.actions, &other.actions);
+        add_all(&mut self.events, &other.events);
+        add_all(&mut self.faults, &other.faults);
+        add_all(&mut self.expected, &other.expected);
+        add_all(&mut self.assertions, &other.assertions);
+        if let Some(explored) = &other.explored {
+            self.explored.get_or_insert_default().add(explored);
+        }
         self
     }
 
+    /// Whether there are counts by name: of actions, events, assertions or background requests.
     pub(crate) fn has_names(&self) -> bool {
         !self.actions.is_empty()
             || !self.events.is_empty()
@@ -293,9 +309,9 @@ impl Reached {
     }
 
     /// The kinds of background requests that were sent and never succeeded, in words.
-    pub(crate) fn idle_kinds(&self) -> Option<String> {
-        let idle = Vec::from_iter(self.background.iter().filter(|(_, count)| **count == 0).map(|(kind, _)| &**kind));
-        (!idle.is_empty()).then(|| format!("background requests that never succeeded: {}", idle.join(", ")))
+    pub(crate) fn failing_background_kinds(&self) -> Option<String> {
+        let failing = Vec::from_iter(self.background.iter().filter(|(_, count)| **count == 0).map(|(kind, _)| &**kind));
+        (!failing.is_empty()).then(|| format!("background requests that never succeeded: {}", failing.join(", ")))
     }
 
     /// A warning if the replicas never changed, or were the same even while faults kept them apart.
@@ -314,7 +330,7 @@ impl Reached {
         ))
     }
 
-    /// `3 elections, 2 restarts; actions: compact 2; events: snapshot 0; 1 planned fault skipped`
+    /// The counts in words: `3 elections, 2 restarts; actions: compact 2; events: snapshot 0; 1 planned fault skipped`.
     pub(crate) fn in_words(&self) -> String {
         let elections = self.elections.map(|count| counted(count, "election", "elections") + ", ");
         let mut parts = vec![elections.unwrap_or_default() + &counted(self.restarts, "restart", "restarts")];
@@ -341,8 +357,9 @@ impl Reached {
 
 /// A sentence for each expected failure: how often it occurred, or that it did not.
 pub(crate) fn expected(reached: Option<&Reached>) -> Vec<String> {
-    let (one, many) =
-        if reached.is_some_and(|reached| reached.explored.is_some()) { ("state", "states") } else { ("run", "runs") };
+    // An exploration counts crash states instead of runs.
+    let is_explored = reached.is_some_and(|reached| reached.explored.is_some());
+    let (one, many) = if is_explored { ("state", "states") } else { ("run", "runs") };
     let line = |(label, runs): (&String, &u64)| match runs {
         0 => format!("expected, but did not occur: {label}"),
         _ => format!("expected, in {}: {label}", counted(runs, one, many)),
@@ -350,8 +367,8 @@ pub(crate) fn expected(reached: Option<&Reached>) -> Vec<String> {
     reached.iter().flat_map(|reached| &reached.expected).map(line).collect()
 }
 
-/// `when a node joins`, `when a node of db leads`, or `at the call app -> db:80 GET /`
-pub(crate) fn occasion(situation: &str) -> String {
+/// A situation as a clause: `when a node joins`, `when a node of db leads`, or `at the call app -> db:80 GET /`.
+pub(crate) fn situation_clause(situation: &str) -> String {
     match situation.split_once(": ") {
         _ if situation.contains(RemoteCall::ARROW) => format!("at the call {situation}"),
         Some((role, state)) if !role.contains(' ') => format!("when a node of {role} {state}"),
@@ -359,12 +376,12 @@ pub(crate) fn occasion(situation: &str) -> String {
     }
 }
 
-/// `compact 2, defragment 0`
+/// Counts by name in words: `compact 2, defragment 0`.
 pub(crate) fn listed(counts: &BTreeMap<String, u64>) -> String {
     counts.iter().map(|(name, count)| format!("{name} {count}")).collect::<Vec<_>>().join(", ")
 }
 
-/// `2113 states, 41 kinds of crash points, 3 of 20 recordings exhausted`
+/// The size of an exploration in words: `2113 states, 41 kinds of crash points, 3 of 20 recordings exhausted`.
 pub(crate) fn in_brief(explored: &ExplorationCounts) -> String {
     let states = counted(explored.states, "state", "states");
     let kinds = counted(explored.kinds, "kind", "kinds");

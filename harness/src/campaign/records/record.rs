@@ -87,7 +87,7 @@ pub struct RegressionLine {
     /// Whether the user's program has changed since it was found.
     #[serde(default)]
     pub is_changed: bool,
-    /// The result in words: how the plan breaks the promise today, or the reason for another result.
+    /// The result in words: how the plan breaks the promise now, or the reason for another result.
     pub why: String,
 }
 
@@ -111,6 +111,9 @@ pub enum Today {
     Untried,
 }
 
+/// A plain name for the released type [`Today`].
+pub(crate) type RetryOutcome = Today;
+
 /// A finished run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RunLine {
@@ -121,7 +124,7 @@ pub struct RunLine {
     pub scenario: String,
     /// The system under test.
     pub system: String,
-    /// The faults.
+    /// The faults, as for `--nemesis`.
     pub under: String,
     /// The number of nodes.
     pub nodes: u16,
@@ -181,7 +184,7 @@ pub struct FailureLine {
 /// The result of a failure's triage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TriageLine {
-    /// The run.
+    /// The number of the run.
     pub k: u64,
     /// The executor that reproduced it: `sim` or `lockstep`.
     pub reproduced: Option<String>,
@@ -207,7 +210,7 @@ pub struct TriageLine {
     /// How many of a hundred tries of its plan would fail.
     #[serde(default)]
     pub percent: u32,
-    /// Why no smaller plan was tried, and what is known instead.
+    /// The note for reports on the failure's replays, and on its shrinking or why there was none.
     #[serde(default, deserialize_with = "migration::read_note")]
     pub unshrunk: String,
     /// Whether the last campaign broke this promise too, but along with another. A fix has then merely uncovered it.
@@ -220,10 +223,15 @@ fn is_zero(count: &u32) -> bool {
 }
 
 impl RunLine {
+    /// The number of the run, from 0.
+    pub(crate) fn number(&self) -> u64 {
+        self.k
+    }
+
     /// The record of a judged run. The history is not needed for it.
-    pub fn judged(k: u64, cell: &Cell, plan: &Plan, verdict: &Verdict, _history: impl BufRead) -> Self {
+    pub fn judged(run_number: u64, cell: &Cell, plan: &Plan, verdict: &Verdict, _history: impl BufRead) -> Self {
         let class = Class::of_outcome(RunOutcome::new(verdict, &verdict.parse_reasons()), verdict);
-        Self { reached: None, ..Draft::of_verdict(k, cell, plan, verdict, class).into_line() }
+        Self { reached: None, ..Draft::of_verdict(run_number, cell, plan, verdict, class).into_line() }
     }
 
     /// A key for each distinct exit of a process that a fault has excused.
@@ -232,12 +240,12 @@ impl RunLine {
     }
 
     /// The record of a run that failed to start or could not be judged.
-    pub fn failed(k: u64, cell: &Cell, plan: &Plan, why: &str) -> Self {
+    pub fn failed(run_number: u64, cell: &Cell, plan: &Plan, why: &str) -> Self {
         Self {
-            k,
+            k: run_number,
             scenario: cell.scenario.clone(),
-            system: cell.what(),
-            under: cell.under(),
+            system: cell.system_label(),
+            under: cell.fault_list(),
             nodes: plan.nodes.len() as u16,
             executor: cell.executor.name().to_owned(),
             workload: plan.workload.clone(),
@@ -298,10 +306,22 @@ pub(crate) fn has_causes(cell: &Cell) -> bool {
     cell.system.real().is_some() || cell.has_user_program()
 }
 
+impl RegressionLine {
+    /// The result of the retry in this campaign.
+    pub(crate) fn outcome(&self) -> RetryOutcome {
+        self.today
+    }
+}
+
 impl TriageLine {
-    /// Whether this triage is about this failure of run `k`. The stored shape ends with the failure's error.
-    pub(crate) fn is_about(&self, k: u64, cause: &Cause) -> bool {
-        self.k == k && split_error(&self.shape).1 == cause.error.as_deref()
+    /// The number of the run that had the failure.
+    pub(crate) fn run_number(&self) -> u64 {
+        self.k
+    }
+
+    /// Whether this triage is about this failure of a run. The stored shape ends with the failure's error.
+    pub(crate) fn is_about(&self, run_number: u64, cause: &Cause) -> bool {
+        self.k == run_number && split_error(&self.shape).1 == cause.error.as_deref()
     }
 }
 
@@ -332,7 +352,7 @@ pub fn hash(plan: &Plan) -> String {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct DroppedLine {
-    /// The run.
+    /// The number of the run.
     pub k: u64,
     /// Whether the run's whole folder was removed, and not only the nodes' data.
     pub is_whole: bool,
@@ -342,6 +362,13 @@ pub struct DroppedLine {
     pub kept_bytes: u64,
     /// The campaign's `disk` limit.
     pub bound_bytes: u64,
+}
+
+impl DroppedLine {
+    /// The number of the run that lost its files.
+    pub(crate) fn run_number(&self) -> u64 {
+        self.k
+    }
 }
 
 /// The removals of files among these lines.

@@ -15,12 +15,12 @@ struct Move {
     to: PathBuf,
 }
 
-/// The campaign file and the settings with today's paths; `None` if the project has not moved.
+/// The campaign file and the settings with the current paths; `None` if the project has not moved.
 pub(crate) fn relocated(folder: &CampaignFolder, text: &str, invocation: &Invocation) -> Option<(String, Invocation)> {
     let working_dir = std::env::current_dir().ok()?;
-    let now = folder.path().canonicalize().ok()?;
+    let current_path = folder.path().canonicalize().ok()?;
     let base = normalized(&invocation.base);
-    let moved = Move::of(&base, &former_path(&now, invocation, &working_dir)?, &now)?;
+    let moved = Move::of(&base, &former_path(&current_path, invocation, &working_dir)?, &current_path)?;
 
     // If the old project is still there, the folder in which the user works says which copy is meant.
     let is_in_copy = working_dir.starts_with(&moved.to)
@@ -47,34 +47,36 @@ pub(crate) fn relocated(folder: &CampaignFolder, text: &str, invocation: &Invoca
     is_usable.then_some((text, invocation))
 }
 
-/// Where the campaign in the folder `now` was when it began.
-fn former_path(now: &Path, invocation: &Invocation, working_dir: &Path) -> Option<PathBuf> {
-    let recorded: Value = serde_json::from_str(&read_within(now, "invocation.json").ok()?).ok()?;
+/// Where the campaign in the folder `current_path` was when it began.
+fn former_path(current_path: &Path, invocation: &Invocation, working_dir: &Path) -> Option<PathBuf> {
+    let recorded: Value = serde_json::from_str(&read_within(current_path, "invocation.json").ok()?).ok()?;
     if let Some(path) = recorded["folder"].as_str() {
         return Some(PathBuf::from(path));
     }
 
     // Earlier releases did not record that. A search keeps its regressions beside its folder.
     if invocation.regressions.extension().is_some_and(|extension| extension == "regressions") {
-        return Some(normalized(&invocation.regressions).with_file_name(now.file_name()?));
+        return Some(normalized(&invocation.regressions).with_file_name(current_path.file_name()?));
     }
     if invocation.base.exists() {
         return None;
     }
-    Some(normalized(&invocation.base).join(now.strip_prefix(working_dir).ok()?))
+    Some(normalized(&invocation.base).join(current_path.strip_prefix(working_dir).ok()?))
 }
 
 impl Move {
-    /// The move that takes a campaign from `then` to `now`, and its project at `base` with it.
-    fn of(base: &Path, then: &Path, now: &Path) -> Option<Self> {
-        let from = then.ancestors().find(|ancestor| base.starts_with(ancestor))?;
-        let within = then.strip_prefix(from).ok()?;
-        let to = now.ancestors().nth(within.iter().count())?;
+    /// The move that takes a campaign from its former path to its current one, and its project at `base` with it.
+    fn of(base: &Path, former: &Path, current_path: &Path) -> Option<Self> {
+        // `from` is the nearest folder that held both. The campaign must still have the same path below the new one.
+        let from = former.ancestors().find(|ancestor| base.starts_with(ancestor))?;
+        let within = former.strip_prefix(from).ok()?;
+        let to = current_path.ancestors().nth(within.iter().count())?;
 
-        let has_moved = now.ends_with(within) && from != to && from.parent().is_some();
+        let has_moved = current_path.ends_with(within) && from != to && from.parent().is_some();
         has_moved.then(|| Self { from: from.to_owned(), to: to.to_owned() })
     }
 
+    /// The new place of a path, if it was in the moved folder.
     fn apply(&self, path: &Path) -> PathBuf {
         match path.strip_prefix(&self.from) {
             Ok(within) => self.to.iter().chain(within).collect(),

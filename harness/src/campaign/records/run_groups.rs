@@ -12,13 +12,16 @@ use crate::campaign::settings::shard::Shard;
 use crate::runner::engine::cause::wording;
 use crate::runner::sources::explore::add_all;
 
+/// The groups of runs that are alike.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "Vec<RunGroup>", into = "Vec<RunGroup>")]
 pub(crate) struct RunGroups(BTreeMap<Key, RunGroup>);
 
+/// Runs with the same [`Key`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RunGroup {
     shard: Shard,
+    /// How many runs there are.
     pub runs: u64,
     /// The line of its first run, with the counts of the others added.
     pub sum: RunLine,
@@ -28,6 +31,7 @@ pub(crate) struct RunGroup {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     shard: Shard,
+    /// The scenario, system, faults and workload.
     names: [String; 4],
     mark: RunMark,
     reason: Option<MarkReason>,
@@ -62,6 +66,7 @@ impl RunLine {
         is_plain && self.folder.is_none() && !is_explored
     }
 
+    /// Adds the counts and times of another run to this line.
     fn add_counts(&mut self, other: &Self) {
         self.ops = self.ops.saturating_add(other.ops);
         self.again = self.again.saturating_add(other.again);
@@ -93,8 +98,9 @@ impl RunGroups {
             self.0.insert(key, new);
             return;
         };
-        // The order in which runs end must not change the reports.
-        if new.sum.k < group.sum.k {
+        // The line of the run with the lowest number stands for the group, so that the order in which runs end doesn't
+        // change the reports.
+        if new.sum.number() < group.sum.number() {
             std::mem::swap(&mut group.sum, &mut new.sum);
         }
         group.runs = group.runs.saturating_add(new.runs);
@@ -103,7 +109,8 @@ impl RunGroups {
 
     /// Removes a run of the same cell as this one, if there is any. Its share of the sums is unknown, and stays.
     pub fn remove_one_like(&mut self, run: &RunLine) {
-        let alike = self.0.values_mut().filter(|group| group.shard.has(run.k) && group.sum.place() == run.place());
+        let alike =
+            self.0.values_mut().filter(|group| group.shard.has(run.number()) && group.sum.place() == run.place());
         if let Some(group) = alike.max_by_key(|group| (group.sum.mark != RunMark::Violation, group.runs)) {
             group.runs = group.runs.saturating_sub(1);
         }
@@ -114,6 +121,7 @@ impl RunGroups {
         self.0.values()
     }
 
+    /// The number of runs in all groups.
     pub fn runs(&self) -> u64 {
         self.iter().map(|group| group.runs).fold(0, u64::saturating_add)
     }

@@ -8,34 +8,37 @@ use serde::{Deserialize, Serialize};
 use crate::campaign::settings::schedule;
 use crate::campaign::settings::shard::Shard;
 
-/// For each shard, ranges of positions among its runs: the start, and the first position after the end.
+/// For each shard, the ranges of its runs. A run's position counts only the runs of its shard. Each range maps its
+/// start to the first position after its end.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(try_from = "Vec<ShardRanges>", into = "Vec<ShardRanges>")]
 pub(crate) struct RunNumbers(BTreeMap<Shard, BTreeMap<u64, u64>>);
 
+/// The stored form of one shard's ranges.
 #[derive(Serialize, Deserialize)]
 struct ShardRanges {
     shard: Shard,
     ranges: Vec<(u64, u64)>,
 }
 
-/// The position of the first run of a shard that is not before run `k`.
-fn position(shard: Shard, k: u64) -> u64 {
-    shard.share(k)
+/// The position of a shard's first run with at least this number.
+fn position(shard: Shard, run_number: u64) -> u64 {
+    shard.share(run_number)
 }
 
-/// The run at a position.
+/// The number of the run at a position.
 fn number(shard: Shard, position: u64) -> u64 {
     position.saturating_mul(shard.of).saturating_add(shard.number - 1)
 }
 
 impl RunNumbers {
-    /// Adds run `k`, which belongs to this shard.
-    pub fn insert(&mut self, shard: Shard, k: u64) {
-        let at = position(shard, k);
-        self.insert_range(shard, at..at.saturating_add(1));
+    /// Adds a run, which belongs to this shard.
+    pub fn insert(&mut self, shard: Shard, run_number: u64) {
+        let run_position = position(shard, run_number);
+        self.insert_range(shard, run_position..run_position.saturating_add(1));
     }
 
+    /// Adds a range of positions, and merges it with those that it touches.
     fn insert_range(&mut self, shard: Shard, Range { mut start, mut end }: Range<u64>) {
         let ranges = self.0.entry(shard).or_default();
         while let Some((&other, &other_end)) =
@@ -54,27 +57,28 @@ impl RunNumbers {
         }
     }
 
-    pub fn contains(&self, k: u64) -> bool {
-        self.0.iter().filter(|(shard, _)| shard.has(k)).any(|(shard, ranges)| {
-            let at = position(*shard, k);
-            ranges.range(..=at).next_back().is_some_and(|(_, end)| at < *end)
+    pub fn contains(&self, run_number: u64) -> bool {
+        self.0.iter().filter(|(shard, _)| shard.has(run_number)).any(|(shard, ranges)| {
+            let run_position = position(*shard, run_number);
+            ranges.range(..=run_position).next_back().is_some_and(|(_, end)| run_position < *end)
         })
     }
 
-    /// The runs among these numbers, in no particular order, and at most `most` of each range.
-    pub fn within(&self, numbers: Range<u64>, most: usize) -> impl Iterator<Item = u64> {
+    /// The runs among these numbers, in no particular order, and at most `per_range_max` of each range.
+    pub fn within(&self, numbers: Range<u64>, per_range_max: usize) -> impl Iterator<Item = u64> {
         self.0.iter().flat_map(move |(shard, ranges)| {
             let from = position(*shard, numbers.start);
             let to = position(*shard, numbers.end);
             let overlapping = ranges.range(..to).rev().take_while(move |(_, end)| **end > from);
-            let positions = overlapping.flat_map(move |(start, end)| (from.max(*start)..to.min(*end)).take(most));
-            positions.map(|at| number(*shard, at))
+            let positions =
+                overlapping.flat_map(move |(start, end)| (from.max(*start)..to.min(*end)).take(per_range_max));
+            positions.map(|run_position| number(*shard, run_position))
         })
     }
 
     /// The positions of the cells that have a run, in a campaign with this many cells.
     pub fn cells(&self, cells: usize) -> BTreeSet<usize> {
-        self.within(0..u64::MAX, cells).map(|k| schedule::cell(k, cells)).collect()
+        self.within(0..u64::MAX, cells).map(|run_number| schedule::cell(run_number, cells)).collect()
     }
 
     /// Fills the oldest gaps of each shard, until it has this many ranges.
@@ -130,24 +134,24 @@ mod tests {
             let mut plain = BTreeSet::new();
             let of = 1 + seed % 4;
             for step in 0..seed * 2 {
-                let k = mix(seed, &[step]) % 60;
-                numbers.insert(Shard { number: 1 + k % of, of }, k);
-                plain.insert(k);
+                let run_number = mix(seed, &[step]) % 60;
+                numbers.insert(Shard { number: 1 + run_number % of, of }, run_number);
+                plain.insert(run_number);
             }
             let numbers: RunNumbers = serde_json::from_str(&serde_json::to_string(&numbers).unwrap()).unwrap();
-            for k in 0..64 {
-                assert_eq!(numbers.contains(k), plain.contains(&k), "seed {seed}, run {k}");
-                let within = BTreeSet::from_iter(numbers.within(k..k + 9, usize::MAX));
-                assert!(within.iter().eq(plain.range(k..k + 9)), "seed {seed}, from {k}");
+            for run_number in 0..64 {
+                assert_eq!(numbers.contains(run_number), plain.contains(&run_number), "seed {seed}, run {run_number}");
+                let within = BTreeSet::from_iter(numbers.within(run_number..run_number + 9, usize::MAX));
+                assert!(within.iter().eq(plain.range(run_number..run_number + 9)), "seed {seed}, from {run_number}");
             }
-            assert_eq!(numbers.cells(7), plain.iter().map(|k| *k as usize % 7).collect());
+            assert_eq!(numbers.cells(7), plain.iter().map(|run_number| *run_number as usize % 7).collect());
         }
     }
 
     #[test]
     fn the_oldest_gaps_are_filled_first() {
         let mut numbers = RunNumbers::default();
-        [0, 2, 4, 6].into_iter().for_each(|k| numbers.insert(Shard::default(), k));
+        [0, 2, 4, 6].into_iter().for_each(|run_number| numbers.insert(Shard::default(), run_number));
         numbers.fill_gaps(2);
         assert_eq!(BTreeSet::from_iter(numbers.within(0..9, 9)), [0, 1, 2, 3, 4, 6].into());
     }

@@ -25,7 +25,9 @@ impl RunLine {
         let reached = self.reached.get_or_insert_default();
         let reasons = earlier.reached.iter().flat_map(|replaced| replaced.repeated_because.clone());
         reached.repeated_because.splice(..0, reasons.chain([earlier.why.clone()]));
-        earlier.reached.iter().for_each(|replaced| reached.undecided.add_all(&replaced.undecided));
+        if let Some(replaced) = &earlier.reached {
+            reached.undecided.add_all(&replaced.undecided);
+        }
         if let Some(NoVerdict { doubt: doubt @ (Doubt::Host | Doubt::Unchecked), why, .. }) = earlier.undecided() {
             reached.undecided.add(NoVerdict::new(doubt, &format!("repeated, because {why}")), None);
         }

@@ -26,13 +26,13 @@ pub fn shape(failure: &Failure, plan: &Plan) -> String {
     if needed.is_empty() { failure.shape.clone() } else { format!("{}: {}", failure.shape, needed.join(", ")) }
 }
 
-/// The kinds of trouble in a plan.
+/// The broad kinds of fault in a plan.
 pub fn needs(plan: &Plan) -> BTreeSet<Trouble> {
-    let of = |kind: &Kind| if kind.ends_lives() { Trouble::Crashes } else { trouble(class_of(kind)) };
-    plan.faults.iter().map(|fault| of(&fault.fault)).collect()
+    let trouble_of = |kind: &Kind| if kind.ends_lives() { Trouble::Crashes } else { trouble(class_of(kind)) };
+    plan.faults.iter().map(|fault| trouble_of(&fault.fault)).collect()
 }
 
-/// The kind of trouble that a class of faults makes.
+/// The broad kind of a class of faults.
 pub(crate) fn trouble(class: &str) -> Trouble {
     match class {
         "kill" | "disk" | "io" | "version" | "membership" => Trouble::Crashes,
@@ -40,6 +40,7 @@ pub(crate) fn trouble(class: &str) -> Trouble {
     }
 }
 
+/// What a fault has done to a frame, in words.
 fn fate(fate: &PlannedFate) -> &'static str {
     match fate {
         PlannedFate::LateUs(_) | PlannedFate::AtUs(_) => "a late frame",

@@ -1,6 +1,6 @@
 //! Describes for the reports what became of a campaign's regressions.
 //!
-//! A campaign retries each regression, and records the result in the field `today`. Those that still fail are listed
+//! A campaign retries each regression, and records the result in a [`RegressionLine`]. Those that still fail are listed
 //! with the campaign's failures. This file covers the others: fixed, not seen again, unclear or not run.
 
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::campaign::records::failure_summary::FailureSummary;
 use crate::campaign::records::identity::Identity;
-use crate::campaign::records::record::{RegressionLine, Today};
+use crate::campaign::records::record::{RegressionLine, RetryOutcome};
 use crate::host::text::counted;
 
 /// How many campaigns in a row had no time for a regression. `campaigns` has their `campaign.json`, latest first.
@@ -17,6 +17,7 @@ pub fn waited(name: &str, campaigns: &[(String, Value)]) -> usize {
     campaigns.iter().take_while(|(_, summary)| was_untried(name, summary)).count()
 }
 
+/// Whether a campaign's summary says that time ran out for a regression. The key `today` has the result of its retry.
 fn was_untried(name: &str, summary: &Value) -> bool {
     let Some(regressions) = summary["regressions"].as_array() else { return false };
     regressions.iter().any(|line| line["name"] == name && line["today"] == "untried")
@@ -28,7 +29,7 @@ pub fn lines(regressions: &[RegressionLine], failures: &[FailureSummary]) -> Vec
     let mut lines = Vec::new();
     let mut not_run: BTreeMap<&str, usize> = BTreeMap::new();
     for regression in others(regressions, failures) {
-        if regression.today == Today::NotRun {
+        if regression.outcome() == RetryOutcome::NotRun {
             *not_run.entry(&regression.why).or_default() += 1;
         } else {
             let Identity { system, symptom, .. } = &regression.identity;
@@ -47,15 +48,15 @@ pub fn lines(regressions: &[RegressionLine], failures: &[FailureSummary]) -> Vec
 pub fn counts(regressions: &[RegressionLine], failures: &[FailureSummary]) -> Vec<String> {
     // `Unclear` and `Untried` are left out: the summary already gives them as reasons for an inconclusive result.
     let words = [
-        (Today::Fixed, "fixed"),
-        (Today::NotSeen, "not seen again"),
-        (Today::NotRun, "not run"),
-        (Today::FailsOtherwise, "unclear"),
+        (RetryOutcome::Fixed, "fixed"),
+        (RetryOutcome::NotSeen, "not seen again"),
+        (RetryOutcome::NotRun, "not run"),
+        (RetryOutcome::FailsOtherwise, "unclear"),
     ];
 
     let mut counts = Vec::new();
-    for (today, word) in words {
-        let count = others(regressions, failures).filter(|regression| regression.today == today).count();
+    for (result, word) in words {
+        let count = others(regressions, failures).filter(|regression| regression.outcome() == result).count();
         if count > 0 {
             counts.push(format!("{count} {word}"));
         }
@@ -69,13 +70,15 @@ pub fn others<'a>(
     failures: &'a [FailureSummary],
 ) -> impl Iterator<Item = &'a RegressionLine> {
     regressions.iter().filter(move |regression| {
-        regression.today != Today::Fails && !failures.iter().any(|failure| is_return_of(failure, &regression.name))
+        regression.outcome() != RetryOutcome::Fails
+            && !failures.iter().any(|failure| is_return_of(failure, &regression.name))
     })
 }
 
-/// Whether a failure is the regression with this name, or resembles it although the saved plan passed (`back`).
+/// Whether a failure is the regression with this name, or resembles it although the saved plan passed.
 fn is_return_of(failure: &FailureSummary, name: &str) -> bool {
-    !failure.is_new && (failure.regression.as_deref() == Some(name) || failure.back.as_deref() == Some(name))
+    let FailureSummary { is_new, regression: saved_as, back: resembled_regression, .. } = failure;
+    !is_new && (saved_as.as_deref() == Some(name) || resembled_regression.as_deref() == Some(name))
 }
 
 /// The result of a regression's retry, as `word: reason`.
@@ -87,22 +90,24 @@ pub fn in_words(regression: &RegressionLine) -> String {
 /// The result of a regression's retry as a word, and the reason.
 pub fn words(regression: &RegressionLine) -> (&'static str, &str) {
     let why = regression.why.as_str();
-    match regression.today {
-        Today::Fails => ("still there", why),
+    match regression.outcome() {
+        RetryOutcome::Fails => ("still there", why),
         // `FailsOtherwise` means that the saved plan shows another failure, or now fails even without its faults. Only
         // a crash or a failed test has an `error`.
-        Today::FailsOtherwise if regression.identity.error().is_some() => {
+        RetryOutcome::FailsOtherwise if regression.identity.error().is_some() => {
             ("unclear", "its plan now fails with another error, which may hide it")
         }
-        Today::FailsOtherwise if regression.other_symptom().is_some() => {
+        RetryOutcome::FailsOtherwise if regression.other_symptom().is_some() => {
             ("unclear", "its plan now fails in another way, which may hide it")
         }
-        Today::FailsOtherwise => ("unclear", "its plan now fails without faults too, so another failure may hide it"),
-        Today::Fixed => ("fixed", why),
-        Today::NotSeen => ("not seen again", why),
-        Today::Unclear => ("unclear", why),
-        Today::NotRun => ("not run", why),
-        Today::Untried => ("not tried again", why),
+        RetryOutcome::FailsOtherwise => {
+            ("unclear", "its plan now fails without faults too, so another failure may hide it")
+        }
+        RetryOutcome::Fixed => ("fixed", why),
+        RetryOutcome::NotSeen => ("not seen again", why),
+        RetryOutcome::Unclear => ("unclear", why),
+        RetryOutcome::NotRun => ("not run", why),
+        RetryOutcome::Untried => ("not tried again", why),
     }
 }
 

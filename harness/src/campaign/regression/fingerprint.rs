@@ -10,7 +10,7 @@ use crate::systems::launch::Launch;
 /// saved.
 const OTHER_FILES: &str = " files:";
 
-/// Today's system, compared with the one that failed.
+/// The current system, compared with the one that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Build {
     Changed,
@@ -20,6 +20,7 @@ pub(super) enum Build {
 }
 
 impl Build {
+    /// Compares the system that `launch` starts with the fingerprint in a regression.
     pub fn since(regression: &Regression, launch: &Launch) -> Self {
         let Some(saved) = &regression.program else { return Self::Unknown };
         let now = if saved.contains(OTHER_FILES) { of(launch) } else { of_main_programs(launch) };
@@ -41,6 +42,7 @@ pub(super) fn of(launch: &Launch) -> Option<String> {
     Some(if others.is_empty() { main } else { format!("{main}{OTHER_FILES}{}", others.join(",")) })
 }
 
+/// The hashes of the main programs and the container images.
 fn of_main_programs(launch: &Launch) -> Option<String> {
     let mut hashes = Vec::new();
     for version in launch.versions() {

@@ -13,7 +13,7 @@ use temblor_workloads::plan::{Fault, Plan};
 use temblor_workloads::workloads;
 
 use super::regressions::Regression;
-use super::try_result::{Needed, TryJudge, TryResult};
+use super::try_result::{CleanTryCondition, TryJudge, TryResult};
 use crate::config::options::parse_concurrency;
 use crate::config::options::{Executor, WishArgs};
 use crate::executor::processes::Interrupts;
@@ -51,7 +51,7 @@ pub struct Recurrence {
 pub enum NewPlans {
     /// A new plan broke the same promise.
     Relapse(Recurrence),
-    /// No new plan broke the same promise, but they broke these others.
+    /// No new plan broke the same promise. These other properties were violated.
     Kept(BTreeSet<String>),
 }
 
@@ -73,26 +73,26 @@ impl Regression {
     pub fn recurrence(&self, launch: &Launch, scratch: &Path, plans: u64, interrupts: &Interrupts) -> Result<NewPlans> {
         let runner = self.settings(launch.clone(), None)?.runner()?;
         let settings = &runner.settings;
-        let mut others = BTreeSet::new();
+        let mut other_properties = BTreeSet::new();
         for seed in 1..=plans {
             anyhow::ensure!(interrupts.count() == 0, "interrupted by {}", interrupts.name());
             let plan = self.new_plan(settings, seed)?;
             let folder = tempfile::tempdir_in(scratch).context("failed to create a directory for the run")?;
             let run = runner.run(&plan, folder.path(), interrupts).execution?;
-            let judge = TryJudge { saved: &self.cause(), settings, plan: &plan, needed: &Needed::AnyFault };
+            let judge = TryJudge { saved: &self.cause(), settings, plan: &plan, needed: &CleanTryCondition::AnyFault };
             let sentence = match judge.result_of(&run) {
-                TryResult::Returned(now) => now.cause.sentence,
+                TryResult::Returned(returned) => returned.cause.sentence,
                 TryResult::Hidden(other) if other.property == self.property => other.sentence,
                 _ => {
-                    others.extend(
-                        violations(run.record.verdict()).into_iter().map(|(broken, _)| broken.property.clone()),
+                    other_properties.extend(
+                        violations(run.record.verdict()).into_iter().map(|(violated, _)| violated.property.clone()),
                     );
                     continue;
                 }
             };
             return Ok(NewPlans::Relapse(Recurrence { sentence, command: self.command(settings, seed) }));
         }
-        Ok(NewPlans::Kept(others))
+        Ok(NewPlans::Kept(other_properties))
     }
 
     /// The new plan with this seed, from 1.
@@ -105,14 +105,15 @@ impl Regression {
     /// The lists of faults that new plans use in rotation: those under which the failure was seen, or else the classes
     /// in the saved plan, with their aims.
     pub(super) fn fault_lists(&self) -> Vec<String> {
-        let name = |fault: &Fault| {
+        let entry_for = |fault: &Fault| {
             // A class does not include its opt-in faults.
             let is_opt_in = find(name_of(&fault.fault)).is_some_and(|row| row.is_opt_in());
             nemesis_entry(fault, if is_opt_in { name_of(&fault.fault) } else { class_of(&fault.fault) })
         };
-        let classes: BTreeSet<String> = self.plan.faults.iter().map(name).collect();
-        let of_plan = if classes.is_empty() { "none".to_owned() } else { Vec::from_iter(classes).join(",") };
-        if self.under.is_empty() { vec![of_plan] } else { self.under.iter().cloned().collect() }
+        let classes: BTreeSet<String> = self.plan.faults.iter().map(entry_for).collect();
+        let list_of_plan = if classes.is_empty() { "none".to_owned() } else { Vec::from_iter(classes).join(",") };
+        // `under` has each `--nemesis` under which a campaign has seen the failure.
+        if self.under.is_empty() { vec![list_of_plan] } else { self.under.iter().cloned().collect() }
     }
 
     /// The options of `temblor run` that draw plans like the saved one.
@@ -120,6 +121,7 @@ impl Regression {
         let plan = &self.plan;
         let faults = self.fault_lists();
         let faults = &faults[(seed - 1) as usize % faults.len()];
+
         // A shrunk or aimed plan is too short for random faults to have an effect.
         let shortest_us = match system.real() {
             _ if faults == "none" => LENGTH_MIN_US / 4,
@@ -135,8 +137,10 @@ impl Regression {
         let args = WishArgs {
             nemesis: faults.split(',').map(str::to_owned).collect(),
             beyond_model: plan.beyond_model,
+            // `main_size` counts the nodes of the main role, and `nearest_size` is the closest size that is allowed.
             nodes: Some(system.nearest_size(system.main_size(&plan.nodes).clamp(NODES_MIN.min(system.nodes()), 128))),
             time_limit: Some(length_us.next_multiple_of(100_000)),
+            // Round down to a multiple of `RATE_MIN`, which keeps the printed command simple.
             rate: (rate / RATE_MIN * RATE_MIN).max(usual_rate(system)),
             // In a plan that a person wrote, `workload` may be free text instead of a name.
             workload: Some(plan.workload.clone())
@@ -144,6 +148,7 @@ impl Regression {
             chain_depth: defaults.chain_depth,
             burst_size: defaults.burst_size,
             topology: plan.topology,
+            // The disk and the settle time are only passed if they differ from the system's own.
             disk: plan.surroundings.disk.filter(|disk| system.described_disk(*disk) != *disk).map(|disk| disk.profile),
             settle: plan.settle_us.filter(|_| plan.maelstrom || plan.settle_us != system.settle_us()),
             ..WishArgs::default()
@@ -166,6 +171,7 @@ impl Regression {
             requests: Some(length_s * u64::from(args.rate)),
             rate: 0,
             concurrency: plan.clients_max.and_then(|most| parse_concurrency(&most.to_string()).ok()),
+            // Each fault gets two turns.
             nemesis_interval: Some(length_s * 500 / args.nemesis.len() as u64 * 1_000),
             may_miss: true,
             ..args
@@ -180,22 +186,26 @@ impl Regression {
     ) -> String {
         let args = self.plan_args(system, seed);
         let plan = &self.plan;
-        let program = |version: &Launch, named: PathBuf| match version.real {
-            Some(_) => named.display().to_string(),
+
+        // A real system's version keeps the path that the user gave. Other programs are shown relative to here.
+        let path_of = |version: &Launch, given_path: PathBuf| match version.real {
+            Some(_) => given_path.display().to_string(),
             None => seen_from(Path::new("."), &version.program)
                 .unwrap_or_else(|_| version.program.clone())
                 .display()
                 .to_string(),
         };
         let node = self.node.clone().unwrap_or_default();
+        // `temblor test` takes a rate, which `as_maelstrom` has turned into a number of requests.
         let counted_rate = args.requests.zip(args.time_limit).map(|(count, us)| (count * 1_000_000 / us).to_string());
 
+        // An option without a value is left out.
         let options = [
             ("--over", plan.over.clone()),
             ("--fanout", plan.fanout.map(|fanout| fanout.to_string())),
             ("--bug", self.bug.clone()),
-            ("--bin", node.named_bin().map(|bin| program(launch, bin))),
-            ("--upgrade-to", node.upgrade_to.map(|bin| program(launch.of_version(true), bin))),
+            ("--bin", node.named_bin().map(|bin| path_of(launch, bin))),
+            ("--upgrade-to", node.upgrade_to.map(|bin| path_of(launch.of_version(true), bin))),
             ("-x", Some(self.executor.clone()).filter(|name| name != Executor::Processes.name())),
             ("-w", args.workload.clone()),
             ("--nemesis", Some(args.nemesis.join(","))),
@@ -216,6 +226,7 @@ impl Regression {
         let verb: &[&str] = if plan.maelstrom { &["temblor", "test"] } else { &["temblor", "run", &plan.algorithm] };
         let mut words = Vec::from_iter(verb.iter().map(|word| (*word).to_owned()));
         words.extend(options.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), value?])).flatten());
+
         let machines = launch.in_machines && system.real().is_none() && !plan.maelstrom;
         let flags = [("--http", plan.http), ("--machines", machines), ("--beyond-model", plan.beyond_model)];
         words.extend(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.to_owned()));

@@ -200,8 +200,8 @@ impl Regression {
         self.found.map_or(0, |tries| tries.failed * 100 / tries.of.max(1))
     }
 
-    /// Ranks the plans for one failure: by whether the failure rate is known, that rate, and the sets of faults seen.
-    fn worth(&self) -> (bool, u32, usize) {
+    /// Ranks the plans for one failure. A known failure rate counts most, then a higher rate, then more fault lists.
+    fn plan_quality(&self) -> (bool, u32, usize) {
         (self.found.is_some() || !self.needs_real_time(), self.percent(), self.under.len())
     }
 
@@ -213,7 +213,7 @@ impl Regression {
         fs::create_dir_all(folder).with_context(|| format!("failed to create {}", folder.display()))?;
         let path = folder.join(format!("{}.json", self.name()));
         let is_new = !path.exists();
-        if !is_new && read(&path)?.worth() >= self.worth() {
+        if !is_new && read(&path)?.plan_quality() >= self.plan_quality() {
             return Ok(false);
         }
         self.write(folder).map(|()| is_new)
@@ -222,10 +222,10 @@ impl Regression {
     /// Saves the regression in an existing folder, replacing its file. A description's path is relative to that folder.
     pub(crate) fn write(&self, folder: &Path) -> Result<()> {
         let path = folder.join(format!("{}.json", self.name()));
-        let mut kept = self.clone();
+        let mut stored = self.clone();
         // Convert the path from relative to the current folder to relative to `folder`.
-        kept.plan.algorithm = system_seen_from(folder, Path::new("."), &self.plan.algorithm)?;
-        let text = serde_json::to_string_pretty(&kept).context("a regression is plain data")? + "\n";
+        stored.plan.algorithm = system_seen_from(folder, Path::new("."), &self.plan.algorithm)?;
+        let text = serde_json::to_string_pretty(&stored).context("a regression is plain data")? + "\n";
         replace(&path, text.as_bytes()).with_context(|| format!("failed to write {}", path.display()))
     }
 
@@ -366,8 +366,8 @@ pub fn load_for(cells: &[Cell], folder: &Path) -> Result<Vec<Regression>> {
         let path = Path::new(name);
         if is_description(name) && !path.exists() {
             let mut described = cells.iter().map(|cell| cell.system.algorithm());
-            let there = described.find(|there| Path::new(there).file_name() == path.file_name());
-            *name = there.unwrap_or(name).to_owned();
+            let replacement = described.find(|replacement| Path::new(replacement).file_name() == path.file_name());
+            *name = replacement.unwrap_or(name).to_owned();
         }
     }
     Ok(all)

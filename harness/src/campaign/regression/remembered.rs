@@ -1,9 +1,9 @@
 //! Decides which regressions a search or an exploration has to retry, and where it keeps them.
 //!
 //! `run --for` and `explore` remember their failures in one folder for each system, among the results. So that folder
-//! has failures that were found with other faults or options, which must not fail today's command.
+//! has failures that were found with other faults or options, which must not fail the current command.
 //!
-//! Faults are named as in `--nemesis`, such as `kill:leader,partition`. `cell.under()` is such a list, and
+//! Faults are named as in `--nemesis`, such as `kill:leader,partition`. `cell.fault_list()` is such a list, and
 //! `regression.under` has each list under which the failure was seen.
 
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use super::recurrence::nemesis_entry;
 use super::regressions::{self, Regression};
 use super::situations;
 use crate::campaign::records::context::CampaignContext;
-use crate::campaign::records::record::{RegressionLine, Today};
+use crate::campaign::records::record::{RegressionLine, RetryOutcome};
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::search_settings::options;
 use crate::runner::expected::describes;
@@ -41,7 +41,7 @@ pub(crate) fn is_used(CampaignContext { definition, folder: own, .. }: &Campaign
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Scope {
     /// The cell has to retry the failure.
-    Within,
+    InScope,
     /// The failure was found under other faults. A run under the cell's faults may still have it.
     OtherFaults,
     /// The failure was found with another workload, `--require` or `--disk`, or on a cluster too large for `explore`.
@@ -60,7 +60,7 @@ pub(crate) fn scope(context: &CampaignContext<'_>, regression: &Regression, cell
     }
     // A campaign with its own folder of regressions retries all of them.
     if !is_used(context) {
-        return Some(Scope::Within);
+        return Some(Scope::InScope);
     }
 
     let has_same_checks = normalized(regression.judged_by.clone()) == normalized(options(cell));
@@ -69,13 +69,13 @@ pub(crate) fn scope(context: &CampaignContext<'_>, regression: &Regression, cell
     }
 
     // A failure has a further plan for each situation in which it appeared. The closest of all plans decides.
-    let own = scope_of_plan(regression, &regression.plan, cell);
-    if own == Scope::Within {
-        return Some(own);
+    let main_plan_scope = scope_of_plan(regression, &regression.plan, cell);
+    if main_plan_scope == Scope::InScope {
+        return Some(main_plan_scope);
     }
-    let others = situations::others(&context.definition.regressions, regression);
-    let readable = others.iter().filter_map(|(_, plan)| plan.as_ref().ok());
-    readable.map(|plan| scope_of_plan(regression, plan, cell)).chain([own]).min()
+    let other_plans = situations::others(&context.definition.regressions, regression);
+    let readable = other_plans.iter().filter_map(|(_, plan)| plan.as_ref().ok());
+    readable.map(|plan| scope_of_plan(regression, plan, cell)).chain([main_plan_scope]).min()
 }
 
 /// Whether one of the user's `[[expected]]` entries matches a saved failure, and the configuration (`selection`) of its
@@ -111,7 +111,7 @@ pub(crate) fn scope_of_plan(regression: &Regression, plan: &Plan, cell: &Cell) -
     }
 
     // The cell must cover either the `--nemesis` under which the failure was seen, or each fault of the plan.
-    let requested = Requested::new(cell, plan);
+    let requested = RequestedFaults::new(cell, plan);
     // `fault_lists()` is `regression.under` or, if that is empty, one list made from the main plan's faults. With an
     // exploration, the lists may belong to different causes, so the cell must cover them all.
     let seen_under = regression.fault_lists();
@@ -123,14 +123,14 @@ pub(crate) fn scope_of_plan(regression: &Regression, plan: &Plan, cell: &Cell) -
     let is_asked = was_seen_under_them || plan.faults.iter().all(|fault| requested.could_draw(fault, plan));
 
     // A plan beyond the system's fault model needs the cell's permission, unless the cell's own faults led to it.
-    let is_allowed = cell.wishes.beyond_model || !plan.beyond_model || regression.under.contains(&cell.under());
-    if is_asked && is_allowed { Scope::Within } else { Scope::OtherFaults }
+    let is_allowed = cell.wishes.beyond_model || !plan.beyond_model || regression.under.contains(&cell.fault_list());
+    if is_asked && is_allowed { Scope::InScope } else { Scope::OtherFaults }
 }
 
 /// A retry also draws new random plans from `regression.under`. If an exploration is involved, this keeps only the
 /// lists that the cell covers, or else uses the cell's own faults.
 pub(crate) fn restrict_new_plans(regression: &mut Regression, cell: &Cell) {
-    let requested = Requested::new(cell, &regression.plan);
+    let requested = RequestedFaults::new(cell, &regression.plan);
     if !requested.involves_exploration {
         return;
     }
@@ -153,20 +153,20 @@ fn has_other_setup(plan: &Plan, cell: &Cell) -> bool {
     let profile = chosen_profile.unwrap_or(cell.system.described_disk(Disk::default()).profile);
 
     let Some(saved) = plan.surroundings.disk else { return false };
-    // Today's ext4 can leave every crash state that the older one could.
+    // Current ext4 can leave every crash state that the older one could.
     let is_subsumed = saved.profile == Profile::Ext4 && profile == Profile::Ext4DioreadNolock;
     saved.profile != profile && !is_subsumed
 }
 
 /// The faults that a cell was asked for, to compare them with those of one saved plan.
-struct Requested {
+struct RequestedFaults {
     /// Entries of `--nemesis`.
     names: Vec<String>,
     /// Whether the cell is an exploration, or the plan comes from one. `all` means fewer faults there than in a search.
     involves_exploration: bool,
 }
 
-impl Requested {
+impl RequestedFaults {
     fn new(cell: &Cell, plan: &Plan) -> Self {
         let mut names = cell.faults.clone();
         // An exploration expands `all` and classes into single faults.
@@ -210,24 +210,24 @@ impl Requested {
             && plan.faults.iter().any(|other| matches!(other.fault, Kind::DiskFull { .. } | Kind::FsyncError { .. }));
 
         // `nemesis_entry` appends this fault's target to a name, as in `kill:leader`.
-        let asks = |name: &str| self.includes(&nemesis_entry(fault, name));
+        let is_requested = |name: &str| self.includes(&nemesis_entry(fault, name));
         let is_implied = match fault.fault {
             // A search aims its kills at calls on the disk, and an exploration its power failures too.
-            Kind::CrashAtIo { crash: Crash::Kill, .. } => asks("kill") || follows_error,
-            Kind::CrashAtIo { .. } => self.involves_exploration && asks("power-failure"),
+            Kind::CrashAtIo { crash: Crash::Kill, .. } => is_requested("kill") || follows_error,
+            Kind::CrashAtIo { .. } => self.involves_exploration && is_requested("power-failure"),
             Kind::Kill { .. } => follows_error,
             // Any exploration closes the store.
             Kind::Shutdown { .. } => self.involves_exploration,
             _ => false,
         };
-        is_implied || asks(name_of(&fault.fault))
+        is_implied || is_requested(name_of(&fault.fault))
     }
 }
 
 /// Gives the folder of a search a copy of the failures that it has found or tried, for `temblor merge`.
-pub(crate) fn export(context: &CampaignContext<'_>, earlier: &[RegressionLine], found: &[String]) -> Result<()> {
-    // `earlier` has a line for each saved failure. `NotRun` marks those of other shards, or outside this campaign.
-    let tried = earlier.iter().filter(|line| line.today != Today::NotRun).map(|line| &line.name);
+pub(crate) fn export(context: &CampaignContext<'_>, retries: &[RegressionLine], found: &[String]) -> Result<()> {
+    // `retries` has a line for each saved failure. `NotRun` marks those of other shards, or outside this campaign.
+    let tried = retries.iter().filter(|line| line.outcome() != RetryOutcome::NotRun).map(|line| &line.name);
     let names = Vec::from_iter(found.iter().chain(tried).map(String::as_str));
     copy(&context.definition.regressions, &context.folder.below("regressions"), |name| names.contains(&name))
 }

@@ -8,12 +8,12 @@ use anyhow::{Context, Result};
 use temblor_workloads::plan::Plan;
 
 use super::regressions::Regression;
-use super::retry_policy::{Effort, RetryPolicy};
+use super::retry_policy::{RetryEffort, RetryPolicy};
 use super::retry_runner::{Deadlines, RetryRunner};
 use super::state::RegressionState;
-use super::try_result::{Needed, TryJudge, TryResult};
+use super::try_result::{CleanTryCondition, TryJudge, TryResult};
 use crate::campaign::records::identity::{Symptom, Tries};
-use crate::campaign::records::record::{RegressionLine, Today};
+use crate::campaign::records::record::{RegressionLine, RetryOutcome};
 use crate::executor::processes::Interrupts;
 use crate::host::terminal::progress;
 use crate::host::text::harmless;
@@ -95,27 +95,31 @@ impl Regression {
     pub fn retry(&self, launch: Result<Launch>, scratch: &Path, times: u32, time: &TimeLeft) -> RegressionLine {
         let launch = launch.map_err(|error| format!("{error:#}"));
         let settings = |regression: &Self| regression.settings(launch.clone().map_err(anyhow::Error::msg)?, None);
-        let effort = Effort { passes: Some(times), ..self.effort() };
+        let effort = RetryEffort { passes: Some(times), ..self.effort() };
         let mut policies = [RetryPolicy::new(self.clone(), None, &settings, RegressionState::default(), effort)];
         let outcome = self.interrupts().and_then(|interrupts| {
             let deadlines = Deadlines { required: time.until, optional: time.until, end: None };
             RetryRunner { deadlines, ..RetryRunner::unlimited(&Runner::run, scratch, &interrupts) }
                 .run_tries(&mut policies)
         });
+
+        // An error can't undo a failure that was seen. Any other result becomes unclear, as does a lack of time.
         match (policies[0].line(), outcome) {
-            (line, Err(error)) if line.today != Today::Fails => {
-                RegressionLine { today: Today::Unclear, why: format!("{error:#}"), ..line }
+            (line, Err(error)) if line.outcome() != RetryOutcome::Fails => {
+                RegressionLine { today: RetryOutcome::Unclear, why: format!("{error:#}"), ..line }
             }
-            (line, _) if line.today == Today::Untried => RegressionLine { today: Today::Unclear, ..line },
+            (line, _) if line.outcome() == RetryOutcome::Untried => {
+                RegressionLine { today: RetryOutcome::Unclear, ..line }
+            }
             (line, _) => line,
         }
     }
 
     /// The tries that it takes to call the failure fixed. New plans are only needed as substitutes for a saved plan
     /// that tests nothing any more, and then half as many as `temblor regressions verify` tries.
-    pub(crate) fn effort(&self) -> Effort {
+    pub(crate) fn effort(&self) -> RetryEffort {
         let substitutes = self.new_plans() as u32 / 2;
-        Effort { passes: None, new_plans: 0, substitutes, checks_faults: true }
+        RetryEffort { passes: None, new_plans: 0, substitutes, checks_faults: true }
     }
 
     /// Runs in virtual time are over in a moment, so they leave the caller's signals alone.
@@ -157,30 +161,33 @@ impl Regression {
     ) -> Result<Examination> {
         let mut examination = Examination::default();
         if self.needs_real_time() {
-            let evidence = self.observe(runner, pool, scratch, &self.plan, FIRST_ATTEMPTS, time)?;
-            examination.others.extend(evidence.others);
-            examination.replays = evidence.tries;
-            self.found = Some(evidence.tries).filter(|tries| tries.of > 0);
-            self.symptoms = evidence.symptoms;
+            let replays = self.replay_plan(runner, pool, scratch, &self.plan, FIRST_ATTEMPTS, time)?;
+            examination.others.extend(replays.others);
+            examination.replays = replays.tries;
+            self.found = Some(replays.tries).filter(|tries| tries.of > 0);
+            self.symptoms = replays.symptoms;
         }
-        // No ranking can tell whether a bug needs any fault. The control also helps to recognise the failure later.
+
+        // Run the control: the same plan without faults. It shows whether the bug needs any fault, which also helps to
+        // recognise the failure later.
         if !self.plan.faults.is_empty() {
             let fault_free = fault_free(&self.plan);
-            let evidence = self.observe(runner, pool, scratch, &fault_free, self.attempts(), time)?;
-            examination.others.extend(evidence.others);
-            examination.control = evidence.tries;
+            let control = self.replay_plan(runner, pool, scratch, &fault_free, self.attempts(), time)?;
+            examination.others.extend(control.others);
+            examination.control = control.tries;
             // A rare failure may miss the runs without faults by chance, so they only count if it failed in every try
             // with faults.
             let is_conclusive = !self.needs_real_time() || self.found.is_some_and(Tries::is_sure);
-            let is_conclusive = is_conclusive && evidence.tries.of == self.attempts();
-            if evidence.tries.failed == 0 && is_conclusive {
+            let is_conclusive = is_conclusive && control.tries.of == self.attempts();
+            if control.tries.failed == 0 && is_conclusive {
                 self.set_needs_faults();
             }
-            if evidence.tries.failed > 0 {
+            // The failure needs no fault, so the simpler plan replaces the saved one.
+            if control.tries.failed > 0 {
                 self.plan = fault_free;
                 // Only a failure on real processes has a rate.
-                self.found = self.found.map(|_| evidence.tries);
-                self.symptoms = evidence.symptoms;
+                self.found = self.found.map(|_| control.tries);
+                self.symptoms = control.symptoms;
             }
         }
         Ok(examination)
@@ -193,7 +200,7 @@ impl Regression {
     }
 
     /// Runs a plan `times` times, as far as there is time.
-    fn observe(
+    fn replay_plan(
         &self,
         runner: &Runner,
         pool: &Pool,
@@ -204,49 +211,54 @@ impl Regression {
     ) -> Result<RerunResult> {
         let interrupts = self.interrupts()?;
         let saved = self.cause();
-        let judge = TryJudge { saved: &saved, settings: &runner.settings, plan, needed: &Needed::AnyFault };
+        let judge = TryJudge { saved: &saved, settings: &runner.settings, plan, needed: &CleanTryCondition::AnyFault };
+
         let latest_start = time.until.map(|until| until.checked_sub(time.longest).unwrap_or(until));
         let goes_on = || !time.is_over() && interrupts.count() == 0;
-        let all = pool.map(vec![(); times as usize], 1, &goes_on, &|(), slot| {
+        let replays = pool.map(vec![(); times as usize], 1, &goes_on, &|(), slot| {
             if latest_start.is_some_and(|latest| Instant::now() >= latest) {
                 return None;
             }
             let Finished { execution, is_stopped, .. } = slot.run(runner, plan, scratch);
-            let evidence = execution.map(|run| {
-                let evidence = judge.result_of(&run);
-                if !matches!(evidence, TryResult::Hidden(_) | TryResult::Clean { unrelated: Some(_), .. }) {
-                    // Whatever stays goes with the scratch folder.
+            let try_result = execution.map(|run| {
+                let try_result = judge.result_of(&run);
+                if !matches!(try_result, TryResult::Hidden(_) | TryResult::Clean { unrelated: Some(_), .. }) {
+                    // Only a run with another failure is needed later. If this fails, the scratch folder takes the
+                    // rest.
                     let _ = std::fs::remove_dir_all(run.record.path());
                 }
-                (evidence, run.record.path().to_owned())
+                (try_result, run.record.path().to_owned())
             });
-            (!is_stopped).then_some(evidence)
+            (!is_stopped).then_some(try_result)
         })?;
         anyhow::ensure!(interrupts.count() == 0, "interrupted by {}", interrupts.name());
+
+        // Count the replays, and collect the other failures that they met on real processes.
         let mut result = RerunResult::default();
-        for evidence in all.into_iter().flatten() {
-            let (evidence, folder) = evidence?;
+        for try_result in replays.into_iter().flatten() {
+            let (try_result, folder) = try_result?;
             if let (true, TryResult::Hidden(other) | TryResult::Clean { unrelated: Some(other), .. }) =
-                (self.needs_real_time(), &evidence)
+                (self.needs_real_time(), &try_result)
             {
                 progress(&format!("a replay of {} had another failure: {}", self.name(), harmless(&other.sentence)));
                 result.others.push((other.clone(), folder));
             }
-            result.add(evidence);
+            result.add(try_result);
         }
         Ok(result)
     }
 }
 
 impl RerunResult {
-    fn add(&mut self, evidence: TryResult) {
-        self.tries.of += u32::from(!matches!(evidence, TryResult::NoVerdict(_)));
-        let TryResult::Returned(now) = evidence else { return };
+    /// Counts a replay. The symptoms are narrowed to those that every failed replay had.
+    fn add(&mut self, try_result: TryResult) {
+        self.tries.of += u32::from(!matches!(try_result, TryResult::NoVerdict(_)));
+        let TryResult::Returned(returned) = try_result else { return };
         if self.tries.failed == 0 {
-            self.sentence = now.cause.sentence;
-            self.symptoms = now.symptoms;
+            self.sentence = returned.cause.sentence;
+            self.symptoms = returned.symptoms;
         } else {
-            self.symptoms.retain(|symptom| now.symptoms.contains(symptom));
+            self.symptoms.retain(|symptom| returned.symptoms.contains(symptom));
         }
         self.tries.failed += 1;
     }

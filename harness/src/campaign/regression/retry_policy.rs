@@ -24,7 +24,7 @@ use super::regressions::Regression;
 use super::rerun::fault_free;
 use super::situations::{self, plan_hash};
 use super::state::RegressionState;
-use super::try_result::{Needed, Return};
+use super::try_result::{CleanTryCondition, ReturnedFailure};
 use crate::campaign::records::migration;
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::effects::described;
@@ -37,12 +37,12 @@ const PASSES_IF_UNCHANGED: u32 = 14;
 
 /// How much a policy may try.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Effort {
+pub(crate) struct RetryEffort {
     /// The most passes of each saved plan; `None` for as many as a fix needs.
     pub passes: Option<u32>,
-    /// How many new plans have to pass even if the saved ones are evidence, in case a fix covers only those.
+    /// How many new plans have to pass even if the saved ones had clean tries, in case a fix covers only those.
     pub new_plans: u64,
-    /// How many new plans have to be clean tries if a saved plan is no evidence.
+    /// How many new plans have to be clean tries if a saved plan passes without testing anything.
     pub substitutes: u32,
     /// Whether a plan that fails again also runs without its faults, to see whether that is another failure.
     pub checks_faults: bool,
@@ -54,7 +54,7 @@ pub(super) enum Priority {
     /// Without the try, nothing can be said about a failure that is not fixed yet.
     Required,
     /// The try shows whether a fix was reverted.
-    OfFixed,
+    RecheckFixed,
     /// The try adds to the evidence.
     Optional,
 }
@@ -66,7 +66,7 @@ pub(super) struct Try {
     pub plan: Arc<Plan>,
     pub runner: Arc<Runner>,
     /// What has to happen in the run for a pass to be clean.
-    pub needed: Needed,
+    pub needed: CleanTryCondition,
 }
 
 /// Which plan a try runs.
@@ -75,7 +75,7 @@ pub(super) enum Purpose {
     /// The saved plan at this position.
     SavedPlan(usize),
     /// A saved plan with a fault aimed at another step, or at a neighbour. `no_verdict` counts its runs without one.
-    Step { saved: usize, fault: String, is_neighbour: bool, no_verdict: u32 },
+    MovedFault { saved: usize, fault: String, is_neighbour: bool, no_verdict: u32 },
     /// The new plan with this seed.
     New(u64),
     /// The plan that failed, without its faults.
@@ -95,18 +95,22 @@ struct SavedPlan {
     file: Option<String>,
     /// A hash of the plan, under which its passes are saved.
     key: String,
+    /// The try that runs this plan, which is cloned for each run.
     template: Try,
-    /// The tries that are under way. The next four fields count the finished ones: clean, passed without testing
-    /// anything, missed the fault's step, or gave no verdict on this failure.
+    /// The tries that are under way.
     running: u32,
+    /// The finished tries that were clean.
     clean: u32,
+    /// Those that passed without testing anything.
     untested: u32,
+    /// Those in which the fault missed its step.
     step_gone: u32,
+    /// Those that gave no verdict on this failure.
     no_verdict: u32,
     /// Why its latest try proved nothing.
     why_unproven: String,
     /// The tries at other steps, once its own counts as gone.
-    steps: Option<RetargetedTries>,
+    other_steps: Option<RetargetedTries>,
     /// The tries at the neighbouring occurrences of its step, as long as that is not gone.
     neighbours: RetargetedTries,
 }
@@ -114,6 +118,7 @@ struct SavedPlan {
 /// The tries of a saved plan with its fault moved to other steps.
 #[derive(Default)]
 struct RetargetedTries {
+    /// The tries that have not begun.
     waiting: VecDeque<Try>,
     /// The number of these tries.
     count: usize,
@@ -138,24 +143,27 @@ pub(crate) struct RetryPolicy {
     pub regression: Regression,
     /// What identifies the failure: the violated property, the kind of violation, and any error message.
     pub(super) cause: Cause,
-    effort: Effort,
+    effort: RetryEffort,
     /// Whether the program has changed since the failure was saved.
     build: Build,
     /// The saved progress from earlier campaigns. Passes add up across them.
-    earlier: RegressionState,
-    saved: Vec<SavedPlan>,
+    earlier_state: RegressionState,
+    /// The saved plans that can be run. The regression's own plan is the first.
+    saved_plans: Vec<SavedPlan>,
     /// The keys of the saved plans that are out of this campaign's scope. Only their passes in other campaigns count.
     skipped: BTreeSet<String>,
     /// Why some of its plans can't be run.
     unusable: Option<String>,
-    new: NewPlans,
+    /// The counts of the new random plans.
+    new_plans: NewPlans,
     /// The keys of the plans that have passed with a fault at another step.
     passed_steps: BTreeSet<String>,
+    /// How many tries without faults have begun since the failure returned.
     tries_without_faults: u32,
     /// The try in which the failure has returned.
-    returned: Option<(Try, Return)>,
+    returned: Option<(Try, ReturnedFailure)>,
     /// The violation of the run without faults.
-    without_faults: Option<Cause>,
+    failure_without_faults: Option<Cause>,
     /// Another failure that came in place of this one, and may hide it.
     hidden_by: Option<Cause>,
     /// Other failures in the tries, which don't keep this one open.
@@ -175,7 +183,7 @@ impl RetryPolicy {
         folder: Option<&Path>,
         settings: &dyn Fn(&Regression) -> Result<RunSettings>,
         earlier: RegressionState,
-        effort: Effort,
+        effort: RetryEffort,
     ) -> Self {
         Self::within(&|_| true, regression, folder, settings, earlier, effort)
     }
@@ -187,7 +195,7 @@ impl RetryPolicy {
         folder: Option<&Path>,
         settings: &dyn Fn(&Regression) -> Result<RunSettings>,
         earlier: RegressionState,
-        effort: Effort,
+        effort: RetryEffort,
     ) -> Self {
         // The regression's own plan comes first, then any others saved for this failure, with their file names.
         let mut plans = vec![(None, Ok(regression.plan.clone()))];
@@ -205,15 +213,15 @@ impl RetryPolicy {
             regression,
             effort,
             build: Build::Unknown,
-            earlier,
-            saved: Vec::new(),
+            earlier_state: earlier,
+            saved_plans: Vec::new(),
             skipped: BTreeSet::new(),
             unusable: None,
-            new: NewPlans::default(),
+            new_plans: NewPlans::default(),
             passed_steps: BTreeSet::new(),
             tries_without_faults: 0,
             returned: None,
-            without_faults: None,
+            failure_without_faults: None,
             hidden_by: None,
             unrelated: Vec::new(),
             was_cut: false,
@@ -238,7 +246,7 @@ impl RetryPolicy {
             }
         }
 
-        if let Some(saved) = policy.saved.first() {
+        if let Some(saved) = policy.saved_plans.first() {
             policy.build = Build::since(&policy.regression, &saved.template.runner.settings.launch);
         }
         policy
@@ -261,26 +269,27 @@ impl RetryPolicy {
     /// How many passes of each saved plan it takes to call the failure fixed.
     pub fn passes_needed(&self) -> u32 {
         let is_unchanged = self.build == Build::Unchanged && self.regression.needs_real_time();
+        // `enough` is the number of passes that the earlier failure rate calls for.
         self.regression.enough().max(if is_unchanged { PASSES_IF_UNCHANGED } else { 0 })
     }
 
     /// Whether some plan is tried at the neighbours of its step. One is enough to notice that a step has only shifted.
     fn has_neighbours(&self) -> bool {
-        self.saved.iter().any(|saved| saved.neighbours.count > 0)
+        self.saved_plans.iter().any(|saved| saved.neighbours.count > 0)
     }
 
     /// Adds a saved plan, unless it is a duplicate.
     fn add(&mut self, file: Option<String>, runner: Arc<Runner>, plan: Plan) {
         let key = plan_hash(&plan);
-        if self.saved.iter().any(|saved| saved.key == key) {
+        if self.saved_plans.iter().any(|saved| saved.key == key) {
             return;
         }
 
         // A clean pass must test as much as the failed run did. Each fault must take effect, unless it had none then
         // either, and the kinds of background requests that succeeded then must still succeed.
-        let needed = Needed::AsBefore {
-            ineffective_faults: self.earlier.ineffective_faults.get(&plan.seed).cloned().unwrap_or_default(),
-            background: self.earlier.background.get(&plan.seed).cloned().unwrap_or_default(),
+        let needed = CleanTryCondition::AsBefore {
+            ineffective_faults: self.earlier_state.ineffective_faults.get(&plan.seed).cloned().unwrap_or_default(),
+            background: self.earlier_state.background.get(&plan.seed).cloned().unwrap_or_default(),
         };
         let mut neighbours = Vec::new();
         if !self.has_neighbours() {
@@ -290,19 +299,23 @@ impl RetryPolicy {
         let mut saved = SavedPlan {
             file,
             key,
-            template: Try { purpose: Purpose::SavedPlan(self.saved.len()), plan: Arc::new(plan), runner, needed },
+            template: Try { purpose: Purpose::SavedPlan(self.saved_plans.len()), plan: Arc::new(plan), runner, needed },
             running: 0,
             clean: 0,
             untested: 0,
             step_gone: 0,
             no_verdict: 0,
             why_unproven: String::new(),
-            steps: None,
+            other_steps: None,
             neighbours: RetargetedTries::default(),
         };
-        saved.neighbours =
-            saved.steps_with(self.saved.len(), &neighbours, Retarget::Neighbour, &self.earlier.passed_step_plans);
-        self.saved.push(saved);
+        saved.neighbours = saved.retargeted_tries(
+            self.saved_plans.len(),
+            &neighbours,
+            Retarget::Neighbour,
+            &self.earlier_state.passed_step_plans,
+        );
+        self.saved_plans.push(saved);
     }
 
     /// The next try of this priority, if there is one now.
@@ -310,8 +323,8 @@ impl RetryPolicy {
         if self.returned.is_some() {
             return if priority == Priority::Optional { self.next_without_faults() } else { None };
         }
-        // A fixed failure is only tried at the priority `OfFixed`, and an open one only at the others.
-        if self.was_cut || self.earlier.fixed != (priority == Priority::OfFixed) {
+        // A fixed failure is only tried at the priority `RecheckFixed`, and an open one only at the others.
+        if self.was_cut || self.earlier_state.fixed != (priority == Priority::RecheckFixed) {
             return None;
         }
 
@@ -320,18 +333,20 @@ impl RetryPolicy {
             if !self.has_clean_try() || self.hidden_by.is_some() {
                 return None;
             }
-            let mut with_own_step = self.saved.iter_mut().filter(|saved| saved.steps.is_none());
+            let mut with_own_step = self.saved_plans.iter_mut().filter(|saved| saved.other_steps.is_none());
             if let Some(neighbour) = with_own_step.find_map(|saved| saved.neighbours.waiting.pop_front()) {
                 return Some(neighbour);
             }
         }
 
         // Of the saved plans, the one with the fewest tries goes first.
-        let due = (0..self.saved.len()).filter(|at| self.is_due(&self.saved[*at], priority));
-        if let Some(at) = due.min_by_key(|at| self.earlier_passes(&self.saved[*at]) + self.saved[*at].begun()) {
-            return Some(self.saved[at].begin());
+        let due = (0..self.saved_plans.len()).filter(|index| self.is_due(&self.saved_plans[*index], priority));
+        if let Some(index) =
+            due.min_by_key(|index| self.earlier_passes(&self.saved_plans[*index]) + self.saved_plans[*index].begun())
+        {
+            return Some(self.saved_plans[index].begin());
         }
-        if priority == Priority::OfFixed || self.hidden_by.is_some() {
+        if priority == Priority::RecheckFixed || self.hidden_by.is_some() {
             return None;
         }
 
@@ -341,19 +356,19 @@ impl RetryPolicy {
         {
             return Some(new);
         }
-        self.saved.iter_mut().find_map(|saved| saved.steps.as_mut()?.waiting.pop_front())
+        self.saved_plans.iter_mut().find_map(|saved| saved.other_steps.as_mut()?.waiting.pop_front())
     }
 
     /// Whether a saved plan needs another try of this priority, assuming that its running tries pass.
     fn is_due(&self, saved: &SavedPlan, priority: Priority) -> bool {
-        let mostly_lacks_verdict = saved.no_verdict >= self.by_chance() + saved.passes();
+        let mostly_lacks_verdict = saved.no_verdict >= self.runs_to_rule_out_chance() + saved.passes();
         if mostly_lacks_verdict {
             return false;
         }
 
         let passes = saved.passes() + saved.running;
         match priority {
-            Priority::OfFixed => saved.begun() == 0,
+            Priority::RecheckFixed => saved.begun() == 0,
             Priority::Required => passes == 0,
             Priority::Optional => {
                 // `allowed` caps the passes of this campaign. The goal over all campaigns is `passes_needed`, or
@@ -367,32 +382,32 @@ impl RetryPolicy {
 
     /// The passes of a saved plan in earlier campaigns, up to the number that a fix needs.
     fn earlier_passes(&self, saved: &SavedPlan) -> u32 {
-        self.earlier.clean_tries.get(&saved.key).map_or(0, |passes| self.passes_needed().min(*passes))
+        self.earlier_state.clean_tries.get(&saved.key).map_or(0, |passes| self.passes_needed().min(*passes))
     }
 
     /// How many runs without a verdict or missed steps rule out chance. Virtual time is deterministic, so one does
     /// there.
-    fn by_chance(&self) -> u32 {
+    fn runs_to_rule_out_chance(&self) -> u32 {
         if self.regression.needs_real_time() { BY_CHANCE } else { 1 }
     }
 
-    /// Whether some saved plan has passed without being evidence.
+    /// Whether some saved plan has had a pass that was no clean try.
     fn needs_substitutes(&self) -> bool {
-        self.saved.iter().any(|saved| saved.passes() > saved.clean)
+        self.saved_plans.iter().any(|saved| saved.passes() > saved.clean)
     }
 
     /// Whether another new plan is due, for its own sake or as a substitute.
     fn lacks_new_plan(&self, priority: Priority) -> bool {
-        if self.new.error.is_some() {
+        if self.new_plans.error.is_some() {
             return false;
         }
-        let NewPlans { begun, running, clean, .. } = self.new;
+        let NewPlans { begun, running, clean, .. } = self.new_plans;
         if priority == Priority::Optional && u64::from(begun) < self.effort.new_plans {
             return true;
         }
 
         let wanted = match priority {
-            Priority::Optional => self.effort.substitutes.saturating_sub(self.earlier.clean_new_plans).max(1),
+            Priority::Optional => self.effort.substitutes.saturating_sub(self.earlier_state.clean_new_plans).max(1),
             _ => 1,
         };
         // Give up if too many new plans prove nothing. Each clean one earns further attempts.
@@ -403,20 +418,20 @@ impl RetryPolicy {
 
     /// Draws a new plan, with a seed that no earlier campaign has used for this failure.
     fn next_new(&mut self) -> Option<Try> {
-        let runner = Arc::clone(&self.saved.first()?.template.runner);
-        let seed = u64::from(self.earlier.new_plans_drawn) + u64::from(self.new.begun) + 1;
+        let runner = Arc::clone(&self.saved_plans.first()?.template.runner);
+        let seed = u64::from(self.earlier_state.new_plans_drawn) + u64::from(self.new_plans.begun) + 1;
         let plan = match self.regression.new_plan(&runner.settings, seed) {
             Ok(plan) => plan,
             Err(error) => {
-                self.new.error = Some(format!("{error:#}"));
+                self.new_plans.error = Some(format!("{error:#}"));
                 return None;
             }
         };
 
-        self.new.begun += 1;
-        self.new.running += 1;
+        self.new_plans.begun += 1;
+        self.new_plans.running += 1;
         // A new plan needs only some fault to take effect, and dequeues if a saved plan has them.
-        let needed = Needed::in_place_of(self.saved.iter().map(|saved| &*saved.template.plan));
+        let needed = CleanTryCondition::in_place_of(self.saved_plans.iter().map(|saved| &*saved.template.plan));
         Some(Try { purpose: Purpose::New(seed), plan: Arc::new(plan), runner, needed })
     }
 
@@ -425,7 +440,8 @@ impl RetryPolicy {
     fn next_without_faults(&mut self) -> Option<Try> {
         let (failed, _) = self.returned.as_ref()?;
         // A failure with an error message is identified by that message, with or without faults.
-        let may_differ = self.regression.needs_faults && self.cause.error.is_none() && self.without_faults.is_none();
+        let may_differ =
+            self.regression.needs_faults && self.cause.error.is_none() && self.failure_without_faults.is_none();
         let is_saved = matches!(failed.purpose, Purpose::SavedPlan(_));
         if !self.effort.checks_faults
             || !may_differ
@@ -441,7 +457,7 @@ impl RetryPolicy {
 
     /// Whether a running try can still change the result.
     pub(super) fn wants(&self, purpose: &Purpose) -> bool {
-        self.returned.is_none() || *purpose == Purpose::WithoutFaults && self.without_faults.is_none()
+        self.returned.is_none() || *purpose == Purpose::WithoutFaults && self.failure_without_faults.is_none()
     }
 }
 
@@ -450,9 +466,9 @@ impl SavedPlan {
         self.running + self.clean + self.untested + self.step_gone + self.no_verdict
     }
 
-    /// The tries that count if all substitutes pass.
+    /// The tries that count as passes, provided that the substitutes are clean.
     fn passes(&self) -> u32 {
-        self.clean + self.untested + if self.steps.is_some() { self.step_gone } else { 0 }
+        self.clean + self.untested + if self.other_steps.is_some() { self.step_gone } else { 0 }
     }
 
     /// Counts a new try of this plan as running, and returns it.
@@ -475,9 +491,15 @@ impl SavedPlan {
     }
 
     /// A try for each of these faults in place of the one with its id, except for those that have passed before.
-    fn steps_with(&self, at: usize, faults: &[Fault], target: Retarget, passed: &BTreeSet<String>) -> RetargetedTries {
+    fn retargeted_tries(
+        &self,
+        saved_index: usize,
+        faults: &[Fault],
+        target: Retarget,
+        passed: &BTreeSet<String>,
+    ) -> RetargetedTries {
         let is_neighbour = target == Retarget::Neighbour;
-        let mut steps = RetargetedTries::default();
+        let mut tries = RetargetedTries::default();
         for fault in faults {
             let mut plan = Plan::clone(&self.template.plan);
             for original in plan.faults.iter_mut().filter(|original| original.id == fault.id) {
@@ -487,14 +509,14 @@ impl SavedPlan {
                 continue;
             }
 
-            steps.count += 1;
+            tries.count += 1;
             if !passed.contains(&plan_hash(&plan)) {
                 let fault = described(fault) + if is_neighbour { " moved to a neighbouring call" } else { "" };
-                let purpose = Purpose::Step { saved: at, fault, is_neighbour, no_verdict: 0 };
-                steps.waiting.push_back(Try { purpose, plan: Arc::new(plan), ..self.template.clone() });
+                let purpose = Purpose::MovedFault { saved: saved_index, fault, is_neighbour, no_verdict: 0 };
+                tries.waiting.push_back(Try { purpose, plan: Arc::new(plan), ..self.template.clone() });
             }
         }
-        steps.open = steps.waiting.len();
-        steps
+        tries.open = tries.waiting.len();
+        tries
     }
 }

@@ -13,7 +13,7 @@ use temblor_workloads::plan::Plan;
 
 use super::retry_policy::{Priority, Purpose, RetryPolicy, Try};
 use super::try_result::{TryJudge, TryResult};
-use crate::campaign::records::record::Today;
+use crate::campaign::records::record::RetryOutcome;
 use crate::executor::processes::Interrupts;
 use crate::host::exit::Exit;
 use crate::host::terminal::progress;
@@ -76,7 +76,7 @@ impl<'a> RetryRunner<'a> {
     /// The host failed. What the policies have learned until then is valid.
     pub fn run_tries(&self, policies: &mut [RetryPolicy]) -> Result<Duration> {
         let begun = Instant::now();
-        let mut tries = Tries {
+        let mut tries = TryJobs {
             retries: self,
             longest: vec![Duration::ZERO; policies.len()],
             policies,
@@ -89,24 +89,27 @@ impl<'a> RetryRunner<'a> {
         let pace = Pace::new(self.width);
         let deadline = self.deadlines.end;
         Pool::new(pool::Settings { pace, spares: 0, deadline, run_bytes: self.run_bytes }).run(&mut tries)?;
+
+        // Add an estimate for the required tries that are left.
         let mut needed = begun.elapsed();
         for (policy, longest) in tries.policies.iter().zip(tries.longest) {
-            let one = longest.max(length(policy) + Duration::from_secs(1));
-            needed += one * policy.required_runs().div_ceil(self.width) as u32;
+            let time_per_try = longest.max(plan_length(policy) + Duration::from_secs(1));
+            needed += time_per_try * policy.required_runs().div_ceil(self.width) as u32;
         }
         tries.error.map_or(Ok(needed), Err)
     }
 }
 
 /// How long the plan of a failure lasts in real time.
-fn length(RetryPolicy { regression, .. }: &RetryPolicy) -> Duration {
+fn plan_length(RetryPolicy { regression, .. }: &RetryPolicy) -> Duration {
     // A closed loop ends with its last operation, whatever its length says.
     let is_timed = regression.needs_real_time() && !regression.plan.surroundings.closed_loop;
     Duration::from_micros(if is_timed { regression.plan.length_us } else { 0 })
 }
 
 /// The [`Source`] of the jobs that run tries.
-struct Tries<'a> {
+struct TryJobs<'a> {
+    /// The settings for all tries.
     retries: &'a RetryRunner<'a>,
     policies: &'a mut [RetryPolicy],
     /// The longest run of each policy.
@@ -115,31 +118,35 @@ struct Tries<'a> {
     next_policy: usize,
     /// Each running try, with the position of its policy.
     running: BTreeMap<u64, (usize, Try)>,
+    /// How many tries have begun, which is also the job id of the latest.
     begun: u64,
+    /// Whether a failure has returned, and `fails_fast` is set.
     is_over: bool,
     error: Option<anyhow::Error>,
 }
 
-impl Tries<'_> {
+impl TryJobs<'_> {
     fn goes_on(&self) -> bool {
         !self.is_over && self.error.is_none() && self.retries.interrupts.count() == 0
     }
 
+    /// The most urgent try that there is time for, with the position of its policy.
     fn choose(&mut self) -> Option<(usize, Try)> {
         let Deadlines { required, optional, end } = self.retries.deadlines;
         let now = Instant::now();
-        let queues = [(Priority::Required, required), (Priority::OfFixed, optional), (Priority::Optional, optional)];
+        let queues =
+            [(Priority::Required, required), (Priority::RecheckFixed, optional), (Priority::Optional, optional)];
         for (priority, deadline) in queues {
             // Required tries take turns, so that a failure which needs many can't keep the others from getting theirs.
             let first = if priority == Priority::Required { self.next_policy } else { 0 };
-            for at in (first..self.policies.len()).chain(0..first) {
-                let policy = &mut self.policies[at];
-                let expected = if priority == Priority::Optional { self.longest[at] } else { Duration::ZERO };
+            for policy_index in (first..self.policies.len()).chain(0..first) {
+                let policy = &mut self.policies[policy_index];
+                let expected = if priority == Priority::Optional { self.longest[policy_index] } else { Duration::ZERO };
                 let has_time = deadline.is_none_or(|deadline| now + expected < deadline)
-                    && end.is_none_or(|end| now + length(policy) < end);
+                    && end.is_none_or(|end| now + plan_length(policy) < end);
                 if has_time && let Some(next) = policy.next(priority) {
-                    self.next_policy = at + 1;
-                    return Some((at, next));
+                    self.next_policy = policy_index + 1;
+                    return Some((policy_index, next));
                 }
             }
         }
@@ -147,7 +154,7 @@ impl Tries<'_> {
     }
 }
 
-impl<'a> Source<'a> for Tries<'a> {
+impl<'a> Source<'a> for TryJobs<'a> {
     type Output = (Finished, TryResult);
 
     fn next(&mut self, _: usize) -> Option<Job<'a, Self::Output>> {
@@ -160,6 +167,7 @@ impl<'a> Source<'a> for Tries<'a> {
         let RetryRunner { run, scratch, .. } = *self.retries;
         self.begun += 1;
         self.running.insert(self.begun, (policy, tried));
+
         let grace = run_timeout(&runner.settings.system, runner.settings.init_timeout_us, &plan);
         let request = Request { grace: Some(grace), ..Request::new(Policy::ONCE) };
         Some(Job::new(self.begun, move |slot| {
@@ -180,15 +188,18 @@ impl<'a> Source<'a> for Tries<'a> {
     }
 
     fn finished(&mut self, id: u64, (finished, try_result): Self::Output) {
-        let (at, tried) = self.running.remove(&id).expect("it was running");
-        let policy = &mut self.policies[at];
-        self.longest[at] = self.longest[at].max(finished.took);
+        let (policy_index, tried) = self.running.remove(&id).expect("it was running");
+        let policy = &mut self.policies[policy_index];
+        self.longest[policy_index] = self.longest[policy_index].max(finished.took);
         policy.was_cut |= finished.is_stopped;
         if !finished.is_stopped && policy.regression.needs_real_time() {
             (self.retries.progress)(&in_words(policy, &tried.purpose, &try_result));
         }
+
         let is_shown = policy.record(tried, try_result);
-        self.is_over |= self.retries.fails_fast && policy.today() == Today::Fails && !policy.is_expected();
+        self.is_over |= self.retries.fails_fast && policy.outcome() == RetryOutcome::Fails && !policy.is_expected();
+
+        // Keep the run's folder only if the reports show it, and then delete the one that they showed before.
         let Ok(mut run) = finished.execution else { return };
         policy.has_failed_to_start |= RunOutcome::of(&run.record.judged).never_started();
         if run.exit() == Exit::Failed {
@@ -196,7 +207,7 @@ impl<'a> Source<'a> for Tries<'a> {
         }
         let folder = run.record.path().to_owned();
         if let Some(unneeded) = if is_shown { policy.run.replace(folder) } else { Some(folder) } {
-            // Whatever stays goes with the scratch folder.
+            // If this fails, the files are deleted with the scratch folder.
             let _ = fs::remove_dir_all(unneeded);
         }
     }
@@ -206,7 +217,7 @@ impl<'a> Source<'a> for Tries<'a> {
 fn in_words(policy: &RetryPolicy, purpose: &Purpose, try_result: &TryResult) -> String {
     let what = match purpose {
         Purpose::SavedPlan(_) => "saved plan".to_owned(),
-        Purpose::Step { fault, .. } => format!("with {fault}"),
+        Purpose::MovedFault { fault, .. } => format!("with {fault}"),
         Purpose::New(seed) => format!("new plan {seed}"),
         Purpose::WithoutFaults => "without faults".to_owned(),
     };

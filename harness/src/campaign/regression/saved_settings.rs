@@ -28,7 +28,8 @@ impl Regression {
     /// one can't be forgotten.
     pub(crate) fn set_settings(&mut self, settings: &RunSettings, base: &Path) {
         let RunSettings { system, launch, foreign, executor, init_timeout_us, options } = settings;
-        // The plan names the system, and the command follows from that and from `foreign`.
+        // Only `in_machines` is saved. The plan names the system, and the command follows from that and from the user's
+        // node (`foreign`).
         let Launch { in_machines, log_stderr: _, program: _, arguments: _, environment: _, real: _, upgrade: _ } =
             launch;
         self.bug = system.bug().map(str::to_owned);
@@ -94,6 +95,8 @@ impl Regression {
         };
         self.plan.surroundings.machines = machines;
         self.plan.surroundings.init_timeout_us = Some(init_timeout_us);
+
+        // Only simple nodes on real processes can run either with or without machines.
         let has_choice = self.needs_real_time() && self.system().is_ok_and(|system| system.real().is_none());
         let machines = match (has_choice, machines) {
             (false, _) => "",
@@ -113,11 +116,15 @@ impl Regression {
         let name = self.name();
         let file_name = |plan: &Plan| Path::new(&plan.algorithm).file_name().map(ToOwned::to_owned);
         let program = |node: &Option<NodeCommand>| node.as_ref().map(NodeCommand::short_name);
+
+        // A folder holds either a campaign, whose summary names the failure's first run, or a single run.
         folders.iter().find_map(|folder| {
             if let Some(summary) = json(folder, "campaign.json") {
                 let failure = summary["failures"].as_array()?.iter().find(|failure| failure["regression"] == name)?;
                 return PastRun::open(&folder.join(CampaignFolder::run(failure["runs"][0].as_u64()?))).ok();
             }
+
+            // A single run must have violated the same property, with the same seed, system and program.
             let is_broken = |judged: &&Value| judged["property"] == self.property && judged["judgement"] == "invalid";
             json(folder, "verdict.json")?["properties"].as_array()?.iter().find(is_broken)?;
             PastRun::open(folder).ok().filter(|run| {

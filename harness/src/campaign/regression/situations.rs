@@ -10,7 +10,7 @@ use temblor_workloads::plan::Plan;
 use super::regressions::{Regression, files};
 use crate::campaign::records::folder::name as name_of;
 use crate::campaign::records::reached::FailedItems;
-use crate::campaign::records::reached::occasion;
+use crate::campaign::records::reached::situation_clause;
 use crate::campaign::records::record::hash;
 use crate::host::files::{PLAN_MAX, read_text, replace};
 
@@ -56,7 +56,7 @@ pub(crate) fn keep_latest(regressions: &Path, name: &str, plan: &Plan) -> Result
     let written = fs::create_dir_all(&folder).and_then(|()| replace(&path, plan.to_json().as_bytes()));
     written.with_context(|| format!("failed to write {}", path.display()))?;
     for earlier in files(&folder)?.iter().filter(|file| **file != path && name_of(file).starts_with(LATEST)) {
-        // One that stays only costs tries.
+        // An old plan that can't be deleted only costs some extra tries.
         let _ = fs::remove_file(earlier);
     }
     Ok(())
@@ -96,7 +96,7 @@ impl FailedItems {
         let label = if self.is_new { "new trigger" } else { "trigger" };
         // These words are keys in stored files, and say too little by themselves.
         let items = items.join(" or ").replace("the last step", "the node's last disk call or log line");
-        let occasion = occasion(&self.situation).replace(" serves", " is serving requests");
+        let occasion = situation_clause(&self.situation).replace(" serves", " is serving requests");
         format!("{label} (run {}): {items}, {occasion}{more}", self.run)
     }
 }

@@ -64,7 +64,7 @@ impl RegressionState {
         })
     }
 
-    /// What is left of the state when the failure is seen again.
+    /// The state after the failure was seen again: the facts about the failure stay, and the counts start from zero.
     pub fn reopened(&self) -> Self {
         Self {
             ineffective_faults: self.ineffective_faults.clone(),
@@ -83,6 +83,7 @@ impl RegressionState {
 
     /// Records which faults had no effect in the failed run of a plan, and which background requests succeeded.
     pub fn learn_from_run(&mut self, plan: &Plan, run: &Path) {
+        // `reached` is the run's coverage.
         let reached = RunFile::read(run).run.and_then(|facts| facts.reached);
         if let Some(reached) = reached.filter(|reached| !reached.background.is_empty()) {
             self.background.insert(plan.seed, reached.background);

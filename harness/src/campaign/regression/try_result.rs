@@ -21,7 +21,7 @@ use crate::runner::engine::outcome::{Gap, RunOutcome, reason};
 use crate::runner::engine::settings::RunSettings;
 use crate::runner::engine::tally::Tolerance;
 use crate::runner::execution::ExecutedRun;
-use crate::runner::expected::{OF_SERVICE, describes, sort};
+use crate::runner::expected::{SERVICE_PROPERTIES, describes, sort};
 use crate::runner::sources::feedback::observed_in;
 use crate::store::load_failures::LoadFailure;
 use crate::store::ranking::{Violation, violations};
@@ -39,7 +39,7 @@ const SUCCESSES_MIN: u64 = 3;
 #[derive(Clone, Debug)]
 pub(in crate::campaign) enum TryResult {
     /// The run has the saved failure.
-    Returned(Return),
+    Returned(ReturnedFailure),
     /// Another failure came in its place, and may hide it.
     Hidden(Cause),
     /// The system served, the property was exercised, and the faults happened. Another property may have been violated.
@@ -58,7 +58,7 @@ pub(in crate::campaign) enum TryResult {
 
 /// The failure, as a run shows it now.
 #[derive(Clone, Debug)]
-pub(in crate::campaign) struct Return {
+pub(in crate::campaign) struct ReturnedFailure {
     pub cause: Cause,
     /// The property and shape of each violation in the run.
     pub symptoms: BTreeSet<Symptom>,
@@ -68,7 +68,7 @@ pub(in crate::campaign) struct Return {
 
 /// What has to happen in a run for its pass to be a clean try.
 #[derive(Clone, Debug)]
-pub(in crate::campaign) enum Needed {
+pub(in crate::campaign) enum CleanTryCondition {
     /// For a saved plan: all that happened when it failed.
     AsBefore {
         /// The ids of the faults that had no effect then either.
@@ -82,7 +82,7 @@ pub(in crate::campaign) enum Needed {
     AnyFaultWithDequeues,
 }
 
-impl Needed {
+impl CleanTryCondition {
     /// What a random plan needs to stand in for these saved ones.
     pub fn in_place_of<'a>(mut saved: impl Iterator<Item = &'a Plan>) -> Self {
         if saved.any(has_dequeues) { Self::AnyFaultWithDequeues } else { Self::AnyFault }
@@ -102,7 +102,7 @@ pub(in crate::campaign) struct TryJudge<'a> {
     pub saved: &'a Cause,
     pub settings: &'a RunSettings,
     pub plan: &'a Plan,
-    pub needed: &'a Needed,
+    pub needed: &'a CleanTryCondition,
 }
 
 impl TryJudge<'_> {
@@ -121,34 +121,36 @@ impl TryJudge<'_> {
             expected.retain(|entry| !describes(entry, self.saved));
             let uncovered = sort(&expected, &record.judged, record.path()).others;
             if let Some(failure) = self.find_return(&uncovered, run) {
-                return TryResult::Returned(Return { is_expected: true, ..failure });
+                return TryResult::Returned(ReturnedFailure { is_expected: true, ..failure });
             }
         }
 
-        let absence = self.absence(run).unwrap_or_else(|error| TryResult::NoVerdict(format!("{error:#}")));
-        let Some(other) = causes(&unexpected, record).into_iter().next() else { return absence };
+        // The saved failure is absent. Another violation may hide it, or be unrelated.
+        let result_if_absent =
+            self.result_without_failure(run).unwrap_or_else(|error| TryResult::NoVerdict(format!("{error:#}")));
+        let Some(other) = causes(&unexpected, record).into_iter().next() else { return result_if_absent };
         let may_be_hidden = unexpected.iter().any(|(judged, _)| self.may_be_hidden_by(&judged.property));
-        match absence {
+        match result_if_absent {
             TryResult::Clean { similar, .. } if !may_be_hidden => TryResult::Clean { unrelated: Some(other), similar },
             _ => TryResult::Hidden(other),
         }
     }
 
     /// The saved failure, if it is among these violations of a run.
-    fn find_return(&self, candidates: &[Violation<'_>], run: &ExecutedRun) -> Option<Return> {
+    fn find_return(&self, candidates: &[Violation<'_>], run: &ExecutedRun) -> Option<ReturnedFailure> {
         let (cause, _) = self.saved.find_in(candidates, &run.record)?;
         let symptoms = violations(run.record.verdict()).into_iter().map(Symptom::of).collect();
-        Some(Return { cause, symptoms, is_expected: false })
+        Some(ReturnedFailure { cause, symptoms, is_expected: false })
     }
 
     /// Whether a violation of this property may hide the failure. After a crash or outage, a run may not reach it.
     fn may_be_hidden_by(&self, property: &str) -> bool {
-        // A crash violates `survives`, and an outage violates the properties in `OF_SERVICE`.
-        property == self.saved.property || property == "survives" || OF_SERVICE.contains(&property)
+        // A crash violates `survives`, and an outage violates the properties in `SERVICE_PROPERTIES`.
+        property == self.saved.property || property == "survives" || SERVICE_PROPERTIES.contains(&property)
     }
 
-    /// What it means that a run does not have the failure.
-    fn absence(&self, run: &ExecutedRun) -> Result<TryResult> {
+    /// What a run without the saved failure proves: it is a clean try, untested, or has no verdict.
+    fn result_without_failure(&self, run: &ExecutedRun) -> Result<TryResult> {
         let verdict = run.record.verdict();
         let property = &self.saved.property;
         let judged = verdict.properties.iter().find(|judged| judged.property == *property);
@@ -170,13 +172,14 @@ impl TryJudge<'_> {
         let effects = Effects::of(&run.record)?;
         let mut missed = effects.missed(self.plan);
         match self.needed {
-            Needed::AsBefore { ineffective_faults, .. } => {
+            CleanTryCondition::AsBefore { ineffective_faults, .. } => {
                 missed.retain(|fault| !ineffective_faults.contains(&fault.id))
             }
             _ if missed.len() < self.plan.faults.len() => missed.clear(),
             _ => {}
         }
 
+        // The system's tests or its background requests may have changed, so that they can't show the failure.
         if outcome != RunOutcome::Failed
             && let Some(why) = self.changed_test(run)
         {
@@ -185,6 +188,8 @@ impl TryJudge<'_> {
         if let Some(why) = self.failing_background(run) {
             return Ok(TryResult::NoVerdict(why));
         }
+
+        // A fault that is aimed at a step has missed it. Offer the steps that the run had instead.
         if let Some(first) = missed.iter().find(|fault| fault.step().is_some()) {
             let observed = observed_in(run, &self.plan.nodes);
             let instead = missed.iter().flat_map(|fault| fault.aimed_at(&steps(self.plan, fault, &observed))).collect();
@@ -193,7 +198,7 @@ impl TryJudge<'_> {
 
         let untested = why_not_served(run, &outcome)
             .or_else(|| missed.first().map(|fault| miss_in_words(fault)))
-            .or_else(|| self.unexercised(judged, run));
+            .or_else(|| self.why_unexercised(judged, run));
         Ok(untested.map_or_else(|| self.clean(run), TryResult::Untested))
     }
 
@@ -231,7 +236,7 @@ impl TryJudge<'_> {
 
     /// Names a kind of background requests that succeeded when the plan failed, and no longer does.
     fn failing_background(&self, run: &ExecutedRun) -> Option<String> {
-        let Needed::AsBefore { background: before, .. } = self.needed else { return None };
+        let CleanTryCondition::AsBefore { background: before, .. } = self.needed else { return None };
         let now = &run.record.facts().reached.as_ref()?.background;
         let least = if now.len() <= FEW_KINDS { 1 } else { SUCCESSES_MIN };
         let (kind, _) = before.iter().find(|(kind, count)| **count >= least && now.get(*kind) == Some(&0))?;
@@ -251,7 +256,7 @@ impl TryJudge<'_> {
     }
 
     /// Why a run did not exercise the property in the way that failed; `None` if it did.
-    fn unexercised(&self, judged: &PropertyVerdict, run: &ExecutedRun) -> Option<String> {
+    fn why_unexercised(&self, judged: &PropertyVerdict, run: &ExecutedRun) -> Option<String> {
         let Cause { property, shape, signature, .. } = self.saved;
         if self.needed.lacks_requests(self.plan) {
             return Some("no client dequeued during the faults".to_owned());
@@ -296,7 +301,7 @@ fn why_not_served(run: &ExecutedRun, outcome: &RunOutcome) -> Option<String> {
         RunOutcome::Failed if verdict.counts.acknowledged > 0 || verdict.counts.invoked == 0 => None,
         RunOutcome::Failed => Some("no request succeeded".to_owned()),
         // All that the run lacks is faults with an effect.
-        _ if outcome.gap().is_some_and(Gap::is_of_faults) => None,
+        _ if outcome.gap().is_some_and(Gap::lacks_only_faults) => None,
         _ => Some(reason(verdict)),
     }
 }
@@ -373,7 +378,7 @@ fn steps(plan: &Plan, fault: &Fault, observed: &Observed) -> Vec<Step> {
 mod tests {
     use temblor_workloads::draw::{Wishes, draw};
 
-    use super::Needed;
+    use super::CleanTryCondition;
     use crate::config::options::SystemArgs;
     use crate::systems::System;
 
@@ -386,7 +391,7 @@ mod tests {
             let wishes = Wishes { workload: "queue".to_owned(), nemesis: vec!["kill".to_owned()], ..Wishes::default() };
             draw(&setting, &wishes, seed).unwrap()
         });
-        let lacks = |saved, new| Needed::in_place_of([saved].into_iter()).lacks_requests(new);
+        let lacks = |saved, new| CleanTryCondition::in_place_of([saved].into_iter()).lacks_requests(new);
         assert!(lacks(&with, &without));
         assert!(!lacks(&with, &with) && !lacks(&without, &without) && !lacks(&without, &with));
     }

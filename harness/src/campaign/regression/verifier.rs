@@ -4,11 +4,11 @@ use std::path::Path;
 
 use super::earlier;
 use super::regressions::{self, Regression};
-use super::retry_policy::{Effort, RetryPolicy};
+use super::retry_policy::{RetryEffort, RetryPolicy};
 use super::retry_runner::RetryRunner;
 use super::saved_settings::results_near;
 use super::state::RegressionState;
-use crate::campaign::records::record::Today;
+use crate::campaign::records::record::RetryOutcome;
 use crate::host::exit::Exit;
 use crate::host::terminal::complain;
 
@@ -37,8 +37,10 @@ impl Verifier<'_> {
     pub fn verify(&self, mut regression: Regression) -> Verified {
         let name = regression.name();
         regression.recover_settings(&results_near(self.folder), None);
-        let mut effort = Effort { new_plans: self.new_plans.unwrap_or(regression.new_plans()), ..regression.effort() };
+        let mut effort =
+            RetryEffort { new_plans: self.new_plans.unwrap_or(regression.new_plans()), ..regression.effort() };
         effort.substitutes = effort.substitutes.min(effort.new_plans.try_into().unwrap_or(u32::MAX));
+
         let base = regression.base(self.folder);
         // The clean tries of earlier searches were made with other builds.
         let earlier = RegressionState::read(self.folder, &name).reopened();
@@ -48,20 +50,20 @@ impl Verifier<'_> {
             (self.retries.progress)(&format!("{name}: each plan has to pass {passes} runs on real processes"));
         }
 
-        let mut done = self.retries.run_tries(&mut policies).map(drop);
+        let mut outcome = self.retries.run_tries(&mut policies).map(drop);
         let [policy] = policies;
         let line = policy.line();
         let (word, why) = earlier::words(&line);
         let mut verified =
             Verified { name, exit: Exit::Violation, word, why: why.to_owned(), command: policy.command() };
-        match line.today {
-            Today::Fails => done = done.and(policy.save(self.folder)),
-            Today::FailsOtherwise => verified.why += &format!(": {}", line.why),
-            Today::Fixed if done.is_ok() => {
+        match line.outcome() {
+            RetryOutcome::Fails => outcome = outcome.and(policy.save(self.folder)),
+            RetryOutcome::FailsOtherwise => verified.why += &format!(": {}", line.why),
+            RetryOutcome::Fixed if outcome.is_ok() => {
                 verified.exit = Exit::Clean;
                 if self.closes {
-                    done = regressions::forget(self.folder, &verified.name);
-                    verified.word = if done.is_ok() { "fixed and closed" } else { word };
+                    outcome = regressions::forget(self.folder, &verified.name);
+                    verified.word = if outcome.is_ok() { "fixed and closed" } else { word };
                 }
             }
             _ => {
@@ -72,7 +74,7 @@ impl Verifier<'_> {
                 }
             }
         }
-        if let Err(error) = done {
+        if let Err(error) = outcome {
             complain(&error);
             verified.exit = verified.exit.worst(Exit::Failed);
         }

@@ -10,15 +10,15 @@ use super::report::{
 use super::summary::{FailureSummary, Summary};
 use super::{coverage, explored, other_wordings};
 use crate::campaign::records::line_state::{Replays, Shrinking, TriageState};
-use crate::campaign::records::record::Today;
+use crate::campaign::records::record::RetryOutcome;
 use crate::campaign::regression::earlier;
 use crate::campaign::search::report::SearchReport;
 use crate::host::exit::Exit;
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::host::text::{and_listed, clipped, counted, harmless, verdict_first, wrap};
 
 /// The most failures and regressions to show. New failures are all shown.
-const SHOWN: usize = 3;
+const SHOWN_MAX: usize = 3;
 /// The most columns of a sentence that may quote the system.
 const SENTENCE_MAX: usize = 230;
 /// The width of labels such as `not tested: `.
@@ -64,11 +64,13 @@ fn paragraphs(lines: &[String]) -> String {
 /// A paragraph for each new failure, and for the first known ones.
 fn failures(summary: &Summary, folder: &Path) -> String {
     let all = summary.failures.len();
-    let shown = summary.failures.iter().rposition(|failure| failure.is_new).map_or(SHOWN, |last| SHOWN.max(last + 1));
+    let shown =
+        summary.failures.iter().rposition(|failure| failure.is_new).map_or(SHOWN_MAX, |last| SHOWN_MAX.max(last + 1));
     let mut text = String::new();
-    for at in 0..all.min(shown) {
-        text += &failure(summary, at, folder);
-        if at + 1 == shown || first_at_same_step(summary, at + 1).is_none() {
+    for position in 0..all.min(shown) {
+        text += &failure(summary, position, folder);
+        // Failures at the same step share a paragraph.
+        if position + 1 == shown || first_at_same_step(summary, position + 1).is_none() {
             text.push('\n');
         }
     }
@@ -79,19 +81,19 @@ fn failures(summary: &Summary, folder: &Path) -> String {
 }
 
 /// What failed, what triggered it, whether it repeats, and the command that explains it.
-fn failure(summary: &Summary, at: usize, folder: &Path) -> String {
-    let failure = &summary.failures[at];
+fn failure(summary: &Summary, position: usize, folder: &Path) -> String {
+    let failure = &summary.failures[position];
     let triage = summary.triage_of(failure);
     let mut promise = violated_promise(failure);
-    if let count @ 1.. = other_wordings::of(summary, at).count() {
+    if let count @ 1.. = other_wordings::of(summary, position).count() {
         promise += &format!("; FAILURES.md has {}", counted(count, "other wording", "other wordings"));
     }
     let mut lines = vec![promise];
-    lines.extend(failed_item_lines(summary, at, 1).next());
+    lines.extend(failed_item_lines(summary, position, 1).next());
     lines.extend(triage.result_of_longer_wait().map(str::to_owned));
     lines.extend(reproduction(failure, &triage));
 
-    let mut text = wrap(&clipped(&harmless(&headline_at(summary, at)), SENTENCE_MAX), 0) + "\n";
+    let mut text = wrap(&clipped(&harmless(&headline_at(summary, position)), SENTENCE_MAX), 0) + "\n";
     for line in lines {
         let _ = writeln!(text, "  {}", wrap(&harmless(&line), 4));
     }
@@ -126,10 +128,10 @@ fn reproduction(failure: &FailureSummary, triage: &TriageState) -> Option<String
 /// The regressions that are not among the failures. Those that change the exit code come first.
 fn regressions(summary: &Summary) -> String {
     let mut regressions = summary.regressions.clone();
-    regressions.sort_cold_by_key(|line| matches!(line.today, Today::Fixed | Today::NotSeen));
+    regressions.stable_sort_by_key(|line| matches!(line.outcome(), RetryOutcome::Fixed | RetryOutcome::NotSeen));
     let mut lines = earlier::lines(&regressions, &summary.failures);
-    if let more @ 1.. = lines.len().saturating_sub(SHOWN) {
-        lines.truncate(SHOWN);
+    if let more @ 1.. = lines.len().saturating_sub(SHOWN_MAX) {
+        lines.truncate(SHOWN_MAX);
         lines.push(format!("FAILURES.md has {}", counted(more, "more regression", "more regressions")));
     }
     paragraphs(&lines)
@@ -144,6 +146,7 @@ fn caveats(summary: &Summary, search: &SearchReport, folder: &Path) -> String {
     paragraphs(&lines) + &coverage::unjudged_errors(summary) + &coverage::kept_runs_in_brief(summary, folder)
 }
 
+/// What the user should do next.
 fn advice(summary: &Summary, search: &SearchReport) -> &'static str {
     let is_interrupted = summary.here.ended.last().is_some_and(|ended| ended.interrupted.is_some());
     match Exit::of_code(summary.exit) {

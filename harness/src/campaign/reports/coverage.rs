@@ -16,38 +16,44 @@ use crate::report::unexercised::Promises;
 use crate::runner::engine::undecided::NoVerdictRuns;
 use crate::store::excused_exits::{ExcusedExits, list_with_runs};
 
-/// Of more cells, the terminal lists only those with actions or events, and sums up the others.
-const LISTED: usize = 24;
+/// With more cells than this, the terminal lists only those with actions or events, and sums up the others.
+const LISTED_CELLS_MAX: usize = 24;
 /// The most expected or excused causes that the summary of a search lists.
 const BRIEF_MAX: usize = 2;
 
-/// The same for a campaign.
+/// The sum of what all cells of a campaign reached.
+fn total(summary: &Summary) -> Reached {
+    Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default()
+}
+
+/// A sentence for each expected failure of a campaign: how often it occurred, or that it did not.
 fn expected_in(summary: &Summary) -> Vec<String> {
-    expected(Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).as_ref())
+    expected(Some(&total(summary)))
 }
 
 /// The failures of load in a campaign, and the programming errors in its logs. Neither decides a verdict.
 pub(super) fn unjudged_errors(summary: &Summary) -> String {
-    let all = Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default();
+    let all = total(summary);
     all.load_failures.text() + &all.logged_errors.text()
 }
 
 /// The exits that faults have excused in a campaign.
 pub(super) fn excused_exits(summary: &Summary) -> ExcusedExits {
-    Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default().excused_exits
+    total(summary).excused_exits
 }
 
 /// The runs of a campaign that have no verdict.
 pub(super) fn undecided(summary: &Summary) -> NoVerdictRuns {
-    Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default().undecided
+    total(summary).undecided
 }
 
 /// The causes of the expected failures in a campaign.
 pub(super) fn causes_of_expected(summary: &Summary) -> ExpectedCauses {
-    Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default().expected_causes
+    total(summary).expected_causes
 }
 
-/// These three lists for a terminal, with the folders of their runs below `folder`.
+/// The runs without a verdict, the expected failures and the excused exits, as lists for a terminal. The folders of
+/// their runs are below `folder`.
 pub(super) fn kept_runs(summary: &Summary, folder: &Path) -> String {
     let expected = list_with_runs(expected_causes::HEADING, causes_of_expected(summary).listed(folder));
     undecided(summary).text(folder) + &expected + &excused_exits(summary).text(folder)
@@ -75,13 +81,12 @@ pub(super) fn versions(summary: &Summary) -> Vec<String> {
 
 /// The versions of real systems that were tested, each with its system.
 pub(super) fn version_names(summary: &Summary) -> Vec<String> {
-    let all = Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default().versions;
-    all.iter().map(ToString::to_string).collect()
+    total(summary).versions.iter().map(ToString::to_string).collect()
 }
 
 /// Sentences about the runs of which only counts are left. `folder` is that of the campaign.
 pub(super) fn only_counted(summary: &Summary, folder: &Path) -> Vec<String> {
-    let repeats = Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default().unexamined_repeats;
+    let repeats = total(summary).unexamined_repeats;
     let repeats = (repeats > 0).then(|| {
         format!(
             "to save time, {} neither kept nor shrunk",
@@ -100,9 +105,9 @@ pub(super) fn unevaluated(cells: &[CellSummary]) -> impl Iterator<Item = String>
     systems.into_iter().filter(|(_, has_any)| !has_any).map(|(system, _)| format!("{system}: {UNEVALUATED}"))
 }
 
-/// The promises of each system that has a run that held. The others have worse to report.
+/// How often each promise was exercised, for each system with an OK run. The others have worse problems to report.
 pub(super) fn promises(cells: &[CellSummary]) -> BTreeMap<&str, Promises> {
-    let held = cells.iter().filter(|cell| cell.runs.contains_key(RunMark::Held.name()));
+    let held = cells.iter().filter(|cell| cell.runs.contains_key(RunMark::Ok.name()));
     let mut systems = BTreeMap::from_iter(held.map(|cell| (cell.system.as_str(), Promises::default())));
     for cell in cells {
         let Some(promises) = systems.get_mut(cell.system.as_str()) else { continue };
@@ -134,9 +139,9 @@ pub(super) fn unreached(runs: &[&RunLine]) -> Vec<Unreached> {
         for (kind, counts) in
             [("action", &reached.actions), ("event", &reached.events), ("assertion", &reached.assertions)]
         {
-            counts
-                .iter()
-                .for_each(|(name, count)| *is_reached.entry((system.clone(), kind, name)).or_default() |= *count > 0);
+            for (name, count) in counts {
+                *is_reached.entry((system.clone(), kind, name)).or_default() |= *count > 0;
+            }
         }
     }
     let never = is_reached.into_iter().filter(|(_, is_reached)| !is_reached);
@@ -145,8 +150,9 @@ pub(super) fn unreached(runs: &[&RunLine]) -> Vec<Unreached> {
 
 /// A line for each cell that reached something.
 pub(super) fn of_cells(cells: &[CellSummary]) -> Vec<String> {
-    let notable = cells.iter().filter_map(|cell| Some((cell, cell.reached.as_ref().filter(|of| of.is_notable())?)));
-    let are_few = notable.clone().count() <= LISTED;
+    let notable =
+        cells.iter().filter_map(|cell| Some((cell, cell.reached.as_ref().filter(|reached| reached.is_notable())?)));
+    let are_few = notable.clone().count() <= LISTED_CELLS_MAX;
     let (shown, others): (Vec<_>, Vec<_>) = notable.partition(|(_, reached)| are_few || reached.has_names());
     let line = |(cell, reached): &(&CellSummary, &Reached)| {
         format!("{} under {}: {}", cell.system, cell.under, reached.in_words())
@@ -157,8 +163,8 @@ pub(super) fn of_cells(cells: &[CellSummary]) -> Vec<String> {
     shown.iter().map(line).chain(rest).collect()
 }
 
-/// Lines for each system: the actions or events that it never reached, the faults of its roles, and doubts about its replicas or
-/// background requests.
+/// Lines for each system: the actions or events that it never reached, the faults of its roles, and doubts about its
+/// replicas or background requests.
 pub(super) fn never(summary: &Summary) -> Vec<String> {
     let line = |all: &[Unreached]| {
         let names: Vec<String> = all
@@ -171,6 +177,8 @@ pub(super) fn never(summary: &Summary) -> Vec<String> {
         format!("never reached by {}: {}", all[0].system, names.join(", "))
     };
     let mut lines = Vec::from_iter(summary.unreached.chunk_by(|one, next| one.system == next.system).map(line));
+
+    // The other lines are about all workloads of a system together.
     let mut systems: Vec<&str> = Vec::new();
     for cell in &summary.matrix {
         if systems.iter().any(|system| is_same_system(system, &cell.system)) {
@@ -181,7 +189,7 @@ pub(super) fn never(summary: &Summary) -> Vec<String> {
         let reached = Reached::sum(cells.map(|other| &other.reached)).unwrap_or_default();
         let has_others = summary.matrix.iter().any(|other| !is_same_system(&other.system, &cell.system));
         let prefix = if has_others { format!("{}: ", cell.system) } else { String::new() };
-        let doubts = reached.idle_kinds().into_iter().chain(reached.suspicious_agreement());
+        let doubts = reached.failing_background_kinds().into_iter().chain(reached.suspicious_agreement());
         lines.extend(reached.roles.lines().into_iter().chain(doubts).map(|line| format!("{prefix}{line}")));
     }
     lines

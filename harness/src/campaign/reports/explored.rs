@@ -14,7 +14,7 @@ use crate::runner::sources::explore::{ExplorationCounts, FaultCounts};
 use crate::runner::sources::worklist::{Counts, Table};
 
 /// The most kinds of file in the text.
-const FILES: usize = 16;
+const NAMED_FILES_MAX: usize = 16;
 
 /// The total counts of a campaign; `None` unless all its cells were explored.
 pub(super) fn of_all(summary: &Summary) -> Option<ExplorationCounts> {
@@ -115,11 +115,11 @@ fn coverage(explored: &ExplorationCounts) -> Vec<String> {
     }
 
     let mut named = Vec::new();
-    for (file, calls) in files.iter().take(FILES) {
+    for (file, calls) in files.iter().take(NAMED_FILES_MAX) {
         named.push(format!("{file} ({})", Vec::from_iter(calls.iter().copied()).join(", ")));
     }
-    if files.len() > FILES {
-        named.push(format!("{} more in campaign.json", files.len() - FILES));
+    if files.len() > NAMED_FILES_MAX {
+        named.push(format!("{} more in campaign.json", files.len() - NAMED_FILES_MAX));
     }
 
     let requests = match explored.most_requests {

@@ -9,7 +9,7 @@ use std::path::Path;
 use super::coverage;
 use super::report::{closing_line, details, headline};
 use super::summary::{CellSummary, Summary};
-use crate::campaign::records::record::{Today, in_scenario};
+use crate::campaign::records::record::{RetryOutcome, in_scenario};
 use crate::campaign::records::status::RunMark;
 use crate::campaign::regression::earlier::in_words;
 use crate::campaign::search::report::SearchReport;
@@ -17,12 +17,13 @@ use crate::host::text::harmless;
 
 /// The whole file; `folder` is that of the campaign.
 pub fn junit(summary: &Summary, folder: &Path) -> String {
+    // Each cell, each distinct failure and each of `other_cases` is a test case.
     let mut cases = String::new();
     let mut tests = 0;
     let mut failed = 0;
     let mut errors = 0;
     let mut skipped = 0;
-    // One bug may break many cells. It is one failed test.
+    // One bug may break many cells, but is one failed test. So cells with a violation are left to their failures.
     for cell in summary.matrix.iter().filter(|cell| cell.mark != RunMark::Violation || summary.failures.is_empty()) {
         tests += 1;
         let (kind, text) = outcome_of(cell);
@@ -32,8 +33,9 @@ pub fn junit(summary: &Summary, folder: &Path) -> String {
             Some(_) => skipped += 1,
             None => {}
         }
-        case(&mut cases, &cell.system, &cell.under, kind.map(|kind| (kind, text.as_str())));
+        write_case(&mut cases, &cell.system, &cell.under, kind.map(|kind| (kind, text.as_str())));
     }
+
     for failure in &summary.failures {
         tests += 1;
         failed += 1;
@@ -42,10 +44,16 @@ pub fn junit(summary: &Summary, folder: &Path) -> String {
         let command =
             Vec::from_iter(super::report::commands_in(summary, failure, folder).into_iter().chain(data)).join("\n");
         let text = format!("{}\n{}\n{first}{command}", headline(failure), details(failure));
-        // The name of its regression stays the same from night to night.
+        // The regression's name stays the same from one campaign to the next, so CI can follow the test.
         let name = failure.regression.clone().unwrap_or_else(|| format!("{} ({})", failure.property, failure.shape));
-        case(&mut cases, &in_scenario(&failure.scenarios.join(", "), &failure.system), &name, Some(("failure", &text)));
+        write_case(
+            &mut cases,
+            &in_scenario(&failure.scenarios.join(", "), &failure.system),
+            &name,
+            Some(("failure", &text)),
+        );
     }
+
     let mut other_cases = other_cases(summary);
     for (what, number) in SearchReport::read(folder).unwrap_or_default().cut().iter().zip(1..) {
         other_cases.push((
@@ -60,22 +68,23 @@ pub fn junit(summary: &Summary, folder: &Path) -> String {
             Some(_) => errors += 1,
             None => {}
         }
-        case(&mut cases, "campaign", name, problem.as_ref().map(|(kind, text)| (*kind, text.as_str())));
+        write_case(&mut cases, "campaign", name, problem.as_ref().map(|(kind, text)| (*kind, text.as_str())));
     }
+
     let seconds = summary.here.took_ms as f64 / 1_000.0;
     let counts = format!(
         "tests=\"{tests}\" failures=\"{failed}\" errors=\"{errors}\" skipped=\"{skipped}\" time=\"{seconds:.3}\""
     );
-    let (name, overall) =
-        (escaped(&summary.name), escaped(&(coverage::kept_runs(summary, folder) + &closing_line(summary, folder))));
+    let name = escaped(&summary.name);
+    let overall = escaped(&(coverage::kept_runs(summary, folder) + &closing_line(summary, folder)));
     format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites name=\"temblor\" {counts}>\n  \
          <testsuite name=\"{name}\" {counts}>\n{cases}    <system-out>{overall}</system-out>\n  </testsuite>\n</testsuites>\n"
     )
 }
 
-/// The other test cases: canaries, regressions that are not there any more, untested promises, and whether anything
-/// ran.
+/// The other test cases: canaries, regressions that did not fail, untested promises, and the campaign as a whole. Each
+/// has its name and, unless it passes, the XML element for its problem with a text.
 fn other_cases(summary: &Summary) -> Vec<(String, Option<(&'static str, String)>)> {
     let mut cases = Vec::new();
     for canary in &summary.canaries {
@@ -83,14 +92,14 @@ fn other_cases(summary: &Summary) -> Vec<(String, Option<(&'static str, String)>
         cases.push((format!("canary in {}", canary.executor), (!canary.found).then_some(("error", why))));
     }
     for regression in &summary.regressions {
-        let problem = match regression.today {
+        let problem = match regression.outcome() {
             // The regression is listed among the failures.
-            Today::Fails => continue,
-            Today::Unclear | Today::FailsOtherwise => Some(("error", in_words(regression))),
-            Today::NotRun | Today::Untried => Some(("skipped", regression.why.clone())),
-            Today::Fixed | Today::NotSeen => None,
+            RetryOutcome::Fails => continue,
+            RetryOutcome::Unclear | RetryOutcome::FailsOtherwise => Some(("error", in_words(regression))),
+            RetryOutcome::NotRun | RetryOutcome::Untried => Some(("skipped", regression.why.clone())),
+            RetryOutcome::Fixed | RetryOutcome::NotSeen => None,
         };
-        // CI services follow a test case by its name, so this one stays.
+        // CI services follow a test case by its name, so this wording must not change.
         cases.push((format!("earlier failure {}", regression.name), problem));
     }
     for (system, promises) in coverage::promises(&summary.matrix) {
@@ -109,6 +118,7 @@ fn other_cases(summary: &Summary) -> Vec<(String, Option<(&'static str, String)>
     cases
 }
 
+/// The XML element for a cell's problem, if it has one, and the text for that.
 fn outcome_of(cell: &CellSummary) -> (Option<&'static str>, String) {
     let kind = match cell.mark {
         RunMark::Ok | RunMark::Found => None,
@@ -127,7 +137,8 @@ fn outcome_of(cell: &CellSummary) -> (Option<&'static str>, String) {
     (kind, text)
 }
 
-fn case(cases: &mut String, class: &str, name: &str, problem: Option<(&str, &str)>) {
+/// Appends a `<testcase>`. `problem` is the name of the element within it, and that element's text.
+fn write_case(cases: &mut String, class: &str, name: &str, problem: Option<(&str, &str)>) {
     let class = escaped(class);
     let name = escaped(name);
     let Some((kind, text)) = problem else {

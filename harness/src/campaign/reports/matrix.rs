@@ -22,7 +22,8 @@ pub struct Matrix<'a> {
 impl<'a> Matrix<'a> {
     /// Arranges the cells.
     pub fn new(cells: &'a [CellSummary]) -> Self {
-        let (mut systems, mut faults): (Vec<&str>, Vec<&str>) = (Vec::new(), Vec::new());
+        let mut systems: Vec<&str> = Vec::new();
+        let mut faults: Vec<&str> = Vec::new();
         for cell in cells {
             if !systems.contains(&cell.system.as_str()) {
                 systems.push(&cell.system);
@@ -31,8 +32,10 @@ impl<'a> Matrix<'a> {
                 faults.push(&cell.under);
             }
         }
-        let first = |system: &str| system.split(' ').next().map(str::to_owned);
-        let are_alike = systems.windows(2).all(|pair| first(pair[0]) == first(pair[1]));
+
+        // The systems become the columns if their names begin with the same word, and fit side by side.
+        let first_word = |system: &str| system.split(' ').next().map(str::to_owned);
+        let are_alike = systems.windows(2).all(|pair| first_word(pair[0]) == first_word(pair[1]));
         let is_turned =
             systems.len() > 1 && are_alike && systems.iter().map(|name| 2 + columns(name)).sum::<usize>() <= WIDTH;
         let (rows, heads) = if is_turned { (faults, systems) } else { (systems, faults) };

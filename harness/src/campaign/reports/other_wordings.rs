@@ -19,7 +19,7 @@ use crate::store::history::History;
 use crate::store::ranking::violations;
 
 /// The most wordings of one failure to explain step by step. The others get their sentences.
-const EXPLAINED: usize = 5;
+const EXPLAINED_MAX: usize = 5;
 
 /// The other wordings of the failure at this position.
 pub(super) fn of(summary: &Summary, failure: usize) -> impl Iterator<Item = &Wording> {
@@ -34,12 +34,12 @@ fn in_words(Wording { sentence, count, .. }: &Wording) -> String {
 /// The other wordings of a failure, for FAILURES.md. `folder` is that of the campaign.
 pub(super) fn markdown(summary: &Summary, failure: usize, folder: &Path) -> String {
     let mut text = String::new();
-    for (at, wording) in of(summary, failure).enumerate() {
+    for (index, wording) in of(summary, failure).enumerate() {
         let run = folder.join(CampaignFolder::run(wording.run));
         let command = format!("temblor explain --all {}", quoted_path(&run));
         let place = if run.is_dir() { code(&command) } else { format!("run {}", wording.run) };
         let _ = writeln!(text, "{} ({place})\n", plain(&in_words(wording)));
-        if at < EXPLAINED
+        if index < EXPLAINED_MAX
             && let Some(witness) = explained(&run, &wording.sentence)
         {
             let _ = writeln!(text, "```text\n{}\n```\n", witness.trim_end().replace("```", "'''"));

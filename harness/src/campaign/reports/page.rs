@@ -87,11 +87,11 @@ fn failures(summary: &Summary, folder: &Path) -> Markup {
             section {
                 h2 { "Distinct failures" }
                 ol class="failures" {
-                    @for first in shown.clone().filter(|at| first_at_same_step(summary, *at).is_none()) {
+                    @for first in shown.clone().filter(|position| first_at_same_step(summary, *position).is_none()) {
                         li value=(first + 1) {
                             (failure(summary, first, folder))
-                            @for at in shown.clone().filter(|at| first_at_same_step(summary, *at) == Some(first)) {
-                                (failure(summary, at, folder))
+                            @for other in shown.clone().filter(|at| first_at_same_step(summary, *at) == Some(first)) {
+                                (failure(summary, other, folder))
                             }
                         }
                     }
@@ -103,24 +103,24 @@ fn failures(summary: &Summary, folder: &Path) -> Markup {
 }
 
 /// The failure at this position in the summary, with the commands that show and repeat it.
-fn failure(summary: &Summary, at: usize, folder: &Path) -> Markup {
-    let failure = &summary.failures[at];
+fn failure(summary: &Summary, position: usize, folder: &Path) -> Markup {
+    let failure = &summary.failures[position];
     html! {
-        p { strong { (safe_text(&headline_at(summary, at))) } }
+        p { strong { (safe_text(&headline_at(summary, position))) } }
         p class="faint" {
             (safe_text(&details(failure)))
             @if let Some(run) = failure.runs.first() { ". Seed " (failure.seed) ", run " (run) }
             @if let Some(note) = regression_note(failure) { "; " (safe_text(&note)) }
             "."
         }
-        @for line in failed_item_lines(summary, at, usize::MAX) { p { (safe_text(&capitalised(&line))) } }
+        @for line in failed_item_lines(summary, position, usize::MAX) { p { (safe_text(&capitalised(&line))) } }
         @if let Some(run_folder) = &failure.folder {
             @if folder.join(run_folder).join("report.html").exists() {
                 p { a href=(format!("./{run_folder}/report.html")) { "Why it is wrong" } }
             }
         }
         @for command in commands_in(summary, failure, folder) { p { code { (safe_text(&command)) } } }
-        (other_wordings::markup(summary, at, folder))
+        (other_wordings::markup(summary, position, folder))
     }
 }
 
@@ -306,10 +306,10 @@ fn trends(all: &[CampaignTotals]) -> Markup {
                         }
                     }
                     tbody {
-                        @for (at, campaign) in all.iter().enumerate() {
+                        @for (position, campaign) in all.iter().enumerate() {
                             tr class=(if campaign.violations > 0 { "wrong" } else { "" }) {
                                 th scope="row" {
-                                    @if at + 1 == all.len() {
+                                    @if position + 1 == all.len() {
                                         (safe_text(&campaign.folder))
                                     } @else {
                                         a href=(format!("../{}/index.html", campaign.folder)) {

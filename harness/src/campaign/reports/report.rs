@@ -20,7 +20,7 @@ use crate::campaign::pool::disk_quota;
 use crate::campaign::records::entry::Entries;
 use crate::campaign::records::folder::regressions_of;
 use crate::campaign::records::line_state::{MarkReason, RetryState, TriageState};
-use crate::campaign::records::record::{Line, Today};
+use crate::campaign::records::record::{Line, RetryOutcome};
 use crate::campaign::records::status::RunMark;
 use crate::campaign::records::{journal, migration, reached};
 use crate::campaign::regression::earlier;
@@ -38,7 +38,7 @@ const NAME_MAX: usize = 46;
 /// The width of the text, in columns.
 const WIDTH: usize = 80;
 /// The most items of a situation to name on the terminal.
-const ITEMS: usize = 2;
+const NAMED_ITEMS_MAX: usize = 2;
 
 /// The matrix and the result of the campaign. `folder` is the folder of the runs, for the commands.
 pub fn text(summary: &Summary, folder: &Path) -> String {
@@ -53,14 +53,14 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
     // The coverage: which versions were tested, what the runs reached, and what a pass does not prove.
     text.extend(coverage::versions(summary).iter().map(|line| format!("\n{}\n", wrap(&harmless(line), 2))));
     text.push_str(&coverage(summary));
-    text.extend(SearchReport::of(folder).map(|exploration| exploration.text()));
+    text.extend(SearchReport::of(folder).map(|search| search.text()));
     text.push_str(&explored::text(summary));
     let lists = [coverage::unjudged_errors(summary), coverage::kept_runs(summary, folder)];
     text.extend(lists.iter().filter(|lines| !lines.is_empty()).map(|lines| format!("\n{lines}")));
     text.extend(coverage::caveats(summary).iter().map(|line| format!("\n{}\n", wrap(&harmless(line), 2))));
 
     // The failures, and then the regressions that did not fail.
-    text.extend((0..summary.failures.len()).map(|at| failure_text(summary, at, folder)));
+    text.extend((0..summary.failures.len()).map(|position| failure_text(summary, position, folder)));
     let earlier = earlier::lines(&summary.regressions, &summary.failures);
     if !earlier.is_empty() {
         text.push('\n');
@@ -78,13 +78,13 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
 }
 
 /// The paragraph on the failure at this position. A failure at the same step as another continues that one's paragraph.
-fn failure_text(summary: &Summary, at: usize, folder: &Path) -> String {
-    let failure = &summary.failures[at];
-    let separator = if first_at_same_step(summary, at).is_none() { "\n" } else { "" };
-    let headline = wrap(&harmless(&headline_at(summary, at)), 0);
+fn failure_text(summary: &Summary, position: usize, folder: &Path) -> String {
+    let failure = &summary.failures[position];
+    let separator = if first_at_same_step(summary, position).is_none() { "\n" } else { "" };
+    let headline = wrap(&harmless(&headline_at(summary, position)), 0);
     let mut text = format!("{separator}{headline}\n  {}\n", wrap(&harmless(&violated_promise(failure)), 2));
     let notes = triage_note(failure).into_iter().flat_map(|note| note.split("; ")).map(str::to_owned);
-    for line in failed_item_lines(summary, at, ITEMS).chain(notes) {
+    for line in failed_item_lines(summary, position, NAMED_ITEMS_MAX).chain(notes) {
         let _ = writeln!(text, "  {}", wrap(&harmless(&line), 4));
     }
     text.extend(kept_as(failure).map(|name| format!("  {name}\n")));
@@ -130,9 +130,9 @@ pub(super) fn first_at_same_step(summary: &Summary, failure: usize) -> Option<us
 }
 
 /// Like [`headline`], for the failure at this position among the others.
-pub(super) fn headline_at(summary: &Summary, at: usize) -> String {
-    let headline = headline(&summary.failures[at]);
-    if first_at_same_step(summary, at).is_some() { format!("at the same step, {headline}") } else { headline }
+pub(super) fn headline_at(summary: &Summary, position: usize) -> String {
+    let headline = headline(&summary.failures[position]);
+    if first_at_same_step(summary, position).is_some() { format!("at the same step, {headline}") } else { headline }
 }
 
 /// The closing line.
@@ -167,13 +167,18 @@ pub(super) fn next_steps(summary: &Summary, folder: &Path) -> String {
         return text;
     }
 
-    let open =
-        Vec::from_iter(summary.regressions.iter().filter(|line| matches!(line.today, Today::Unclear | Today::Untried)));
+    // The regressions that are neither confirmed nor cleared.
+    let open = Vec::from_iter(
+        summary
+            .regressions
+            .iter()
+            .filter(|line| matches!(line.outcome(), RetryOutcome::Unclear | RetryOutcome::Untried)),
+    );
     // `runs` counts the runs by result. Those without a verdict or a started system matter only with a failing exit
     // code.
-    let has_undecided = summary.exit != 0
+    let lacks_verdicts = summary.exit != 0
         && [RunMark::NoVerdict.name(), UNSTARTED].iter().any(|result| summary.runs.contains_key(*result));
-    if !has_undecided && open.is_empty() {
+    if !lacks_verdicts && open.is_empty() {
         return text;
     }
 
@@ -220,15 +225,16 @@ fn verdict(summary: &Summary) -> String {
     let reasons = summary.reasons.join("; ");
 
     if summary.outcome == "violation" {
-        let together = match (0..summary.failures.len()).filter_map(|at| first_at_same_step(summary, at)).count() {
-            0 => String::new(),
-            count => format!(" ({count} at the same step as another)"),
-        };
-        let news = std::iter::once(counts_by_novelty(&summary.failures) + &together)
+        let at_same_step =
+            match (0..summary.failures.len()).filter_map(|position| first_at_same_step(summary, position)).count() {
+                0 => String::new(),
+                count => format!(" ({count} at the same step as another)"),
+            };
+        let counts = std::iter::once(counts_by_novelty(&summary.failures) + &at_same_step)
             .chain(earlier)
             .collect::<Vec<_>>()
             .join(", ");
-        return format!("{word}: {news}; {reasons}");
+        return format!("{word}: {counts}; {reasons}");
     }
 
     let earlier = match earlier.as_slice() {
@@ -310,7 +316,7 @@ pub(super) fn violated_promise(failure: &FailureSummary) -> String {
         None if [TESTS_PASS, ASSERTIONS_HOLD].contains(&property.as_str()) => failure.shape.clone(),
         None => failure.shape.replacen(": ", ", needs ", 1),
     };
-    let changed = history_clause(failure);
+    let history = history_clause(failure);
 
     // No ordinary run had the failure.
     if failure.count == 0 {
@@ -319,7 +325,7 @@ pub(super) fn violated_promise(failure: &FailureSummary) -> String {
             (true, None) => "the plan of another regression",
             (false, _) => "the plan of its regression",
         };
-        return format!("{system} violated {property} ({shape}), only in {plan}{changed}");
+        return format!("{system} violated {property} ({shape}), only in {plan}{history}");
     }
 
     let also = if failure.also.is_empty() { String::new() } else { format!(", also {}", failure.also.join(", ")) };
@@ -335,7 +341,7 @@ pub(super) fn violated_promise(failure: &FailureSummary) -> String {
         _ => String::new(),
     };
     let times = counted(failure.count, "run", "runs");
-    format!("{system} violated {property} ({shape}){also}, in {times}{scenarios}{size}{changed}")
+    format!("{system} violated {property} ({shape}){also}, in {times}{scenarios}{size}{history}")
 }
 
 /// A clause on how a failure relates to earlier campaigns; empty if there is nothing to add.
@@ -375,8 +381,8 @@ pub(crate) fn commands_in(summary: &Summary, failure: &FailureSummary, folder: &
 }
 
 fn suggested_commands(failure: &FailureSummary, folder: &Path, triage: &TriageState, with_replay: bool) -> Vec<String> {
-    let Some(below) = &failure.folder else { return Vec::new() };
-    let path = quoted(&folder.join(below).display().to_string());
+    let Some(run_folder) = &failure.folder else { return Vec::new() };
+    let path = quoted(&folder.join(run_folder).display().to_string());
     let mut commands = vec![format!("temblor explain {path}")];
     if with_replay {
         commands.push(format!("temblor replay {path}"));

@@ -25,11 +25,11 @@ pub enum Service {
 impl Service {
     /// Detects the service from the environment.
     pub fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Option<Self> {
-        let is = |name: &str| variable(name).is_some_and(|value| value == "true");
-        if is("GITHUB_ACTIONS") {
+        let is_set = |name: &str| variable(name).is_some_and(|value| value == "true");
+        if is_set("GITHUB_ACTIONS") {
             return Some(Self::GitHub(variable("GITHUB_STEP_SUMMARY").map(PathBuf::from)));
         }
-        is("GITLAB_CI").then_some(Self::GitLab)
+        is_set("GITLAB_CI").then_some(Self::GitLab)
     }
 }
 
@@ -71,7 +71,7 @@ pub fn step_summary(summary: &Summary, failures: &str) -> String {
             text.push_str(body);
         } else {
             // Only whole sections, because a cut inside a code block would swallow the rest.
-            let end = body[..floor(body, room)].rfind("\n## ").unwrap_or(0);
+            let end = body[..floor_char_boundary(body, room)].rfind("\n## ").unwrap_or(0);
             text.push_str(&body[..end]);
             text.push_str("\n\nThe rest is in FAILURES.md.\n");
         }
@@ -80,7 +80,7 @@ pub fn step_summary(summary: &Summary, failures: &str) -> String {
 }
 
 /// The nearest character boundary at or before a position.
-fn floor(text: &str, mut at: usize) -> usize {
+fn floor_char_boundary(text: &str, mut at: usize) -> usize {
     while !text.is_char_boundary(at) {
         at -= 1;
     }
@@ -89,7 +89,8 @@ fn floor(text: &str, mut at: usize) -> usize {
 
 /// The matrix as a table of Markdown.
 fn table(summary: &Summary) -> String {
-    let (mut rows, mut heads): (Vec<&str>, Vec<&str>) = (Vec::new(), Vec::new());
+    let mut rows: Vec<&str> = Vec::new();
+    let mut heads: Vec<&str> = Vec::new();
     for cell in &summary.matrix {
         if !rows.contains(&cell.system.as_str()) {
             rows.push(&cell.system);
@@ -98,10 +99,11 @@ fn table(summary: &Summary) -> String {
             heads.push(&cell.under);
         }
     }
+
     let mut text = String::from("| |");
-    heads.iter().for_each(|head| {
+    for head in &heads {
         let _ = write!(text, " {} |", plain(head));
-    });
+    }
     let _ = writeln!(text, "\n|---|{}", "---|".repeat(heads.len()));
     for row in rows {
         let _ = write!(text, "| {} |", plain(row));
@@ -115,7 +117,7 @@ fn table(summary: &Summary) -> String {
     text
 }
 
-/// Opens a section in GitLab's log. Its times only show how long it took, so they can be the same.
+/// Opens a section in GitLab's log. The two markers' timestamps only give its duration, so both are 0.
 pub const SECTION_BEGINS: &str = "\u{1b}[0Ksection_start:0:temblor[collapsed=false]\r\u{1b}[0K";
 /// Closes the section in GitLab's log.
 pub const SECTION_ENDS: &str = "\u{1b}[0Ksection_end:0:temblor\r\u{1b}[0K\n";

@@ -25,13 +25,13 @@ use crate::campaign::records::migration;
 use crate::campaign::records::outline::Outline;
 use crate::campaign::records::reached::{Reached, Unreached};
 use crate::campaign::records::record::dropped;
-use crate::campaign::records::record::{CanaryLine, Ended, Line, RegressionLine, RunLine, Today};
+use crate::campaign::records::record::{CanaryLine, Ended, Line, RegressionLine, RetryOutcome, RunLine};
 use crate::campaign::records::status::RunMark;
 pub use crate::campaign::settings::definition::cell_of;
 use crate::campaign::settings::shard::Shard;
 use crate::campaign::triage::causes::{DistinctFailures, distinct_failures};
 use crate::host::exit::Exit;
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 
 /// The format version of `campaign.json`.
 pub const FORMAT: u32 = 1;
@@ -153,8 +153,8 @@ impl CellSummary {
 
         let word = if self.is_untested() { UNTESTED } else { word };
         let matching = match self.mark {
-            // The runs of an idle cell may be listed under other results, such as a failed start.
-            RunMark::Idle => all,
+            // The runs of a hardly tested cell may be listed under other results, such as a failed start.
+            RunMark::HardlyTested => all,
             RunMark::Ok | RunMark::Found => {
                 self.count(RunMark::Ok.name()) + self.count(RunMark::Found.name()) + self.count(EXPECTED)
             }
@@ -185,7 +185,7 @@ impl CellSummary {
     /// Whether it proves nothing because all its runs are untested.
     fn is_untested(&self) -> bool {
         let untested = self.untested_runs();
-        self.mark == RunMark::Idle && untested > 0 && untested == self.count(RunMark::Idle.name())
+        self.mark == RunMark::HardlyTested && untested > 0 && untested == self.count(RunMark::HardlyTested.name())
     }
 
     /// Why the cell proves nothing, if that has a reason of its own.
@@ -241,8 +241,9 @@ impl Summary {
         };
 
         // Each detail of a failure is stored in the cell of the run that showed it: the faults that triggered it, its
-        // other wordings, and how far it was replayed and shrunk. `k` is the number of a run.
-        let place_of = |k: u64| runs.iter().find(|run| run.k == k).map(|run| outline.place(run));
+        // other wordings, and how far it was replayed and shrunk.
+        let place_of =
+            |run_number: u64| runs.iter().find(|run| run.number() == run_number).map(|run| outline.place(run));
         for items in items {
             if let Some(reached) = summary.reached_at(place_of(items.run)) {
                 reached.failed_items.push(items);
@@ -282,6 +283,7 @@ impl Summary {
         }
     }
 
+    /// The record of further facts of the cell in this row and column.
     fn reached_at(&mut self, place: Option<(&str, &str)>) -> Option<&mut Reached> {
         let cell = self.matrix.iter_mut().find(|cell| place == Some((&cell.system, &cell.under)))?;
         Some(cell.reached.get_or_insert_default())
@@ -324,17 +326,17 @@ impl Summary {
     }
 }
 
-/// Counts by result in words. The counts have the `untested` runs among the hardly tested ones, where scripts expect
-/// them.
+/// Counts by result in words. In `counts`, the `untested` runs are among the hardly tested ones, where scripts expect
+/// them. Here they are listed separately.
 fn results(counts: &BTreeMap<String, u64>, untested: u64) -> Vec<String> {
     let mut counts = counts.clone();
-    if let Some(idle) = counts.get_mut(RunMark::Idle.name()) {
-        let untested = untested.min(*idle);
-        *idle -= untested;
+    if let Some(hardly_tested) = counts.get_mut(RunMark::HardlyTested.name()) {
+        let untested = untested.min(*hardly_tested);
+        *hardly_tested -= untested;
         counts.insert(UNTESTED.to_owned(), untested);
     }
     let mut results = Vec::from_iter(counts.iter().filter(|(_, count)| **count > 0));
-    results.sort_cold_by_key(|(result, _)| *result != RunMark::Ok.name());
+    results.stable_sort_by_key(|(result, _)| *result != RunMark::Ok.name());
     results.into_iter().map(|(result, count)| format!("{count} {}", result_in_words(result))).collect()
 }
 
@@ -380,17 +382,17 @@ fn counts(all: &[Runs<'_>]) -> BTreeMap<String, u64> {
 
 /// The result of each regression, in the order of their names. All shards record a line, but only one runs the plan.
 fn regressions(entries: &Entries, shards: &[Shard]) -> Vec<RegressionLine> {
-    // `today` is the saved plan's result in this campaign. The most informative line is sorted last, and wins: a
+    // The most informative line is sorted last, and wins: a
     // result, or else a reason other than "another shard".
     let mut all = Vec::from_iter(entries.regressions());
-    all.sort_cold_by_key(|(line, state)| (line.today != Today::NotRun, *state != RetryState::OtherShard));
+    all.stable_sort_by_key(|(line, state)| (line.outcome() != RetryOutcome::NotRun, *state != RetryState::OtherShard));
 
     let has_all_shards = shards.len() > 1 && shards.len() as u64 == shards[0].of;
     last_by_name(all.into_iter().map(|(line, state)| {
         let mut line = line.clone();
         if state == RetryState::OtherShard && has_all_shards {
             // Unlike `NotRun`, `Untried` means that this campaign should have run the plan.
-            line.today = Today::Untried;
+            line.today = RetryOutcome::Untried;
             line.why = "no shard ran it; all shards need the same regressions".to_owned();
         }
         (line.name.clone(), line)
@@ -413,7 +415,7 @@ fn here(all: &[Runs<'_>], lines: &[Line], shards: &[Shard]) -> Here {
         }
     }
     for shard in shards {
-        here.shards.insert(shard.to_string(), total(all.iter().filter(|runs| shard.has(runs.line.k))));
+        here.shards.insert(shard.to_string(), total(all.iter().filter(|runs| shard.has(runs.line.number()))));
     }
 
     let runs = Vec::from_iter(all.iter().map(|runs| runs.line));

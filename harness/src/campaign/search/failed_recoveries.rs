@@ -12,28 +12,31 @@ use crate::runner::sources::screening::{Findings, RecoveryKind};
 use crate::runner::sources::worklist::{Outcome, Results};
 
 /// The most runs to reproduce a failed recovery, and how many of them come before all other items.
-const TRIES: u32 = 4;
+const TRIES_MAX: u32 = 4;
 const URGENT_TRIES: u32 = 2;
 /// The rank of a failed recovery that is not urgent. A single node has no peer to repair it, so its first try is not
 /// held back.
-const RANK: u32 = 24;
+const NON_URGENT_RANK: u32 = 24;
 /// The most failed recoveries in a summary, and the most columns for the failure of each.
-const NAMED: usize = 5;
+const NAMED_MAX: usize = 5;
 const FAILURE_MAX: usize = 200;
 
 /// The kind of recovery that an item has to bring about.
 #[derive(Clone, Debug)]
-pub(crate) struct Goal {
+pub(crate) struct RecoveryGoal {
+    /// The id of the kind of recovery.
     pub id: u32,
+    /// The crash state that is expected to lead to it.
     pub state: CrashState,
     /// Whether the item comes before all others.
     pub is_urgent: bool,
     /// Whether the item needs another run.
     pub is_open: bool,
+    /// Whether the item has had no run yet.
     is_untried: bool,
 }
 
-impl Goal {
+impl RecoveryGoal {
     /// Whether the recovery has had no full run. One that is not urgent gets it when the time is up, at the latest.
     pub fn is_owed(&self) -> bool {
         self.is_open && self.is_untried
@@ -44,9 +47,11 @@ impl Goal {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Screening {
+    /// The crash states that were screened.
     states: u64,
     /// The recorded crashes and damages that this search did not get to.
     pub left: u64,
+    /// The kinds of recovery that they had.
     kinds: u64,
     /// The kinds that a run with a verdict has brought about.
     kinds_tried: u64,
@@ -61,6 +66,7 @@ pub(super) fn key(id: u32) -> String {
     format!("recovery {id:08x}")
 }
 
+/// The outcome of a kind's item on the build that was screened.
 fn outcome(kind: &RecoveryKind, findings: &Findings, results: &Results) -> Outcome {
     match results.outcome(&key(kind.id), &findings.build) {
         (outcome, false) => outcome,
@@ -74,21 +80,22 @@ pub(super) fn items(
     results: &Results,
     planner: &ItemPlanner,
     recordings: &[&Item],
-) -> Vec<(Item, Goal)> {
+) -> Vec<(Item, RecoveryGoal)> {
     let item = |kind: &RecoveryKind| {
         let example = kind.examples.first()?;
         let recording = recordings.iter().find(|item| item.situation == example.situation)?;
         let mut item = planner.item_for(recording, &example.state)?;
         // Few systems claim to survive a crash during their first start.
         let is_urgent = kind.tries < URGENT_TRIES && !item.is_of_first_start();
+
         item.fault = "screened state";
         item.text = format!("{} ({})", item.text, key(kind.id));
         let is_untried_single_node = kind.tries == 0 && planner.has_one_node();
-        item.rank = if is_urgent || is_untried_single_node { 0 } else { RANK };
-        let is_open = outcome(kind, findings, results) < Outcome::Held && kind.tries < TRIES;
+        item.rank = if is_urgent || is_untried_single_node { 0 } else { NON_URGENT_RANK };
+        let is_open = outcome(kind, findings, results) < Outcome::Held && kind.tries < TRIES_MAX;
         Some((
             item,
-            Goal { id: kind.id, state: example.state.clone(), is_urgent, is_open, is_untried: kind.tries == 0 },
+            RecoveryGoal { id: kind.id, state: example.state.clone(), is_urgent, is_open, is_untried: kind.tries == 0 },
         ))
     };
     findings.kinds.all.iter().filter(|kind| kind.fails()).filter_map(item).collect()
@@ -116,6 +123,8 @@ impl Screening {
             if findings.all_recovered_alike(kind.role) {
                 self.skipped.insert(format!("{prefix}all states recovered alike"));
             }
+
+            // List the recoveries that failed alone, unless a full run has failed too and so is reported anyway.
             let (Some(failure), Some(example)) = (&kind.difference.failure, kind.examples.first()) else { continue };
             let result = match outcome {
                 _ if !kind.fails() => continue,
@@ -145,11 +154,11 @@ impl Screening {
     /// Lines on what was not screened, and on the crash states that failed only in screening.
     pub fn warnings(&self) -> Vec<String> {
         let mut lines = Vec::from_iter(self.skipped.iter().map(|why| format!("crash states were not screened: {why}")));
-        let unconfirmed = self.suspects.iter().take(NAMED);
+        let unconfirmed = self.suspects.iter().take(NAMED_MAX);
         lines.extend(
             unconfirmed.map(|state| format!("unconfirmed (a node failed alone, but not in a full run): {state}")),
         );
-        if self.suspects.len() > NAMED {
+        if self.suspects.len() > NAMED_MAX {
             lines.push(format!("search.json lists all {} unconfirmed crash states", self.suspects.len()));
         }
         lines

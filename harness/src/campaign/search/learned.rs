@@ -34,9 +34,10 @@ const INHERITED: &str = "inherited.json";
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Learned {
     format: u32,
+    /// What random plans have shown about each system, by its name.
     #[serde(default)]
     pub systems: BTreeMap<String, Memory>,
-    /// By system, size and faults. All workloads share one.
+    /// The progress of each worklist, by system, size and faults. All workloads share one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub worklists: BTreeMap<String, WorklistProgress>,
 }
@@ -45,7 +46,9 @@ pub(crate) struct Learned {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct WorklistProgress {
+    /// By situation.
     pub recordings: BTreeMap<String, Recording>,
+    /// The outcomes of the items.
     pub results: Results,
     /// The random plans that were cut short, by their keys among the results.
     pub unfinished: BTreeMap<String, Plan>,
@@ -78,7 +81,7 @@ impl Recording {
             return;
         }
         if self.build == other.build {
-            // Which line of a group comes first is a matter of chance.
+            // Log lines are not added, because which line of a group stands for it is a matter of chance.
             let is_new =
                 |step: &Step| !step.event.starts_with("log:") && self.steps.iter().all(|own| own.event != step.event);
             self.steps.extend(Vec::from_iter(other.steps.into_iter().filter(is_new)));
@@ -107,6 +110,7 @@ impl Learned {
             results.unite(theirs.results);
             screening.unite(theirs.screening);
             unfinished.extend(theirs.unfinished);
+            // A plan that has a result has been finished, or given up, by some search.
             unfinished.retain(|key, _| results.outcome(key, "") == Default::default());
         }
     }
@@ -165,6 +169,7 @@ pub(super) fn read_with_advice(path: &Path, advice: &str) -> Result<Learned> {
     };
     let learned: Learned =
         serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| wrong(error.to_string()))?;
+
     if learned.format != FORMAT {
         return Err(wrong(format!("it has format {}, but this temblor reads format {FORMAT}", learned.format)));
     }

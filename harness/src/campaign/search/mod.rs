@@ -57,13 +57,15 @@ const SAVING_MAX: Duration = Duration::from_secs(60);
 
 /// The state of a search.
 pub(crate) struct Searcher {
+    /// The file in which the search saves what it has learned.
     path: PathBuf,
     shard: Shard,
     state: Mutex<State>,
-    /// The thread that saves holds this lock.
+    /// When the next save is due. The thread that saves holds this lock.
     next_save: Mutex<Instant>,
 }
 
+/// What the workers of a search share.
 struct State {
     knowledge: Knowledge,
     /// The sources of plans by the position of their cell, in the order in which they are asked.
@@ -75,7 +77,7 @@ struct State {
     /// The faults that a finished run had in its plan, each with its system.
     planned: BTreeSet<(String, &'static str)>,
     /// The runs that were cut short, in words.
-    cut: Vec<String>,
+    cut_short_runs: Vec<String>,
 }
 
 impl Searcher {
@@ -88,6 +90,8 @@ impl Searcher {
         if searched().next().is_none() {
             return Ok(None);
         }
+
+        // A search is named after its folder, and each shard counts as a search of its own.
         let path = learned::path_for(folder.path(), &definition.name)?;
         let mut knowledge = Knowledge { learned: read(&path)?, ..Knowledge::default() };
         let mut name = folder::name(&folder.path().canonicalize()?);
@@ -95,8 +99,10 @@ impl Searcher {
             name = format!("{name} {shard}");
             knowledge.inherited = knowledge.learned.inherited(folder)?;
         }
+
+        // Each cell is asked for unfinished plans first, then for items, and last for random plans.
         let mut sources = BTreeMap::new();
-        for (at, cell) in searched() {
+        for (cell_index, cell) in searched() {
             let memory = knowledge.memory(cell);
             if memory.search.0 != name {
                 memory.search = (name.clone(), memory.runs);
@@ -104,14 +110,14 @@ impl Searcher {
             let mut cell_sources: Vec<Box<dyn Source>> = Vec::new();
             // In virtual time a run never waits, so one that is cut is no likelier to fail than any other.
             if cell.executor == Executor::Processes {
-                let share = ShardShare::new(definition, &definition.workload_siblings(at), shard);
-                cell_sources.push(Box::new(Unfinished::of(&definition.cells, at, share)?));
+                let share = ShardShare::new(definition, &definition.workload_siblings(cell_index), shard);
+                cell_sources.push(Box::new(Unfinished::of(&definition.cells, cell_index, share)?));
             }
-            if let Some(worklist) = Worklist::of(definition, at, shard, &name, &mut knowledge)? {
+            if let Some(worklist) = Worklist::of(definition, cell_index, shard, &name, &mut knowledge)? {
                 cell_sources.push(Box::new(Schedule::new(worklist, cell, definition.budget)?));
             }
             cell_sources.push(plans::source_for(cell, definition.budget));
-            sources.insert(at, cell_sources);
+            sources.insert(cell_index, cell_sources);
         }
         let state = State {
             knowledge,
@@ -119,45 +125,49 @@ impl Searcher {
             has_started: false,
             effective: BTreeSet::new(),
             planned: BTreeSet::new(),
-            cut: Vec::new(),
+            cut_short_runs: Vec::new(),
         };
         Ok(Some(Self { path, shard, state: Mutex::new(state), next_save: Mutex::new(Instant::now() + SAVING_MIN) }))
     }
 
-    /// Whether one more run of the cell at this position probably ends within this time.
-    pub(super) fn has_time(&self, at: usize, cell: &Cell, left: Duration) -> bool {
-        self.state().sources[&at].iter().any(|source| source.shortest(cell) < left)
+    /// Whether one more run of a cell probably ends within this time.
+    pub(super) fn has_time(&self, cell_index: usize, cell: &Cell, left: Duration) -> bool {
+        self.state().sources[&cell_index].iter().any(|source| source.shortest(cell) < left)
     }
 
     /// Whether the cell at this position has a recovery that failed in screening, and has had no full run.
-    pub(super) fn owes_run(&self, at: usize, cell: &Cell) -> bool {
+    pub(super) fn owes_run(&self, cell_index: usize, cell: &Cell) -> bool {
         let State { knowledge, sources, .. } = &mut *self.state();
-        sources.get_mut(&at).into_iter().flatten().any(|source| source.owes_run(knowledge, cell))
+        sources.get_mut(&cell_index).into_iter().flatten().any(|source| source.owes_run(knowledge, cell))
     }
 
     /// Whether the cell at this position has nothing to run until a recording has ended.
-    pub(super) fn awaits_recording(&self, at: usize) -> bool {
+    pub(super) fn awaits_recording(&self, cell_index: usize) -> bool {
         let state = self.state();
-        state.sources.get(&at).into_iter().flatten().any(|source| source.holds_back(&state.knowledge))
+        state.sources.get(&cell_index).into_iter().flatten().any(|source| source.waits_for_recording(&state.knowledge))
     }
 
     /// Whether some worklist has yet to try each fault at each step.
-    pub(super) fn is_at_first_level(&self) -> bool {
-        self.state().knowledge.lists.values().any(|list| list.is_at_first_level)
+    pub(super) fn has_untried_pairs(&self) -> bool {
+        self.state().knowledge.lists.values().any(|list| list.has_untried_pairs)
     }
 
     /// The screener of the cell at this position, if it has one.
-    pub(super) fn screener(&self, at: usize) -> Option<Arc<Screener>> {
-        self.state().sources[&at].iter().find_map(|source| source.screener())
+    pub(super) fn screener(&self, cell_index: usize) -> Option<Arc<Screener>> {
+        self.state().sources[&cell_index].iter().find_map(|source| source.screener())
     }
 
     /// The next plan; `None` if none fits the time.
     pub(super) fn choose(&self, request: &PlanRequest<'_>) -> Result<Option<PlannedRun>> {
         let State { knowledge, sources, .. } = &mut *self.state();
-        let sources = sources.get_mut(&request.at).expect("the combination is searched");
-        let asked = sources.iter().position(|source| source.holds_back(knowledge)).map_or(sources.len(), |at| at + 1);
-        for at in 0..asked {
-            if let Some(planned) = sources[at].next(knowledge, request)? {
+        let sources = sources.get_mut(&request.cell_index).expect("the combination is searched");
+        // A source that waits for its recording keeps the later ones from being asked.
+        let sources_to_ask = sources
+            .iter()
+            .position(|source| source.waits_for_recording(knowledge))
+            .map_or(sources.len(), |index| index + 1);
+        for index in 0..sources_to_ask {
+            if let Some(planned) = sources[index].next(knowledge, request)? {
                 sources.iter_mut().for_each(|source| source.begin(knowledge, &planned));
                 return Ok(Some(planned));
             }
@@ -180,6 +190,8 @@ impl Searcher {
         }
         state.knowledge.add_occurrence(request.cell, planned, line);
         state.end(request, planned, Some((&*line, observed.as_ref().unwrap_or(&Observed::default()))));
+
+        // A run whose system has started also shows which faults had an effect, and which behaviours are new.
         let Some(observed) = observed else { return };
         let cell = request.cell;
         let plan = planned.plan();
@@ -200,12 +212,12 @@ impl Searcher {
         let what = planned
             .item(None)
             .map_or(format!("seed {}", planned.plan().seed), |item| format!("{}, {}", item.situation, item.text));
-        state
-            .cut
-            .extend(awaited.map(|awaited| format!("{}: {what}, while waiting for {awaited}", request.cell.what())));
+        state.cut_short_runs.extend(
+            awaited.map(|awaited| format!("{}: {what}, while waiting for {awaited}", request.cell.system_label())),
+        );
     }
 
-    /// Keeps later plans from drawing these choices.
+    /// Keeps later plans from drawing these choices, with which the system fails to start.
     pub(super) fn avoid(&self, draw: InvalidDraw) {
         let invalid = &mut self.state().knowledge.invalid_draws;
         if !invalid.iter().any(|other| (&other.system, &other.choices) == (&draw.system, &draw.choices)) {
@@ -251,8 +263,9 @@ impl Searcher {
 }
 
 impl State {
+    /// Tells each source of the cell that a run has ended.
     fn end(&mut self, request: &PlanRequest<'_>, planned: &PlannedRun, result: Option<(&RunLine, &Observed)>) {
-        for source in self.sources.get_mut(&request.at).expect("the combination is searched") {
+        for source in self.sources.get_mut(&request.cell_index).expect("the combination is searched") {
             source.end(&mut self.knowledge, request.cell, planned, result);
         }
     }
@@ -272,18 +285,19 @@ fn fault_names(fault: &Fault) -> impl Iterator<Item = &'static str> + use<> {
 /// How often each fault that the user has named had an effect.
 fn effects(cell: &Cell, plan: &Plan, observed: &Observed, line: &RunLine) -> BTreeMap<String, u64> {
     let count = |name: &String| {
-        // The planner completes an aim, so only the fault is compared.
-        let plain = name.split(':').next().unwrap_or(name);
-        let meant = plan
-            .faults
-            .iter()
-            .filter(|fault| fault.is_meant_by(plain) || fault_names(fault).any(|own_name| own_name == plain));
+        // Compare only the fault's name, because the planner may have completed its aim.
+        let fault_name_only = name.split(':').next().unwrap_or(name);
+        let matching = plan.faults.iter().filter(|fault| {
+            fault.is_meant_by(fault_name_only) || fault_names(fault).any(|own_name| own_name == fault_name_only)
+        });
         let has_effect = |fault: &&Fault| match cell.system.real() {
             Some(_) => observed.effective.contains(&fault.id),
             None => line.bites.get(class_of(&fault.fault)).is_some_and(|bites| *bites > 0),
         };
-        (name.clone(), meant.filter(has_effect).count() as u64)
+        (name.clone(), matching.filter(has_effect).count() as u64)
     };
+
+    // With Maelstrom's rules, only the faults that Maelstrom lacks need an effect.
     let named = cell.faults.iter().filter(|name| !name.starts_with("all") && *name != "none");
     named.filter(|name| !plan.maelstrom || generator::is_beyond_maelstrom(name)).map(count).collect()
 }

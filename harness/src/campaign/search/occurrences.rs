@@ -14,6 +14,7 @@ use crate::campaign::records::record::RunLine;
 #[derive(Default)]
 pub(super) struct FailureOccurrences(BTreeMap<(String, Failure), BTreeSet<Faults>>);
 
+/// What identifies a failure.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Failure {
     Found(Symptom),
@@ -35,11 +36,13 @@ impl Faults {
         Self { names, step: item.and_then(Item::step).map(|step| step.event.clone()) }
     }
 
+    /// Whether the two have no fault in common, and were not aimed at the same step.
     fn is_unrelated_to(&self, other: &Self) -> bool {
         self.names.is_disjoint(&other.names) && (self.step.is_none() || self.step != other.step)
     }
 }
 
+/// The failures of a run: its unexpected ones, or else the expected ones.
 fn failures(run: &RunLine) -> Vec<Failure> {
     if run.failure.is_some() {
         return run.causes().iter().map(|cause| Failure::Found(Symptom::of_cause(cause))).collect();

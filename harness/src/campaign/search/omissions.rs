@@ -8,7 +8,7 @@ use temblor_workloads::setting::{Crashes, Setting};
 use crate::campaign::settings::cells::Cell;
 use crate::systems::needs::can_serve_disks;
 
-/// One sentence for each way to add some, if the cell has `all` and has got these faults.
+/// One sentence for each way to add faults that `all` has left out. `allowed` has the faults that the cell has got.
 pub(super) fn of(cell: &Cell, allowed: &[&str], has_worklist: bool) -> Vec<String> {
     let setting = cell.system.setting(cell.nodes_of(0));
     let mut groups = BTreeMap::<&str, Vec<&str>>::new();
@@ -35,7 +35,7 @@ pub(super) fn situations(cell: &Cell) -> Option<&'static str> {
     )
 }
 
-/// `None` if the fault makes no sense here.
+/// What the user can do to add a fault to the search; `None` if the fault makes no sense here.
 fn remedy(fault: &FaultEntry, setting: &Setting, cell: &Cell) -> Option<&'static str> {
     let has_membership = setting.features.roles.iter().any(|role| role.min_members.is_some());
     Some(match (fault.class, fault.name) {

@@ -18,7 +18,7 @@ pub(super) struct ShardShare {
     /// The position of the shard, from 0.
     number: u64,
     /// The number of shards that split the work.
-    of: u64,
+    shard_count: u64,
     /// The campaign's seed moves all work to other shards, so a host that always fails does not always lose the same
     /// items.
     seed: u64,
@@ -58,26 +58,26 @@ pub(super) struct Inherited {
 /// The default share has all the work.
 impl Default for ShardShare {
     fn default() -> Self {
-        Self { number: 0, of: 1, seed: 0 }
+        Self { number: 0, shard_count: 1, seed: 0 }
     }
 }
 
 impl ShardShare {
     /// The share of a shard among those that run any of the cells at these positions.
     pub fn new(definition: &Definition, positions: &[usize], shard: Shard) -> Self {
-        let runs_it = |number: &u64| {
+        let runs_the_cells = |number: &u64| {
             let other = Shard { number: *number, of: shard.of };
-            positions.iter().any(|at| other.has_cell(*at, definition.cells.len()))
+            positions.iter().any(|cell_index| other.has_cell(*cell_index, definition.cells.len()))
         };
         Self {
-            number: (1..shard.number).filter(runs_it).count() as u64,
-            of: (1..=shard.of).filter(runs_it).count() as u64,
+            number: (1..shard.number).filter(runs_the_cells).count() as u64,
+            shard_count: (1..=shard.of).filter(runs_the_cells).count() as u64,
             seed: definition.seed.unwrap_or(0),
         }
     }
 
     pub fn is_only_shard(self) -> bool {
-        self.of == 1
+        self.shard_count == 1
     }
 
     /// Whether the item or plan with this key is in this share.
@@ -87,19 +87,20 @@ impl ShardShare {
 
     /// Whether the entry at this position is in this share, if the shards take entries in turn.
     pub fn has_nth(self, position: usize) -> bool {
-        position as u64 % self.of == self.rotated_number()
+        position as u64 % self.shard_count == self.rotated_number()
     }
 
     fn has_id(self, id: u64) -> bool {
-        mix(id, &[self.seed]) % self.of == self.number
+        mix(id, &[self.seed]) % self.shard_count == self.number
     }
 
     /// The position of the shard, rotated by the campaign's seed.
     fn rotated_number(self) -> u64 {
-        (self.number + self.seed % self.of) % self.of
+        (self.number + self.seed % self.shard_count) % self.shard_count
     }
 
-    /// One shard gets all items with the same step and fault. Otherwise each shard would cover that pair first.
+    /// Whether an item is in this share. All items with the same step and fault go to one shard. Otherwise each shard
+    /// would cover that pair first.
     fn claim(self, item: &Item, key: &str) -> Claim {
         let is_own = match item.classes.first() {
             Some(class) => self.has_id((*class).into()),
@@ -137,6 +138,7 @@ impl Ownership {
         if self.share.is_only_shard() || item.is_of_calls() && item.is_recording() {
             return Claim::Own;
         }
+        // All shards know these items, so they are split evenly. The others belong to the owners of their situation.
         if item.is_sweep() || item.is_of_calls() || self.inherited.items.contains(key) {
             return self.share.claim(item, key);
         }
@@ -165,8 +167,9 @@ impl Ownership {
 
     /// The share of this shard among the owners of a situation; `None` if it is not one of them.
     fn share_among_owners(&self, situation: &str) -> Option<ShardShare> {
+        // The first shards own one situation each. The remaining ones are spare.
         let count = self.situations.len() as u64;
-        let spare_shards = self.share.of.saturating_sub(count);
+        let spare_shards = self.share.shard_count.saturating_sub(count);
         let may_share = spare_shards > 0 && !self.inherited.situations.contains(situation);
         let position = match self.position(situation) {
             Some(position) if may_share && position < self.short_situations => position as u64,
@@ -181,7 +184,7 @@ impl Ownership {
             Some(spare) if spare % short == position => 1 + spare / short,
             _ => return None,
         };
-        Some(ShardShare { number, of: owners, seed: self.share.seed })
+        Some(ShardShare { number, shard_count: owners, seed: self.share.seed })
     }
 
     fn position(&self, situation: &str) -> Option<usize> {
@@ -217,8 +220,10 @@ mod tests {
         (situations, items)
     }
 
-    fn shards(of: u64, situations: &[Item], inherited: impl Fn() -> Inherited) -> Vec<Ownership> {
-        (0..of).map(|number| Ownership::new(ShardShare { number, of, seed: 5 }, situations, inherited())).collect()
+    fn shards(shard_count: u64, situations: &[Item], inherited: impl Fn() -> Inherited) -> Vec<Ownership> {
+        (0..shard_count)
+            .map(|number| Ownership::new(ShardShare { number, shard_count, seed: 5 }, situations, inherited()))
+            .collect()
     }
 
     fn owners<'a>(shards: &'a [Ownership], item: &Item) -> Vec<&'a Ownership> {
@@ -228,17 +233,17 @@ mod tests {
     #[test]
     fn on_the_first_night_each_item_has_one_owner_and_that_records_its_situation() {
         let (situations, items) = list();
-        for of in [1, 2, 7, 16, 150] {
-            let shards = shards(of, &situations, Inherited::default);
+        for shard_count in [1, 2, 7, 16, 150] {
+            let shards = shards(shard_count, &situations, Inherited::default);
             for recording in items.iter().filter(|item| item.is_recording()) {
                 let recorders = owners(&shards, recording);
-                let is_shared = of as usize > situations.len() && recording.is_short();
-                assert_eq!(recorders.len() > 1, is_shared, "{} among {of}", recording.situation);
+                let is_shared = shard_count as usize > situations.len() && recording.is_short();
+                assert_eq!(recorders.len() > 1, is_shared, "{} among {shard_count}", recording.situation);
                 assert_eq!(recorders.iter().filter(|shard| shard.screens(&recording.situation)).count(), 1);
 
                 let aimed = items.iter().filter(|item| item.situation == recording.situation && item.step().is_some());
                 for item in aimed {
-                    let [owner] = owners(&shards, item)[..] else { panic!("{} among {of}", key(item)) };
+                    let [owner] = owners(&shards, item)[..] else { panic!("{} among {shard_count}", key(item)) };
                     assert_eq!(owner.claim(recording, &key(recording)), Claim::Own);
                 }
             }
@@ -271,11 +276,11 @@ mod tests {
             recoveries: vec![(7, situations[0].situation.clone())],
         };
 
-        for of in [3, 100] {
-            let shards = shards(of, &situations, inherited);
+        for shard_count in [3, 100] {
+            let shards = shards(shard_count, &situations, inherited);
             let mut with_other_owner = 0;
             for item in &items {
-                let [owner] = owners(&shards, item)[..] else { panic!("{} among {of}", key(item)) };
+                let [owner] = owners(&shards, item)[..] else { panic!("{} among {shard_count}", key(item)) };
                 let has_recorded = owner.screens(&item.situation);
                 assert!(has_recorded || !item.is_recording() && !is_new(item), "{}", key(item));
                 with_other_owner += usize::from(!has_recorded);

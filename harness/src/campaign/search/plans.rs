@@ -106,8 +106,7 @@ impl Source for RealSystemPlans {
         }
         let mut drawn = request.cell.drawn(request.seed, &knowledge.invalid_draws)?;
         let defaults = drawn.pop();
-        // The first verdict is about the defaults. A draw is also left out if the named faults need more nodes than it
-        // has.
+        // The first run uses the defaults. So does a run whose drawn variants have too few nodes for the named faults.
         if let Some(planned) =
             drawn.first().filter(|_| !request.is_first).and_then(|cell| self.draw(knowledge, request, cell).ok())
         {
@@ -125,7 +124,9 @@ impl RealSystemPlans {
         let overhead = self.overhead.unwrap_or(DEFAULT_OVERHEAD);
         let mut rng = Generator::new(mix(seed, &[SALT]));
         let mut options = cell.plan_options(round)?;
-        // Each scene waits for the system, so a longer plan has more overhead.
+
+        // Some plans are storms.
+        // Each scene waits for the system, so a longer plan has more overhead. A third of the time is left for that.
         let left_us = u64::try_from(left.saturating_sub(overhead).as_micros() * 2 / 3).unwrap_or(u64::MAX);
         let low_rate = (options.rate / LOW_RATE_DIVISOR).max(LOW_RATE_MIN).min(options.rate);
         let storm_options =
@@ -136,13 +137,16 @@ impl RealSystemPlans {
         {
             return Ok(PlannedRun::new(GeneratedPlan::new(plan, Vec::new()), overhead));
         }
+
+        // The guide says what the plan takes from earlier runs.
         let memory = knowledge.memory(request.cell);
-        let can_serve = can_serve_disks() && cell.faults != ["none"];
+        let serves_disks = can_serve_disks() && cell.faults != ["none"];
         let mut guide = if search.table.feedback {
-            memory.guide(&mut rng, can_serve)
+            memory.guide(&mut rng, serves_disks)
         } else {
-            memory.blind_guide(&mut rng, can_serve)
+            memory.blind_guide(&mut rng, serves_disks)
         };
+
         if search.varies_length {
             // A run has only one first start, so those that are about it are the shortest.
             let percent = if guide.first_start.is_some() || is_first {
@@ -153,6 +157,8 @@ impl RealSystemPlans {
             let length_us = (options.length_us / 100 * percent).min(left_us);
             options.length_us = length_us.max(shortest_us(cell));
         }
+
+        // Draw the request rate.
         (guide.rate, options.rate) = match rng.random_range(0..RATE_ODDS_TOTAL) {
             _ if !search.varies_rate => (Rate::Usual, options.rate),
             drawn if drawn < LOW_RATE_ODDS => (Rate::Low, low_rate),
@@ -161,6 +167,7 @@ impl RealSystemPlans {
             }
             _ => (Rate::Usual, options.rate),
         };
+
         let (plan, scenes) =
             draw_as_guided(cell.executor, &cell.system, cell.nodes_of(seed), (&options, Some(&guide)), seed)?;
         let planned = PlannedRun::new(GeneratedPlan::new(with_cell_settings(cell, plan), scenes), overhead);
@@ -204,7 +211,9 @@ impl Source for NodePlans {
     }
 
     fn end(&mut self, _: &mut Knowledge, _: &Cell, planned: &PlannedRun, result: Option<(&RunLine, &Observed)>) {
-        self.overhead = result.map(|(line, _)| planned.overhead(self.overhead, line)).or(self.overhead);
+        if let Some((line, _)) = result {
+            self.overhead = Some(planned.overhead(self.overhead, line));
+        }
         if result.is_some_and(|(line, _)| line.proves_nothing()) {
             self.length_min_us = self.length_min_us.max(planned.plan().length_us.saturating_mul(2));
         }
@@ -217,6 +226,8 @@ impl Source for NodePlans {
     ) -> Result<Option<PlannedRun>> {
         let search = cell.system.search.as_ref().expect("the combination is searched");
         let length_max_us = self.length_max_us(cell, left);
+
+        // Draws the plan of a seed. `varied` has a random length, rate and latency.
         let original = |seed: u64| {
             let (_, varied) = vary(cell.system.asks(), cell.system.is_judged_as_statistic(), seed);
             let mut options = shortened(cell.plan_options(mix(seed, &[SALT]) >> 8)?, length_max_us);
@@ -236,13 +247,15 @@ impl Source for NodePlans {
             let plan = draw_for(cell.executor, &cell.system, cell.nodes_of(seed), &options, seed)?;
             Ok(with_cell_settings(cell, plan))
         };
+
+        // With feedback, the planner may vary an earlier plan instead.
         let planner = Planner {
             system: &cell.system,
             executor: cell.executor,
             wishes: shortened(cell.plan_options(0)?, length_max_us),
             original: &original,
         };
-        // One fault at a time, and upgrades in their order, would not survive a variation.
+        // A variant would break the rule of one fault at a time, and the order of upgrades.
         let varies = search.table.feedback && cell.wishes.interval_us.is_none() && !cell.has_upgrade();
         let mut generated = if varies { planner.next(knowledge.memory(cell), seed)? } else { planner.blind(seed)? };
         // Large clusters have the rarest behaviours, so their variants would crowd out the small ones.

@@ -28,7 +28,7 @@ use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::Definition;
 use crate::host::files::read_within;
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::host::text::{capitalised, clipped, counted, first_listed, harmless, wrap};
 use crate::report::html::safe_text;
 use crate::runner::sources::worklist::{Counts, Outcome, Row, Table};
@@ -37,10 +37,10 @@ pub(super) const FILE: &str = "search.json";
 /// The file with a line for each item.
 pub(super) const ITEMS: &str = "worklist.jsonl";
 /// How many names a list shows, and how much of each, in columns.
-const NAMED: usize = 5;
+const NAMED_MAX: usize = 5;
 const NAME_MAX: usize = 60;
 /// The text counts the new behaviours in this many equal parts of the search's time.
-const PARTS: u64 = 5;
+const TIME_PARTS: u64 = 5;
 /// The width and height of the chart, in pixels.
 const CHART: (u64, u64) = (600, 140);
 
@@ -102,12 +102,12 @@ impl Searcher {
     /// The report of this invocation, what is known about its systems, and the items.
     pub(super) fn explored(&self, definition: &Definition) -> Result<(SearchReport, Learned, Vec<Row>)> {
         // `planned` has each (system, fault) that was in a plan, and `effective` each that had an effect.
-        let State { knowledge, sources, effective, planned, cut, .. } = &mut *self.state();
-        let mut report = SearchReport { cut: cut.clone(), ..SearchReport::default() };
+        let State { knowledge, sources, effective, planned, cut_short_runs, .. } = &mut *self.state();
+        let mut report = SearchReport { cut: cut_short_runs.clone(), ..SearchReport::default() };
         report.invalid_draws.extend(knowledge.invalid_draws.iter().cloned());
 
         // Each cell has its sources of plans, which list their items as rows.
-        let cells = Vec::from_iter(sources.keys().map(|at| &definition.cells[*at]));
+        let cells = Vec::from_iter(sources.keys().map(|cell_index| &definition.cells[*cell_index]));
         let mut rows = Vec::new();
         for (cell, sources) in cells.iter().zip(sources.values_mut()) {
             rows.extend(sources.iter_mut().flat_map(|source| source.rows(knowledge, cell)));
@@ -203,7 +203,7 @@ impl SearchReport {
         // Of the rows that several shards have for an item, keep the best: one that was tried, then one of this build
         // (not `old`), then the most informative outcome. The sort is stable.
         let mut seen = BTreeSet::new();
-        rows.sort_cold_by_key(|row| (row.outcome == Outcome::NotTried, row.old, Reverse(row.outcome)));
+        rows.stable_sort_by_key(|row| (row.outcome == Outcome::NotTried, row.old, Reverse(row.outcome)));
         rows.retain(|row| seen.insert((row.system.clone(), row.situation.clone(), row.item.clone())));
         self.worklist = Table::of(&rows);
 
@@ -254,9 +254,14 @@ impl SearchReport {
             last_shard = shard;
             latest_ms = before_ms.saturating_add(timeline.latest_ms);
             self.took_ms = self.took_ms.max(latest_ms);
-            self.new.extend(timeline.new.iter().map(|(at_ms, k, new)| (before_ms.saturating_add(*at_ms), *k, *new)));
+            self.new.extend(
+                timeline
+                    .new
+                    .iter()
+                    .map(|(at_ms, run_number, new)| (before_ms.saturating_add(*at_ms), *run_number, *new)),
+            );
         }
-        self.new.sort_cold_by_key(|(at_ms, ..)| *at_ms);
+        self.new.stable_sort_by_key(|(at_ms, ..)| *at_ms);
 
         // One line of the journal may stand for `count` similar runs.
         for Runs { line: run, count } in entries.runs() {
@@ -383,9 +388,9 @@ impl SearchReport {
         lines.extend(self.left_out.iter().map(|text| format!("`all` left out {text}")));
         lines.extend(self.situations_left_out.iter().map(|text| format!("the worklist left out {text}")));
 
-        lines.extend(self.cut.iter().take(NAMED).map(|text| format!("cut short when the search ended: {text}")));
-        if self.cut.len() > NAMED {
-            lines.push(format!("{} more were cut short; see {FILE}", self.cut.len() - NAMED));
+        lines.extend(self.cut.iter().take(NAMED_MAX).map(|text| format!("cut short when the search ended: {text}")));
+        if self.cut.len() > NAMED_MAX {
+            lines.push(format!("{} more were cut short; see {FILE}", self.cut.len() - NAMED_MAX));
         }
         lines.iter().map(|line| harmless(line)).collect()
     }
@@ -405,9 +410,9 @@ impl SearchReport {
         self.new.iter().filter(|(at_ms, ..)| *at_ms <= until_ms).map(|(.., new)| *new).fold(0, u64::saturating_add)
     }
 
-    /// The new behaviours in one of the [`PARTS`] of the search's time, counted from 1.
+    /// The new behaviours in one of the [`TIME_PARTS`] of the search's time, counted from 1.
     fn new_in_part(&self, part: u64) -> u64 {
-        let part_ms = (self.took_ms / PARTS).saturating_add(1);
+        let part_ms = (self.took_ms / TIME_PARTS).saturating_add(1);
         self.new_until(part_ms.saturating_mul(part)) - self.new_until(part_ms.saturating_mul(part - 1))
     }
 
@@ -416,8 +421,8 @@ impl SearchReport {
         let all = counted(self.behaviours, "behaviour", "behaviours");
         let new = self.new_until(u64::MAX);
         let mut lines = vec![match self.new.last() {
-            Some((at_ms, k, _)) => format!(
-                "{all}, {new} of them new; the last new one came in run {k}, at {} of {}",
+            Some((at_ms, run_number, _)) => format!(
+                "{all}, {new} of them new; the last new one came in run {run_number}, at {} of {}",
                 clock(Duration::from_millis(*at_ms)),
                 clock(Duration::from_millis(self.took_ms))
             ),
@@ -425,7 +430,7 @@ impl SearchReport {
             None => format!("{all}, none of them new"),
         }];
         if new > 0 {
-            let counts = Vec::from_iter((1..=PARTS).map(|part| self.new_in_part(part).to_string()));
+            let counts = Vec::from_iter((1..=TIME_PARTS).map(|part| self.new_in_part(part).to_string()));
             lines.push(format!("new behaviours in each fifth of the search: {}", counts.join(", ")));
         }
         if self.pairs > 0 {
@@ -438,9 +443,12 @@ impl SearchReport {
             ("files that no targeted fault has hit", &self.files_not_hit),
         ];
         for (what, names) in never.into_iter().filter(|(_, names)| !names.is_empty()) {
-            let named = Vec::from_iter(names.iter().take(NAMED).map(|name| clipped(&harmless(name), NAME_MAX)));
-            let more =
-                if names.len() > NAMED { format!("; {} more in {FILE}", names.len() - NAMED) } else { String::new() };
+            let named = Vec::from_iter(names.iter().take(NAMED_MAX).map(|name| clipped(&harmless(name), NAME_MAX)));
+            let more = if names.len() > NAMED_MAX {
+                format!("; {} more in {FILE}", names.len() - NAMED_MAX)
+            } else {
+                String::new()
+            };
             lines.push(format!("{what}: {}{more}", named.join("; ")));
         }
         lines.extend(self.gaps());

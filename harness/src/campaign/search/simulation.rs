@@ -38,6 +38,7 @@ pub struct SimulatedWork {
     pub listed: usize,
 }
 
+/// What the simulated workers share.
 struct Simulation<'a> {
     definition: &'a Definition,
     folder: &'a CampaignFolder,
@@ -64,15 +65,15 @@ pub fn simulate_search(text: &str, results: &Path, workers: usize, time: Duratio
         next_run: AtomicU64::new(0),
         until,
     };
-    let each = thread::scope(|scope| {
+    let per_worker = thread::scope(|scope| {
         let threads = Vec::from_iter((0..workers).map(|_| scope.spawn(|| simulation.work())));
         threads.into_iter().map(|thread| thread.join().expect("no worker panics")).collect::<Result<Vec<_>>>()
     })?;
 
     Ok(SimulatedWork {
-        runs: each.iter().map(|work| work.runs).sum(),
-        running: each.iter().map(|work| work.running).sum(),
-        scheduling: each.iter().map(|work| work.scheduling).sum(),
+        runs: per_worker.iter().map(|work| work.runs).sum(),
+        running: per_worker.iter().map(|work| work.running).sum(),
+        scheduling: per_worker.iter().map(|work| work.scheduling).sum(),
         listed: searcher.explored(&definition)?.2.len(),
     })
 }
@@ -83,23 +84,32 @@ impl Simulation<'_> {
         let mut work = SimulatedWork::default();
         let begun = Instant::now();
         while Instant::now() < self.until {
-            let k = self.next_run.fetch_add(1, Ordering::Relaxed);
+            let run_number = self.next_run.fetch_add(1, Ordering::Relaxed);
             // The first workload gets every other turn.
-            let at = if k.is_multiple_of(2) { 0 } else { (k / 2) as usize % self.definition.cells.len() };
-            let cell = &self.definition.cells[at];
-            let request =
-                PlanRequest { cell, at, round: k, seed: k, left: Duration::from_secs(3_600), is_first: k == 0 };
+            let cell_index =
+                if run_number.is_multiple_of(2) { 0 } else { (run_number / 2) as usize % self.definition.cells.len() };
+            let cell = &self.definition.cells[cell_index];
+            let request = PlanRequest {
+                cell,
+                cell_index,
+                round: run_number,
+                seed: run_number,
+                left: Duration::from_secs(3_600),
+                is_first: run_number == 0,
+            };
 
-            let may_run = self.searcher.has_time(at, cell, request.left) && !self.searcher.awaits_recording(at);
+            let may_run =
+                self.searcher.has_time(cell_index, cell, request.left) && !self.searcher.awaits_recording(cell_index);
             let Some(planned) = self.searcher.choose(&request)?.filter(|_| may_run) else { continue };
-            self.searcher.is_at_first_level();
+            // The pool makes this call too, so its time counts.
+            self.searcher.has_untried_pairs();
 
             let took = START + EPISODE * planned.items.as_ref().map_or(1, |(items, _)| items.len() as u32);
             thread::sleep(took);
             work.runs += 1;
             work.running += took;
 
-            let mut line = Draft::new(k, cell, planned.plan(), Class::new(RunOutcome::Ok, "")).into_line();
+            let mut line = Draft::new(run_number, cell, planned.plan(), Class::new(RunOutcome::Ok, "")).into_line();
             line.took_ms = took.as_millis() as u64;
             self.searcher.learn(&request, &planned, Some(observed(&planned)), &mut line);
             self.searcher.save_if_due(self.definition, self.folder)?;
@@ -142,6 +152,7 @@ fn observed(planned: &PlannedRun) -> Observed {
     observed
 }
 
+/// The record that a campaign's folder needs of its invocation.
 fn invocation(definition: &Definition) -> Invocation {
     Invocation {
         format: FORMAT,

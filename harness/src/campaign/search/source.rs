@@ -12,7 +12,7 @@ use temblor_workloads::draw::items::{Item, ItemPlan, ItemPlanner};
 use temblor_workloads::plan::Plan;
 use temblor_workloads::shrink::shorter_chains;
 
-use super::failed_recoveries::Goal;
+use super::failed_recoveries::RecoveryGoal;
 use super::learned::Learned;
 use super::occurrences::{FailureOccurrences, Faults};
 use super::ownership::Ownership;
@@ -36,17 +36,17 @@ pub(super) trait Source: Send {
     fn next(&mut self, knowledge: &mut Knowledge, request: &PlanRequest<'_>) -> Result<Option<PlannedRun>>;
 
     /// Whether the later sources should wait, to leave the host to a recording.
-    fn holds_back(&self, _known: &Knowledge) -> bool {
+    fn waits_for_recording(&self, _knowledge: &Knowledge) -> bool {
         false
     }
 
     /// Whether the source has a run that the search must not end without.
-    fn owes_run(&mut self, _known: &mut Knowledge, _cell: &Cell) -> bool {
+    fn owes_run(&mut self, _knowledge: &mut Knowledge, _cell: &Cell) -> bool {
         false
     }
 
     /// Notes that a run begins.
-    fn begin(&mut self, _known: &mut Knowledge, _chosen: &PlannedRun) {}
+    fn begin(&mut self, _knowledge: &mut Knowledge, _planned: &PlannedRun) {}
 
     /// Notes that a run has ended. It has no `result` if it was cut short.
     fn end(
@@ -63,7 +63,7 @@ pub(super) trait Source: Send {
     }
 
     /// The source's items, if it has a worklist.
-    fn rows(&mut self, _known: &mut Knowledge, _cell: &Cell) -> Vec<Row> {
+    fn rows(&mut self, _knowledge: &mut Knowledge, _cell: &Cell) -> Vec<Row> {
         Vec::new()
     }
 }
@@ -71,18 +71,20 @@ pub(super) trait Source: Send {
 /// What all sources share.
 #[derive(Default)]
 pub(super) struct Knowledge {
+    /// What this and earlier searches have learned.
     pub learned: Learned,
     /// What all shards knew when the search began; empty without shards.
     pub inherited: Learned,
     /// The state of each worklist, by its name.
     pub lists: BTreeMap<String, ListState>,
     /// How many recordings this invocation has made.
-    pub recorded: u64,
+    pub recordings_made: u64,
     /// The screener of each worklist, and how its items are split among the shards.
     pub screeners: BTreeMap<String, Arc<Screener>>,
     pub ownerships: BTreeMap<String, Arc<Ownership>>,
     /// The draws that this invocation avoids.
     pub invalid_draws: Vec<InvalidDraw>,
+    /// Under which faults each failure has appeared.
     pub occurrences: FailureOccurrences,
 }
 
@@ -96,13 +98,13 @@ pub(super) struct ListState {
     /// The keys of the items that need a plan of their own, because it is unclear which of a chain has failed.
     pub alone: HashSet<String, RandomState>,
     /// Whether some pair of a step and a fault had yet to be tried with the default settings, at the last request.
-    pub is_at_first_level: bool,
+    pub has_untried_pairs: bool,
 }
 
 /// The kinds of work that share the time of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Work {
-    /// A recording is an item too. Its rank says when the items that it yields would be next.
+    /// The items of the worklist, including its recordings. A recording ranks where its items would.
     Items,
     RandomPlans,
     /// The recordings and items of drawn variants.
@@ -113,7 +115,7 @@ pub(crate) enum Work {
 pub(crate) struct PlanRequest<'a> {
     /// The cell of the run, and its position in the campaign.
     pub cell: &'a Cell,
-    pub at: usize,
+    pub cell_index: usize,
     /// The round of the campaign, which selects the workload.
     pub round: u64,
     pub seed: u64,
@@ -126,6 +128,7 @@ pub(crate) struct PlanRequest<'a> {
 /// The plan of a search's next run, with what the search means to test with it.
 pub(crate) struct PlannedRun {
     pub generated: GeneratedPlan,
+    /// The kind of work that the run's time is charged to.
     pub work: Work,
     /// Whether the run is a first recording with a short prelude.
     pub is_shared_recording: bool,
@@ -140,7 +143,7 @@ pub(crate) struct PlannedRun {
     /// The value of a drawn variant whose worklist has these items: `batch-limit=1`.
     pub value: Option<String>,
     /// The failed recovery that the run has to reproduce, if screening has added its item.
-    pub goal: Option<Goal>,
+    pub goal: Option<RecoveryGoal>,
     /// Whether the run has reproduced that kind of recovery, once that is known.
     pub has_met_goal: Option<bool>,
     /// The copies of the victim's disk that the run makes for screening.
@@ -158,8 +161,8 @@ impl Knowledge {
         learned
     }
 
-    /// Whether the run of an item failed for a known cause that needs no such fault. An item that screening has added
-    /// has evidence of its own.
+    /// Whether the run of an item failed only for causes that are known to appear without the item's fault. That never
+    /// applies to an item from screening, whose crash state has already failed a node.
     pub fn is_blocked(&self, cell: &Cell, planned: &PlannedRun, episode: usize, line: &RunLine) -> bool {
         let Some((items, drawn)) = &planned.items else { return false };
         let faults = Faults::of(planned.plan(), items.get(episode), |id| drawn.faults[episode].contains(&id));
@@ -171,12 +174,14 @@ impl Knowledge {
         if cell.system.real().is_some() && line.mark == RunMark::Violation {
             let episode = line.item().and_then(|item| item.episode).unwrap_or(0);
             let item = planned.items.as_ref().and_then(|(items, _)| items.get(episode));
+            // Of a chain, only the faults up to the end of the failed episode count.
             let shorter = shorter_chains(planned.plan(), episode);
             let plan = shorter.as_ref().map_or(planned.plan(), |[_, beginning]| &beginning.plan);
             self.occurrences.add(&cell.system.name(), line, &Faults::of(plan, item, |_| true));
         }
     }
 
+    /// What random plans have shown about a cell's system.
     pub fn memory(&mut self, cell: &Cell) -> &mut Memory {
         self.learned.systems.entry(memory_name(cell)).or_default()
     }
@@ -231,15 +236,17 @@ impl PlannedRun {
 
     /// Whether this is the first full run for a failed recovery, which the deadline does not cut short.
     pub(crate) fn is_owed(&self) -> bool {
-        self.goal.as_ref().is_some_and(Goal::is_owed)
+        self.goal.as_ref().is_some_and(RecoveryGoal::is_owed)
     }
 
-    /// The run's item, for the journal. That of a chain is the one in whose episode a violation showed, or else the
+    /// The run's item, for the journal. For a chain, it is the item in whose episode a violation showed, or else the
     /// first.
     pub(super) fn item(&self, observed: Option<&Observed>) -> Option<RunItem> {
-        let (items, drawn) = self.items.as_ref()?;
-        let of_chain = observed.filter(|_| items.len() > 1);
-        let blamed = of_chain.filter(|run| run.harm_ns.is_some()).map(|run| chains::blamed(drawn, run));
+        let (items, item_plan) = self.items.as_ref()?;
+        let observed_chain = observed.filter(|_| items.len() > 1);
+        // `harm_ns` is only set for a chain that has failed.
+        let blamed =
+            observed_chain.filter(|run| run.harm_ns.is_some()).map(|run| chains::blamed_episodes(item_plan, run));
         let episode = blamed.as_ref().map(|blamed| *blamed.end());
         let is_unclear = blamed.is_some_and(|blamed| blamed.start() < blamed.end());
 
@@ -254,16 +261,16 @@ impl PlannedRun {
                 _ if is_unclear => format!("{}, or an earlier item of its chain", item.text),
                 _ => item.text.clone(),
             },
-            episodes: of_chain.map(|run| chains::played(drawn, run)),
+            episodes: observed_chain.map(|run| chains::episodes_played(item_plan, run)),
             episode,
         })
     }
 
     /// The moving average of how much longer than their plans runs take, with this run in it.
     pub(super) fn overhead(&self, so_far: Option<Duration>, line: &RunLine) -> Duration {
-        let own = Duration::from_millis(line.took_ms).saturating_sub(Duration::from_micros(self.plan().length_us));
+        let latest = Duration::from_millis(line.took_ms).saturating_sub(Duration::from_micros(self.plan().length_us));
         // A run that hangs says little about the next one.
-        so_far.map_or(own, |so_far| (3 * so_far + own.min(4 * so_far + Duration::from_secs(4))) / 4)
+        so_far.map_or(latest, |so_far| (3 * so_far + latest.min(4 * so_far + Duration::from_secs(4))) / 4)
     }
 }
 
@@ -282,16 +289,17 @@ pub(super) fn memory_name(cell: &Cell) -> String {
 /// The name under which the progress of a cell is kept.
 pub(super) fn progress_name(cells: &[Cell], cell: &Cell, planner: Option<&ItemPlanner>) -> String {
     // Another program is another build of the same system, unless one campaign has both.
-    let has_rival =
+    let has_other_program =
         cells.iter().any(|other| other.system.name() == cell.system.name() && other.program != cell.program);
-    let program = cell.program.as_ref().filter(|_| has_rival).map_or(String::new(), |program| format!(" ({program})"));
+    let program =
+        cell.program.as_ref().filter(|_| has_other_program).map_or(String::new(), |program| format!(" ({program})"));
     let name = format!(
         "{}{program} under {}, {}",
         cell.system.name().rsplit('/').next().unwrap_or_default(),
-        cell.under(),
+        cell.fault_list(),
         cell.sizes()
     );
-    // Each workload makes other calls, so none shares its list.
+    // Each workload makes other remote calls, so a list of only those is not shared.
     if planner.is_some_and(ItemPlanner::has_only_calls) { format!("{name}, {}", cell.workloads[0]) } else { name }
 }
 

@@ -16,8 +16,10 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(crate) struct Status {
     runs: u64,
+    /// How often faults have had an effect.
     faults: u64,
     new_behaviours: u64,
+    /// The runs whose failures were all expected.
     expected: u64,
     /// The causes of the other failures.
     failures: Vec<Cause>,
@@ -34,9 +36,11 @@ impl Status {
         self.faults = run.bites.values().copied().fold(self.faults, u64::saturating_add);
         let new = run.reached.as_ref().and_then(|reached| reached.new_behaviours).unwrap_or(0);
         self.new_behaviours = self.new_behaviours.saturating_add(new);
-        self.expected += if run.is_expected() { count } else { 0 };
+        if run.is_expected() {
+            self.expected += count;
+        }
         for cause in run.causes() {
-            if !self.failures.iter().any(|known| known.is(&cause)) {
+            if !self.failures.iter().any(|known| known.is_same_failure(&cause)) {
                 self.failures.push(cause);
             }
         }
@@ -79,7 +83,7 @@ impl Status {
     }
 }
 
-/// `4:05`, or `1:02:03`.
+/// A duration as `4:05`, or `1:02:03`.
 pub(super) fn clock(time: Duration) -> String {
     let minutes = time.as_secs() / 60;
     let seconds = time.as_secs() % 60;

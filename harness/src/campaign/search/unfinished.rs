@@ -27,7 +27,9 @@ const OVERHEAD: Duration = Duration::from_secs(1);
 
 /// The unfinished plans of one cell.
 pub(super) struct Unfinished {
+    /// The name of the worklist whose saved progress has the plans.
     name: String,
+    /// Which of the plans are this shard's.
     share: ShardShare,
     /// The faults that a real system may get.
     allowed: Option<Vec<&'static str>>,
@@ -37,8 +39,8 @@ pub(super) struct Unfinished {
 
 impl Unfinished {
     /// The unfinished plans of the cell at this position.
-    pub fn of(cells: &[Cell], at: usize, share: ShardShare) -> Result<Self> {
-        let cell = &cells[at];
+    pub fn of(cells: &[Cell], cell_index: usize, share: ShardShare) -> Result<Self> {
+        let cell = &cells[cell_index];
         let planner = cell.system.real().map(|_| planner(cell)).transpose()?;
         Ok(Self {
             name: progress_name(cells, cell, planner.as_ref()),
@@ -51,13 +53,14 @@ impl Unfinished {
     /// Adapts a saved plan to this cell; `None` if its system no longer allows the plan.
     fn adapted(&self, plan: &Plan, cell: &Cell) -> Option<Plan> {
         let is_real = cell.system.real().is_some();
-        // Its draw may have chosen the number of nodes.
+        // The plan's drawn variants may have chosen the number of nodes.
         let choices = Selection::parse(plan.over.as_deref()).choices;
         let has_choices = cell.system.real().is_some_and(|real| real.description.has_choices());
         let cell = &if has_choices { cell.with_choices(choices).ok()? } else { cell.clone() };
         let setting = cell.system.setting(if is_real { cell.nodes_of(plan.seed) } else { plan.nodes.clone() });
         let plan =
             Plan { algorithm: setting.algorithm.clone(), beyond_model: cell.wishes.beyond_model, ..plan.clone() };
+
         let is_allowed = |name| {
             self.allowed.as_ref().is_none_or(|allowed| allowed.contains(&name))
                 || find(name).is_some_and(|fault| !fault.is_of_machines())
@@ -69,7 +72,7 @@ impl Unfinished {
         is_valid.then(|| with_cell_settings(cell, plan))
     }
 
-    /// Removes a plan. Its result keeps the copies in other files from bringing it back.
+    /// Removes a plan, and records a result for it. That keeps copies in the files of other shards from restoring it.
     fn settle(&self, knowledge: &mut Knowledge, key: &str) {
         let progress = knowledge.learned.worklists.entry(self.name.clone()).or_default();
         progress.unfinished.remove(key);
@@ -79,7 +82,7 @@ impl Unfinished {
 
 impl Source for Unfinished {
     fn shortest(&self, _: &Cell) -> Duration {
-        // A search doesn't continue for their sake.
+        // A search doesn't continue just for its unfinished plans.
         Duration::MAX
     }
 
@@ -95,6 +98,7 @@ impl Source for Unfinished {
                 && request.cell.workloads.contains(&&*plan.workload)
                 && Duration::from_micros(plan.length_us) < request.left
         });
+
         let Some((key, plan)) = next else { return Ok(None) };
         let key = key.clone();
         let Some(plan) = self.adapted(plan, request.cell) else {
@@ -114,6 +118,9 @@ impl Source for Unfinished {
     ) {
         let plan = planned.plan();
         let seed = format!("seed {}", plan.seed);
+
+        // A plan that has now run to its end is removed, and a random plan that was cut short for the first time is
+        // kept.
         match result {
             _ if planned.items.is_some() => {}
             Some(_) if planned.was_cut => {

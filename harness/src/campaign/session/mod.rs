@@ -36,9 +36,9 @@ use crate::runner::engine::settings::Runner;
 use crate::runner::pace;
 use crate::store::folder::stamp;
 
-/// A search may have this many times the usual number of runs at once, up to [`SEARCHES_MAX`].
-const GROWTH: usize = 6;
-const SEARCHES_MAX: usize = 128;
+/// A search may have this many times the usual number of runs at once, up to [`SEARCH_WIDTH_MAX`].
+const SEARCH_WIDTH_FACTOR: usize = 6;
+const SEARCH_WIDTH_MAX: usize = 128;
 
 /// Runs the rest of a campaign, within its budget, and saves what a search has learned.
 ///
@@ -50,8 +50,11 @@ pub(crate) fn run(context: &CampaignContext<'_>, announce: impl FnOnce()) -> Res
     let searcher = Searcher::open(definition, folder, *shard)?;
     folder.make_scratch()?;
     announce();
+
     let result = run_steps(context, searcher.as_ref(), journal);
     let _ = folder.remove_scratch();
+
+    // What a search has learned is saved even if the invocation has failed.
     let (entries, failed) = match result {
         Ok(entries) => (entries, None),
         Err(error) => (journal::read_entries(&folder.journal())?, Some(error)),
@@ -61,60 +64,76 @@ pub(crate) fn run(context: &CampaignContext<'_>, announce: impl FnOnce()) -> Res
     Ok((entries, failed.or(unsaved)))
 }
 
+/// Runs the canaries, the retries, the new runs and the follow-ups, and returns the journal's content afterwards.
 fn run_steps(context: &CampaignContext<'_>, searcher: Option<&Searcher>, mut journal: Journal) -> Result<Entries> {
     let begun = Instant::now();
     let earlier = journal.entries().clone();
     let lines = earlier.lines();
     let (usual, mut width) = widths(context.definition);
     remove_unfinished_runs(context, &earlier.counts().finished)?;
-    let largest = context.definition.cells.iter().filter(|cell| cell.executor == Executor::Processes);
-    if let Some(nodes) = largest.map(|cell| usize::from(*cell.nodes.end())).max() {
+
+    // Each run at once needs file descriptors. If there are too few for a search, it keeps to the usual number.
+    let on_processes = context.definition.cells.iter().filter(|cell| cell.executor == Executor::Processes);
+    if let Some(nodes) = on_processes.map(|cell| usize::from(*cell.nodes.end())).max() {
         width = if provide_descriptors(nodes, width).is_ok() { width } else { usual };
         provide_descriptors(nodes, width)?;
     }
+
     journal.append(&Line::Began(Began {
         date: stamp(SystemTime::now()),
         shard: context.shard.to_string(),
         machine: info::describe(),
     }))?;
-    let canaries = look_for_canaries(context, &mut journal, lines);
+    let canaries = run_canaries(context, &mut journal, lines);
     if !context.is_interrupted() {
         canaries?;
     }
+
+    // Retry the regressions, within their share of the time.
     let time = match context.definition.budget {
         Budget::Runs(_) => None,
         Budget::Time(us) => Some(Duration::from_micros(us).saturating_sub(time_used(&earlier))),
     };
     let until = time.map(|time| begun + time);
-    let share = time.map(|time| time * u32::from(context.definition.regressions_share) / 100);
+    let retry_share = time.map(|time| time * u32::from(context.definition.regressions_share) / 100);
     let fails_fast = context.definition.cells.iter().any(|cell| cell.system.fails_fast());
     let scratch = context.scratch()?;
     let retries = RetryRunner::unlimited(&Runner::run, scratch.path(), &context.interrupts);
-    // Only a search has an end by which it could stop them, so other campaigns overrun by at most one try.
+    // Only a search has a deadline at which it stops tries, so other campaigns make one at a time.
     let at_once = if searcher.is_some() { usual } else { 1 };
     let deadlines = deadlines(context.definition, time);
     let run_bytes = run_bytes(context.definition);
     let retries = RetryRunner { width: at_once, run_bytes, deadlines, fails_fast, ..retries };
     let has_returned = try_regressions(context, &mut journal, lines, &retries)?;
+
+    // Make the new runs. They have the time that the retries have left, even if those took more than their share.
     let entries = journal.entries().clone();
     let lines = entries.lines();
-    // Whatever earlier failures took, the rest belongs to the runs.
-    let time = time.zip(share).map(|(time, share)| time.saturating_sub(begun.elapsed().min(share)));
-    let pool = WorkerPool::after(context, journal, &entries, width, time.zip(until))
-        .within(Quota::open(context.folder, lines)?)
-        .searching(searcher)
-        .paced(first_width(context.definition, usual), usual)
-        .exploring()?;
+    let time = time.zip(retry_share).map(|(time, retry_share)| time.saturating_sub(begun.elapsed().min(retry_share)));
+    let pool = WorkerPool::from_entries(context, journal, &entries, width, time.zip(until))
+        .with_quota(Quota::open(context.folder, lines)?)
+        .with_searcher(searcher)
+        .with_pace(first_width(context.definition, usual), usual)
+        .with_explorers()?;
+    // A killed invocation may have left failed runs without their triage.
     for line in lines {
         if let Line::Run(run) = line {
-            pool.triage_run(run, context.definition.cell_of_run(run.k, &run.workload), lines)?;
+            pool.triage_run(run, context.definition.cell_of_run(run.number(), &run.workload), lines)?;
         }
     }
     pool.end_if(has_returned && fails_fast);
     let mut outcome = pool.work(width)?;
+
+    // Finish the replays and the shrinking, with as many slots as the runs had on average.
     let pace = Pace::new(outcome.at_once.0.midpoint(outcome.at_once.1).max(1));
-    let rest = Pool::new(pool::Settings { pace, spares: 0, deadline: None, run_bytes });
-    follow_up_rest(context, &mut outcome.journal, if fails_fast { Some(Instant::now()) } else { until }, &rest)?;
+    let follow_up_pool = Pool::new(pool::Settings { pace, spares: 0, deadline: None, run_bytes });
+    follow_up_rest(
+        context,
+        &mut outcome.journal,
+        if fails_fast { Some(Instant::now()) } else { until },
+        &follow_up_pool,
+    )?;
+
     let interrupted = context.is_interrupted().then(|| context.interrupts.name());
     outcome.journal.append(&Line::Ended(Ended {
         took_ms: begun.elapsed().as_millis() as u64,
@@ -131,18 +150,17 @@ fn run_steps(context: &CampaignContext<'_>, searcher: Option<&Searcher>, mut jou
 
 /// The usual number of simultaneous runs, and the largest one: a search fills the host.
 fn widths(definition: &Definition) -> (usize, usize) {
-    let real = definition.cells.iter().any(|cell| cell.executor == Executor::Processes);
-    let default_width = if real { pace::on_processes() } else { pace::in_virtual_time() };
-    let grows = real && definition.cells.iter().any(Cell::chooses_its_plans);
-    let chosen = definition.jobs.map(|jobs| jobs.max(1));
-    (
-        chosen.unwrap_or(default_width),
-        chosen.unwrap_or(if grows {
-            default_width.max((GROWTH * default_width).min(SEARCHES_MAX))
-        } else {
-            default_width
-        }),
-    )
+    let has_processes = definition.cells.iter().any(|cell| cell.executor == Executor::Processes);
+    let default_width = if has_processes { pace::on_processes() } else { pace::in_virtual_time() };
+    if let Some(jobs) = definition.jobs {
+        return (jobs.max(1), jobs.max(1));
+    }
+
+    let is_search = has_processes && definition.cells.iter().any(Cell::chooses_its_plans);
+    if !is_search {
+        return (default_width, default_width);
+    }
+    (default_width, default_width.max((SEARCH_WIDTH_FACTOR * default_width).min(SEARCH_WIDTH_MAX)))
 }
 
 /// The number of simultaneous runs at first. Nobody knows yet how much a cluster of a real system needs.
@@ -153,7 +171,9 @@ fn first_width(definition: &Definition, usual: usize) -> usize {
 
 /// The time of earlier invocations; for a killed one, until its last run.
 fn time_used(entries: &Entries) -> Duration {
-    let mut took_ms = BTreeMap::from_iter(entries.counts().invocations.iter().map(|(at, runs)| (*at, runs.latest_ms)));
+    let mut took_ms = BTreeMap::from_iter(
+        entries.counts().invocations.iter().map(|(invocation, runs)| (*invocation, runs.latest_ms)),
+    );
     let mut invocation = 0;
     for line in entries.lines() {
         match line {
@@ -173,14 +193,15 @@ fn remove_unfinished_runs(context: &CampaignContext<'_>, done: &RunNumbers) -> R
     for entry in entries {
         let name = entry.with_context(|| format!("failed to read {}", runs.display()))?.file_name();
         let name = name.to_string_lossy();
-        if !name.starts_with(SAVED) && !name.parse().is_ok_and(|k| done.contains(k)) {
+        if !name.starts_with(SAVED) && !name.parse().is_ok_and(|run_number| done.contains(run_number)) {
             context.folder.remove(&format!("runs/{name}"))?;
         }
     }
     Ok(())
 }
 
-fn look_for_canaries(context: &CampaignContext<'_>, journal: &mut Journal, lines: &[Line]) -> Result<()> {
+/// Runs each canary that an earlier invocation has not, and records the results.
+fn run_canaries(context: &CampaignContext<'_>, journal: &mut Journal, lines: &[Line]) -> Result<()> {
     if !context.definition.canary {
         return Ok(());
     }

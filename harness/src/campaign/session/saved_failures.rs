@@ -18,11 +18,11 @@ use crate::campaign::identity::is_same_system;
 use crate::campaign::journal::Journal;
 use crate::campaign::outline::Outline;
 use crate::campaign::pool::CampaignContext;
-use crate::campaign::record::{Line, RegressionLine, Today};
+use crate::campaign::record::{Line, RegressionLine, RetryOutcome};
 use crate::campaign::records::entry::{Entries, Entry};
 use crate::campaign::records::line_state::RetryState;
 use crate::campaign::regression::remembered::{self, Scope};
-use crate::campaign::regression::retry_policy::{Effort, RetryPolicy};
+use crate::campaign::regression::retry_policy::{RetryEffort, RetryPolicy};
 use crate::campaign::regression::retry_runner::{Deadlines, RetryRunner};
 use crate::campaign::regression::saved_settings::results_near;
 use crate::campaign::regression::state::RegressionState;
@@ -30,7 +30,7 @@ use crate::campaign::regression::{earlier, situations};
 use crate::campaign::regressions::{self, Regression};
 use crate::campaign::summary::{FailureSummary, Summary};
 use crate::config::options::Executor;
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::host::terminal::note;
 use crate::report::html::run::{self as page, REPORT};
 use crate::runner::replay::PastRun;
@@ -83,7 +83,7 @@ pub(super) fn try_regressions(
     let time_needed = retries.run_tries(&mut policies);
 
     // Report the other failures that the tries showed, unless a returned regression has the same property.
-    let returned = policies.iter().filter(|policy| policy.today() == Today::Fails && !policy.is_expected());
+    let returned = policies.iter().filter(|policy| policy.outcome() == RetryOutcome::Fails && !policy.is_expected());
     let reported = Vec::from_iter(returned.map(|policy| policy.regression.property.clone()));
     for policy in &mut policies {
         if policy.unrelated.iter().any(|other| !reported.contains(&other.property)) {
@@ -94,25 +94,30 @@ pub(super) fn try_regressions(
     for (policy, cell) in policies.iter().zip(cells) {
         let regression = &policy.regression;
         if policy.is_expected() {
-            record_retry(context, journal, policy, unrun_line(regression, Today::NotRun, why_not(Scope::Expected)))?;
+            record_retry(
+                context,
+                journal,
+                policy,
+                unrun_line(regression, RetryOutcome::NotRun, why_not(Scope::Expected)),
+            )?;
             continue;
         }
 
         let mut line = policy.line();
         // `Unclear`: the plan could not be run or judged. `Untried`: time ran out, or the user interrupted. `NotRun`:
         // it was skipped on purpose.
-        let lacks_result = matches!(line.today, Today::Unclear | Today::Untried);
+        let lacks_result = matches!(line.outcome(), RetryOutcome::Unclear | RetryOutcome::Untried);
         if lacks_result && context.is_interrupted() {
-            line = unrun_line(regression, Today::Untried, INTERRUPTED);
+            line = unrun_line(regression, RetryOutcome::Untried, INTERRUPTED);
         } else if lacks_result && !reported.is_empty() && retries.fails_fast {
-            line = unrun_line(regression, Today::NotRun, FAILED_FAST);
-        } else if line.today != Today::Untried {
+            line = unrun_line(regression, RetryOutcome::NotRun, FAILED_FAST);
+        } else if line.outcome() != RetryOutcome::Untried {
             (retries.progress)(&format!("regression {}: {}", line.name, earlier::in_words(&line)));
         } else if let Ok(needed) = &time_needed {
             line.why += &advice(context.definition, *needed);
         }
         // With the cell's name for the system, the failures of this campaign's runs can be matched with it.
-        line.identity.system = cell.what();
+        line.identity.system = cell.system_label();
         record_retry(context, journal, policy, line)?;
     }
     time_needed.map(|_| !reported.is_empty())
@@ -126,7 +131,7 @@ fn record_retry(
     line: RegressionLine,
 ) -> Result<()> {
     // `FailsOtherwise`: the plan now shows a different failure, which may hide the saved one.
-    let is_violation = matches!(line.today, Today::Fails | Today::FailsOtherwise);
+    let is_violation = matches!(line.outcome(), RetryOutcome::Fails | RetryOutcome::FailsOtherwise);
     let state = if policy.has_failed_to_start { RetryState::NeverStarted } else { RetryState::Other };
     journal.append_entry(&Entry::regression(line, state))?;
 
@@ -152,53 +157,53 @@ fn due<'a>(
     let Definition { cells, regressions: saved, name, .. } = context.definition;
     let mut all = regressions::load_for(cells, saved)?;
     // The regressions in scope are dealt out to the shards in turn, so all shards must see them in the same order.
-    all.sort_cold_by_key(|regression| (regression.needs_real_time(), regression.plan.length_us));
+    all.stable_sort_by_key(|regression| (regression.needs_real_time(), regression.plan.length_us));
 
     let mut turn = 0;
     let mut due = Vec::new();
     for regression in all {
         let scopes = cells.iter().filter_map(|cell| Some((remembered::scope(context, &regression, cell)?, cell)));
-        // Scopes sort by how closely they match, with `Within` first.
+        // Scopes sort by how closely they match, with `InScope` first.
         let nearest = scopes.min_by_key(|(scope, _)| *scope);
         let is_own = context.shard.has(turn);
-        if matches!(nearest, Some((Scope::Within, _))) {
+        if matches!(nearest, Some((Scope::InScope, _))) {
             turn += 1;
         }
         if is_settled(&regression.name(), lines) {
             continue;
         }
         match nearest {
-            Some((Scope::Within, cell)) if is_own => due.push((regression, cell)),
+            Some((Scope::InScope, cell)) if is_own => due.push((regression, cell)),
             _ => journal.append_entry(&skipped_entry(context, &regression, nearest))?,
         }
     }
 
-    let before = folder::before(context.folder.path(), name);
-    due.sort_cold_by_key(|(regression, _)| Reverse(earlier::waited(&regression.name(), &before)));
+    let earlier_campaigns = folder::before(context.folder.path(), name);
+    due.stable_sort_by_key(|(regression, _)| Reverse(earlier::waited(&regression.name(), &earlier_campaigns)));
     Ok(due)
 }
 
 /// The journal entry of a regression that this shard does not try. `nearest` is the best cell of its system, if any.
 fn skipped_entry(context: &CampaignContext<'_>, regression: &Regression, nearest: Option<(Scope, &Cell)>) -> Entry {
     let mut line = match (nearest, regression.system()) {
-        (Some((scope, _)), _) => unrun_line(regression, Today::NotRun, why_not(scope)),
+        (Some((scope, _)), _) => unrun_line(regression, RetryOutcome::NotRun, why_not(scope)),
         // The folder of a search has only failures of its own system.
         (None, _) if remembered::is_used(context) => {
-            unrun_line(regression, Today::NotRun, why_not(Scope::OtherOptions))
+            unrun_line(regression, RetryOutcome::NotRun, why_not(Scope::OtherOptions))
         }
-        (None, Ok(_)) => unrun_line(regression, Today::NotRun, "not part of this campaign"),
-        (None, Err(error)) => unrun_line(regression, Today::Unclear, &format!("{error:#}")),
+        (None, Ok(_)) => unrun_line(regression, RetryOutcome::NotRun, "not part of this campaign"),
+        (None, Err(error)) => unrun_line(regression, RetryOutcome::Unclear, &format!("{error:#}")),
     };
 
     // Failures are matched with regressions by the system's name. A failure must not be filed under a regression that
     // is out of scope, or the next campaign would not try it either.
-    if let Some((Scope::Within | Scope::OtherFaults, cell)) = nearest {
-        line.identity.system = cell.what();
-    } else if context.definition.cells.iter().any(|cell| is_same_system(&cell.what(), &line.identity.system)) {
+    if let Some((Scope::InScope | Scope::OtherFaults, cell)) = nearest {
+        line.identity.system = cell.system_label();
+    } else if context.definition.cells.iter().any(|cell| is_same_system(&cell.system_label(), &line.identity.system)) {
         line.identity.system += ", out of scope";
     }
 
-    let state = if matches!(nearest, Some((Scope::Within, _))) { RetryState::OtherShard } else { RetryState::Other };
+    let state = if matches!(nearest, Some((Scope::InScope, _))) { RetryState::OtherShard } else { RetryState::Other };
     Entry::regression(line, state)
 }
 
@@ -206,7 +211,8 @@ fn skipped_entry(context: &CampaignContext<'_>, regression: &Regression, nearest
 fn is_settled(name: &str, lines: &[Line]) -> bool {
     lines.iter().any(|line| match line {
         Line::Regression(known) => {
-            known.name == name && !matches!(known.today, Today::NotRun | Today::Untried | Today::Unclear)
+            known.name == name
+                && !matches!(known.outcome(), RetryOutcome::NotRun | RetryOutcome::Untried | RetryOutcome::Unclear)
         }
         Line::Triage(triage) => triage.regression.as_deref() == Some(name),
         _ => false,
@@ -216,7 +222,7 @@ fn is_settled(name: &str, lines: &[Line]) -> bool {
 /// Why this shard does not run a regression with this scope.
 fn why_not(scope: Scope) -> &'static str {
     match scope {
-        Scope::Within => "another shard runs it",
+        Scope::InScope => "another shard runs it",
         Scope::OtherFaults => "found under other faults; `temblor regressions verify` runs it",
         Scope::OtherOptions => "found with another program, workload or option; `temblor regressions verify` runs it",
         Scope::Expected => "an `expected` entry matches it",
@@ -236,7 +242,7 @@ fn policy(
     regression.recover_settings(&results, Some(&cell.settings()));
 
     // With `checks_faults`, a plan that fails again also runs without its faults, to see if that is another failure.
-    let mut effort = Effort { checks_faults: !retries.fails_fast, ..regression.effort() };
+    let mut effort = RetryEffort { checks_faults: !retries.fails_fast, ..regression.effort() };
     if retries.deadlines.optional.is_none() {
         // Without a deadline, a rare failure could take very many tries, so cap the passing runs of each saved plan.
         // They add up over campaigns.
@@ -249,7 +255,7 @@ fn policy(
     }
 
     // All searches of a system share their regressions, so this one keeps to the faults that it was asked for.
-    let is_in_scope = |plan: &Plan| remembered::scope_of_plan(&regression, plan, cell) == Scope::Within;
+    let is_in_scope = |plan: &Plan| remembered::scope_of_plan(&regression, plan, cell) == Scope::InScope;
     let mut restricted = regression.clone();
     remembered::restrict_new_plans(&mut restricted, cell);
     RetryPolicy::within(&is_in_scope, restricted, Some(folder), &settings, earlier, effort)
@@ -280,11 +286,11 @@ fn keep_run(context: &CampaignContext<'_>, policy: &RetryPolicy) -> Result<()> {
 }
 
 /// The line of a regression whose plan has not run.
-fn unrun_line(regression: &Regression, today: Today, why: &str) -> RegressionLine {
+fn unrun_line(regression: &Regression, result: RetryOutcome, why: &str) -> RegressionLine {
     RegressionLine {
         name: regression.name(),
         identity: regression.identity(),
-        today,
+        today: result,
         is_changed: false,
         why: why.to_owned(),
     }
@@ -333,10 +339,12 @@ fn add_seen_faults(context: &CampaignContext<'_>, summary: &Summary, written: &[
     let folder = &context.definition.regressions;
     for mut regression in regressions::load(folder)? {
         let name = regression.name();
-        let known = regression.under.len();
-        // A file in the early format (commit 621c35f), which has none of these fields, stays as it is.
-        let is_bare =
-            known == 0 && regression.symptoms.is_empty() && regression.found.is_none() && regression.program.is_none();
+        let known_fault_lists = regression.under.len();
+        // A file in the earliest format, which has none of these fields, stays as it is.
+        let is_bare = known_fault_lists == 0
+            && regression.symptoms.is_empty()
+            && regression.found.is_none()
+            && regression.program.is_none();
         if is_bare && !written.contains(&&name) {
             continue;
         }
@@ -344,7 +352,7 @@ fn add_seen_faults(context: &CampaignContext<'_>, summary: &Summary, written: &[
         let failures = summary.failures.iter().filter(|failure| failure.regression.as_ref() == Some(&name));
         regression.under.extend(failures.flat_map(|failure| failure.under.clone()));
         // If the user has renamed the file, saving would create a second one.
-        if regression.under.len() > known && folder.join(format!("{name}.json")).exists() {
+        if regression.under.len() > known_fault_lists && folder.join(format!("{name}.json")).exists() {
             regression.keep(folder)?;
         }
     }
@@ -356,16 +364,16 @@ fn add_seen_faults(context: &CampaignContext<'_>, summary: &Summary, written: &[
 fn save_from_retry(
     context: &CampaignContext<'_>,
     failure: &FailureSummary,
-    earlier: &[RegressionLine],
+    retry_lines: &[RegressionLine],
 ) -> Result<Option<String>> {
     let folder = &context.definition.regressions;
     let saved = regressions::load_for(&context.definition.cells, folder)?;
-    let Some(line) = earlier.iter().find(|line| failure.regression.as_ref() == Some(&line.name)) else {
+    let Some(line) = retry_lines.iter().find(|line| failure.regression.as_ref() == Some(&line.name)) else {
         return Ok(None);
     };
     // Only failures on real processes need saving. In virtual time, the same retry shows the failure again.
     let retried = saved.iter().find(|saved| saved.name() == line.name && saved.needs_real_time());
-    // `other_symptom` is the different failure that the saved plan showed today.
+    // `other_symptom` is the different failure that the saved plan has shown in this campaign.
     let Some((retried, symptom)) = retried.zip(line.other_symptom()) else { return Ok(None) };
 
     let run = context.folder.below(&CampaignFolder::run_of_saved(&line.name));
@@ -392,27 +400,29 @@ fn save_from_retry(
 
     // Void any clean tries (`reopened`). Record what later tries are compared with: which faults had an effect, and the
     // signature of a failed test.
-    let mut progress = RegressionState::read(folder, &name).reopened();
-    progress.learn_from_run(&regression.plan, &run);
+    let mut retry_state = RegressionState::read(folder, &name).reopened();
+    retry_state.learn_from_run(&regression.plan, &run);
     if let Ok(record) = RunRecord::open(&run, &regression.judged_by)
         && let Some((cause, _)) = regression.cause().find_in(&violations(record.verdict()), &record)
     {
-        progress.learn_signature(&cause);
+        retry_state.learn_signature(&cause);
     }
-    progress.save(folder, &name)?;
+    retry_state.save(folder, &name)?;
     Ok(Some(name))
 }
 
 /// If a run showed a known failure that its saved plans did not, voids the regression's clean tries, and adds the run's
 /// plan to it.
-fn reopen(context: &CampaignContext<'_>, failure: &FailureSummary, earlier: &[RegressionLine]) -> Result<()> {
-    let known = earlier.iter().find(|line| failure.regression.as_ref() == Some(&line.name));
-    let Some(RegressionLine { name, .. }) = known.filter(|line| line.today != Today::Fails && failure.count > 0) else {
+fn reopen(context: &CampaignContext<'_>, failure: &FailureSummary, retry_lines: &[RegressionLine]) -> Result<()> {
+    let known = retry_lines.iter().find(|line| failure.regression.as_ref() == Some(&line.name));
+    let Some(RegressionLine { name, .. }) =
+        known.filter(|line| line.outcome() != RetryOutcome::Fails && failure.count > 0)
+    else {
         return Ok(());
     };
 
     let folder = &context.definition.regressions;
-    let mut progress = RegressionState::read(folder, name).reopened();
+    let mut retry_state = RegressionState::read(folder, name).reopened();
     let saved = regressions::load(folder)?.into_iter().find(|saved| saved.name() == *name);
     let run = failure.folder.as_ref().and_then(|run| PastRun::open(&context.folder.below(run)).ok());
     // A plan from virtual time may not run on real processes.
@@ -420,9 +430,9 @@ fn reopen(context: &CampaignContext<'_>, failure: &FailureSummary, earlier: &[Re
         && (!saved.needs_real_time() || run.executor == Executor::Processes)
     {
         situations::keep_latest(folder, name, &run.plan)?;
-        progress.learn_from_run(&run.plan, &run.folder);
+        retry_state.learn_from_run(&run.plan, &run.folder);
     }
 
     // Write the state even if it is unchanged: it has to replace the clean tries that another shard is adding.
-    progress.write(folder, name)
+    retry_state.write(folder, name)
 }

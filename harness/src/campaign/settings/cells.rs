@@ -210,11 +210,21 @@ impl Cell {
 
     /// The cell's faults as one word, for the title of a column.
     pub fn under(&self) -> String {
+        self.fault_list()
+    }
+
+    /// The cell's faults as for `--nemesis`, joined with commas.
+    pub(crate) fn fault_list(&self) -> String {
         self.faults.join(",")
     }
 
     /// The system's name for people: `fifo over eager`, with a bug, a workload or a program if there is one to name.
     pub fn what(&self) -> String {
+        self.system_label()
+    }
+
+    /// The system's name in reports and in the journal.
+    pub(crate) fn system_label(&self) -> String {
         let bug = match self.system.bug() {
             Some(bug) if self.planted.is_none() => format!(" with {bug}"),
             _ => String::new(),
@@ -228,7 +238,7 @@ impl Cell {
 
     /// The cell's row in the matrix of results: the system, with the name of the scenario.
     pub fn row(&self) -> String {
-        in_scenario(&self.scenario, &self.what())
+        in_scenario(&self.scenario, &self.system_label())
     }
 
     /// The fault classes that must have an effect for a run to count. A search needs them only in some of its runs.

@@ -83,24 +83,24 @@ impl Definition {
         Self::of_file(file::parse(text)?, name, text, folder, purpose, Some)
     }
 
-    /// The positions of the cells that differ from the one at `at` only in their workloads, including `at`.
-    pub(crate) fn workload_siblings(&self, at: usize) -> Vec<usize> {
-        let cell = &self.cells[at];
+    /// The positions of the cells that differ from this one only in their workloads, including its own.
+    pub(crate) fn workload_siblings(&self, index: usize) -> Vec<usize> {
+        let cell = &self.cells[index];
         // Only a real system with several workloads has a cell for each; `served` then names this cell's.
         let has_cell_per_workload = cell.system.served().is_some();
         if !has_cell_per_workload {
-            return vec![at];
+            return vec![index];
         }
         (0..self.cells.len()).filter(|other| is_same_but_for_workload(cell, &self.cells[*other])).collect()
     }
 
-    /// The cell of the recorded run number `k`. A shard of a search rotates through all workloads of a system, so `k`
+    /// The cell of a recorded run. A shard of a search rotates through all workloads of a system, so the run's number
     /// only determines the system, and `workload` selects among its cells.
-    pub(crate) fn cell_of_run(&self, k: u64, workload: &str) -> &Cell {
-        // The cells take turns: this is `k` modulo their number.
-        let at = super::schedule::cell(k, self.cells.len());
-        let mut candidates = [at].into_iter().chain(self.workload_siblings(at)).map(|at| &self.cells[at]);
-        candidates.find(|cell| cell.workloads.contains(&workload)).unwrap_or(&self.cells[at])
+    pub(crate) fn cell_of_run(&self, run_number: u64, workload: &str) -> &Cell {
+        // The cells take turns.
+        let index = super::schedule::cell(run_number, self.cells.len());
+        let mut candidates = [index].into_iter().chain(self.workload_siblings(index)).map(|index| &self.cells[index]);
+        candidates.find(|cell| cell.workloads.contains(&workload)).unwrap_or(&self.cells[index])
     }
 
     /// Builds the definition from a file that is parsed already. `text` is its source.
@@ -116,8 +116,8 @@ impl Definition {
         let extra_keys = ExtraKeys::parse(text)?;
         let mut cells = Vec::new();
         let mut left_out = Vec::new();
-        for (at, scenario) in file.scenario.iter().enumerate() {
-            let explore = extra_keys.scenario.get(at).and_then(|keys| keys.explore.as_ref());
+        for (index, scenario) in file.scenario.iter().enumerate() {
+            let explore = extra_keys.scenario.get(index).and_then(|keys| keys.explore.as_ref());
             let before = cells.len();
             let mut builder = Builder {
                 scenario: scenario.get_ref(),
@@ -185,18 +185,18 @@ impl Definition {
     }
 }
 
-/// Whether two cells have the same scenario, system, program, faults (`under`) and cluster size.
+/// Whether two cells have the same scenario, system, program, faults and cluster size.
 fn is_same_but_for_workload(one: &Cell, other: &Cell) -> bool {
     one.scenario == other.scenario
         && one.system.name() == other.system.name()
         && one.program == other.program
-        && one.under() == other.under()
+        && one.fault_list() == other.fault_list()
         && one.nodes == other.nodes
 }
 
-/// The cell whose turn run `k` is. Unlike `cell_of_run`, this ignores that a search may have used another workload.
-pub fn cell_of(definition: &Definition, k: u64) -> &Cell {
-    &definition.cells[super::schedule::cell(k, definition.cells.len())]
+/// The cell whose turn a run is. Unlike `cell_of_run`, this ignores that a search may have used another workload.
+pub fn cell_of(definition: &Definition, run_number: u64) -> &Cell {
+    &definition.cells[super::schedule::cell(run_number, definition.cells.len())]
 }
 
 #[cfg(test)]

@@ -159,7 +159,7 @@ fn default_executors() -> Vec<Spanned<String>> {
     vec![Spanned::new(0..0, Executor::default().name().to_owned())]
 }
 
-/// `"500MB"`, in bytes.
+/// Reads a size such as `"500MB"`, in bytes.
 fn size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     let size = String::deserialize(deserializer).ok().as_deref().and_then(parse_size);
     size.ok_or_else(|| serde::de::Error::custom("write a size with its unit, such as \"500MB\" or \"1.5GB\""))
@@ -202,6 +202,8 @@ fn mistake(error: toml::de::Error) -> Mistake {
 /// The text is not TOML, or something in it is unknown or of the wrong kind.
 pub fn parse(text: &str) -> Result<CampaignFile, Mistake> {
     let mut table = DeTable::parse(text).map_err(mistake)?;
+
+    // `CampaignFile` refuses unknown keys, so remove those that `ExtraKeys` reads.
     ExtraKeys::NAMES.into_iter().for_each(|key| drop(table.get_mut().remove(key)));
     if let Some(DeValue::Array(scenarios)) = table.get_mut().get_mut("scenario").map(Spanned::get_mut) {
         for scenario in scenarios.iter_mut() {
@@ -211,6 +213,7 @@ pub fn parse(text: &str) -> Result<CampaignFile, Mistake> {
         }
     }
     let file = CampaignFile::deserialize(toml::de::Deserializer::from(table)).map_err(mistake)?;
+
     if file.runs.is_some() && file.time.is_some() {
         return Err(Mistake { message: "set either runs or time, not both".to_owned(), span: None });
     }

@@ -1,7 +1,7 @@
 //! Maps each run of a shard to its cell.
 //!
-//! Run k belongs to shard k mod n and to cell k mod c. If n and c have a common divisor, a shard meets only some cells.
-//! That would leave a search without its other workloads, so its runs go round all workloads of their system.
+//! Runs are dealt in turn to the shards, and also to the cells. If the two counts have a common divisor, a shard gets
+//! only some cells. A search would then lack its other workloads, so its runs go round all workloads of their system.
 
 use super::definition::Definition;
 use super::schedule;
@@ -26,27 +26,29 @@ impl Rotation {
     pub fn new(definition: &Definition, shard: Shard) -> Self {
         let cells = definition.cells.len();
         let mut workloads = Vec::new();
-        for (at, cell) in definition.cells.iter().enumerate() {
-            let all = if cell.system.search.is_some() { definition.workload_siblings(at) } else { vec![at] };
+        for (cell_index, cell) in definition.cells.iter().enumerate() {
+            let all =
+                if cell.system.search.is_some() { definition.workload_siblings(cell_index) } else { vec![cell_index] };
             let are_all_met = all.iter().all(|other| shard.has_cell(*other, cells));
             workloads.push(Workloads { all, are_all_met });
         }
 
-        let met = (0..cells).filter(|at| shard.has_cell(*at, cells)).count();
+        let met = (0..cells).filter(|cell_index| shard.has_cell(*cell_index, cells)).count();
         Self { workloads, period: shard.of * met as u64 }
     }
 
-    /// The position of the cell of run `k`.
-    pub fn cell(&self, k: u64) -> usize {
-        let at = schedule::cell(k, self.workloads.len());
-        let Workloads { all, are_all_met } = &self.workloads[at];
+    /// The position of a run's cell.
+    pub fn cell(&self, run_number: u64) -> usize {
+        let cell_index = schedule::cell(run_number, self.workloads.len());
+        let Workloads { all, are_all_met } = &self.workloads[cell_index];
         if *are_all_met {
-            return at;
+            return cell_index;
         }
 
         // The first runs keep their workloads, so that a few runs of many shards cover all of them.
-        let position = all.iter().position(|other| *other == at).expect("a combination is among its own workloads");
-        all[schedule::cell(position as u64 + k / self.period, all.len())]
+        let position =
+            all.iter().position(|other| *other == cell_index).expect("a combination is among its own workloads");
+        all[schedule::cell(position as u64 + run_number / self.period, all.len())]
     }
 }
 
@@ -78,10 +80,13 @@ mod tests {
                 let shard = Shard { number, of };
                 let rotation = Rotation::new(&definition, shard);
                 let mut counts = [0; 4];
-                for k in (0..of * 8).filter(|k| shard.has(*k)) {
-                    counts[rotation.cell(k)] += 1;
+                for run_number in (0..of * 8).filter(|run_number| shard.has(*run_number)) {
+                    counts[rotation.cell(run_number)] += 1;
                     // The first runs, and all without a common divisor, have the cell of their number.
-                    assert!(of % 2 == 0 && k >= 4 || rotation.cell(k) as u64 == k % 4, "run {k} of {shard}");
+                    assert!(
+                        of % 2 == 0 && run_number >= 4 || rotation.cell(run_number) as u64 == run_number % 4,
+                        "run {run_number} of {shard}"
+                    );
                 }
                 assert_eq!(counts, [2; 4], "{shard}");
             }

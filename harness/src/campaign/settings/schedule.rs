@@ -1,4 +1,4 @@
-//! Maps the number `k` of a run, from 0, to its cell and its seed. Both depend only on the campaign and on `k`.
+//! Maps the number of a run, from 0, to its cell and its seed. Both depend only on the campaign and on that number.
 
 use temblor_workloads::chance::mix;
 
@@ -7,20 +7,20 @@ const SEEDS: u64 = 1_000_000_000_000;
 /// Mixed into the campaign's seed, to make the seeds of runs independent of all other random choices.
 const SALT: u64 = 0x43_41_4D_50;
 
-/// The cell of run `k`; the cells take turns.
-pub fn cell(k: u64, cells: usize) -> usize {
-    (k % cells as u64) as usize
+/// The cell of a run; the cells take turns.
+pub fn cell(run_number: u64, cells: usize) -> usize {
+    (run_number % cells as u64) as usize
 }
 
-/// The round of run `k`, from 0.
-pub fn round(k: u64, cells: usize) -> u64 {
-    k / cells as u64
+/// The round of a run, from 0.
+pub fn round(run_number: u64, cells: usize) -> u64 {
+    run_number / cells as u64
 }
 
-/// The seed of run `k` in a campaign with this seed, for this attempt, from 0.
-pub fn seed(campaign: u64, k: u64, attempt: u64) -> u64 {
-    let purpose = [SALT, k, attempt];
-    mix(campaign, if attempt == 0 { &purpose[..2] } else { &purpose }) % SEEDS
+/// The seed of a run in a campaign with this seed, for this attempt, from 0.
+pub fn seed(campaign: u64, run_number: u64, attempt: u64) -> u64 {
+    let inputs = [SALT, run_number, attempt];
+    mix(campaign, if attempt == 0 { &inputs[..2] } else { &inputs }) % SEEDS
 }
 
 /// The seed for a day, such as `20261124`: the same on every host, and different tomorrow.

@@ -13,6 +13,7 @@ pub(crate) fn configure(cell: &mut Cell, keys: &ExtraKeys, scenario: &Scenario) 
     cell.system.expected = keys.expected.iter().map(|entry| entry.get_ref().clone()).collect();
     cell.system.fails_unexercised = keys.fail_unexercised;
     let Some(spanned) = &keys.search else {
+        // Without a search, a real system's runs only need a length with room for their scenes.
         if cell.system.real().is_some() {
             let wishes = cell.plan_options(0).map_err(|error| Mistake { message: error.to_string(), span: None })?;
             cell.wishes.length_us = generator::length_us(
@@ -26,7 +27,8 @@ pub(crate) fn configure(cell: &mut Cell, keys: &ExtraKeys, scenario: &Scenario) 
     };
 
     let mut table = spanned.get_ref().clone();
-    // Where workloads take turns, each is judged by the required properties that it can feed.
+    // If workloads take turns, a required property that only another one can exercise is left to that. A cell keeps
+    // them all if none would remain.
     let feeds = |workload: &str, property: &str| {
         cell.system.clone().serving(workload).is_ok_and(|system| system.can_feed(property))
     };
@@ -76,6 +78,7 @@ pub(crate) fn configure(cell: &mut Cell, keys: &ExtraKeys, scenario: &Scenario) 
         cell.plan(0, 0).map_err(|error| Mistake::at(spanned, error.to_string()))?;
     }
 
+    // Check that the required properties can be judged. A description's own workload may bring its own checkers.
     let has_own_workload = cell.system.real().is_some_and(|real| !real.description.workload.is_empty());
     let judge = temblor_checkers::judge::Judge::new(None, &options(cell));
     match judge {

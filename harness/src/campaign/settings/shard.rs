@@ -1,7 +1,7 @@
 //! Shards: the part of a campaign's runs that this host makes.
 //!
-//! Run k belongs to shard k mod n, and its plan depends only on the campaign and on k. So any number of shards makes
-//! the same runs, and a lost shard can be repeated alone.
+//! Runs are dealt to the shards in turn, and a run's plan depends only on the campaign and on its number. So any number
+//! of shards makes the same runs, and a lost shard can be repeated alone.
 
 use anyhow::Result;
 
@@ -95,6 +95,7 @@ impl Shard {
             })?;
             text.parse().map_err(|_| usage(format!("--shard auto: {name} is {text:?}, not a number")))
         };
+
         let first_index = match environment.first_index {
             FirstIndex::Is(first_index) => first_index,
             FirstIndex::Variable(name) => number_of(name)?,
@@ -122,18 +123,19 @@ impl Shard {
     }
 
     /// Whether the shard has any run of the cell at this position, in a campaign with this many cells.
-    pub(crate) fn has_cell(self, at: usize, cells: usize) -> bool {
+    pub(crate) fn has_cell(self, cell_index: usize, cells: usize) -> bool {
+        // The shard meets the cells that agree with it modulo the greatest common divisor of the two counts.
         let mut divisor = self.of;
         let mut rest = cells as u64;
         while rest > 0 {
             (divisor, rest) = (rest, divisor % rest);
         }
-        at as u64 % divisor == (self.number - 1) % divisor
+        cell_index as u64 % divisor == (self.number - 1) % divisor
     }
 
-    /// Whether run `k` (from 0) belongs to this shard.
-    pub fn has(self, k: u64) -> bool {
-        k % self.of == self.number - 1
+    /// Whether the run with this number, from 0, belongs to this shard.
+    pub fn has(self, run_number: u64) -> bool {
+        run_number % self.of == self.number - 1
     }
 }
 
@@ -176,11 +178,11 @@ mod tests {
     #[test]
     fn every_run_is_of_one_shard() {
         for of in 1..8 {
-            for k in 0..50 {
-                let owners = (1..=of).filter(|number| Shard { number: *number, of }.has(k));
+            for run_number in 0..50 {
+                let owners = (1..=of).filter(|number| Shard { number: *number, of }.has(run_number));
                 assert_eq!(owners.count(), 1);
-                let shares = (1..=of).map(|number| Shard { number, of }.share(k));
-                assert_eq!(shares.sum::<u64>(), k);
+                let shares = (1..=of).map(|number| Shard { number, of }.share(run_number));
+                assert_eq!(shares.sum::<u64>(), run_number);
             }
         }
         for text in ["0/3", "4/3", "1", "a/b", "1/0", "-1/2"] {

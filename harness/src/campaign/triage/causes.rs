@@ -20,8 +20,8 @@ use crate::campaign::records::line_state::TriageState;
 use crate::campaign::records::migration::{self, UNRECORDED};
 use crate::campaign::records::reached::{FailedItems, FailureTriage, Wording};
 use crate::campaign::records::record::dropped;
-use crate::campaign::records::record::{FailureLine, Line, RegressionLine, RunLine, Today, TriageLine};
-use crate::host::sort::SortCold;
+use crate::campaign::records::record::{FailureLine, Line, RegressionLine, RetryOutcome, RunLine, TriageLine};
+use crate::host::sort::StableSort;
 use crate::runner::engine::cause::{Cause, Likeness};
 use crate::store::ranking::is_outage;
 
@@ -93,24 +93,27 @@ pub(crate) fn distinct_failures(
 ) -> DistinctFailures {
     let groups = groups(runs, entries, regressions);
     let mut all = Vec::from_iter(groups.iter().map(|group| (group.summary(regressions), group)));
-    all.sort_cold_by_key(|(failure, _)| {
+    // The order is that of `failures`. `back` names a regression that the failure resembles, and a count of zero means
+    // that only a saved plan showed it.
+    all.stable_sort_by_key(|(failure, _)| {
         let first_run = failure.runs.iter().min().copied();
         (!failure.is_new, failure.back.is_none(), failure.count == 0, is_outage(&failure.property), first_run)
     });
 
+    // Failures that a fault at the same step triggers are listed together.
     let steps = Vec::from_iter(all.iter().map(|(_, group)| group.steps()));
     let mut distinct = DistinctFailures::default();
-    for (at, (position, shown_with)) in by_step(&steps).into_iter().enumerate() {
-        let (failure, group) = all[position].clone();
+    for (position, (old_position, shown_with)) in order_by_shared_step(&steps).into_iter().enumerate() {
+        let (failure, group) = all[old_position].clone();
         // For a known failure, `items` also marks the situations in which it is new.
-        let items = group.items(at, !failure.is_new).into_iter();
+        let items = group.items(position, !failure.is_new).into_iter();
         distinct.items.extend(items.map(|items| FailedItems { shown_with, ..items }));
-        distinct.wordings.extend(group.wordings(at, &failure.sentence));
+        distinct.wordings.extend(group.wordings(position, &failure.sentence));
         // `unshrunk` is a note on why the failure was not shrunk, and what is known instead.
         if !failure.unshrunk.is_empty()
             && let Some(Case { run, state: Some(state), .. }) = group.cases.first()
         {
-            distinct.triages.push(FailureTriage { failure: at, run: run.k, state: (*state).clone() });
+            distinct.triages.push(FailureTriage { failure: position, run: run.number(), state: (*state).clone() });
         }
         distinct.failures.push(failure);
     }
@@ -120,7 +123,7 @@ pub(crate) fn distinct_failures(
         for other in &state.replay_failures {
             // A later run may have had it too.
             if distinct.failures.iter().all(|listed| listed.regression.as_ref() != Some(&other.regression)) {
-                distinct.failures.push(group::of_replay(line.k, other));
+                distinct.failures.push(group::of_replay(line.run_number(), other));
             }
         }
     }
@@ -129,24 +132,25 @@ pub(crate) fn distinct_failures(
 
 /// Orders failures so that those at the same step follow the first. Returns the old position of each, with the new
 /// position of the failure that it follows.
-fn by_step<T: Ord>(steps: &[BTreeSet<T>]) -> Vec<(usize, Option<usize>)> {
+fn order_by_shared_step<T: Ord>(steps: &[BTreeSet<T>]) -> Vec<(usize, Option<usize>)> {
     let mut order = Vec::new();
-    let mut open = VecDeque::from_iter(0..steps.len());
-    while let Some(first) = open.pop_front() {
-        let at = order.len();
+    let mut unplaced = VecDeque::from_iter(0..steps.len());
+    while let Some(first) = unplaced.pop_front() {
+        let position = order.len();
         order.push((first, None));
         let (together, others): (VecDeque<_>, _) =
-            open.iter().partition(|other| !steps[**other].is_disjoint(&steps[first]));
-        order.extend(together.into_iter().map(|other: usize| (other, Some(at))));
-        open = others;
+            unplaced.iter().partition(|other| !steps[**other].is_disjoint(&steps[first]));
+        order.extend(together.into_iter().map(|other: usize| (other, Some(position))));
+        unplaced = others;
     }
     order
 }
 
 /// The example of each distinct failure that has had its triage.
 pub(crate) fn examples(entries: &Entries) -> Vec<Example<'_>> {
-    let first = groups(&entries.runs(), entries, &[]).into_iter().filter_map(|group| group.cases.into_iter().next());
-    first.filter_map(Case::into_example).collect()
+    let best_cases =
+        groups(&entries.runs(), entries, &[]).into_iter().filter_map(|group| group.cases.into_iter().next());
+    best_cases.filter_map(Case::into_example).collect()
 }
 
 /// The next outlier of each failure: a run that may fail without a fault that the failure was shown to need, and so may
@@ -173,18 +177,18 @@ fn cases<'a>(runs: &[Runs<'a>], entries: &'a Entries) -> Vec<Case<'a>> {
     let mut triages = BTreeMap::new();
     for (triage, state) in entries.triages() {
         let (_, error) = split_error(&triage.shape);
-        triages.insert((triage.k, error.map(str::to_owned)), (triage, state));
+        triages.insert((triage.run_number(), error.map(str::to_owned)), (triage, state));
     }
     // The disk quota removes either a run's whole folder (`is_whole`), or only its nodes' data.
     let dropped: BTreeSet<u64> =
-        dropped(entries.lines()).iter().filter(|line| line.is_whole).map(|line| line.k).collect();
+        dropped(entries.lines()).iter().filter(|line| line.is_whole).map(|line| line.run_number()).collect();
 
     let mut cases = Vec::new();
     for &Runs { line: run, count } in runs {
         let Some(failure) = &run.failure else { continue };
-        let is_dropped = dropped.contains(&run.k) || run.is_repeat();
+        let is_dropped = dropped.contains(&run.number()) || run.is_repeat();
         for cause in run.causes() {
-            let (triage, state) = triages.get(&(run.k, cause.error.clone())).copied().unzip();
+            let (triage, state) = triages.get(&(run.number(), cause.error.clone())).copied().unzip();
             cases.push(Case { run, count, failure, cause, triage, state, is_dropped });
         }
     }
@@ -209,23 +213,24 @@ fn groups<'a>(runs: &[Runs<'a>], entries: &'a Entries, regressions: &'a [Regress
     groups
 }
 
-/// The cases and the failing regressions with their identities, in the order in which they found or join groups.
+/// The cases and the failing regressions with their identities, in the order in which they start or join groups.
 fn ordered_occurrences<'a>(cases: Vec<Case<'a>>, regressions: &'a [RegressionLine]) -> Vec<(Identity, Occurrence<'a>)> {
-    let failing = regressions.iter().filter(|line| matches!(line.today, Today::Fails | Today::FailsOtherwise));
+    let failing =
+        regressions.iter().filter(|line| matches!(line.outcome(), RetryOutcome::Fails | RetryOutcome::FailsOtherwise));
     let mut occurrences =
         Vec::from_iter(failing.map(|line| (regression_identity(line, &cases), Occurrence::Regression(line))));
 
     // A regression joins the first group that fits. It has no saved plan for a cause that an exploration named for the
-    // first time today, so those causes go last.
+    // first time in this campaign, so those causes go last.
     let mut new_causes = BTreeSet::new();
     if !occurrences.is_empty() {
         new_causes.extend(cases.iter().filter_map(Case::new_explored_cause).map(str::to_owned));
     }
 
     occurrences.extend(cases.into_iter().map(|case| (case.identity(), Occurrence::Run(case))));
-    occurrences.sort_cold_by_key(|(identity, occurrence)| {
+    occurrences.stable_sort_by_key(|(identity, occurrence)| {
         let is_new_cause = occurrence.explored_cause().is_some_and(|cause| new_causes.contains(cause));
-        (is_new_cause, occurrence.rank(identity))
+        (is_new_cause, occurrence.grouping_order(identity))
     });
     occurrences
 }
@@ -237,7 +242,7 @@ fn regression_identity(line: &RegressionLine, cases: &[Case<'_>]) -> Identity {
     {
         return case.identity();
     }
-    line.failure_today()
+    line.current_failure()
 }
 
 /// Adds a failure to the first group that is the same bug, or else to a new group.
@@ -249,13 +254,13 @@ fn add_occurrence<'a>(groups: &mut Vec<Group<'a>>, identity: Identity, occurrenc
         explored_cause.is_none_or(|cause| !group.has_other_explored_cause(cause))
             && is_same(&group.identity, &identity, by_cause)
     });
-    let at = existing.unwrap_or(groups.len());
+    let group_index = existing.unwrap_or(groups.len());
     if existing.is_none() {
         groups.push(Group { identity: identity.clone(), cases: Vec::new(), regressions: Vec::new() });
     }
 
     // A failure that was saved without its error matches any error. It adopts the first, and stands only for that.
-    let group = &mut groups[at];
+    let group = &mut groups[group_index];
     if group.identity.error().is_none() && identity.error().is_some() {
         group.identity.symptom = identity.symptom;
     }
@@ -268,12 +273,12 @@ fn add_occurrence<'a>(groups: &mut Vec<Group<'a>>, identity: Identity, occurrenc
 /// Adds a repeat to the first group with the most runs like it. It was not shrunk, so its identity is only a fallback.
 fn add_repeat<'a>(groups: &mut Vec<Group<'a>>, repeat: Case<'a>) {
     let counts = groups.iter().map(|group| group.count_alike(&repeat)).enumerate();
-    let at = match counts.min_by_key(|(_, count)| Reverse(*count)) {
-        Some((at, count)) if count > 0 => Some(at),
+    let group_index = match counts.min_by_key(|(_, count)| Reverse(*count)) {
+        Some((group_index, count)) if count > 0 => Some(group_index),
         _ => groups.iter().position(|group| group.identity.is_cause_of(&repeat.identity())),
     };
-    match at {
-        Some(at) => groups[at].cases.push(repeat),
+    match group_index {
+        Some(group_index) => groups[group_index].cases.push(repeat),
         None => groups.push(Group { identity: repeat.identity(), cases: vec![repeat], regressions: Vec::new() }),
     }
 }
@@ -292,13 +297,15 @@ impl Group<'_> {
     /// How many members have the system and the cause of a repeat, without being repeats themselves.
     fn count_alike(&self, repeat: &Case<'_>) -> usize {
         let examined = self.cases.iter().filter(|case| !case.run.is_repeat());
-        examined.filter(|case| case.run.system == repeat.run.system && case.cause.is(&repeat.cause)).count()
+        examined
+            .filter(|case| case.run.system == repeat.run.system && case.cause.is_same_failure(&repeat.cause))
+            .count()
     }
 }
 
 /// The order of grouping, by these fields in turn. The simplest failures go first, because they explain the others.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Rank {
+struct GroupingOrder {
     is_unshrunk: bool,
     /// A long run may show several bugs, so among unshrunk failures the known regressions go first.
     is_unshrunk_run: bool,
@@ -317,16 +324,16 @@ impl Occurrence<'_> {
         }
     }
 
-    fn rank(&self, identity: &Identity) -> Rank {
-        let is_unshrunk = !identity.is_small;
+    fn grouping_order(&self, identity: &Identity) -> GroupingOrder {
+        let is_unshrunk = !identity.is_shrunk();
         let is_regression = matches!(self, Occurrence::Regression(_));
-        Rank {
+        GroupingOrder {
             is_unshrunk,
             is_unshrunk_run: is_unshrunk && !is_regression,
             kinds_of_fault: identity.needs.len(),
             is_regression,
             symptoms: if is_unshrunk { identity.shows.len() } else { 0 },
-            run_number: if let Occurrence::Run(case) = self { case.run.k } else { 0 },
+            run_number: if let Occurrence::Run(case) = self { case.run.number() } else { 0 },
         }
     }
 }
@@ -359,7 +366,7 @@ impl<'a> Case<'a> {
     /// The name that an exploration gave this failure. `None` for a crash, since crashes differ only by their errors.
     fn explored_cause(&self) -> Option<&str> {
         let cause = self.run.explored_cause()?;
-        if self.cause.crash().is_some() { None } else { Some(cause) }
+        if self.cause.crash_error().is_some() { None } else { Some(cause) }
     }
 
     /// The explored cause, if the regression had no saved plan for it before this run (`is_first_in_situation`).
@@ -388,17 +395,17 @@ impl<'a> Case<'a> {
 }
 
 impl RegressionLine {
-    /// The different failure that the regression's plan shows today, which is then the only one in `shows`.
+    /// The different failure that the regression's plan shows now, which is then the only symptom in `shows`.
     pub(crate) fn other_symptom(&self) -> Option<&Symptom> {
         let Identity { symptom, shows, .. } = &self.identity;
-        if self.today != Today::FailsOtherwise || shows.len() != 1 {
+        if self.outcome() != RetryOutcome::FailsOtherwise || shows.len() != 1 {
             return None;
         }
         shows.first().filter(|other| symptom.cause().compare(&other.cause()) == Likeness::Different)
     }
 
-    /// The failure that the regression's plan shows today.
-    fn failure_today(&self) -> Identity {
+    /// The failure that the regression's plan shows now.
+    fn current_failure(&self) -> Identity {
         let symptom = self.other_symptom().unwrap_or(&self.identity.symptom).clone();
         Identity { symptom, ..self.identity.clone() }
     }

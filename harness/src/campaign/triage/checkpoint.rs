@@ -10,6 +10,7 @@ use crate::runner::replay::PastRun;
 use crate::store::shrunk::{Progress, SHRUNK, Shrunk};
 use crate::systems::System;
 
+/// The checkpoint file of one failure.
 pub(super) struct Checkpoint<'a> {
     /// `None` for a later failure of a run that has several. The file belongs to the first one.
     past: Option<&'a PastRun>,
@@ -20,7 +21,7 @@ impl<'a> Checkpoint<'a> {
     pub fn new(run: &RunLine, cause: &Cause, past: &'a PastRun) -> Self {
         // An expected failure is not among the causes, but `explain` may show it first.
         let has_expected = run.reached.iter().flat_map(|reached| reached.expected.values()).any(|count| *count > 0);
-        let is_first = !has_expected && run.causes().first().is_some_and(|first| first.is(cause));
+        let is_first = !has_expected && run.causes().first().is_some_and(|first| first.is_same_failure(cause));
         Self { past: is_first.then_some(past), property: cause.property.clone() }
     }
 

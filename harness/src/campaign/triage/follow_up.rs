@@ -1,9 +1,8 @@
 //! Follows up on new failures that only real processes show: replays them to learn how often they fail, and in a search
 //! also shrinks them. All failures share the time, stage by stage.
 //!
-//! Each distinct failure has a run that is its [`Example`], and a regression. An *outlier* is a further run that may
-//! fail without a fault that the example needs, and so may have another bug. Each result is saved as a triage line of
-//! the journal.
+//! Each distinct failure has a run that is its [`Example`], and a regression. Its other runs may be outliers, which
+//! are isolated too. Each result is saved as a triage line of the journal.
 //!
 //! [`follow_up`] runs one [`Stage`]. Stages pass on their progress only through the journal and the regressions' files,
 //! so each begins by reading both. `PendingFailure::shrink` is in `shrinking.rs`.
@@ -63,7 +62,7 @@ impl Stage {
 /// A failure that has yet to be replayed or shrunk.
 struct PendingFailure<'a> {
     context: &'a CampaignContext<'a>,
-    /// The journal's line for the failed run, whose number is `k`.
+    /// The journal's line for the failed run.
     run: &'a RunLine,
     cause: Cause,
     /// What the reports show of the failure.
@@ -73,13 +72,14 @@ struct PendingFailure<'a> {
     /// The saved failure. Its `found` has the counts of the replays, once any has had a verdict. `percent()` is the
     /// share that failed.
     regression: Regression,
-    /// Whether the run is an outlier, and so may have another bug. The regression then belongs to the example.
+    /// Whether the run may fail without a fault that the example needs, and so may have another bug. The regression
+    /// then belongs to the example.
     is_outlier: bool,
     /// For an outlier: the fault classes that explain the known failure. Failing without them shows another bug.
     explaining_classes: Vec<String>,
 }
 
-/// Writes a regression and appends its line, while nothing else changes either.
+/// Writes a regression and appends its line to the journal, under a lock that protects both.
 pub(crate) type Save<'s> = dyn Fn(Option<&Regression>, &Entry) -> Result<()> + Sync + 's;
 
 /// Runs all stages of [`follow_up`], after the campaign's last run.
@@ -114,32 +114,32 @@ pub(crate) fn follow_up(
     until: Option<Instant>,
     pool: &Pool,
 ) -> Result<()> {
-    let mut all = pending_failures(context, stage, entries)?;
+    let mut pending = pending_failures(context, stage, entries)?;
     let until = until.map(|until| until.checked_sub(CLOSING).unwrap_or(until));
 
     // With a deadline, the next two stages catch up on replays, since earlier failures may have used up their time.
     if stage == Stage::Replay || stage < Stage::ShrinkOutages && until.is_some() {
         let (replayed, mut new): (Vec<_>, Vec<_>) =
-            all.into_iter().partition(|failure| failure.state.is_replayed || failure.is_outlier);
+            pending.into_iter().partition(|failure| failure.state.is_replayed || failure.is_outlier);
         new.sort_by_key(|failure| is_outage(&failure.cause.property));
         in_batches(&mut new, pool, &|failure, pool, _| {
-            if failure.try_again(until, pool)? { failure.save(save) } else { Ok(()) }
+            if failure.measure_failure_rate(until, pool)? { failure.save(save) } else { Ok(()) }
         })?;
-        all = replayed.into_iter().chain(new).collect();
+        pending = replayed.into_iter().chain(new).collect();
     }
 
     if stage == Stage::Replay {
-        all.retain(PendingFailure::needs_longer_wait);
-        return in_batches(&mut all, pool, &|failure, pool, _| {
+        pending.retain(PendingFailure::needs_longer_wait);
+        return in_batches(&mut pending, pool, &|failure, pool, _| {
             if failure.wait_longer(until, pool)? { failure.save(save) } else { Ok(()) }
         });
     }
 
     // Shrinking needs a deadline. Each batch gets an equal share of the time that is left.
     let Some(until) = until else { return Ok(()) };
-    all.retain(|failure| failure.can_shrink(stage));
-    all.sort_by_key(|failure| (failure.is_outlier, is_outage(&failure.cause.property)));
-    in_batches(&mut all, pool, &|failure, pool, batches_left| {
+    pending.retain(|failure| failure.can_shrink(stage));
+    pending.sort_by_key(|failure| (failure.is_outlier, is_outage(&failure.cause.property)));
+    in_batches(&mut pending, pool, &|failure, pool, batches_left| {
         let budget = Budget::new(Instant::now(), until.saturating_duration_since(Instant::now()) / batches_left);
         failure.shrink(stage, budget, pool);
         failure.save(save)
@@ -153,12 +153,12 @@ fn pending_failures<'a>(
     entries: &'a Entries,
 ) -> Result<Vec<PendingFailure<'a>>> {
     let saved = regressions::load_for(&context.definition.cells, &context.definition.regressions)?;
-    let mut all = Vec::new();
+    let mut pending = Vec::new();
     for example in examples(entries) {
         let state = example.state;
         // The failure still waits for its replays, or has had them and waits to be shrunk.
         if state.replays == Replays::Pending || state.is_replayed && state.shrinking == Shrinking::Pending {
-            all.extend(PendingFailure::new(context, example, &saved));
+            pending.extend(PendingFailure::new(context, example, &saved));
         }
     }
 
@@ -167,22 +167,22 @@ fn pending_failures<'a>(
         Stage::Isolate => {
             let outliers =
                 outliers(entries).into_iter().filter_map(|outlier| PendingFailure::new(context, outlier, &saved));
-            all.extend(outliers.map(|failure| PendingFailure { is_outlier: true, ..failure }));
+            pending.extend(outliers.map(|failure| PendingFailure { is_outlier: true, ..failure }));
         }
-        Stage::ShrinkAnomalies => all.retain(|failure| !is_outage(&failure.cause.property)),
-        Stage::ShrinkOutages => all.retain(|failure| is_outage(&failure.cause.property)),
+        Stage::ShrinkAnomalies => pending.retain(|failure| !is_outage(&failure.cause.property)),
+        Stage::ShrinkOutages => pending.retain(|failure| is_outage(&failure.cause.property)),
     }
-    Ok(all)
+    Ok(pending)
 }
 
 /// The work on one failure. It gets its share of the slots, and the number of batches left, including its own.
 type Work<'w> = dyn Fn(&mut PendingFailure<'_>, &Pool, u32) -> Result<()> + Sync + 'w;
 
 /// Works on as many failures at a time as there are slots. The failures of a batch share those.
-fn in_batches(all: &mut [PendingFailure<'_>], pool: &Pool, work: &Work<'_>) -> Result<()> {
+fn in_batches(pending: &mut [PendingFailure<'_>], pool: &Pool, work: &Work<'_>) -> Result<()> {
     let width = pool.width();
-    let batches = all.len().div_ceil(width) as u32;
-    for (batch, batches_left) in all.chunks_mut(width).zip((1..=batches).rev()) {
+    let batches = pending.len().div_ceil(width) as u32;
+    for (batch, batches_left) in pending.chunks_mut(width).zip((1..=batches).rev()) {
         let slots = width / batch.len();
         // `|| true` tells the pool never to stop early.
         let results =
@@ -210,11 +210,11 @@ impl<'a> PendingFailure<'a> {
     }
 
     fn cell(&self) -> &'a Cell {
-        self.context.definition.cell_of_run(self.run.k, &self.run.workload)
+        self.context.definition.cell_of_run(self.run.number(), &self.run.workload)
     }
 
     /// Opens the folder of the failed run.
-    fn past(&self) -> Result<PastRun> {
+    fn failed_run(&self) -> Result<PastRun> {
         PastRun::open(&self.folder())
     }
 
@@ -248,18 +248,20 @@ impl<'a> PendingFailure<'a> {
     }
 
     /// Replays the failure to learn how often it returns. Returns whether any replay had a verdict.
-    fn try_again(&mut self, until: Option<Instant>, pool: &Pool) -> Result<bool> {
+    fn measure_failure_rate(&mut self, until: Option<Instant>, pool: &Pool) -> Result<bool> {
         // The regression has the plan of the first run with this failure. The example's plan may be better, so it is
         // tried instead if both have the same cause.
-        let is_same_failure = self.regression.identity().symptom.cause().is(&self.cause);
-        let plan = match self.past() {
-            Ok(past) if is_same_failure => Some(past.plan),
+        let is_same_failure = self.regression.identity().symptom.cause().is_same_failure(&self.cause);
+        let plan = match self.failed_run() {
+            Ok(failed_run) if is_same_failure => Some(failed_run.plan),
             _ => None,
         };
         let took = Duration::from_millis(self.run.took_ms);
-        // If the plan is a chain, `alone` is the episode that failed, and `beginning` is the chain up to its end.
+
+        // If the plan is a chain, it has two shorter forms: the failed episode, and the chain up to that episode's end.
         let episode = self.run.item().and_then(|item| item.episode);
-        let Some([alone, beginning]) = plan.as_ref().zip(episode).and_then(|(plan, at)| shorter_chains(plan, at))
+        let Some([failed_episode, chain_prefix]) =
+            plan.as_ref().zip(episode).and_then(|(plan, index)| shorter_chains(plan, index))
         else {
             let is_own_plan = plan.is_some();
             let examination = self.replay(plan, took, until, pool)?;
@@ -270,13 +272,13 @@ impl<'a> PendingFailure<'a> {
         };
 
         // Of a chain, first replay only the episode that failed.
-        let episodes = beginning.plan.episodes().len() as u32;
-        let Some(mut examination) = self.replay(Some(alone.plan), took / episodes, until, pool)? else {
+        let episodes = chain_prefix.plan.episodes().len() as u32;
+        let Some(mut examination) = self.replay(Some(failed_episode.plan), took / episodes, until, pool)? else {
             return Ok(false);
         };
         // If that passes, the failure still stands. It may need the earlier episodes.
         if episodes > 1 && self.regression.percent() == 0 {
-            examination = self.replay(Some(beginning.plan), took, until, pool)?.unwrap_or(examination);
+            examination = self.replay(Some(chain_prefix.plan), took, until, pool)?.unwrap_or(examination);
         }
         self.keep_counts(&examination, Replayed::Part);
 
@@ -306,7 +308,7 @@ impl<'a> PendingFailure<'a> {
             return Ok(None);
         }
 
-        progress(&format!("run {}: rerunning its plan to see how often it fails", self.run.k));
+        progress(&format!("run {}: rerunning its plan to see how often it fails", self.run.number()));
         let mut tried = self.regression.clone();
         if let Some(plan) = plan {
             tried.plan = tried.with_own_settings(plan);
@@ -322,7 +324,13 @@ impl<'a> PendingFailure<'a> {
             return Ok(None);
         };
         for (cause, replay) in &examination.others {
-            self.state.replay_failures.extend(other_failure::save(self.context, self.run.k, cell, cause, replay)?);
+            self.state.replay_failures.extend(other_failure::save(
+                self.context,
+                self.run.number(),
+                cell,
+                cause,
+                replay,
+            )?);
         }
 
         if tried.found.is_none() {
@@ -348,7 +356,7 @@ impl<'a> PendingFailure<'a> {
         }
 
         let cell = self.cell();
-        progress(&format!("run {}: rerunning its plan with a longer wait", self.run.k));
+        progress(&format!("run {}: rerunning its plan with a longer wait", self.run.number()));
         let scratch = self.context.scratch()?;
         let wait = LongerWait {
             settings: cell.settings().on(Executor::Processes),
@@ -359,7 +367,7 @@ impl<'a> PendingFailure<'a> {
             until,
             goes_on: &|| !self.context.is_interrupted(),
         };
-        let finding = self.past().and_then(|past| wait.run(&past));
+        let finding = self.failed_run().and_then(|failed_run| wait.run(&failed_run));
         self.state.longer_wait = finding.unwrap_or_else(|error| format!("{NO_LONGER_WAIT}: {error:#}")) + "; ";
         Ok(true)
     }

@@ -10,7 +10,7 @@ use temblor_checkers::op::Kind;
 use temblor_checkers::table::{PropertyKind, find};
 use temblor_workloads::plan::Plan;
 
-use crate::campaign::regression::try_result::{Needed, TryJudge, TryResult};
+use crate::campaign::regression::try_result::{CleanTryCondition, TryJudge, TryResult};
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::pool::Pool;
@@ -26,6 +26,7 @@ const FACTOR_MIN: u32 = 2;
 /// The shape of a node that does not finish its restart. It has a bound of its own.
 const NEVER_READY: &str = "never-ready";
 
+/// The settings for repeating one failure with a longer wait.
 pub(super) struct LongerWait<'a> {
     pub settings: RunSettings,
     pub cause: &'a Cause,
@@ -48,36 +49,48 @@ enum Recovery {
 /// Whether more time after the heal could end this failure.
 pub(super) fn depends_on_wait(cause: &Cause) -> bool {
     let is_liveness = find(&cause.property).is_some_and(|checker| checker.kind == PropertyKind::Liveness);
-    is_liveness && cause.property != "majority-serves" && (cause.crash().is_none() || cause.shape == NEVER_READY)
+    is_liveness && cause.property != "majority-serves" && (cause.crash_error().is_none() || cause.shape == NEVER_READY)
 }
 
 impl LongerWait<'_> {
     /// Repeats a run, and returns the result in words.
     pub fn run(mut self, past: &PastRun) -> Result<String> {
-        let (before, waited) = wait_in(&events::read(&History::open(&past.folder)?)?, self.cause)?;
+        // Choose the largest factor that fits into the time that is left.
+        let (wait_start, waited) = wait_in(&events::read(&History::open(&past.folder)?)?, self.cause)?;
         let left = self.until.map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()));
         let factor =
-            (FACTOR_MIN..=FACTOR).rfind(|factor| before + waited * *factor < left).context("there was no time")?;
+            (FACTOR_MIN..=FACTOR).rfind(|factor| wait_start + waited * *factor < left).context("there was no time")?;
+
+        // Extend both waits: for the recovery after the heal, and for a node to become ready.
         let settle = Duration::from_millis(self.settings.system.bound_ms(&past.plan));
         let plan = Plan { settle_us: Some((settle * factor).as_micros() as u64), ..past.plan.clone() };
         let ready_us = self.settings.init_timeout_us.max(self.settings.system.ready_us());
         self.settings.init_timeout_us = ready_us.saturating_mul(factor.into());
-        let (bound, longer, since) = if self.cause.shape == NEVER_READY {
+
+        // The original limit, the extended one if a run may wait it out, and the event from which they count.
+        let (original_limit, extended_limit, since) = if self.cause.shape == NEVER_READY {
             (Duration::from_micros(ready_us), Duration::MAX, "restart")
         } else if let Some(real) = self.settings.system.real().filter(|_| self.cause.property == copies::PROPERTY) {
             (Duration::from_micros(real.description.agreement_us(settle.as_micros() as u64)), Duration::MAX, "heal")
         } else {
             (settle, settle * factor, "heal")
         };
+
         let runner = self.settings.runner()?;
-        let judge = TryJudge { saved: self.cause, settings: &runner.settings, plan: &plan, needed: &Needed::AnyFault };
+        let judge = TryJudge {
+            saved: self.cause,
+            settings: &runner.settings,
+            plan: &plan,
+            needed: &CleanTryCondition::AnyFault,
+        };
         let goes_on = || (self.goes_on)() && self.until.is_none_or(|until| Instant::now() < until);
         let recoveries = self.pool.map(vec![(); self.runs], 1, &goes_on, &|(), slot| {
             let finished = slot.run(&runner, &plan, self.scratch);
             let run = finished.execution.ok().filter(|_| !finished.is_stopped)?;
-            recovery(&judge, &run, bound, longer)
+            recovery(&judge, &run, original_limit, extended_limit)
         })?;
         let recoveries = Vec::from_iter(recoveries.into_iter().flatten());
+
         Ok(match recoveries.iter().max().context("no run had a verdict")? {
             Recovery::Stuck(time) => {
                 format!("stuck: with a longer wait, it had not recovered {:.1} s after the {since}", time.as_secs_f64())
@@ -93,21 +106,32 @@ impl LongerWait<'_> {
     }
 }
 
-/// How soon the system recovered in a run that had the time `longer` in place of `bound`; `None` if the run does not
-/// show that.
-fn recovery(judge: &TryJudge<'_>, run: &ExecutedRun, bound: Duration, longer: Duration) -> Option<Recovery> {
+/// How soon the system recovered in a run with the extended limit; `None` if the run does not show that.
+fn recovery(
+    judge: &TryJudge<'_>,
+    run: &ExecutedRun,
+    original_limit: Duration,
+    extended_limit: Duration,
+) -> Option<Recovery> {
     let (heal, waited) = wait_in(run.record.events().ok()?, judge.saved).ok()?;
     match judge.result_of(run) {
         TryResult::Returned(_) => return Some(Recovery::Stuck(waited)),
         TryResult::Hidden(_) | TryResult::NoVerdict(_) => return None,
         _ => {}
     }
+
+    // The time from the heal until the last outage ended.
     let outages = run.record.facts().outages.iter().flatten();
-    let served =
+    let last_outage_end =
         outages.map(|outage| Duration::from_micros(outage.from_us + outage.length_us).saturating_sub(heal)).max();
-    // A run ends once nothing is owed. If nothing shows that moment, it takes all its time.
-    let back = served.filter(|time| *time > bound).unwrap_or(waited);
-    Some(if back > bound && waited < longer || served > Some(bound) { Recovery::Slow(back) } else { Recovery::InTime })
+    // A run ends once the system has met its obligations, so the wait stands in for the recovery time. If the run has
+    // waited out its whole limit, though, that says nothing.
+    let recovery_time = last_outage_end.filter(|time| *time > original_limit).unwrap_or(waited);
+    Some(if recovery_time > original_limit && waited < extended_limit || last_outage_end > Some(original_limit) {
+        Recovery::Slow(recovery_time)
+    } else {
+        Recovery::InTime
+    })
 }
 
 /// When a run began to wait for the system, and for how long: after its heal or, for this cause, during its longest

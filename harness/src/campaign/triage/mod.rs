@@ -27,7 +27,7 @@ use crate::campaign::records::folder::{CampaignFolder, before};
 use crate::campaign::records::identity::{Identity, Symptom, Tries, is_same_system, with_error};
 use crate::campaign::records::journal::{self, Journal};
 use crate::campaign::records::line_state::{Replays, Shrinking, TriageState};
-use crate::campaign::records::record::{FailureLine, Today, TriageLine, has_causes};
+use crate::campaign::records::record::{FailureLine, RetryOutcome, Today, TriageLine, has_causes};
 use crate::campaign::records::shape::shape;
 use crate::campaign::regression::regressions::{self, Regression};
 use crate::campaign::regression::remembered::{Scope, scope};
@@ -63,45 +63,45 @@ pub struct Triaged {
 /// The result of retrying each regression in this campaign, by its name.
 pub type Earlier = BTreeMap<String, Today>;
 
-/// Triages the failure of run `k`, which must have a folder.
+/// Triages the failure of the run with this number, which must have a folder.
 ///
 /// # Errors
 /// The run's folder can't be read or written.
 pub fn triage(
     context: &CampaignContext<'_>,
-    k: u64,
+    run_number: u64,
     cell: &Cell,
     failed: &FailureLine,
-    earlier: &Earlier,
+    retry_results: &Earlier,
 ) -> Result<Triaged> {
-    of_cause(context, (k, cell), &failed.cause(), earlier, None).map(|(triaged, _)| triaged)
+    triage_of_cause(context, (run_number, cell), &failed.cause(), retry_results, None).map(|(triaged, _)| triaged)
 }
 
 /// Like [`triage`] for one `Cause`: a single failure of the run, with its property, shape and any error message. Also
-/// returns the state for the journal. No plan is tried after `bound`.
-pub(crate) fn of_cause(
+/// returns the state for the journal. No plan is tried after the `deadline`.
+pub(crate) fn triage_of_cause(
     context: &CampaignContext<'_>,
-    (k, cell): (u64, &Cell),
-    failed: &Cause,
-    earlier: &Earlier,
+    (run_number, cell): (u64, &Cell),
+    cause: &Cause,
+    retry_results: &Earlier,
     deadline: Option<Instant>,
 ) -> Result<(Triaged, TriageState)> {
-    let folder = context.folder.below(&CampaignFolder::run(k));
+    let folder = context.folder.below(&CampaignFolder::run(run_number));
     let past = PastRun::open(&folder)?;
     let scratch = context.scratch()?;
     let mut line = TriageLine {
-        k,
-        shape: with_error(&failed.shape, failed.error.as_deref()),
-        sentence: failed.sentence.clone(),
+        k: run_number,
+        shape: with_error(&cause.shape, cause.error.as_deref()),
+        sentence: cause.sentence.clone(),
         ..TriageLine::default()
     };
     let mut state = TriageState::default();
 
     let limit =
         Limit { plans: Some(context.definition.shrink), until: deadline, interrupts: context.interrupts.clone() };
-    let mut regression = match smallest(&past, cell, failed, &limit, scratch.path())? {
+    let mut regression = match smallest(&past, cell, cause, &limit, scratch.path())? {
         VirtualPlan::Found(executor, plan) => {
-            let mut regression = run_smallest(context, cell, failed, executor, *plan, &mut line)?;
+            let mut regression = run_smallest(context, cell, cause, executor, *plan, &mut line)?;
             // Only finished shrinking shows that the remaining faults are needed.
             if deadline.is_none_or(|deadline| Instant::now() < deadline) {
                 regression.needs_faults = !regression.plan.faults.is_empty();
@@ -109,22 +109,24 @@ pub(crate) fn of_cause(
             } else {
                 state.set_shrinking(Shrinking::Unfinished, UNFINISHED);
             }
+            // The field `unshrunk` holds the note on replays and shrinking that the reports show.
             line.unshrunk.clone_from(&state.shrinking_note);
             regression
         }
         VirtualPlan::None(obstacle) => {
-            let regression = new_regression(context, cell, failed, Executor::Processes, past.plan.clone());
-            let regression = find_saved(context, cell, &regression, earlier)?.unwrap_or(regression);
+            // Save the whole plan, unless this failure has a regression already.
+            let regression = new_regression(context, cell, cause, Executor::Processes, past.plan.clone());
+            let regression = find_saved(context, cell, &regression, retry_results)?.unwrap_or(regression);
             state = state_on_processes(&regression, &obstacle, is_shrunk_later(context, cell));
             line.unshrunk = failure_rate_note(&regression) + &state.shrinking_note;
             regression
         }
     };
 
-    pick_free_name(context, cell, &mut regression, earlier)?;
+    pick_free_name(context, cell, &mut regression, retry_results)?;
     line.learn(&regression);
     line.sentence.extend(limit_of(&folder).map(|limit| format!("; {limit}")));
-    line.was_hidden = was_hidden(context, cell, &failed.property);
+    line.was_hidden = was_hidden(context, cell, &cause.property);
     Ok((Triaged { line, regression }, state))
 }
 
@@ -132,20 +134,20 @@ pub(crate) fn of_cause(
 fn run_smallest(
     context: &CampaignContext<'_>,
     cell: &Cell,
-    failed: &Cause,
+    cause: &Cause,
     executor: Executor,
     plan: Plan,
     line: &mut TriageLine,
 ) -> Result<Regression> {
-    let folder = shrunk_folder(context, line, failed);
+    let folder = shrunk_folder(context, line, cause);
     context.folder.remove(&folder)?;
     let path = context.folder.below(&folder);
     let runner = cell.settings().on(executor).runner()?;
     let run = runner.run_at(&plan, &path, &Interrupts::none()).execution?.record;
 
-    let mut regression = new_regression(context, cell, failed, executor, plan);
+    let mut regression = new_regression(context, cell, cause, executor, plan);
     regression.symptoms = violations(run.verdict()).into_iter().map(Symptom::of).collect();
-    if let Some((reproduced, _)) = failed.find_in(&violations(run.verdict()), &run) {
+    if let Some((reproduced, _)) = cause.find_in(&violations(run.verdict()), &run) {
         regression.sentence = reproduced.sentence;
         line.folder = Some(folder);
     }
@@ -160,19 +162,18 @@ fn run_smallest(
 fn new_regression(
     context: &CampaignContext<'_>,
     cell: &Cell,
-    failed: &Cause,
+    cause: &Cause,
     executor: Executor,
     plan: Plan,
 ) -> Regression {
     // A plan from virtual time is shrunk, so its faults help to identify the failure, and are added to the shape.
-    let failure = Failure { property: failed.property.clone(), shape: failed.shape.clone() };
+    let failure = Failure { property: cause.property.clone(), shape: cause.shape.clone() };
     let shape = if executor == Executor::Processes { failure.shape.clone() } else { shape(&failure, &plan) };
-    let shape = with_error(&shape, failed.error.as_deref());
+    let shape = with_error(&shape, cause.error.as_deref());
 
-    let regression =
-        Regression::new(cell, executor, &context.definition.base, &failure, &shape, &failed.sentence, plan);
+    let regression = Regression::new(cell, executor, &context.definition.base, &failure, &shape, &cause.sentence, plan);
     // `under` lists the sets of faults under which campaigns have seen the failure.
-    Regression { under: [cell.under()].into(), ..regression }
+    Regression { under: [cell.fault_list()].into(), ..regression }
 }
 
 /// Gives a regression a name that no other failure has, by raising the counter `before` at the end of the name.
@@ -180,12 +181,14 @@ fn pick_free_name(
     context: &CampaignContext<'_>,
     cell: &Cell,
     regression: &mut Regression,
-    earlier: &Earlier,
+    retry_results: &Earlier,
 ) -> Result<()> {
     // A fixed or hidden failure keeps its file, so that its plan is tried again. But a hidden failure with the same
     // error is this very one.
-    while let Some(today @ (Today::Fixed | Today::FailsOtherwise)) = earlier.get(&regression.name()) {
-        if *today != Today::Fixed && regression.identity().error().is_some() {
+    while let Some(result @ (RetryOutcome::Fixed | RetryOutcome::FailsOtherwise)) =
+        retry_results.get(&regression.name())
+    {
+        if *result != RetryOutcome::Fixed && regression.identity().error().is_some() {
             break;
         }
         regression.before += 1;
@@ -193,9 +196,9 @@ fn pick_free_name(
 
     // Also avoid the names of other systems' regressions.
     let Definition { cells, regressions, .. } = context.definition;
-    let mut kept = regressions::load_for(cells, regressions)?;
-    kept.retain(|saved| !is_of_system(context, saved, cell));
-    while kept.iter().any(|other| other.name() == regression.name()) {
+    let mut of_other_systems = regressions::load_for(cells, regressions)?;
+    of_other_systems.retain(|saved| !is_of_system(context, saved, cell));
+    while of_other_systems.iter().any(|other| other.name() == regression.name()) {
         regression.before += 1;
     }
     Ok(())
@@ -238,9 +241,9 @@ pub(crate) fn is_shrunk_later(context: &CampaignContext<'_>, cell: &Cell) -> boo
 
 /// The folder for the smallest plan's run, relative to the campaign's. A run with several crashes has one for each.
 fn shrunk_folder(context: &CampaignContext<'_>, line: &TriageLine, cause: &Cause) -> String {
-    let usual = format!("{}/{SHRUNK}", CampaignFolder::run(line.k));
+    let usual = format!("{}/{SHRUNK}", CampaignFolder::run(line.run_number()));
     let is_taken = line.folder.as_ref() != Some(&usual) && context.folder.below(&usual).exists();
-    match cause.crash() {
+    match cause.crash_error() {
         Some(error) if is_taken => format!("{usual}-{:08x}", of_bytes(error.as_bytes()) >> 32),
         _ => usual,
     }
@@ -253,7 +256,7 @@ fn was_hidden(context: &CampaignContext<'_>, cell: &Cell, property: &str) -> boo
         return false;
     };
 
-    let of_system = failures.iter().filter(|failure| failure["system"] == cell.what());
+    let of_system = failures.iter().filter(|failure| failure["system"] == cell.system_label());
     let mut also_violated = of_system.filter_map(|failure| failure["also"].as_array()).flatten();
     also_violated.any(|name| name == property)
 }
@@ -295,13 +298,14 @@ pub fn try_again(context: &CampaignContext<'_>, journal: &mut Journal, until: Op
 /// may have been found under other faults.
 fn is_of_system(context: &CampaignContext<'_>, regression: &Regression, cell: &Cell) -> bool {
     let cells = &context.definition.cells;
-    let others =
-        cells.iter().filter(|other| other.what() != cell.what() && is_same_system(&other.what(), &cell.what()));
+    let others = cells.iter().filter(|other| {
+        other.system_label() != cell.system_label() && is_same_system(&other.system_label(), &cell.system_label())
+    });
     [cell]
         .into_iter()
         .chain(others)
         .filter_map(|cell| scope(context, regression, cell))
-        .any(|scope| matches!(scope, Scope::Within | Scope::OtherFaults))
+        .any(|scope| matches!(scope, Scope::InScope | Scope::OtherFaults))
 }
 
 /// The existing regression of the same failure as `new`, if any. Its failure rate then need not be measured again.
@@ -309,13 +313,13 @@ fn find_saved(
     context: &CampaignContext<'_>,
     cell: &Cell,
     new: &Regression,
-    earlier: &Earlier,
+    retry_results: &Earlier,
 ) -> Result<Option<Regression>> {
     let all = regressions::load_for(&context.definition.cells, &context.definition.regressions)?;
-    let identity = Identity { system: cell.what(), ..new.identity() };
-    Ok(all
-        .into_iter()
-        .find(|saved| is_same_failure(context, cell, saved, &identity, earlier) && is_of_system(context, saved, cell)))
+    let identity = Identity { system: cell.system_label(), ..new.identity() };
+    Ok(all.into_iter().find(|saved| {
+        is_same_failure(context, cell, saved, &identity, retry_results) && is_of_system(context, saved, cell)
+    }))
 }
 
 /// Whether a saved regression is not fixed yet, and is the failure `new`.
@@ -324,29 +328,29 @@ fn is_same_failure(
     cell: &Cell,
     saved: &Regression,
     new: &Identity,
-    earlier: &Earlier,
+    retry_results: &Earlier,
 ) -> bool {
     let name = saved.name();
-    let mut identity = Identity { system: cell.what(), ..saved.identity() };
+    let mut identity = Identity { system: cell.system_label(), ..saved.identity() };
     // Failures of real systems and of the user's programs are compared by cause, which includes the error of a crash.
     // Otherwise the saved failure `explains` a new one with a matching violation and at least the same kinds of faults.
     let by_cause = has_causes(cell);
 
-    let is_open = match earlier.get(&name) {
-        None | Some(Today::Fails) => true,
-        Some(Today::Fixed) => false,
-        Some(Today::FailsOtherwise) => identity.error().is_some(),
-        // Today's retry has not confirmed it. So unless it is unshrunk and compared by cause, it must also resemble the
-        // new one: break a property in the same way, or have exactly the same kinds of faults.
-        Some(Today::NotSeen | Today::Unclear | Today::NotRun | Today::Untried) => {
-            by_cause && !identity.is_small || identity.resembles(new)
+    let is_open = match retry_results.get(&name) {
+        None | Some(RetryOutcome::Fails) => true,
+        Some(RetryOutcome::Fixed) => false,
+        Some(RetryOutcome::FailsOtherwise) => identity.error().is_some(),
+        // This campaign's retry has not confirmed it. Unless it is unshrunk and compared by cause, it must also
+        // resemble the new one: break a property in the same way, or have exactly the same kinds of faults.
+        Some(RetryOutcome::NotSeen | RetryOutcome::Unclear | RetryOutcome::NotRun | RetryOutcome::Untried) => {
+            by_cause && !identity.is_shrunk() || identity.resembles(new)
         }
     };
     if !is_open {
         return false;
     }
 
-    // An earlier release saved it without its error, but today's retry may have shown that.
+    // An earlier release saved it without its error, but this campaign's retry may have shown that.
     if identity.error().is_none() && saved.property == new.symptom.property && new.error().is_some() {
         let entries = journal::read_entries(&context.folder.journal()).unwrap_or_default();
         if let Some((line, _)) = entries.regressions().filter(|(line, _)| line.name == name).last() {

@@ -18,11 +18,11 @@ use crate::runner::replay::PastRun;
 use crate::runner::trial::Failure;
 use crate::store::folder::move_run;
 
-/// Saves the failure of a replay of run `k` as a regression, and moves the replay into the folder of that run. Returns
+/// Saves the failure of a run's replay as a regression, and moves the replay into the folder of that run. Returns
 /// `None` if the failure is known.
 pub(super) fn save(
     context: &CampaignContext<'_>,
-    k: u64,
+    run_number: u64,
     cell: &Cell,
     cause: &Cause,
     replay: &Path,
@@ -33,19 +33,19 @@ pub(super) fn save(
     let plan = PastRun::open(replay)?.plan;
     let mut regression =
         Regression::new(cell, Executor::Processes, &definition.base, &failure, &shape, &cause.sentence, plan);
-    regression.under = [cell.under()].into();
+    regression.under = [cell.fault_list()].into();
 
     let entries = journal::read_entries(&context.folder.journal())?;
-    let earlier = Earlier::from_iter(entries.regressions().map(|(line, _)| (line.name.clone(), line.today)));
-    if find_saved(context, cell, &regression, &earlier)?.is_some() {
+    let retry_results = Earlier::from_iter(entries.regressions().map(|(line, _)| (line.name.clone(), line.outcome())));
+    if find_saved(context, cell, &regression, &retry_results)?.is_some() {
         return Ok(None);
     }
-    pick_free_name(context, cell, &mut regression, &earlier)?;
+    pick_free_name(context, cell, &mut regression, &retry_results)?;
     if !regression.keep(&definition.regressions)? {
         return Ok(None);
     }
 
-    let below = format!("{}/{}", CampaignFolder::run(k), regression.name());
-    move_run(replay, &context.folder.below(&below))?;
-    Ok(Some(ReplayFailure { system: cell.what(), cause: cause.clone(), regression: regression.name() }))
+    let replay_folder = format!("{}/{}", CampaignFolder::run(run_number), regression.name());
+    move_run(replay, &context.folder.below(&replay_folder))?;
+    Ok(Some(ReplayFailure { system: cell.system_label(), cause: cause.clone(), regression: regression.name() }))
 }

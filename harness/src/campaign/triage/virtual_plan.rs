@@ -49,7 +49,7 @@ pub(crate) fn smallest(
     scratch: &Path,
 ) -> Result<VirtualPlan> {
     let system = &cell.system;
-    let at_hand: &[Executor] = match (cell.executor, &cell.foreign) {
+    let executors: &[Executor] = match (cell.executor, &cell.foreign) {
         // Daemons know nothing of a virtual clock.
         _ if system.real().is_some() => return Ok(VirtualPlan::None(Obstacle::RealSystem)),
         _ if cell.has_upgrade() => return Ok(VirtualPlan::None(Obstacle::Upgrade)),
@@ -57,7 +57,7 @@ pub(crate) fn smallest(
         (_, None) => &[Executor::Sim, Executor::Lockstep],
         (_, Some(_)) => &[Executor::Lockstep],
     };
-    for executor in at_hand {
+    for executor in executors {
         let settings = past.settings(Subject { system, launch: &cell.launch })?.on(*executor);
         let trials = settings.trials(scratch)?;
         match reproduce(&trials, past, cause) {

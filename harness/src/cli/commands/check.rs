@@ -25,6 +25,8 @@ pub(super) fn check(args: &CheckArgs, flags: &AddedFlags) -> Result<Exit> {
         // A missing path is a mistake in the command line. Then nothing is judged, so it can't hide a violation.
         paths.iter().try_for_each(|path| present(path))?;
     }
+
+    // Whether any flag tells temblor how to read or model the input.
     let has_input_flags = are_logs
         || foreign.model.is_some()
         || foreign.initial.is_some()
@@ -66,8 +68,8 @@ pub(super) fn check(args: &CheckArgs, flags: &AddedFlags) -> Result<Exit> {
             let quotes = reading::quoted_lines(&history, &verdict);
             let messages = history.with_latest_verdict(messages::text).unwrap_or_default();
             let setup = format!("{reading}{nodes}{quotes}{messages}");
-            let shown = summary::with_named_faults(&verdict, &history.effects());
-            answer(&(title + &summary::in_full(&shown, &setup, history.outages().as_deref(), None)))?;
+            let named_verdict = summary::with_named_faults(&verdict, &history.effects());
+            answer(&(title + &summary::in_full(&named_verdict, &setup, history.outages().as_deref(), None)))?;
         }
     }
     Ok(if flags.fails_unexercised { promises.require(exit) } else { exit })

@@ -32,7 +32,7 @@ pub(super) fn ctl(args: &CtlArgs) -> u8 {
 
 fn exchange(args: &CtlArgs) -> Result<u8> {
     let mut request = request(args)?;
-    let socket = socket(args);
+    let socket = socket_path(args);
     let stream = by_short_path(&socket, |path| UnixStream::connect(path)).map_err(|error| {
         usage(format!("failed to reach a cluster at {}: {error}; start one with `temblor up SYSTEM`", socket.display()))
     })?;
@@ -48,7 +48,7 @@ fn exchange(args: &CtlArgs) -> Result<u8> {
     if args.json || args.what == "send" {
         answer_json(&reply.to_string())?;
     } else if reply["ok"] == true {
-        answer(&in_words(&reply))?;
+        answer(&describe_reply(&reply))?;
     }
     match reply["error"].as_str() {
         Some(error) => Err(usage(error.to_owned())),
@@ -77,7 +77,7 @@ fn relay_stdio(args: &CtlArgs, socket: &Path, request: &mut Value) -> Result<Rel
 }
 
 /// The path of the control socket. The user may name the socket or a run's folder; the default is the latest run.
-fn socket(args: &CtlArgs) -> PathBuf {
+fn socket_path(args: &CtlArgs) -> PathBuf {
     let named = args.socket.clone().or_else(|| std::env::var_os(SOCKET_VARIABLE).map(PathBuf::from));
     match named {
         Some(path) if !path.is_dir() => path,
@@ -88,22 +88,22 @@ fn socket(args: &CtlArgs) -> PathBuf {
 /// Translates the command line to a request. An unknown verb is taken as the name of a fault.
 fn request(args: &CtlArgs) -> Result<Value> {
     let CtlArgs { what, words, length, to, on, command, .. } = args;
-    let wrong = |form: &str| Err(usage(format!("expected `temblor ctl {form}`")));
+    let expected_form = |form: &str| Err(usage(format!("expected `temblor ctl {form}`")));
     let request = match (what.as_str(), words.as_slice()) {
         ("exec", [node]) if !command.is_empty() => {
             json!({ "op": "exec", "node": node, "command": command, "in": args.within })
         }
-        ("exec", _) => return wrong("exec NODE -- COMMAND"),
+        ("exec", _) => return expected_form("exec NODE -- COMMAND"),
         _ if args.within.is_some() => return Err(usage("only exec takes --in".to_owned())),
         _ if !command.is_empty() => return Err(usage("only exec takes a command".to_owned())),
         ("status" | "heal" | "stop", []) => json!({ "op": what }),
-        ("status" | "heal" | "stop", _) => return wrong(what),
+        ("status" | "heal" | "stop", _) => return expected_form(what),
         ("lift", [id]) if id.parse::<u32>().is_ok() => json!({ "op": "lift", "id": id.parse::<u32>()? }),
-        ("lift", _) => return wrong("lift ID"),
+        ("lift", _) => return expected_form("lift ID"),
         ("quiet", [time]) if parse_us(time).is_ok() => json!({ "op": "quiet", "for_us": parse_us(time).ok() }),
-        ("quiet", _) => return wrong("quiet 30s"),
+        ("quiet", _) => return expected_form("quiet 30s"),
         ("send", [text]) => serde_json::from_str(text).map_err(|error| usage(format!("invalid JSON: {error}")))?,
-        ("send", _) => return wrong("send JSON"),
+        ("send", _) => return expected_form("send JSON"),
         ("report", [node, f, fields @ ..]) if !f.contains('=') => {
             let value = Map::from_iter(fields.iter().map(|word| field_of_report(word)));
             json!({ "op": "report", "node": node, "f": f, "value": value })
@@ -120,9 +120,9 @@ fn request(args: &CtlArgs) -> Result<Value> {
 /// The request for a fault. Words of the form `key=value` are its fields, and the others name nodes.
 fn inject_request(CtlArgs { what, words, length, to, on, .. }: &CtlArgs) -> Value {
     let nodes = Vec::from_iter(words.iter().filter(|word| !word.contains('=')).flat_map(|word| word.split(',')));
-    let parse_field = if what == "call" { field_of_call } else { field };
-    let with = Map::from_iter(words.iter().filter_map(|word| word.split_once('=')).map(parse_field));
-    json!({ "op": "inject", "fault": what, "nodes": nodes, "to": to, "with": with, "for_us": length, "on": on })
+    let parse_field = if what == "call" { field_of_call } else { field_of_fault };
+    let fields = Map::from_iter(words.iter().filter_map(|word| word.split_once('=')).map(parse_field));
+    json!({ "op": "inject", "fault": what, "nodes": nodes, "to": to, "with": fields, "for_us": length, "on": on })
 }
 
 /// A field of an event that is reported for a node: a whole number or a string. A word without a key is the `message`.
@@ -133,7 +133,7 @@ fn field_of_report(word: &str) -> (String, Value) {
 }
 
 /// A field of a fault. `delay=300ms` stands for `delay_us=300000`.
-fn field((key, text): (&str, &str)) -> (String, Value) {
+fn field_of_fault((key, text): (&str, &str)) -> (String, Value) {
     let (sign, unsigned) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
     match (serde_json::from_str(text), parse_us(unsigned)) {
         (Ok(value), _) => (key.to_owned(), value),
@@ -161,7 +161,7 @@ fn json_or_string(text: &str) -> Value {
 }
 
 /// Describes a successful reply: the cluster's status, the state of a fault, or the remote call that a fault has hit.
-fn in_words(reply: &Value) -> String {
+fn describe_reply(reply: &Value) -> String {
     if let Some(nodes) = reply["nodes"].as_array() {
         let mut text: String = nodes.iter().map(node_line).collect();
         for fault in reply["faults"].as_array().into_iter().flatten() {

@@ -34,30 +34,32 @@ pub fn doctor(args: &DoctorArgs) -> Result<Exit> {
     let machines = examine_contained();
     let launchers = crate::testbed::launcher::examine_contained();
     die_of_panics();
-    let mut checks = block_on(with_nodes())?;
+
+    let mut checks = block_on(check_nodes())?;
     checks.extend(examine(&probe, &args.out));
     checks.extend([doctor::machines(&machines), doctor::disks(), doctor::clocks(), doctor::images(&args.out)]);
     checks.push(doctor::launchers(&launchers));
+
     let nodes = nodes_allowed();
     let works = !checks.iter().any(Diagnosis::prevents_runs);
     if args.json {
         let document = json!({ "format": 1, "works": works, "checks": checks, "nodes": nodes });
         answer_json(&serde_json::to_string_pretty(&document)?)?;
     } else {
-        let lines: String = checks.iter().map(line).collect();
-        answer(&format!("{lines}\n{}\n{}\n", table(&nodes), wrap(&closing(&checks), 0)))?;
+        let lines: String = checks.iter().map(format_check).collect();
+        answer(&format!("{lines}\n{}\n{}\n", cluster_size_table(&nodes), wrap(&closing_line(&checks), 0)))?;
     }
     Ok(if works { Exit::Clean } else { Exit::Failed })
 }
 
 /// The checks that start nodes: a single one, and then a small run.
-async fn with_nodes() -> Result<Vec<Diagnosis>> {
+async fn check_nodes() -> Result<Vec<Diagnosis>> {
     let system = SystemArgs { algorithm: "retransmit".to_owned(), over: None, fanout: None, http: false };
     let system = System::find(&system, None)?;
     let folder = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     let mut checks = of_start_check(&check_start(&system.launch(None)?, folder.path()).await);
     if !checks.iter().any(Diagnosis::prevents_runs) {
-        let run = trial(&system, folder.path()).await.unwrap_or_else(|error| {
+        let run = check_trial_run(&system, folder.path()).await.unwrap_or_else(|error| {
             Diagnosis::missing("run", format!("{error:#}"))
                 .enabled_by("temblor run retransmit --nodes 3 --nemesis none")
         });
@@ -67,7 +69,7 @@ async fn with_nodes() -> Result<Vec<Diagnosis>> {
 }
 
 /// A short run without faults.
-async fn trial(system: &System, folder: &Path) -> Result<Diagnosis> {
+async fn check_trial_run(system: &System, folder: &Path) -> Result<Diagnosis> {
     let nodes = (1..=NODES).map(|number| format!("n{number}")).collect();
     let wishes = Wishes { nemesis: vec!["none".to_owned()], length_us: LENGTH_US, ..Wishes::default() };
     let plan = draw(&system.setting(nodes), &wishes, 1)?;
@@ -80,9 +82,11 @@ async fn trial(system: &System, folder: &Path) -> Result<Diagnosis> {
         init_timeout_us: INIT_TIMEOUT_US,
         options: Options::default(),
     };
+
     let runner = settings.runner()?;
     let spec = runner.spec(&plan, folder);
     let execution = execute(&spec, open(&spec)?, &Interrupts::default()).await?;
+
     let counts = &execution.verdict.counts;
     let summary = format!("{NODES} nodes, {}", counted(counts.deliveries, "delivery", "deliveries"));
     Ok(match execution.exit() {
@@ -97,7 +101,7 @@ async fn trial(system: &System, folder: &Path) -> Result<Diagnosis> {
 }
 
 /// Formats one check as a line, with the command that enables the feature below it.
-fn line(check: &Diagnosis) -> String {
+fn format_check(check: &Diagnosis) -> String {
     let state = match check.state {
         Health::Ok => "ok",
         Health::Limited => "limited",
@@ -113,7 +117,7 @@ fn line(check: &Diagnosis) -> String {
 }
 
 /// The sizes of clusters that the limit of open files allows.
-fn table(nodes: &[NodesAllowed]) -> String {
+fn cluster_size_table(nodes: &[NodesAllowed]) -> String {
     let row = |name: &str, cell: &dyn Fn(&NodesAllowed) -> String| {
         let cells: String = nodes.iter().map(|size| format!("{:>7}", cell(size))).collect();
         format!("{name:<INDENT$}{cells}\n")
@@ -127,7 +131,7 @@ fn table(nodes: &[NodesAllowed]) -> String {
 }
 
 /// The closing line.
-fn closing(checks: &[Diagnosis]) -> String {
+fn closing_line(checks: &[Diagnosis]) -> String {
     let names = |matches: &dyn Fn(&Diagnosis) -> bool| {
         checks.iter().filter(|check| matches(check)).map(|check| check.name).collect::<Vec<_>>().join(", ")
     };
@@ -142,27 +146,27 @@ fn closing(checks: &[Diagnosis]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{closing, line, table};
+    use super::{closing_line, cluster_size_table, format_check};
     use crate::cli::doctor::{Diagnosis, nodes_allowed};
 
     #[test]
     fn what_is_missing_is_said_with_its_command_in_80_columns() {
         let check = Diagnosis::limited("cgroup v2", "word ".repeat(40)).enabled_by("x".repeat(70));
-        let text = line(&check);
+        let text = format_check(&check);
         assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
         assert!(text.lines().last().unwrap().trim_start().starts_with("$ xxx"));
-        assert!(table(&nodes_allowed()).lines().all(|line| line.chars().count() <= 80));
+        assert!(cluster_size_table(&nodes_allowed()).lines().all(|line| line.chars().count() <= 80));
     }
 
     #[test]
     fn the_closing_line_names_what_is_in_the_way() {
         let (good, less) = (Diagnosis::ok("node", ""), Diagnosis::limited("timers", ""));
         let bad = Diagnosis::missing("loopback", "").as_needed();
-        assert!(closing(std::slice::from_ref(&good)).starts_with("OK: "));
+        assert!(closing_line(std::slice::from_ref(&good)).starts_with("OK: "));
         assert_eq!(
-            closing(&[good.clone(), less.clone()]),
+            closing_line(&[good.clone(), less.clone()]),
             "OK: basic runs work. These features are limited or missing: timers."
         );
-        assert_eq!(closing(&[good, less, bad]), "NO: basic runs do not work. Failed checks: loopback.");
+        assert_eq!(closing_line(&[good, less, bad]), "NO: basic runs do not work. Failed checks: loopback.");
     }
 }

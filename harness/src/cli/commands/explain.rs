@@ -21,7 +21,7 @@ use crate::store::history::History;
 use crate::systems::trust::{Consent, admit_checker};
 
 /// The most violations to list after the first.
-const LISTED: usize = 10;
+const LISTED_MAX: usize = 10;
 
 /// Explains every violation of a promised property. Without any, draws the run instead.
 pub fn explain(args: &ExplainArgs) -> Result<Exit> {
@@ -35,6 +35,7 @@ pub fn explain(args: &ExplainArgs) -> Result<Exit> {
         answer_json(&reading::json(&history, &verdict)?)?;
         return Ok(Exit::Clean);
     }
+
     let style = style(args.ascii);
     if !reading::sentences(&history).is_empty() {
         answer(&format!("{}\n", style.charset.text(&reading::text(&history))))?;
@@ -43,6 +44,7 @@ pub fn explain(args: &ExplainArgs) -> Result<Exit> {
     if !nodes.is_empty() {
         answer(&format!("{}\n", style.charset.text(&nodes)))?;
     }
+
     if violations(&verdict).is_empty() {
         let picture = scene::drawn(&history, &verdict, None, style)?;
         let picture = picture.map_or(String::new(), |picture| format!("\n{picture}"));
@@ -52,9 +54,10 @@ pub fn explain(args: &ExplainArgs) -> Result<Exit> {
         }
         return Ok(Exit::Clean);
     }
+
     show(&in_words(&args.path, &history, &verdict, args.all, style)?, style)?;
-    if let Ok(account) = read_within(history.folder().unwrap_or(&args.path), CRASH_REPORT) {
-        answer(&format!("\n{account}"))?;
+    if let Ok(crash_report) = read_within(history.folder().unwrap_or(&args.path), CRASH_REPORT) {
+        answer(&format!("\n{crash_report}"))?;
     }
     Ok(Exit::Clean)
 }
@@ -62,16 +65,16 @@ pub fn explain(args: &ExplainArgs) -> Result<Exit> {
 /// The first violation in full, or all of them, and the others in short.
 pub(super) fn in_words(path: &Path, history: &History, verdict: &Verdict, all: bool, style: Style) -> Result<String> {
     let violations = violations(verdict);
-    let full = if all { violations.len() } else { 1 };
+    let full_count = if all { violations.len() } else { 1 };
     let mut text = String::new();
-    for violation in &violations[..full] {
+    for violation in &violations[..full_count] {
         text.push_str(&in_full(path, history, *violation, style)?);
         text.push('\n');
     }
     if let Some(limit) = history.folder().and_then(limit_of) {
         text.push_str(&format!("note: {limit}\n\n"));
     }
-    text.push_str(&other_violations_text(verdict, &violations[full..], full, style));
+    text.push_str(&other_violations_text(verdict, &violations[full_count..], full_count, style));
     Ok(format!("{}\n", text.trim_end()))
 }
 
@@ -83,32 +86,35 @@ pub(super) fn show(text: &str, style: Style) -> Result<()> {
 /// Lists the next few of the other violations as sentences, and counts the rest.
 fn other_violations_text(verdict: &Verdict, others: &[Violation<'_>], shown: usize, style: Style) -> String {
     let total: u64 = verdict.properties.iter().filter(|property| is_broken(property)).map(|p| p.violations).sum();
-    let more = total.saturating_sub(shown as u64);
-    if more == 0 {
+    let remaining = total.saturating_sub(shown as u64);
+    if remaining == 0 {
         return String::new();
     }
-    let them = if more == 1 { "it" } else { "them" };
-    let hint = match (others.len() as u64, more) {
+
+    // The verdict counts all violations, but keeps the witnesses of only some.
+    let them = if remaining == 1 { "it" } else { "them" };
+    let hint = match (others.len() as u64, remaining) {
         (0, _) => ", with no example recorded.".to_owned(),
-        (kept, more) if kept == more => format!(" (--all shows {them} in full):"),
-        (kept, _) => format!(" (--all shows {kept} of them in full):"),
+        (with_witness, remaining) if with_witness == remaining => format!(" (--all shows {them} in full):"),
+        (with_witness, _) => format!(" (--all shows {with_witness} of them in full):"),
     };
-    let title = format!("{}{hint}", counted(more, "more violation", "more violations"));
+    let title = format!("{}{hint}", counted(remaining, "more violation", "more violations"));
     let mut text = explanation::lines(&title, "", style, Paint::Strong);
-    let sentences = sentences(others);
-    let listed = sentences.iter().take(LISTED);
-    listed.clone().for_each(|(properties, witness)| {
+
+    let sentences = group_by_sentence(others);
+    let listed = sentences.iter().take(LISTED_MAX);
+    for (properties, witness) in listed.clone() {
         text.push_str(&explanation::folded_up(&properties.join(", "), witness, style));
-    });
-    let left = more.saturating_sub(listed.map(|(properties, _)| properties.len() as u64).sum());
-    if left > 0 && !others.is_empty() {
-        text.push_str(&format!("  and {left} more\n"));
+    }
+    let unlisted = remaining.saturating_sub(listed.map(|(properties, _)| properties.len() as u64).sum());
+    if unlisted > 0 && !others.is_empty() {
+        text.push_str(&format!("  and {unlisted} more\n"));
     }
     text
 }
 
 /// Groups the violations of several properties that have the same sentence.
-fn sentences<'v>(violations: &[Violation<'v>]) -> Vec<(Vec<&'v str>, &'v Witness)> {
+fn group_by_sentence<'v>(violations: &[Violation<'v>]) -> Vec<(Vec<&'v str>, &'v Witness)> {
     let mut entries: Vec<(Vec<&str>, &Witness)> = Vec::new();
     for (property, witness) in violations {
         let same = |(properties, other): &&mut (Vec<&str>, &Witness)| {

@@ -28,7 +28,7 @@ use crate::runner::trial::Trials;
 use crate::systems::{Subject, System};
 
 /// The distance between starting seeds, so that no two searches use the same plan.
-const STRIDE: u64 = 1_000_000;
+const SEED_STRIDE: u64 = 1_000_000;
 /// The first seed for correct algorithms, away from all starting seeds.
 const FIRST_CORRECT_SEED: u64 = 1_000_000_000;
 /// The longest time to shrink a plan if all nodes are in this process.
@@ -36,7 +36,7 @@ const SHRINK_BUDGET: Duration = Duration::from_secs(30);
 /// The longest time to shrink a plan if each attempt starts processes.
 const SHRINK_BUDGET_LOCKSTEP: Duration = Duration::from_secs(60);
 /// The expected size of shrunk plans.
-const SMALL: PlanSize = PlanSize { operations: 6, faults: 3 };
+const EXPECTED_SIZE: PlanSize = PlanSize { operations: 6, faults: 3 };
 
 /// The size of a plan, ordered by its operations first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,7 +52,7 @@ impl PlanSize {
     }
 
     fn is_large(self) -> bool {
-        self.operations > SMALL.operations || self.faults > SMALL.faults
+        self.operations > EXPECTED_SIZE.operations || self.faults > EXPECTED_SIZE.faults
     }
 
     /// The operations and the faults in words, with a separator between them.
@@ -73,7 +73,7 @@ pub fn hunt(args: &HuntArgs) -> Result<Exit> {
 
     let folder = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     let searches = hunt_all(args, &entries, folder.path())?;
-    let quiet = run_correct_algorithms(args, folder.path())?;
+    let correct_results = run_correct_algorithms(args, folder.path())?;
 
     answer(&bug_table(&entries, &searches))?;
     for entry in &entries {
@@ -81,14 +81,14 @@ pub fn hunt(args: &HuntArgs) -> Result<Exit> {
             note(&wrap(&why, 0));
         }
     }
-    answer(&false_alarm_table(&quiet))?;
-    Ok(exit(&searches, &quiet, runs_per_algorithm(args)))
+    answer(&false_alarm_table(&correct_results))?;
+    Ok(exit_code(&searches, &correct_results, runs_per_algorithm(args)))
 }
 
 /// Searches for each bug from each starting seed, in parallel, and prints a line as each search ends.
 fn hunt_all(args: &HuntArgs, entries: &[&'static BugEntry], folder: &Path) -> Result<Vec<Hunt>> {
     let starts =
-        Vec::from_iter(entries.iter().flat_map(|entry| (1..=args.starts).map(move |nth| (*entry, nth * STRIDE))));
+        Vec::from_iter(entries.iter().flat_map(|entry| (1..=args.starts).map(move |nth| (*entry, nth * SEED_STRIDE))));
     let searches = Pool::of_width(workers(args), args.executor).map(starts, 1, &|| true, &|(entry, start), _| {
         hunt_one(args, entry, start, folder).inspect(|search| note(&search_line(search, start)))
     })?;
@@ -176,12 +176,13 @@ fn run_correct_algorithms(args: &HuntArgs, folder: &Path) -> Result<Vec<(&'stati
         Vec::from_iter(ALGORITHMS),
         1,
         &|| true,
-        &|algorithm, _| run_correct(args, algorithm, folder).map(|quiet| (algorithm, quiet)),
+        &|algorithm, _| run_correct(args, algorithm, folder).map(|counts| (algorithm, counts)),
     )?;
     results.into_iter().collect()
 }
 
-/// Runs one correct algorithm, and saves the plans of its false alarms if that was requested.
+/// Runs one correct algorithm, and returns the counts of its runs and false alarms. Saves the plans of those alarms if
+/// that was requested.
 fn run_correct(args: &HuntArgs, algorithm: &Algorithm, folder: &Path) -> Result<Quiet> {
     let system = system(algorithm.name, algorithm.over, None)?;
     let launch = system.launch(None)?;
@@ -189,18 +190,18 @@ fn run_correct(args: &HuntArgs, algorithm: &Algorithm, folder: &Path) -> Result<
 
     // A run that tests nothing does not count, so there are spare seeds. If too few runs count, the table shows that.
     let runs_per_algorithm = runs_per_algorithm(args);
-    let mut quiet = Quiet::default();
+    let mut counts = Quiet::default();
     for seed in (0..2 * runs_per_algorithm + 20).map(|n| FIRST_CORRECT_SEED + n) {
-        if quiet.runs >= runs_per_algorithm {
+        if counts.runs >= runs_per_algorithm {
             break;
         }
-        run_and_count(&trials, seed, &mut quiet)?;
-        let is_alarm = quiet.alarms.last() == Some(&seed);
+        run_and_count(&trials, seed, &mut counts)?;
+        let is_alarm = counts.alarms.last() == Some(&seed);
         if is_alarm && let Some(folder) = &args.save {
             save(folder, &format!("alarm-{}-{seed}", algorithm.name), &plan(&trials, seed)?)?;
         }
     }
-    Ok(quiet)
+    Ok(counts)
 }
 
 /// Looks up a bundled algorithm over the layer `over`, with an optional planted bug.
@@ -232,8 +233,8 @@ fn bug_table(entries: &[&'static BugEntry], searches: &[Hunt]) -> String {
          bug                       found median worst median worst   ops  faults\n",
     );
     for entry in entries {
-        let of_bug: Vec<&Hunt> = searches.iter().filter(|search| search.entry.name == entry.name).collect();
-        let found: Vec<&Hunt> = of_bug.iter().copied().filter(|search| search.found.is_some()).collect();
+        let bug_searches: Vec<&Hunt> = searches.iter().filter(|search| search.entry.name == entry.name).collect();
+        let found: Vec<&Hunt> = bug_searches.iter().copied().filter(|search| search.found.is_some()).collect();
         let (runs, worst_runs) = median_and_worst(found.iter().map(|search| search.runs).collect());
         let (ms, worst_ms) = median_and_worst(found.iter().map(|search| search.took.as_millis() as u64).collect());
         let sizes: Vec<_> = shrunk(&found).map(PlanSize::new).collect();
@@ -242,9 +243,9 @@ fn bug_table(entries: &[&'static BugEntry], searches: &[Hunt]) -> String {
             "{:<25} {:>2}/{:<2} {runs:>6} {worst_runs:>5} {:>6} {:>5} {:>7} {:>5}\n",
             entry.name,
             found.len(),
-            of_bug.len(),
-            tenths(ms),
-            tenths(worst_ms),
+            bug_searches.len(),
+            seconds_with_tenths(ms),
+            seconds_with_tenths(worst_ms),
             size_column(sizes.iter().map(|size| size.operations as u64).collect()),
             size_column(sizes.iter().map(|size| size.faults as u64).collect()),
         ));
@@ -271,30 +272,30 @@ fn median_and_worst(mut values: Vec<u64>) -> (u64, u64) {
 }
 
 /// A time in seconds, rounded down to one decimal.
-fn tenths(ms: u64) -> String {
+fn seconds_with_tenths(ms: u64) -> String {
     format!("{}.{}", ms / 1_000, ms % 1_000 / 100)
 }
 
 /// The second table: the correct algorithms.
 fn false_alarm_table(results: &[(&Algorithm, Quiet)]) -> String {
     let mut text = String::from("\nunchanged algorithm       runs  operations  deliveries  alarms  unknown  idle\n");
-    for (algorithm, quiet) in results {
+    for (algorithm, counts) in results {
         let name = algorithm.over.map_or(algorithm.name.to_owned(), |over| format!("{} over {over}", algorithm.name));
         text.push_str(&format!(
             "{name:<24} {:>5} {:>11} {:>11} {:>7} {:>8} {:>5}\n",
-            quiet.runs,
-            quiet.operations,
-            quiet.deliveries,
-            quiet.alarms.len(),
-            quiet.unknown.len(),
-            quiet.idle
+            counts.runs,
+            counts.operations,
+            counts.deliveries,
+            counts.alarms.len(),
+            counts.unknown.len(),
+            counts.idle
         ));
 
-        let hits: Vec<String> = quiet.bites.iter().map(|(fault, hits)| format!("{fault} {hits}")).collect();
+        let hits: Vec<String> = counts.bites.iter().map(|(fault, hits)| format!("{fault} {hits}")).collect();
         if !hits.is_empty() {
             text.push_str(&format!("  {}\n", wrap(&format!("bites: {}", hits.join(", ")), 2)));
         }
-        for (what, seeds) in [("alarms", &quiet.alarms), ("unknown", &quiet.unknown)] {
+        for (what, seeds) in [("alarms", &counts.alarms), ("unknown", &counts.unknown)] {
             if !seeds.is_empty() {
                 let seeds: Vec<String> = seeds.iter().take(10).map(u64::to_string).collect();
                 text.push_str(&format!("  {}\n", wrap(&format!("{what} at seeds {}", seeds.join(", ")), 2)));
@@ -306,12 +307,16 @@ fn false_alarm_table(results: &[(&Algorithm, Quiet)]) -> String {
 
 /// Why plans for this bug stay large, if they do.
 fn why_large(entry: &BugEntry, searches: &[Hunt], budget: Duration) -> Option<String> {
-    let found = searches.iter().filter(|search| search.entry.name == entry.name).filter_map(|s| s.found.as_ref());
+    let found =
+        searches.iter().filter(|search| search.entry.name == entry.name).filter_map(|search| search.found.as_ref());
     let large: Vec<&HuntResult> =
         found.filter(|found| found.shrunk.as_ref().is_some_and(|plan| PlanSize::new(plan).is_large())).collect();
     let slowest = large.iter().map(|found| found.shrunk_in).max()?;
 
-    let mut promises = ALGORITHMS.iter().filter(|algorithm| algorithm.name == entry.algorithm).flat_map(|a| a.promises);
+    let mut promises = ALGORITHMS
+        .iter()
+        .filter(|algorithm| algorithm.name == entry.algorithm)
+        .flat_map(|algorithm| algorithm.promises);
     let why = if promises.any(|promise| *promise == (entry.property, "as-statistic")) {
         "the check is statistical and needs this many messages"
     } else if slowest >= budget {
@@ -320,15 +325,16 @@ fn why_large(entry: &BugEntry, searches: &[Hunt], budget: Duration) -> Option<St
         "removing any one or two of their entries makes the violation disappear"
     };
     let plans = counted(large.len(), "plan", "plans");
-    Some(format!("{}: {plans} with more than {}: {why}", entry.name, SMALL.in_words(" or ")))
+    Some(format!("{}: {plans} with more than {}: {why}", entry.name, EXPECTED_SIZE.in_words(" or ")))
 }
 
-/// A false alarm is a violation. A missed bug, or an algorithm with under `share` runs that count, is inconclusive.
-fn exit(searches: &[Hunt], quiet: &[(&Algorithm, Quiet)], runs_per_algorithm: u64) -> Exit {
-    if quiet.iter().any(|(_, quiet)| !quiet.alarms.is_empty()) {
+/// A false alarm is a violation. A missed bug, or an algorithm with too few runs that count, is inconclusive.
+fn exit_code(searches: &[Hunt], correct_results: &[(&Algorithm, Quiet)], runs_per_algorithm: u64) -> Exit {
+    if correct_results.iter().any(|(_, counts)| !counts.alarms.is_empty()) {
         return Exit::Violation;
     }
     let missed = searches.iter().any(|search| search.found.is_none());
-    let unknown = quiet.iter().any(|(_, quiet)| !quiet.unknown.is_empty() || quiet.runs < runs_per_algorithm);
+    let unknown =
+        correct_results.iter().any(|(_, counts)| !counts.unknown.is_empty() || counts.runs < runs_per_algorithm);
     if missed || unknown { Exit::Inconclusive } else { Exit::Clean }
 }

@@ -1,4 +1,6 @@
 //! `temblor lectures`: lists the scenes of the lectures, or those about a topic, or runs one and draws its diagram.
+//!
+//! A scene is a bundled plan that shows one example from a course on distributed systems.
 
 use anyhow::{Context, Result};
 use clap::Parser;
@@ -37,12 +39,13 @@ pub fn lectures(args: &LecturesArgs) -> Result<Exit> {
 fn list_topic(words: &str) -> Result<Exit> {
     let mut text: Vec<String> = topics::search(words).map(topic_text).collect();
     let listed: Vec<&str> = topics::search(words).flat_map(|topic| topic.scenes).copied().collect();
-    let fits = |scene: &&Scene| topics::has(scene.part, words) || listed.is_empty() && topics::has(scene.what, words);
-    text.extend(SCENES.iter().filter(fits).filter(|scene| !listed.contains(&scene.name)).map(scene_text));
+    let is_about_topic =
+        |scene: &&Scene| topics::has(scene.part, words) || listed.is_empty() && topics::has(scene.what, words);
+    text.extend(SCENES.iter().filter(is_about_topic).filter(|scene| !listed.contains(&scene.name)).map(scene_text));
     if text.is_empty() {
-        let meant =
+        let suggestion =
             suggested(words, SCENES.iter().map(|scene| scene.name).chain(ALGORITHMS.iter().map(|known| known.name)));
-        let text = format!("unknown lecture scene or topic {words}{meant}");
+        let text = format!("unknown lecture scene or topic {words}{suggestion}");
         return Err(usage(format!("{text}\n`temblor lectures` lists all scenes")));
     }
     answer(&text.join("\n"))?;
@@ -89,13 +92,16 @@ fn list(json: bool) -> Result<Exit> {
 /// Runs a scene. Many scenes exist to show a violation, so that does not fail the command.
 fn play(scene: &Scene, args: &LecturesArgs) -> Result<Exit> {
     let run = run_args(scene, args)?;
-    let mut ended = None;
-    let exit = repeat(&run, None, 1, |_, run| ended = Some((run.record.folder.clone(), run.record.verdict().clone())))?;
-    let (folder, verdict) = ended.context("the scene did not run")?;
+    let mut finished = None;
+    let exit =
+        repeat(&run, None, 1, |_, run| finished = Some((run.record.folder.clone(), run.record.verdict().clone())))?;
+    let (folder, verdict) = finished.context("the scene did not run")?;
     folder.make_latest()?;
+
     let style = style(args.ascii);
     let picture = scene::drawn(&History::open(folder.path())?, &verdict, Some(scene), style)?.unwrap_or_default();
     show(&format!("{}\n\n{}", wrap(scene.what, 0), picture), style)?;
+
     note(&format!("\nfiles:           {}", folder.path().display()));
     if args.executor != Executor::Processes {
         note(&format!("real processes:  {}", processes_command(scene)));

@@ -30,8 +30,8 @@ pub fn list(args: &ListArgs) -> Result<Exit> {
 /// A table as objects, each with at least `name` and `what`.
 fn rows(what: ListWhat) -> Vec<Value> {
     match what {
-        ListWhat::Algorithms => ALGORITHMS.iter().map(algorithm).collect(),
-        ListWhat::Systems => bundled().filter_map(|(name, _)| system(name)).collect(),
+        ListWhat::Algorithms => ALGORITHMS.iter().map(algorithm_row).collect(),
+        ListWhat::Systems => bundled().filter_map(|(name, _)| system_row(name)).collect(),
         ListWhat::Bugs => BUGS
             .iter()
             .map(|bug| {
@@ -43,8 +43,8 @@ fn rows(what: ListWhat) -> Vec<Value> {
             .iter()
             .map(|workload| json!({ "name": workload.name, "options": workload.options, "what": workload.what }))
             .collect(),
-        ListWhat::Faults => FAULTS.iter().map(fault).collect(),
-        ListWhat::Checkers => CHECKERS.iter().map(checker).collect(),
+        ListWhat::Faults => FAULTS.iter().map(fault_row).collect(),
+        ListWhat::Checkers => CHECKERS.iter().map(checker_row).collect(),
         ListWhat::Plans => SCENES
             .iter()
             .map(|scene| {
@@ -55,7 +55,7 @@ fn rows(what: ListWhat) -> Vec<Value> {
     }
 }
 
-fn algorithm(algorithm: &algorithms::Algorithm) -> Value {
+fn algorithm_row(algorithm: &algorithms::Algorithm) -> Value {
     let mut row = json!(algorithm);
     row["promises"] =
         algorithm.promises.iter().map(|(name, condition)| ((*name).to_owned(), json!(condition))).collect();
@@ -63,13 +63,13 @@ fn algorithm(algorithm: &algorithms::Algorithm) -> Value {
 }
 
 /// A real system, its workloads with their promises, and its variants.
-fn system(name: &str) -> Option<Value> {
+fn system_row(name: &str) -> Option<Value> {
     let real = RealSystem::find(name, None).ok()??;
     let missing = real.missing().join(", ");
     let Description { about, adapter, install, breaks, .. } = &real.description;
-    let promises = adapter.asks.iter().map(|asked| {
-        let promised: Vec<&str> = real.description.promised(asked.get_ref()).collect();
-        (asked.get_ref().clone(), json!(promised.join(", ")))
+    let promises = adapter.asks.iter().map(|workload| {
+        let promised: Vec<&str> = real.description.promised(workload.get_ref()).collect();
+        (workload.get_ref().clone(), json!(promised.join(", ")))
     });
     let about_variant =
         |variant: &toml::Table| json!(variant.get("about").and_then(toml::Value::as_str).unwrap_or_default());
@@ -77,7 +77,7 @@ fn system(name: &str) -> Option<Value> {
 
     let installed = if missing.is_empty() { "yes".to_owned() } else { format!("no; {install}") };
     let roles = real.description.roles.iter().filter(|_| real.description.has_roles());
-    let roles = roles.map(|role| (role.name.clone(), json!(in_words(&real.description, role))));
+    let roles = roles.map(|role| (role.name.clone(), json!(describe_role(&real.description, role))));
 
     Some(json!({ "name": name, "what": about, "roles": roles.collect::<serde_json::Map<_, _>>(),
                  "changes": changes(&real.description), "installed": installed, "breaks": breaks.join(", "),
@@ -86,7 +86,7 @@ fn system(name: &str) -> Option<Value> {
 }
 
 /// A role: `2 nodes with patroni and an adapter`.
-fn in_words(description: &Description, role: &Role) -> String {
+fn describe_role(description: &Description, role: &Role) -> String {
     let programs = description.processes_of(role).map(|(_, process)| process.name.as_str());
     let programs = programs.chain(role.adapter.as_ref().map(|_| "an adapter"));
     format!("{} with {}", counted(role.nodes.unwrap_or(3), "node", "nodes"), and_listed(programs))
@@ -98,7 +98,7 @@ fn changes(description: &Description) -> String {
     Vec::from_iter(members.into_iter().chain(description.features().downgrades.then_some("downgrade"))).join(", ")
 }
 
-fn fault(fault: &FaultEntry) -> Value {
+fn fault_row(fault: &FaultEntry) -> Value {
     let mut row = json!({ "name": fault.name, "class": fault.class, "what": fault.what,
                           "parameters": fault.parameters, "evidence": fault.evidence });
     row["aims"] = json!(aims(fault));
@@ -120,7 +120,7 @@ fn aims(fault: &FaultEntry) -> String {
     Vec::from_iter(aims.into_iter().flatten().map(|aim| format!("{}:{aim}", fault.name))).join(", ")
 }
 
-fn checker(checker: &temblor_checkers::table::Checker) -> Value {
+fn checker_row(checker: &temblor_checkers::table::Checker) -> Value {
     let kind = match checker.kind {
         PropertyKind::Safety => "safety",
         PropertyKind::Liveness => "liveness",
@@ -130,12 +130,13 @@ fn checker(checker: &temblor_checkers::table::Checker) -> Value {
             "source": checker.source, "exercised": checker.exercise })
 }
 
-/// A name and its description, with the other fields below.
+/// Formats all rows for people.
 fn table(rows: &[Value]) -> String {
-    rows.iter().map(row).collect::<Vec<_>>().join("\n")
+    rows.iter().map(format_row).collect::<Vec<_>>().join("\n")
 }
 
-fn row(row: &Value) -> String {
+/// Formats a row: its name, then its description and its other fields, indented.
+fn format_row(row: &Value) -> String {
     let text = |key: &str| row[key].as_str().unwrap_or_default().to_owned();
     let name = match row["over"].as_str() {
         Some(over) => format!("{} (over {over})", text("name")),
@@ -164,7 +165,7 @@ fn row(row: &Value) -> String {
         "exercised",
         "source",
     ] {
-        let shown = shown(&row[key]);
+        let shown = format_value(&row[key]);
         if !shown.is_empty() {
             lines.push_str(&format!("    {key:<11}{}\n", wrap(&shown, 15)));
         }
@@ -173,14 +174,14 @@ fn row(row: &Value) -> String {
 }
 
 /// A value in words: objects become `name: value` pairs.
-fn shown(value: &Value) -> String {
+fn format_value(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => text.clone(),
         Value::Object(fields) => {
             let pair = |(key, value): (&String, &Value)| match value {
                 Value::String(text) if text == "always" => key.clone(),
-                value => format!("{key}: {}", shown(value)),
+                value => format!("{key}: {}", format_value(value)),
             };
             fields.iter().map(pair).collect::<Vec<_>>().join("; ")
         }

@@ -3,8 +3,8 @@
 //! All reports are computed from the journal, so merging mostly means joining journals and copying the folders of runs.
 //!
 //! A shard may have been run several times, for example by a CI retry. Its most complete result counts, and adopts the
-//! failures that only another result has, so that a retry never masks one. A run has the same number `k` in all of
-//! them.
+//! failures that only another result has, so that a retry never masks one. A run has the same number `run_number` in
+//! all of them.
 
 mod regressions;
 
@@ -43,13 +43,13 @@ use crate::store::sparse::punch_holes;
 struct ShardResult {
     folder: CampaignFolder,
     /// The campaign file.
-    text: String,
+    campaign_text: String,
     /// The seed, budget and shard from the command line, and the campaign's `outline`: its name, hash and run count.
     invocation: Invocation,
     /// The content of the journal.
     entries: Entries,
     /// The failures that come from other results of the shard, each with its campaign's folder.
-    adopted: BTreeMap<LineSubject, CampaignFolder>,
+    adopted_from: BTreeMap<LineSubject, CampaignFolder>,
     /// The journal entries of those failures.
     adopted_entries: Vec<Entry>,
 }
@@ -81,7 +81,7 @@ enum Failure {
 /// Merges shards.
 pub fn merge(args: &MergeArgs, detail: Detail) -> Result<Exit> {
     let results = args.shards.iter().map(|path| ShardResult::open(path)).collect::<Result<Vec<_>>>()?;
-    check(&results)?;
+    check_same_campaign(&results)?;
     let all_facts = Vec::from_iter(results.iter().map(ShardFacts::new));
     let results = one_per_shard(results)?;
 
@@ -89,7 +89,7 @@ pub fn merge(args: &MergeArgs, detail: Detail) -> Result<Exit> {
     let first = &results[0];
     let shard_count = first.invocation.shard.of;
     let invocation = Invocation { shard: Shard::default(), ..first.invocation.clone() };
-    let folder = CampaignFolder::create(&args.out, &first.text, &invocation)?;
+    let folder = CampaignFolder::create(&args.out, &first.campaign_text, &invocation)?;
     let journal = join_results(&results, &folder)?;
     let entries = journal.entries();
 
@@ -150,7 +150,7 @@ fn add_shard_problems(summary: &mut Summary, shards: &[Shard], results: &[ShardR
         let (verdict, reason) = match result {
             None => (Exit::Inconclusive, format!("shard {shard} is missing")),
             Some(_) if runs == 0 => (Exit::Nothing, format!("shard {shard} has no runs")),
-            Some(result) if !result.is_over() => (Exit::Inconclusive, format!("shard {shard} did not finish")),
+            Some(result) if !result.has_finished() => (Exit::Inconclusive, format!("shard {shard} did not finish")),
             Some(_) => continue,
         };
         summary.reasons.push(reason);
@@ -164,9 +164,16 @@ fn add_shard_problems(summary: &mut Summary, shards: &[Shard], results: &[ShardR
 
 impl ShardResult {
     fn open(path: &Path) -> Result<Self> {
-        let (folder, text, invocation) = CampaignFolder::open(path)?;
+        let (folder, campaign_text, invocation) = CampaignFolder::open(path)?;
         let entries = journal::read_entries(&folder.journal())?;
-        Ok(Self { folder, text, invocation, entries, adopted: BTreeMap::new(), adopted_entries: Vec::new() })
+        Ok(Self {
+            folder,
+            campaign_text,
+            invocation,
+            entries,
+            adopted_from: BTreeMap::new(),
+            adopted_entries: Vec::new(),
+        })
     }
 
     fn lines(&self) -> impl DoubleEndedIterator<Item = &Line> {
@@ -174,13 +181,13 @@ impl ShardResult {
     }
 
     /// Whether the shard has ended by itself since it was last started or resumed.
-    fn is_over(&self) -> bool {
+    fn has_finished(&self) -> bool {
         let last = self.lines().rfind(|line| matches!(line, Line::Began(_) | Line::Ended(_)));
         matches!(last, Some(Line::Ended(ended)) if ended.interrupted.is_none())
     }
 
-    /// Ranks the results of a shard: by whether they finished, by the runs that they could make, and by their date.
-    fn rank(&self) -> (bool, u64, Option<String>) {
+    /// The key by which the best result of a shard is chosen: whether it finished, its number of runs, and its date.
+    fn completeness(&self) -> (bool, u64, Option<String>) {
         // An item of `runs()` is one run, or a sum of similar ones. The mark `Failed` is for a run that could not be
         // executed, not for a violation.
         let run_count = total(self.entries.runs().iter().filter(|runs| runs.line.mark != RunMark::Failed));
@@ -188,7 +195,7 @@ impl ShardResult {
             Line::Began(began) => Some(began.date.clone()),
             _ => None,
         });
-        (self.is_over(), run_count, date)
+        (self.has_finished(), run_count, date)
     }
 
     /// The runs and regressions with a failure that the user does not expect.
@@ -208,26 +215,29 @@ impl ShardResult {
         let own_failures = self.failures()?;
         let mut other_failures = other.failures()?;
         other_failures.retain(|subject, failure| own_failures.get(subject) < Some(failure));
-        let missed = BTreeSet::from_iter(other_failures.into_keys());
+        let to_adopt = BTreeSet::from_iter(other_failures.into_keys());
 
-        let used = self.folder.path().display();
-        let repeated = other.folder.path().display();
-        let more = counted(missed.len(), "more failure", "more failures");
+        let own_path = self.folder.path().display();
+        let other_path = other.folder.path().display();
+        let failure_count = counted(to_adopt.len(), "more failure", "more failures");
         note(&wrap(
-            &format!("shard {} was repeated: using {used}, and {more} from {repeated}", self.invocation.shard),
+            &format!(
+                "shard {} was repeated: using {own_path}, and {failure_count} from {other_path}",
+                self.invocation.shard
+            ),
             0,
         ));
 
         // Their lines replace any that were adopted from a third result.
         self.adopted_entries
-            .retain(|entry| LineSubject::of(&entry.line).is_none_or(|subject| !missed.contains(&subject)));
+            .retain(|entry| LineSubject::of(&entry.line).is_none_or(|subject| !to_adopt.contains(&subject)));
         journal::for_each(&other.folder.journal(), &mut |entry| {
-            if LineSubject::of(&entry.line).is_some_and(|subject| missed.contains(&subject)) {
+            if LineSubject::of(&entry.line).is_some_and(|subject| to_adopt.contains(&subject)) {
                 self.adopted_entries.push(entry);
             }
             Ok(())
         })?;
-        self.adopted.extend(missed.into_iter().map(|subject| (subject, other.folder.clone())));
+        self.adopted_from.extend(to_adopt.into_iter().map(|subject| (subject, other.folder.clone())));
         Ok(())
     }
 
@@ -235,7 +245,7 @@ impl ShardResult {
     fn copy_journal(&self, merged: &mut Journal) -> Result<()> {
         let counts = self.counts_without_adopted()?;
         merged.append_journal(&self.folder.journal(), &counts, |line| {
-            LineSubject::of(line).is_none_or(|subject| !self.adopted.contains_key(&subject))
+            LineSubject::of(line).is_none_or(|subject| !self.adopted_from.contains_key(&subject))
         })?;
         self.adopted_entries.iter().try_for_each(|entry| merged.append_entry(entry))
     }
@@ -271,9 +281,9 @@ impl ShardResult {
     /// Copies the folders of the shard's runs, with the adopted ones in place of its own.
     fn copy_runs(&self, merged: &CampaignFolder) -> Result<()> {
         copy_folder(&self.folder.below("runs"), &merged.below("runs"))?;
-        for (subject, from) in &self.adopted {
+        for (subject, from) in &self.adopted_from {
             let run = match subject {
-                LineSubject::Run(k) => CampaignFolder::run(*k),
+                LineSubject::Run(run_number) => CampaignFolder::run(*run_number),
                 // The name is untrusted. The path stays inside `runs`, because `run_of_saved` replaces slashes.
                 LineSubject::Regression(name) => CampaignFolder::run_of_saved(name),
             };
@@ -302,11 +312,11 @@ impl ShardFacts {
     fn replaced_failures(&self, merged: &[(u64, Cause)]) -> Vec<String> {
         let mut reported = Vec::from_iter(merged.iter().map(|(_, cause)| cause));
         let mut sentences = Vec::new();
-        for (k, cause) in &self.failures {
-            if !reported.iter().any(|other| other.is(cause)) {
+        for (run_number, cause) in &self.failures {
+            if !reported.iter().any(|other| other.is_same_failure(cause)) {
                 reported.push(cause);
                 let folder = self.folder.path().display();
-                sentences.push(format!("run {k} failed differently in {folder}: {}", cause.sentence));
+                sentences.push(format!("run {run_number} failed differently in {folder}: {}", cause.sentence));
             }
         }
         sentences
@@ -363,8 +373,8 @@ fn failed_runs(entries: &Entries) -> Vec<(u64, Cause)> {
 }
 
 /// Checks that all are shards of the same campaign, and that no folder is named twice.
-fn check(results: &[ShardResult]) -> Result<()> {
-    let mut seen: BTreeMap<PathBuf, &Path> = BTreeMap::new();
+fn check_same_campaign(results: &[ShardResult]) -> Result<()> {
+    let mut paths_by_canonical: BTreeMap<PathBuf, &Path> = BTreeMap::new();
     for result in results {
         let path = result.folder.path();
         let shown = path.display();
@@ -374,7 +384,7 @@ fn check(results: &[ShardResult]) -> Result<()> {
         }
 
         let canonical = path.canonicalize().with_context(|| format!("failed to find {shown}"))?;
-        if let Some(other) = seen.insert(canonical, path) {
+        if let Some(other) = paths_by_canonical.insert(canonical, path) {
             let shard = result.invocation.shard;
             return Err(usage(format!(
                 "{} and {shown} are both shard {shard}, in the same directory",
@@ -404,7 +414,7 @@ fn difference(one: &Invocation, other: &Invocation) -> Option<String> {
 /// The best result of each shard, with the failures of the others, in the order of the shards.
 fn one_per_shard(mut all_results: Vec<ShardResult>) -> Result<Vec<ShardResult>> {
     all_results.sort_by_cached_key(|result| {
-        (result.invocation.shard, Reverse((result.rank(), result.folder.path().to_owned())))
+        (result.invocation.shard, Reverse((result.completeness(), result.folder.path().to_owned())))
     });
     let mut results: Vec<ShardResult> = Vec::new();
     for candidate in all_results {

@@ -76,6 +76,7 @@ pub(super) fn begin_added_verb(verb: &AddedVerb) -> u8 {
     }
 }
 
+/// Does the work so that no process that it starts outlives temblor. Returns the exit code.
 fn contained(work: impl FnOnce() -> Exit) -> u8 {
     match ContainmentMode::from_environment() {
         Ok(mode) => {
@@ -96,6 +97,8 @@ pub fn execute(cli: Cli) -> Exit {
 
 fn execute_with(mut cli: Cli, flags: &AddedFlags) -> Exit {
     show_panics();
+
+    // These commands take a run. Given a campaign's folder, they use one of its failures.
     match &mut cli.verb {
         Verb::Explain(args) => choose_failure(&mut args.path),
         Verb::Report(args) => choose_failure(&mut args.run),
@@ -106,6 +109,7 @@ fn execute_with(mut cli: Cli, flags: &AddedFlags) -> Exit {
         }
         _ => {}
     }
+
     let result = match cli.verb {
         Verb::Run(args) => run::run(&args, &flags.search),
         Verb::Test(args) => test::test(&args, &flags.search),
@@ -155,11 +159,11 @@ pub fn print_notice(notice: &clap::Error) -> u8 {
         .replace(" is not in 1..18446744073709551615", " is too small");
     if notice.use_stderr() {
         // A list of possible values may be long.
-        let folded = |line: &str| {
+        let wrap_line = |line: &str| {
             let indent = line.len() - line.trim_start().len();
             if line.chars().count() <= 80 { line.to_owned() } else { " ".repeat(indent) + &wrap(line, indent) }
         };
-        note(text.trim_end().lines().map(folded).collect::<Vec<_>>().join("\n").as_str());
+        note(text.trim_end().lines().map(wrap_line).collect::<Vec<_>>().join("\n").as_str());
     } else if let Err(error) = answer(&text) {
         complain(&error);
         return Exit::Failed.code();

@@ -134,6 +134,7 @@ pub(super) fn new(args: &NewArgs, flags: &AddedFlags) -> Result<Exit> {
     }
 }
 
+/// Writes the files of a node, and prints the instructions that `next_steps` builds.
 fn node(args: &NewNodeArgs, template: &Template, next_steps: fn(&Path, &Template) -> String) -> Result<Exit> {
     let folder = args.folder.clone().unwrap_or_else(|| PathBuf::from("my-node"));
     let files =

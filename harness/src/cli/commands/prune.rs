@@ -16,14 +16,14 @@ use crate::store::folder::stamp;
 use crate::testbed::images;
 
 /// The length of the date at the beginning of a folder's name: `20261124T081500Z`.
-const STAMP: usize = 16;
+const STAMP_LENGTH: usize = 16;
 
 /// Deletes old runs.
 pub fn prune(args: &PruneArgs) -> Result<Exit> {
     let mut folders = folders(&args.results)?;
     // Newest first, because the names begin with the date.
     folders.sort_by(|a, b| b.file_name().cmp(&a.file_name()));
-    let newest = args.keep.unwrap_or(0) as usize;
+    let keep_count = args.keep.unwrap_or(0) as usize;
     let cutoff = args.older_than.map(|us| {
         let moment = SystemTime::now().checked_sub(Duration::from_micros(us)).unwrap_or(SystemTime::UNIX_EPOCH);
         stamp(moment)
@@ -31,10 +31,10 @@ pub fn prune(args: &PruneArgs) -> Result<Exit> {
     let is_old = |path: &PathBuf| cutoff.as_ref().is_none_or(|cutoff| stamp_of(path) < *cutoff);
 
     let mut deleted = 0;
-    let mut spared = 0;
-    for path in folders.iter().skip(newest).filter(|path| is_old(path)) {
+    let mut kept_violations = 0;
+    for path in folders.iter().skip(keep_count).filter(|path| is_old(path)) {
         if !args.violations && shows_a_violation(path) {
-            spared += 1;
+            kept_violations += 1;
             continue;
         }
         deleted += 1;
@@ -43,13 +43,16 @@ pub fn prune(args: &PruneArgs) -> Result<Exit> {
             fs::remove_dir_all(path).with_context(|| format!("failed to remove {}", path.display()))?;
         }
     }
+
+    // Remove the link `latest` if its run is gone.
     let latest = args.results.join("latest");
     if !args.dry_run && latest.is_symlink() && !latest.exists() {
         fs::remove_file(&latest).with_context(|| format!("failed to remove {}", latest.display()))?;
     }
+
     let verb = if args.dry_run { "would be deleted" } else { "deleted" };
-    let kept = if spared > 0 {
-        format!("; kept {spared} with a violation (use --violations to delete them)")
+    let kept = if kept_violations > 0 {
+        format!("; kept {kept_violations} with a violation (use --violations to delete them)")
     } else {
         String::new()
     };
@@ -78,8 +81,8 @@ fn folders(results: &Path) -> Result<Vec<PathBuf>> {
         let path = entry.with_context(|| format!("failed to read {}", results.display()))?.path();
         let has_temblor_files =
             ["plan.json", "campaign.toml", "matrix.txt"].iter().any(|name| path.join(name).exists());
-        let stamped = stamp_of(&path).ends_with('Z') && stamp_of(&path).as_bytes().get(8) == Some(&b'T');
-        if has_temblor_files && stamped && path.is_dir() && !path.is_symlink() {
+        let has_stamp = stamp_of(&path).ends_with('Z') && stamp_of(&path).as_bytes().get(8) == Some(&b'T');
+        if has_temblor_files && has_stamp && path.is_dir() && !path.is_symlink() {
             folders.push(path);
         }
     }
@@ -88,7 +91,7 @@ fn folders(results: &Path) -> Result<Vec<PathBuf>> {
 
 fn stamp_of(path: &Path) -> String {
     let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-    name.get(..STAMP).unwrap_or_default().to_owned()
+    name.get(..STAMP_LENGTH).unwrap_or_default().to_owned()
 }
 
 /// Whether a run or a campaign has a violation. Unreadable ones count too, and are kept.

@@ -36,7 +36,7 @@ use crate::store::record::RunRecord;
 use crate::systems::trust::{Consent, admit, admit_checker};
 
 /// The number of smaller plans to try.
-const TRIES: u64 = 400;
+const SHRINK_ATTEMPTS: u64 = 400;
 
 /// Runs a subcommand of `regressions`.
 pub(super) fn regressions(args: &RegressionsArgs, flags: &AddedFlags) -> Result<Exit> {
@@ -50,6 +50,7 @@ pub(super) fn regressions(args: &RegressionsArgs, flags: &AddedFlags) -> Result<
     }
 }
 
+/// Saves the violation of a past run as a regression in `folder`, shrunk if virtual time can reproduce it.
 fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     die_of_panics();
     let past = PastRun::open_to_repeat(run, Path::new("results"), false, consent)?;
@@ -61,6 +62,8 @@ fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     let Some(mut cause) = main_cause(&record, &past.system()?) else {
         return Err(usage(format!("{}: the run has no violation to save", run.display())));
     };
+
+    // Describe the system as a campaign would, as a cell.
     let mut cell = Cell::of(&past, consent)?;
     // A path is relative to the current folder, and is saved relative to the regressions.
     let current_folder = absolute(Path::new("."))?;
@@ -68,15 +71,19 @@ fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     cell.foreign = cell.foreign.map(|node| node.placed(&current_folder));
     let base = regressions_folder.parent().unwrap_or(&current_folder);
     let scratch = tempfile::tempdir().context("failed to create a directory for the nodes")?;
+
+    // Shrink the plan in virtual time. If that is impossible, the original plan is saved.
     if !has_causes(&cell) {
         cause.error = None;
     }
     let failure = Failure { property: cause.property.clone(), shape: cause.shape.clone() };
-    let limit = Limit { plans: Some(TRIES), ..Limit::default() };
+    let limit = Limit { plans: Some(SHRINK_ATTEMPTS), ..Limit::default() };
     let (executor, plan) = match smallest(&past, &cell, &cause, &limit, scratch.path())? {
         VirtualPlan::Found(executor, plan) => (executor, *plan),
         VirtualPlan::None(_) => (past.executor, past.plan.clone()),
     };
+
+    // The shape tells this failure from others of the same property.
     let full_shape = if executor == Executor::Processes { failure.shape.clone() } else { shape(&failure, &plan) };
     let full_shape = with_error(&full_shape, cause.error.as_deref());
     let mut regression = Regression::new(&cell, executor, base, &failure, &full_shape, &cause.sentence, plan);
@@ -86,12 +93,12 @@ fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
 
     let name = regression.name();
     let is_new = regression.keep(folder)?;
-    let mut progress = RegressionState::read(folder, &name).reopened();
+    let mut state = RegressionState::read(folder, &name).reopened();
     if regression.is_real() {
-        progress.learn_from_run(&regression.plan, &past.folder);
-        progress.learn_signature(&cause);
+        state.learn_from_run(&regression.plan, &past.folder);
+        state.learn_signature(&cause);
     }
-    progress.save(folder, &name)?;
+    state.save(folder, &name)?;
     let status = if is_new { "saved" } else { "already saved" };
     answer(&format!("{status}: {}\n", folder.join(format!("{name}.json")).display()))?;
     Ok(Exit::Clean)
@@ -111,24 +118,25 @@ fn list(folder: &Path, as_json: bool) -> Result<Exit> {
         answer_json(&serde_json::to_string_pretty(&data)?)?;
         return Ok(Exit::Clean);
     }
+
     for regression in &saved {
         let Regression { property, shape, sentence, .. } = regression;
         let shape = split_error(shape).0.trim_end_matches(regressions::NEEDS_FAULTS);
         let text = format!("{}: {property} ({shape}): {sentence}", regression.what());
-        let state = match RegressionState::read(folder, &regression.name()) {
-            progress if progress.fixed => " (fixed)",
-            progress if progress.clean_tries.is_empty() => "",
+        let suffix = match RegressionState::read(folder, &regression.name()) {
+            state if state.fixed => " (fixed)",
+            state if state.clean_tries.is_empty() => "",
             _ => " (not seen again)",
         };
-        answer(&format!("{}{state}\n  {}\n", regression.name(), wrap(&text, 2)))?;
+        answer(&format!("{}{suffix}\n  {}\n", regression.name(), wrap(&text, 2)))?;
     }
     note(&format!("{} in {}", counted(saved.len(), "failure", "failures"), folder.display()));
-    name_other_folders(folder, saved.is_empty(), "list");
+    print_other_folders(folder, saved.is_empty(), "list");
     Ok(Exit::Clean)
 }
 
 /// Prints the other folders in which searches and campaigns have saved their failures.
-fn name_other_folders(folder: &Path, is_empty: bool, verb: &str) {
+fn print_other_folders(folder: &Path, is_empty: bool, verb: &str) {
     let results = fs::read_dir("results").into_iter().flatten().flatten().map(|entry| entry.path());
     let mut others =
         BTreeSet::from_iter(results.filter(|path| path.extension().is_some_and(|end| end == "regressions")));
@@ -151,10 +159,10 @@ fn name_other_folders(folder: &Path, is_empty: bool, verb: &str) {
 }
 
 /// The regressions with these names, or all.
-fn named(names: &[String], folder: &Path) -> Result<Vec<Regression>> {
+fn load_named(names: &[String], folder: &Path) -> Result<Vec<Regression>> {
     let mut saved = regressions::load(folder)?;
     if let Some(unknown) = names.iter().find(|name| !saved.iter().any(|regression| regression.name() == **name)) {
-        name_other_folders(folder, false, "list");
+        print_other_folders(folder, false, "list");
         return Err(usage(format!("{unknown} is not a regression in {}", folder.display())));
     }
     saved.retain(|regression| names.is_empty() || names.contains(&regression.name()));
@@ -164,7 +172,7 @@ fn named(names: &[String], folder: &Path) -> Result<Vec<Regression>> {
 /// Deletes regressions that can't be run any more.
 fn close(names: &[String], folder: &Path) -> Result<Exit> {
     assert!(!names.is_empty(), "the command line requires names");
-    for name in named(names, folder)?.iter().map(Regression::name) {
+    for name in load_named(names, folder)?.iter().map(Regression::name) {
         regressions::forget(folder, &name)?;
         answer(&format!("{name}\n  closed without being verified\n"))?;
     }
@@ -174,19 +182,21 @@ fn close(names: &[String], folder: &Path) -> Result<Exit> {
 /// Runs each regression as often as it takes to call it fixed. With `closes`, deletes those that are fixed.
 fn verify(names: &[String], folder: &Path, consent: Consent, new_plans: Option<u64>, closes: bool) -> Result<Exit> {
     die_of_panics();
-    let wanted = named(names, folder)?;
+    let wanted = load_named(names, folder)?;
     if wanted.is_empty() {
         note(&format!("{} has no regressions", folder.display()));
-        name_other_folders(folder, true, "verify");
+        print_other_folders(folder, true, "verify");
         return Ok(Exit::Nothing);
     }
+
     let absolute_folder = absolute(folder)?;
-    let foreign =
+    let untrusted =
         wanted.iter().filter_map(|regression| regression.untrusted_launch(&regression.base(&absolute_folder)));
-    admit(&Vec::from_iter(foreign), folder, consent)?;
+    admit(&Vec::from_iter(untrusted), folder, consent)?;
     let scratch = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     let interrupts = Interrupts::listen().context("failed to listen for signals")?;
     let retries = RetryRunner::unlimited(&Runner::run, scratch.path(), &interrupts);
+
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     let mut exit = Exit::Clean;
     for regression in wanted {
@@ -201,6 +211,7 @@ fn verify(names: &[String], folder: &Path, consent: Consent, new_plans: Option<u
             break;
         }
     }
+
     if exit == Exit::Inconclusive && interrupts.count() == 0 {
         note("to delete a failure that is obsolete, name it and add --close --force");
     }

@@ -52,7 +52,8 @@ pub fn replay(args: &ReplayArgs) -> Result<Exit> {
 
 /// Opens the past run, and chooses the kind of replay.
 fn dispatch(args: &ReplayArgs, output: &mut Output) -> Result<Exit> {
-    // The run may be an archive. `false`: no result is due in its folder, so it need not stay unpacked for that.
+    // The run may be an archive. `false` says that the replay leaves no result in its folder, so it need not stay
+    // unpacked.
     let mut past = PastRun::open_to_repeat(&args.run, &args.out, false, Consent::of(args.trust))?;
     // The checker's options default to those of the past run.
     let mut args = ReplayArgs { judge: as_then(&args.judge, &past.folder)?, ..args.clone() };
@@ -85,8 +86,8 @@ fn dispatch(args: &ReplayArgs, output: &mut Output) -> Result<Exit> {
     let subject = Subject { system: &system, launch: &launch };
     match (past.executor, executor) {
         (_, Executor::Processes) => on_processes(args, &past, subject, output),
-        (Executor::Processes, virtual_time) => frame_by_frame(args, &past, subject, virtual_time, output),
-        (_, virtual_time) => in_virtual_time(args, &past, subject, virtual_time, output),
+        (Executor::Processes, virtual_executor) => frame_by_frame(args, &past, subject, virtual_executor, output),
+        (_, virtual_executor) => in_virtual_time(args, &past, subject, virtual_executor, output),
     }
 }
 
@@ -111,7 +112,7 @@ fn on_other_version(
     let is_trusted = past.launch(&past.system()?, consent).is_ok();
     if let Some(variant) = &args.variant {
         // For a real system, the plan's `over` selects the variant.
-        past.plan.over = system.varied_for(&past.plan, variant)?;
+        past.plan.over = system.selection_with_variant(&past.plan, variant)?;
     }
     let system = past.system()?;
     if !is_trusted {
@@ -144,47 +145,50 @@ fn in_virtual_time(
     history.bytes()?.read_to_end(&mut recorded).with_context(|| history.failed())?;
     let verdict = history.judge(&options(&args.judge)?)?;
 
-    // The first replay has to match the recording. If another version of temblor recorded that (`is_upgraded`), a
-    // difference is `excused`: it is reported, but is no error.
-    let first = trials.run(&past.plan)?.facts.history;
-    let from_recording = Difference::first(&recorded, &first);
-    let is_upgraded = past.is_of_another_temblor(subject.launch)?;
-    let mut excused = None;
+    // The first replay has to match the recording. If another version of temblor made that recording, a difference is
+    // reported, but is no error.
+    let first_replay = trials.run(&past.plan)?.facts.history;
+    let from_recording = Difference::first(&recorded, &first_replay);
+    let is_other_temblor_version = past.is_of_another_temblor(subject.launch)?;
+    let mut version_difference = None;
     let mut mismatch = None;
-    if is_upgraded {
-        excused = from_recording;
+    if is_other_temblor_version {
+        version_difference = from_recording;
     } else {
         mismatch = from_recording;
     }
 
-    // Whatever an upgrade changed, the replays have to agree with each other.
-    let mut nth = 1;
-    while mismatch.is_none() && nth < args.times {
-        nth += 1;
-        mismatch = Difference::first(&first, &trials.run(&past.plan)?.facts.history);
+    // Whichever version made the recording, the replays have to agree with each other.
+    let mut replay_number = 1;
+    while mismatch.is_none() && replay_number < args.times {
+        replay_number += 1;
+        mismatch = Difference::first(&first_replay, &trials.run(&past.plan)?.facts.history);
     }
 
-    output.fact("upgraded", is_upgraded);
-    output.difference(mismatch.as_ref().or(excused.as_ref()));
-    let verdict = match &excused {
+    output.fact("upgraded", is_other_temblor_version);
+    output.difference(mismatch.as_ref().or(version_difference.as_ref()));
+    let verdict = match &version_difference {
         Some(difference) => {
-            let now = check(|| Ok(first.as_slice()), &options(&args.judge)?)?;
-            after_upgrade(verdict, now, difference, output)?
+            let now = check(|| Ok(first_replay.as_slice()), &options(&args.judge)?)?;
+            verdict_across_versions(verdict, now, difference, output)?
         }
         None => verdict,
     };
     output.verdict(&verdict);
 
     if let Some(difference) = mismatch {
-        output.text(&format!("NOT identical: replay {nth} differs from line {} on\n{difference}", difference.line))?;
-        if nth > 1 || past.is_same_program(subject.launch)? {
+        output.text(&format!(
+            "NOT identical: replay {replay_number} differs from line {} on\n{difference}",
+            difference.line
+        ))?;
+        if replay_number > 1 || past.is_same_program(subject.launch)? {
             let why = "a node breaks the rules of virtual time (see node/PROTOCOL.md)";
             note(&wrap(&format!("the same program gave a different history: {why}"), 0));
         }
         return Ok(Exit::from(&verdict).worst(Exit::Failed));
     }
 
-    if excused.is_none() {
+    if version_difference.is_none() {
         let lines = counted(recorded.iter().filter(|byte| **byte == b'\n').count(), "line", "lines");
         let times = counted(args.times, "time", "times");
         output.text(&format!("identical {times} in {}: {lines}, {} bytes\n", executor.name(), recorded.len()))?;
@@ -194,7 +198,12 @@ fn in_virtual_time(
 }
 
 /// Reports that this temblor gives another history. Returns the new verdict, unless that would mask a violation.
-fn after_upgrade(recorded: Verdict, replayed: Verdict, difference: &Difference, output: &Output) -> Result<Verdict> {
+fn verdict_across_versions(
+    recorded: Verdict,
+    replayed: Verdict,
+    difference: &Difference,
+    output: &Output,
+) -> Result<Verdict> {
     let line = difference.line;
     output.text(&format!(
         "the history differs from line {line} on; another version of temblor recorded it\n{difference}"
@@ -349,7 +358,8 @@ pub fn replay_args(args: &ReplayArgs, past: &PastRun) -> RunArgs {
     }
 }
 
-/// Converts a run on real processes to a frame-by-frame plan, saves that, and runs it in virtual time.
+/// Converts a run on real processes to a plan that fixes the fate of each frame, saves that, and runs it in virtual
+/// time.
 fn frame_by_frame(
     args: &ReplayArgs,
     past: &PastRun,

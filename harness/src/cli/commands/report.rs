@@ -27,16 +27,20 @@ pub fn report(args: &ReportArgs) -> Result<Exit> {
         None if !args.foreign.logs.more.is_empty() => REPORT.into(),
         None => locate(&args.run).with_file_name(REPORT),
     };
+
     let options = args.foreign.options(&args.judge)?;
     let history = args.foreign.open(&args.run, &options)?;
     admit_checker(&history, Consent::of(args.trust));
     let verdict = history.judge(&options)?;
+
     // A history under another name has no plan, even in the folder of a run.
-    let is_of_run = args.run.file_name().is_some_and(is_history) && args.run.with_file_name("plan.json").exists();
-    let run = args.run.parent().filter(|_| is_of_run).unwrap_or(&args.run);
+    let is_history_of_run =
+        args.run.file_name().is_some_and(is_history) && args.run.with_file_name("plan.json").exists();
+    let run = args.run.parent().filter(|_| is_history_of_run).unwrap_or(&args.run);
     let invocation = Invocation { flags: explain_flags(args), is_packed: is_archive(run), ..Invocation::of(run) };
-    let folder = history.folder().filter(|_| invocation.is_packed || is_of_run).unwrap_or(run);
+    let folder = history.folder().filter(|_| invocation.is_packed || is_history_of_run).unwrap_or(run);
     write_for(&history, &verdict, (folder, &invocation), &path)?;
+
     if args.judge.json {
         answer_json(&reading::json(&history, &verdict)?)?;
     } else {

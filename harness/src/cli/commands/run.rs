@@ -41,6 +41,8 @@ pub fn run(args: &RunArgs, search_args: &SearchArgs) -> Result<Exit> {
     if search_args.resume.is_some() {
         return search::resume(args, search_args);
     }
+
+    // Reject invalid options and combinations before any work is done.
     options(&args.judge)?;
     if args.verify && args.executor == Executor::Processes {
         return Err(usage("--verify needs virtual time: --executor lockstep or sim".to_owned()));
@@ -53,14 +55,18 @@ pub fn run(args: &RunArgs, search_args: &SearchArgs) -> Result<Exit> {
         return Err(usage("--machines needs --executor processes".to_owned()));
     }
     note_ignored_flags(args, search_args);
+
     let system = system(args)?;
     let args = &with_levels(args, &system)?;
     system.runs_on(args.executor)?;
     system.check_required(args.executor, args.judge.require.as_deref())?;
     let mut launch = system.launch(args.foreign().as_ref())?;
+
+    // With `--for`, the runs form a search.
     if search_args.time.is_some() {
         return search::search(args, search_args, &system);
     }
+
     let mut args = args.clone();
     args.wishes.nemesis = system.with_upgrade(&args.wishes.nemesis, args.foreign().as_ref())?;
     let args = &args;
@@ -90,18 +96,18 @@ fn note_ignored_flags(args: &RunArgs, search_args: &SearchArgs) {
 
 /// The system of this command. A real system's promises depend on the workload, which may come from the plan.
 fn system(args: &RunArgs) -> Result<System> {
-    let asked = args.wishes.workload.clone();
-    let system = System::find(&args.system.or_of(asked.as_deref())?, args.bug.as_deref())?;
+    let workload_option = args.wishes.workload.clone();
+    let system = System::find(&args.system.or_of(workload_option.as_deref())?, args.bug.as_deref())?;
     let plan = args.plan.as_ref().filter(|_| system.real().is_some());
-    let system = match asked.or_else(|| generator::workload(plan?)) {
+    let system = match workload_option.or_else(|| generator::workload(plan?)) {
         Some(workload) => system.serving(&workload)?,
         None => system,
     };
     Ok(system.played_by(args.foreign().as_ref()))
 }
 
-/// The arguments with the consistency models among the required properties. They replace only the promised isolation
-/// levels.
+/// Adds the isolation levels of `--consistency-models` to the required properties. They replace the levels that the
+/// system promises, but not its other promises.
 pub(super) fn with_levels(args: &RunArgs, system: &System) -> Result<RunArgs> {
     let mut args = args.clone();
     if args.wishes.transactions.consistency_models.is_empty() {
@@ -110,8 +116,8 @@ pub(super) fn with_levels(args: &RunArgs, system: &System) -> Result<RunArgs> {
     if system.asks() != Ask::Txn {
         return Err(usage("--consistency-models is only for txn-list-append and txn-rw-register".to_owned()));
     }
-    let others = system.unconditional_promises().filter(|name| !is_level(name)).chain(["survives"]);
-    let required = args.judge.require.get_or_insert_with(|| others.map(str::to_owned).collect());
+    let other_promises = system.unconditional_promises().filter(|name| !is_level(name)).chain(["survives"]);
+    let required = args.judge.require.get_or_insert_with(|| other_promises.map(str::to_owned).collect());
     required.extend(args.wishes.transactions.levels()?.into_iter().map(str::to_owned));
     required.sort_unstable();
     required.dedup();
@@ -120,7 +126,9 @@ pub(super) fn with_levels(args: &RunArgs, system: &System) -> Result<RunArgs> {
 
 /// The source of the plans.
 enum Plans<'a> {
+    /// The plan in the file that `--plan` names.
     One(Box<Plan>),
+    /// A plan is drawn for each seed from `first` on.
     Seeds { args: &'a RunArgs, first: u64 },
 }
 
@@ -141,10 +149,10 @@ impl<'a> Plans<'a> {
         Ok(Plans::Seeds { args, first })
     }
 
-    fn plan(&self, system: &System, at: u64) -> Result<Plan> {
+    fn plan(&self, system: &System, run_number: u64) -> Result<Plan> {
         match self {
             Plans::One(plan) => Ok((**plan).clone()),
-            Plans::Seeds { args, first } => generator::drawn(system, &args.wishes, args.executor, first + at),
+            Plans::Seeds { args, first } => generator::drawn(system, &args.wishes, args.executor, first + run_number),
         }
     }
 }
@@ -154,8 +162,8 @@ impl<'a> Plans<'a> {
 fn check_real_time(plan: &Plan) -> Result<()> {
     let refused =
         |what: String| usage(format!("{what}, which is only possible in virtual time; use --executor lockstep or sim"));
-    let of_operations = plan.operations.iter().map(|operation| (&operation.when, operation.number));
-    if let Some((_, message)) = of_operations.into_iter().find(|(when, _)| when.needs_virtual_time()) {
+    let start_conditions = plan.operations.iter().map(|operation| (&operation.when, operation.number));
+    if let Some((_, message)) = start_conditions.into_iter().find(|(when, _)| when.needs_virtual_time()) {
         return Err(refused(format!("the operation {message} waits for a node's input")));
     }
     for fault in &plan.faults {
@@ -174,7 +182,7 @@ pub fn repeat(
     args: &RunArgs,
     script: Option<&Script>,
     times: u64,
-    mut each: impl FnMut(u64, &FinishedRun),
+    mut on_run: impl FnMut(u64, &FinishedRun),
 ) -> Result<Exit> {
     let system = system(args)?;
     let launch = Launch { in_machines: args.machines, ..system.launch(args.foreign().as_ref())? };
@@ -185,8 +193,9 @@ pub fn repeat(
     let runner = runner(args, system, launch)?;
     die_of_panics();
     let interrupts = Interrupts::listen().context("failed to listen for signals")?;
+
     let mut exit = Exit::Clean;
-    for nth in 1..=times {
+    for run_number in 1..=times {
         let run = match script {
             Some(script) => block_on(up::run_script(&script_args, script, &interrupts))?,
             None => {
@@ -197,7 +206,7 @@ pub fn repeat(
         };
         run.notes.iter().for_each(|text| note(text));
         exit = exit.worst(run.exit);
-        each(nth, &run);
+        on_run(run_number, &run);
         if interrupts.count() > 0 || run.exit == Exit::Failed {
             break;
         }
@@ -212,7 +221,9 @@ pub struct FinishedRun {
     pub exit: Exit,
     /// Further notes.
     notes: Vec<String>,
+    /// The messages that the run needed, and how many of its requests succeeded.
     cost: Option<Cost>,
+    /// The run's coverage: the faults, events and assertions that it has reached.
     reached: Option<Reached>,
     /// The line for the user's description that would promise the properties that did not hold.
     promises_line: Option<String>,
@@ -246,10 +257,12 @@ fn finish(args: &RunArgs, settings: &RunSettings, plan: &Plan, execution: Execut
     let cost = Cost::of(args, plan, &execution.record);
     let ExecutedRun { record, notes, failures, .. } = execution;
     let mut notes: Vec<String> = notes.iter().map(|text| wrapped(text)).collect();
+
     let is_silent = record.facts().traffic().is_some_and(|traffic| traffic.frames == 0);
-    if is_silent && plan.faults.iter().any(|fault| is_of_links(&fault.fault)) {
+    if is_silent && plan.faults.iter().any(|fault| is_network_fault(&fault.fault)) {
         notes.push("the nodes exchanged no messages, so no network fault could have an effect".to_owned());
     }
+
     failures.iter().for_each(complain);
     if args.verify
         && let Some(difference) = verify_determinism(settings, plan, &record.folder)?
@@ -259,16 +272,20 @@ fn finish(args: &RunArgs, settings: &RunSettings, plan: &Plan, execution: Execut
     }
 
     let breaks = system.real().map(|real| real.description.breaks.clone()).unwrap_or_default();
-    // A note has the skipped faults, with their reasons.
+    // The skipped faults are left out of the coverage, because a note already lists them with their reasons.
     let reached = Reached::of_run(record.facts()).map(|reached| Reached { skipped_faults: 0, ..reached });
+
+    // For the user's own description, suggest a `promises` line.
     let user_system = system.real().filter(|real| !real.is_bundled() && args.judge.require.is_none());
     let promises_line =
         user_system.map(|real| real.description.line_promising(&plan.workload, &summary::unpromised(record.verdict())));
     let unbroken_note = settings.launch.real.as_deref().and_then(unbroken_promises_note);
-    let sorted = sort(&system.expected_failures(), &record.judged, record.path());
-    let met = sorted.met.iter().filter(|(_, count)| **count > 0).map(|(label, _)| label.clone());
-    let known_failures = if sorted.are_all_expected() { met.collect() } else { Vec::new() };
-    let has_expected_failure = known_failures.is_empty() && sorted.met.values().any(|count| *count > 0);
+
+    // Match the violations against the expected failures. `met` counts the matches of each one.
+    let violations = sort(&system.expected_failures(), &record.judged, record.path());
+    let occurred = violations.expected_counts.iter().filter(|(_, count)| **count > 0).map(|(label, _)| label.clone());
+    let known_failures = if violations.are_all_expected() { occurred.collect() } else { Vec::new() };
+    let has_expected_failure = known_failures.is_empty() && violations.expected_counts.values().any(|count| *count > 0);
     Ok(FinishedRun {
         record,
         exit,
@@ -315,6 +332,6 @@ fn verify_determinism(settings: &RunSettings, plan: &Plan, folder: &RunFolder) -
 }
 
 /// Whether a fault affects messages between nodes.
-fn is_of_links(kind: &Kind) -> bool {
+fn is_network_fault(kind: &Kind) -> bool {
     matches!(class_of(kind), "partition" | "connection" | "link")
 }

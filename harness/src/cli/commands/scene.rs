@@ -20,7 +20,7 @@ use crate::store::history::{History, unpacked};
 /// # Errors
 /// The history or its trace can't be read.
 pub fn drawn(history: &History, verdict: &Verdict, scene: Option<&Scene>, style: Style) -> Result<Option<String>> {
-    let lost = lost(verdict).find(|(lost, _)| scene.is_none_or(|scene| lost.property == scene.loses));
+    let lost = lost_properties(verdict).find(|(lost, _)| scene.is_none_or(|scene| lost.property == scene.loses));
     let focus = Focus {
         steps: scene.map_or(&[], |scene| scene.steps),
         lost: lost.map(|(_, witness)| witness),
@@ -28,9 +28,9 @@ pub fn drawn(history: &History, verdict: &Verdict, scene: Option<&Scene>, style:
     };
     let figure = figure_of(history, focus)?.map(|Figure { diagram, bars }| drawing(&bars, &diagram, style));
     match (lost, figure) {
-        (Some(lost), Some(figure)) => Ok(Some(format!("{}\n{figure}", loss(lost, style)))),
+        (Some(lost), Some(figure)) => Ok(Some(format!("{}\n{figure}", explain_loss(lost, style)))),
         (Some(lost), None) => {
-            Ok(Some(format!("{}{}", loss(lost, style), picture(lost.1, &diagram(history, lost)?, style))))
+            Ok(Some(format!("{}{}", explain_loss(lost, style), picture(lost.1, &diagram(history, lost)?, style))))
         }
         (None, Some(figure)) => Ok(Some(figure)),
         (None, None) => highlights(history, style),
@@ -44,13 +44,13 @@ fn figure_of(history: &History, focus: Focus<'_>) -> Result<Option<Figure>> {
 }
 
 /// Properties that did not hold, the weakest first, each with how it was lost.
-fn lost(verdict: &Verdict) -> impl Iterator<Item = Violation<'_>> {
+fn lost_properties(verdict: &Verdict) -> impl Iterator<Item = Violation<'_>> {
     let lost = verdict.properties.iter().filter(|property| property.judgement == Judgement::Invalid);
     lost.filter_map(|property| Some((property, property.witnesses.first()?)))
 }
 
 /// How a property was lost, and why that is not a violation.
-fn loss((property, witness): Violation<'_>, style: Style) -> String {
+fn explain_loss((property, witness): Violation<'_>, style: Style) -> String {
     let why = match &property.standing {
         Standing::Promised => String::new(),
         Standing::NotInForce(why) => match why.strip_prefix("outside the model: ") {

@@ -39,13 +39,13 @@ const BUDGET_ON_PROCESSES: Duration = Duration::from_secs(600);
 
 /// Why a search ended, unless it was interrupted.
 #[derive(Clone, Copy)]
-enum End {
+enum SearchEnd {
     Done,
     OutOfTime,
 }
 
 /// The result of a search.
-struct Outcome<'a> {
+struct ShrinkResult<'a> {
     plan: &'a Plan,
     failure: &'a Cause,
     progress: Progress,
@@ -54,15 +54,20 @@ struct Outcome<'a> {
 /// Shrinks the plan of a run.
 pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
     let begun = Instant::now();
+
+    // Open the run. `true` keeps an archive unpacked, because the result is saved in its folder. `typed` gives the
+    // programs on the command line, and must come before the change of directory.
     let mut past = PastRun::open_to_repeat(&args.run, &args.out, true, Consent::of(args.trust))?;
     let mut args = args.clone();
     past.check_planned()?;
-    let version = past.typed(args.programs.bin.clone(), args.programs.upgrade_to.clone())?;
+    let other_version = past.typed(args.programs.bin.clone(), args.programs.upgrade_to.clone())?;
     past.enter_working_directory(&mut args.out)?;
-    if let Some(version) = version {
-        past.replace_programs(version, Consent::of(args.trust))?;
+    if let Some(other_version) = other_version {
+        past.replace_programs(other_version, Consent::of(args.trust))?;
     }
     let args = &args;
+
+    // Find the violation that the smaller plans have to keep.
     let system = past.system()?;
     let judge = as_then(&JudgeArgs::default(), &past.folder)?;
     let launch = past.launch(&system, Consent::of(args.trust))?;
@@ -76,6 +81,7 @@ pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
         return Ok(Exit::from(record.verdict()).worst(Exit::Nothing));
     };
 
+    // Use the fastest executor that can run these nodes.
     let default_executor = match past.foreign {
         _ if system.real().is_some() || past.has_upgrade() => Executor::Processes,
         Some(_) => Executor::Lockstep,
@@ -86,30 +92,35 @@ pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
     if past.foreign.is_some() && executor == Executor::Sim {
         return Err(usage("sim only runs temblor's own nodes; use --executor lockstep".to_owned()));
     }
+
     let settings = past.settings(Subject { system: &system, launch: &launch })?.on(executor);
     let budget = |default| Budget::new(begun, args.budget.map_or(default, Duration::from_micros));
     if executor == Executor::Processes {
         return real::shrink(args, &past, &settings.runner()?, &failure, budget(BUDGET_ON_PROCESSES));
     }
+
+    // In virtual time, first find a plan that reproduces the violation there.
     let folder = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     let trials = settings.trials(folder.path())?;
     let Some(plan) = failing_plan(&past, &trials, &failure)? else {
         answer(&format!("{}\n", wrap(&not_reproduced_message(&failure, executor), 0)))?;
         return Ok(Exit::Violation);
     };
+
     // From here on, an interrupt only ends the search.
     let interrupts = Interrupts::listen().context("failed to listen for signals")?;
-    let (smallest, end) = smallest(budget(BUDGET), &past, plan, &trials, &interrupts, &failure)?;
+    let (smallest, end) = shrink_in_virtual_time(budget(BUDGET), &past, plan, &trials, &interrupts, &failure)?;
     if interrupts.count() > 0 {
-        return Ok(interrupted(&past, executor));
+        return Ok(print_how_to_continue(&past, executor));
     }
-    let is_finished = matches!(end, End::Done);
+
+    let is_finished = matches!(end, SearchEnd::Done);
     let progress = Progress { is_finished, is_proven: is_finished, ..Progress::default() };
-    run_again(args, &past, &Outcome { plan: &smallest, failure: &failure, progress }, executor)
+    run_again(args, &past, &ShrinkResult { plan: &smallest, failure: &failure, progress }, executor)
 }
 
 /// Prints how to continue with the smallest plan so far.
-fn interrupted(past: &PastRun, executor: Executor) -> Exit {
+fn print_how_to_continue(past: &PastRun, executor: Executor) -> Exit {
     let plan = past.folder.join(SHRUNK);
     note(&format!("plan:  {}\nnext:  {}", plan.display(), past.command(&plan, executor)));
     Exit::Inconclusive
@@ -137,43 +148,45 @@ fn not_reproduced_message(failure: &Cause, executor: Executor) -> String {
 }
 
 /// Shrinks a plan in virtual time, and saves each improvement. Returns the smallest plan.
-fn smallest(
+fn shrink_in_virtual_time(
     budget: Budget,
     past: &PastRun,
     plan: Plan,
     trials: &Trials<'_>,
     interrupts: &Interrupts,
     failure: &Cause,
-) -> Result<(Plan, End)> {
+) -> Result<(Plan, SearchEnd)> {
     let path = past.folder.join(SHRUNK);
-    note(&format!("{} ({}): {}", failure.property, failure.shape, size(&plan)));
+    note(&format!("{} ({}): {}", failure.property, failure.shape, size_in_words(&plan)));
     save_plan(&path, &plan)?;
+
     let mut last_progress = Duration::ZERO;
-    let mut written = Ok(());
+    let mut save_result = Ok(());
     let limit = Limit { plans: None, until: Instant::now().checked_add(budget.left()), interrupts: interrupts.clone() };
     let smallest = in_virtual_time(trials, plan.clone(), failure, &limit, &mut |best| {
-        written = save_plan(&path, best);
+        save_result = save_plan(&path, best);
         if budget.used() - last_progress > Duration::from_secs(2) {
             last_progress = budget.used();
-            note(&format!("so far: {}", size(best)));
+            note(&format!("so far: {}", size_in_words(best)));
         }
     });
-    written?;
+    save_result?;
+
     let took = format!("{} and {:.1} s", counted(smallest.tried, "plan", "plans"), budget.used().as_secs_f64());
-    let end = if smallest.lacked_time { End::OutOfTime } else { End::Done };
+    let end = if smallest.lacked_time { SearchEnd::OutOfTime } else { SearchEnd::Done };
     conclude(&plan, &smallest.plan, &took, end, interrupts)?;
     Ok((smallest.plan, end))
 }
 
 /// Prints the result of a search.
-fn conclude(original: &Plan, smallest: &Plan, took: &str, end: End, interrupts: &Interrupts) -> Result<()> {
+fn conclude(original: &Plan, smallest: &Plan, took: &str, end: SearchEnd, interrupts: &Interrupts) -> Result<()> {
     let label = if smallest == original { "not shrunk" } else { "shrunk" };
     let early_end = match (interrupts.count(), end) {
-        (0, End::Done) => String::new(),
-        (0, End::OutOfTime) => "; time ran out; a longer --budget may shrink it further".to_owned(),
+        (0, SearchEnd::Done) => String::new(),
+        (0, SearchEnd::OutOfTime) => "; time ran out; a longer --budget may shrink it further".to_owned(),
         _ => format!("; interrupted by {}", interrupts.name()),
     };
-    answer(&format!("{}\n\n", wrap(&format!("{label}: {}, after {took}{early_end}", size(smallest)), 0)))
+    answer(&format!("{}\n\n", wrap(&format!("{label}: {}, after {took}{early_end}", size_in_words(smallest)), 0)))
 }
 
 /// Saves a plan atomically, so that the file always has a complete one.
@@ -182,7 +195,7 @@ fn save_plan(path: &Path, plan: &Plan) -> Result<()> {
 }
 
 /// Runs the smallest plan in virtual time, with all files, and shows its violation.
-fn run_again(args: &ShrinkArgs, past: &PastRun, outcome: &Outcome<'_>, executor: Executor) -> Result<Exit> {
+fn run_again(args: &ShrinkArgs, past: &PastRun, outcome: &ShrinkResult<'_>, executor: Executor) -> Result<Exit> {
     let replay = ReplayArgs {
         variant: None,
         bin: None,
@@ -197,15 +210,20 @@ fn run_again(args: &ShrinkArgs, past: &PastRun, outcome: &Outcome<'_>, executor:
     let plan = past.folder.join(SHRUNK);
     save_plan(&plan, outcome.plan)?;
     let run = crate::cli::RunArgs { plan: Some(plan), ..replay_args(&replay, past) };
+
     let mut folder = None;
     let exit = repeat(&run, None, 1, |_, run| folder = Some(run.record.path().to_owned()))?;
-    folder.map_or(Ok(()), |folder| show(past, &folder, outcome))?;
+    folder.map_or(Ok(()), |folder| save_and_explain(past, &folder, outcome))?;
     Ok(exit)
 }
 
 /// Saves the result with the original run and with `run`, a run of the smallest plan. Rewrites the reports of both, and
 /// explains the latter.
-fn show(past: &PastRun, run: &Path, Outcome { plan, failure, progress }: &Outcome<'_>) -> Result<()> {
+fn save_and_explain(
+    past: &PastRun,
+    run: &Path,
+    ShrinkResult { plan, failure, progress }: &ShrinkResult<'_>,
+) -> Result<()> {
     let judge = as_then(&JudgeArgs::default(), &past.folder)?;
     for folder in [run, &past.folder] {
         Shrunk::write(folder, plan, &failure.property, progress)
@@ -237,7 +255,7 @@ pub fn by_any_clock(args: &ShrinkArgs) -> Result<Exit> {
 }
 
 /// The size of a plan.
-fn size(plan: &Plan) -> String {
+fn size_in_words(plan: &Plan) -> String {
     let frames: usize = plan
         .faults
         .iter()

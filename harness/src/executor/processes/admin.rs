@@ -1,8 +1,10 @@
 //! Runs operator commands and tests on the machines of a real system, and signals single daemons.
 //!
-//! The event loop sends each command to the machine's supervisor with `administer`, which returns at once. It later
+//! The event loop sends each command to the machine's supervisor with `run_on_machine`, which returns at once. It later
 //! passes the supervisor's response to `handle_response`, which reports it to the conductor. [`Admin`] specifies what
 //! to run. The command's id identifies who gets the result, such as a fault or the n-th execution of a test.
+//!
+//! These methods use the node's handle for the control channel, and `setup` for the description's commands.
 
 use std::io;
 
@@ -23,7 +25,7 @@ const LINES: usize = 20;
 
 impl ProcessExecutor<'_> {
     /// Sends a command to a node's machine. If that is impossible, the command ends as refused.
-    pub(super) fn administer(&mut self, job: CommandId, node: usize, admin: Admin) {
+    pub(super) fn run_on_machine(&mut self, job: CommandId, node: usize, admin: Admin) {
         // A killed daemon may lose log lines. `confirm_kill` records that gap once the machine has responded.
         if let (Admin::Daemon(daemon, DaemonOrder::Kill), CommandId::Fault(fault)) = (&admin, job) {
             self.expect_kill(fault, daemon);
@@ -56,19 +58,19 @@ impl ProcessExecutor<'_> {
 
     /// Translates a command into a request for the control channel.
     fn request_for(&self, job: CommandId, node: usize, admin: Admin) -> io::Result<Request> {
-        let run = |which, peer| self.admin_command(job, &which, node, peer);
+        let command_request = |command, peer| self.admin_command(job, &command, node, peer);
         match (admin, job) {
-            (Admin::Run { action, peer }, _) => run(AdminCommand::Action(action), peer),
-            (Admin::SetUp(step), _) => run(AdminCommand::Setup(step), node),
+            (Admin::Run { action, peer }, _) => command_request(AdminCommand::Action(action), peer),
+            (Admin::SetUp(step), _) => command_request(AdminCommand::Setup(step), node),
             // These three change the membership of `peer` in the cluster.
-            (Admin::Remove(peer), _) => run(AdminCommand::Remove, peer),
-            (Admin::Add(peer), _) => run(AdminCommand::Add, peer),
-            (Admin::Promote(peer), _) => run(AdminCommand::Promote, peer),
+            (Admin::Remove(peer), _) => command_request(AdminCommand::Remove, peer),
+            (Admin::Add(peer), _) => command_request(AdminCommand::Add, peer),
+            (Admin::Promote(peer), _) => command_request(AdminCommand::Promote, peer),
             // `key` names a command in the description's `[upgrade]` section.
-            (Admin::Upgrade(key), _) => run(AdminCommand::Upgrade(key), node),
-            (Admin::CheckReady, _) => run(AdminCommand::Ready, node),
+            (Admin::Upgrade(key), _) => command_request(AdminCommand::Upgrade(key), node),
+            (Admin::CheckReady, _) => command_request(AdminCommand::Ready, node),
             // Prints the node's own copy of the data, for comparing replicas.
-            (Admin::PrintCopy, _) => run(AdminCommand::PrintCopy, node),
+            (Admin::PrintCopy, _) => command_request(AdminCommand::PrintCopy, node),
             (Admin::Test { test, server, seed }, CommandId::Test(id)) => {
                 self.test_command(job, Execution { id, test: &self.tests[test], server, seed, kinds: &[] }, node)
             }
@@ -95,12 +97,12 @@ impl ProcessExecutor<'_> {
     }
 
     /// The request that runs a command of the description on `node`. The command may refer to the node `peer`.
-    fn admin_command(&self, job: CommandId, which: &AdminCommand, node: usize, peer: usize) -> io::Result<Request> {
+    fn admin_command(&self, job: CommandId, command: &AdminCommand, node: usize, peer: usize) -> io::Result<Request> {
         let Setup { folder, plan, .. } = *self.setup;
         let real = self.launch_of(node).real.as_ref().expect("a valid plan has commands for real systems only");
         // `is_new` is only for a node's first start. The `view` has the membership changes so far.
         let cluster = (Membership { names: &plan.nodes, node, is_new: false }, self.conductor.view());
-        let mut program = real.admin_command(which, cluster, peer, &folder.data(&plan.nodes[node]))?;
+        let mut program = real.admin_command(command, cluster, peer, &folder.data(&plan.nodes[node]))?;
         program.environment.insert(super::sandbox::WORKLOAD.to_owned(), plan.workload.clone());
         Ok(Request::Run { job, program })
     }
@@ -194,7 +196,7 @@ impl ProcessExecutor<'_> {
             }
         };
         self.report(Input::CommandEnded { job, outcome });
-        self.share_control();
+        self.cache_suite_control();
     }
 
     fn refuse(&mut self, job: CommandId, why: String) {

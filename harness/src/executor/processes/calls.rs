@@ -5,6 +5,8 @@
 //!
 //! `divert_links` runs once, `order_call` for each of the conductor's orders, and `read_remote_calls` whenever the
 //! executor polls.
+//!
+//! They use only the executor's `network`, which runs the proxy.
 
 use anyhow::{Context, Result};
 use temblor_workloads::faults::Call;

@@ -89,24 +89,27 @@ impl NodeProcess {
         let channel = launch.real.as_ref().map(|_| Channel::open(command.as_std_mut())).transpose()?;
         let connected = channel.map(|channel| connect(channel, paths.node, events.clone())).transpose()?;
         let (control, responses) = connected.unzip();
+
         configure_node(&mut command, launch, paths);
+
         // The family tracks all descendants of the process, even those that leave its process group.
         let family = Family::found(command.as_std_mut());
         let mut child = command.spawn()?;
         let raw = child.id().expect("a child that was just started has a pid");
         let pid = Pid::from_raw(i32::try_from(raw).expect("pids fit in an i32"));
+
         let stdin = child.stdin.take();
         let stdout = child.stdout.take();
         let stderr = child.stderr.take().expect("stderr was asked to be a pipe");
         let input = InputPipe::open(stdin.expect("stdin was asked to be a pipe").into_owned_fd()?)?;
-        let shown = launch.log_stderr.then(|| paths.name());
-        let logged = tokio::task::spawn_local(copy_stderr(stderr, paths.stderr.clone(), shown));
+        let echo_name = launch.log_stderr.then(|| paths.name());
+        let stderr_task = tokio::task::spawn_local(copy_stderr(stderr, paths.stderr.clone(), echo_name));
 
         // The exit of a machine is judged by its responses and its log, so both are read before it is reported.
-        let readers = responses.map_or_else(Vec::new, |responses| vec![responses, logged]);
+        let readers = responses.map_or_else(Vec::new, |responses| vec![responses, stderr_task]);
         let output = Rc::new(OutputPipe::of(stdout.expect("stdout was asked to be a pipe"))?);
         let forwarder = OutputForwarder { node: paths.node, output: Rc::clone(&output), events };
-        tokio::task::spawn_local(watch(child, family, forwarder, readers));
+        tokio::task::spawn_local(watch_process(child, family, forwarder, readers));
         Ok(Self { pid, output, input, control })
     }
 
@@ -223,17 +226,17 @@ struct OutputForwarder {
 
 /// Reads the output to its end, waits for the process, ends its leftover children, and reports output and end in this
 /// order.
-async fn watch(mut child: Child, family: Family, forwarder: OutputForwarder, readers: Vec<JoinHandle<()>>) {
-    let (gone, is_gone) = oneshot::channel();
+async fn watch_process(mut child: Child, family: Family, forwarder: OutputForwarder, readers: Vec<JoinHandle<()>>) {
+    let (exit_sender, exited) = oneshot::channel();
     let wait = async {
         let status = child.wait().await;
         // Kill the leftover descendants, so that none of them is still running in the node's next incarnation.
-        signals::clear(family).await;
-        let _ = gone.send(());
+        signals::kill_leftovers(family).await;
+        let _ = exit_sender.send(());
         status
     };
 
-    let ((), status) = tokio::join!(read(&forwarder, is_gone), wait);
+    let ((), status) = tokio::join!(read(&forwarder, exited), wait);
     for reader in readers {
         let _ = tokio::time::timeout(LINGER, reader).await;
     }
@@ -244,11 +247,11 @@ async fn watch(mut child: Child, family: Family, forwarder: OutputForwarder, rea
 }
 
 /// Forwards stdout until it closes, a line is too long, or the process has been gone for [`LINGER`].
-async fn read(forwarder: &OutputForwarder, is_gone: oneshot::Receiver<()>) {
+async fn read(forwarder: &OutputForwarder, exited: oneshot::Receiver<()>) {
     let OutputForwarder { node, output, events } = forwarder;
     let node = *node;
     let linger = async {
-        let _ = is_gone.await;
+        let _ = exited.await;
         tokio::time::sleep(LINGER).await;
     };
     tokio::pin!(linger);

@@ -11,23 +11,25 @@ use crate::testbed::clock::{Skew, WallClock};
 
 /// The simulated wall clocks of all nodes; empty if the run can have no clock fault.
 pub(super) struct Clocks {
-    all: Vec<WallClock>,
+    /// The clock of each node.
+    clocks: Vec<WallClock>,
     /// The active faults by id, each with the result of applying it.
     faults: BTreeMap<u32, io::Result<()>>,
     /// The nodes that have had a fault.
-    disturbed: BTreeSet<usize>,
+    disturbed_nodes: BTreeSet<usize>,
 }
 
 impl Clocks {
+    /// Creates a clock for each node if they `are_needed`, and otherwise none.
     pub fn open(plan: &Plan, are_needed: bool) -> io::Result<Self> {
         let count = if are_needed { plan.nodes.len() } else { 0 };
-        let all = (0..count).map(|_| WallClock::new()).collect::<io::Result<_>>()?;
-        Ok(Self { all, faults: BTreeMap::new(), disturbed: BTreeSet::new() })
+        let clocks = (0..count).map(|_| WallClock::new()).collect::<io::Result<_>>()?;
+        Ok(Self { clocks, faults: BTreeMap::new(), disturbed_nodes: BTreeSet::new() })
     }
 
     /// The clock of a node, if this run controls clocks.
     pub fn of(&self, node: usize) -> Option<&WallClock> {
-        self.all.get(node)
+        self.clocks.get(node)
     }
 
     /// Begins a clock fault. Other kinds of faults are ignored.
@@ -38,8 +40,8 @@ impl Clocks {
             Kind::ClockStrobe { offset_us, period_us, .. } => Skew { offset_us, period_us, ..Skew::default() },
             _ => return,
         };
-        self.disturbed.insert(node);
-        self.faults.insert(fault, self.all[node].begin(fault, skew));
+        self.disturbed_nodes.insert(node);
+        self.faults.insert(fault, self.clocks[node].begin(fault, skew));
     }
 
     /// Ends a clock fault, and returns the event with its evidence; `None` if this is not an active clock fault.
@@ -47,7 +49,7 @@ impl Clocks {
     /// The fault only counts as a hit if the node has read its clock meanwhile.
     pub fn end(&mut self, fault: u32, node: usize) -> Option<Event> {
         let applied = self.faults.remove(&fault)?;
-        let (evidence, has_hit) = match applied.and_then(|()| self.all[node].end(fault)) {
+        let (evidence, has_hit) = match applied.and_then(|()| self.clocks[node].end(fault)) {
             Ok(effect) => {
                 let mut evidence = json!({ "reads": effect.reads, "offset_us": effect.offset_us });
                 // These programs could not be given the simulated clock.
@@ -63,6 +65,6 @@ impl Clocks {
 
     /// The names of the nodes whose logs may have wrong times, for `run.json`.
     pub fn disturbed_nodes(&self, plan: &Plan) -> Vec<String> {
-        self.disturbed.iter().map(|node| plan.nodes[*node].clone()).collect()
+        self.disturbed_nodes.iter().map(|node| plan.nodes[*node].clone()).collect()
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! A passing test says little about a fault unless it was in contact with the system. The conductor infers contact from
 //! packets, so it must also know when tests can bypass the network.
+//!
+//! The `read_*` methods are called at each poll of the logs, and take their data from the executor's `network`.
+//! `detect_shared_socket` runs once, before the first test, and looks into `/proc`.
 
 use std::fs;
 use std::os::unix::fs::FileTypeExt as _;
@@ -55,6 +58,7 @@ impl ProcessExecutor<'_> {
 /// counts if the server has no TCP port.
 fn has_shared_socket(pid: i32, nodes_folder: &Path) -> bool {
     for line in socket_table(pid, "unix").lines() {
+        // Only sockets with a path count. Those under /run belong to the system's own services.
         let Some(space) = line.find(" /") else { continue };
         let path = Path::new(&line[space + 1..]);
         let is_visible = path.metadata().is_ok_and(|metadata| metadata.file_type().is_socket());

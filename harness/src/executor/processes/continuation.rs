@@ -58,10 +58,13 @@ pub(crate) struct Recorded {
 /// The executor's state for a [`Continuation`]. The default is that of an ordinary run.
 #[derive(Debug, Default)]
 pub(super) struct ContinuationState {
+    /// The node whose disk is recorded or restored.
     node: usize,
+    /// Whether the run records its inputs and crash points.
     records: bool,
     /// The number of power failures in the replayed past; `None` if there is no past.
     pub power_failures: Option<u64>,
+    /// Whether the run has an exploration's short time limits.
     pub has_short_timeouts: bool,
     /// Whether the disk already counts calls for faults that aim at the n-th one.
     is_counting: bool,
@@ -123,8 +126,8 @@ impl ProcessExecutor<'_> {
 
         if continuation.records {
             // This file exists while the node's data directory is being prepared. No points are taken until it is gone.
-            let mark = self.setup.folder.file("nodes").join(preparing(&self.setup.plan.nodes[node]));
-            disk.record(CrashPoints::after(past.map_or(&[], |past| past.calls), mark));
+            let marker = self.setup.folder.file("nodes").join(preparing(&self.setup.plan.nodes[node]));
+            disk.record(CrashPoints::after(past.map_or(&[], |past| past.calls), marker));
         }
     }
 
@@ -137,8 +140,8 @@ impl ProcessExecutor<'_> {
     }
 
     /// Gives a recording disk the position of the history, with which it labels its crash points. Call this before
-    /// executing `orders`, so that a point's history has every request whose effects the point may contain.
-    pub(super) fn publish_progress(&mut self, orders: &[Command]) {
+    /// executing `commands`, so that a point's history has every request whose effects the point may contain.
+    pub(super) fn publish_progress(&mut self, commands: &[Command]) {
         let ContinuationState { node, records: true, is_counting, .. } = &mut self.continuation else { return };
         let mut progress = self.conductor.progress(*node);
 
@@ -151,7 +154,8 @@ impl ProcessExecutor<'_> {
 
         // Take no points while a `WriteBack`, which makes all writes durable, is pending: the history would be ahead of
         // the disk.
-        if progress.period.is_some() && orders.iter().any(|order| matches!(order, Command::Order(Order::WriteBack, _)))
+        if progress.period.is_some()
+            && commands.iter().any(|command| matches!(command, Command::Order(Order::WriteBack, _)))
         {
             progress.period = None;
         }

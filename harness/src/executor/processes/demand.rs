@@ -2,6 +2,9 @@
 //!
 //! Only the judge knows which deliveries are owed, and which a kill excuses. So the executor runs the judge on a
 //! preview of the history, as it would be if the run ended now.
+//!
+//! The conductor's commands call `send_probes` once, and then `report_owed` repeatedly. Both work on the events in
+//! `log_collector`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +16,7 @@ use temblor_checkers::status::ProcessStatus;
 use super::ProcessExecutor;
 use crate::host::text::clipped;
 use crate::run::inputs::Input;
-use crate::store::event_logs::{EventLogs, Step};
+use crate::store::event_logs::{EventLogs, SendStage};
 use crate::systems::daemons::{Extent, Membership, Process};
 use crate::testbed::machines::control::{CommandId, Request};
 
@@ -27,6 +30,7 @@ const FIRST_PROBE_ID: u32 = 2_100_000_001;
 /// The probe commands of a run.
 #[derive(Default)]
 pub(super) struct Probes {
+    /// The number of probe commands so far.
     count: u32,
     /// The group of each probe command that is still running, by the id of its message.
     running: BTreeMap<u32, Option<String>>,
@@ -44,10 +48,11 @@ impl ProcessExecutor<'_> {
             groups.push(None);
         }
 
-        let mut probed = BTreeSet::new();
+        let mut probed_daemons = BTreeSet::new();
         for &node in nodes {
             let daemons = self.logging_daemons(node).into_iter();
-            let daemons = daemons.filter(|daemon| !daemon.process.probe.is_empty() && probed.insert(daemon.position));
+            let daemons =
+                daemons.filter(|daemon| !daemon.process.probe.is_empty() && probed_daemons.insert(daemon.position));
             for daemon in Vec::from_iter(daemons.map(|daemon| daemon.process.clone())) {
                 for group in &groups {
                     self.send_probe(node, &daemon, group.as_deref());
@@ -56,11 +61,12 @@ impl ProcessExecutor<'_> {
         }
     }
 
+    /// Runs a daemon's `probe` command, which publishes one message with a fresh id.
     fn send_probe(&mut self, node: usize, daemon: &Process, group: Option<&str>) {
         let id = FIRST_PROBE_ID + self.log_collector.probes.count;
         self.log_collector.probes.count += 1;
         self.log_collector.probes.running.insert(id, group.map(str::to_owned));
-        self.record_probe(node, id, group, Step::Probe);
+        self.record_probe(node, id, group, SendStage::Probe);
 
         let plan = self.setup.plan;
         let real = self.launch_of(node).real.as_ref().expect("only real systems have daemons");
@@ -80,7 +86,7 @@ impl ProcessExecutor<'_> {
     pub(super) fn probe_ended(&mut self, node: usize, id: u32, status: Option<&str>, output: &str) {
         let Some(group) = self.log_collector.probes.running.remove(&id) else { return };
         if status.is_some_and(|status| ProcessStatus::parse(status).is_success()) {
-            return self.record_probe(node, id, group.as_deref(), Step::Acknowledged);
+            return self.record_probe(node, id, group.as_deref(), SendStage::Acknowledged);
         }
 
         let name = &self.setup.plan.nodes[node];
@@ -89,8 +95,9 @@ impl ProcessExecutor<'_> {
         self.log_collector.probes.failure.get_or_insert(note);
     }
 
-    fn record_probe(&mut self, node: usize, id: u32, group: Option<&str>, step: Step) {
-        let at = self.arrival();
+    /// Adds the sending of a probe, or its acknowledgement, to the events from the logs.
+    fn record_probe(&mut self, node: usize, id: u32, group: Option<&str>, step: SendStage) {
+        let at = self.arrival_now();
         if let Some(events) = &mut self.log_collector.events {
             events.push_probe(node, at, (&id.to_string(), group), step);
         }
@@ -99,6 +106,8 @@ impl ProcessExecutor<'_> {
     /// Reports to the conductor what the demand still waits for.
     pub(super) fn report_owed(&mut self) {
         self.read_all_logs(Extent::Piece);
+
+        // While a probe command is still running, a preview that lacks no delivery proves nothing.
         let owed =
             self.judge_preview().filter(|owed| owed.lacks_delivery || self.log_collector.probes.running.is_empty());
         self.report(Input::Owed(owed));
@@ -121,7 +130,7 @@ impl ProcessExecutor<'_> {
         self.add_flushing(&mut events);
         for (node, handle) in self.node_handles.iter().enumerate() {
             if handle.process.is_some() && !self.logging_daemons(node).is_empty() {
-                events.end(node, self.arrival(), self.ending_so_far(node));
+                events.end(node, self.arrival_now(), self.ending_so_far(node));
             }
         }
         Some(events)

@@ -13,7 +13,7 @@ const PER_NODE: u64 = 4;
 /// Files, signals, the runtime itself.
 const PER_RUN: u64 = 64;
 /// The descriptors for the runtime, the reaper and the files of a run without nodes.
-const LEAST: u64 = 32;
+const MINIMUM: u64 = 32;
 
 /// Ensures that there are enough descriptors for this many simultaneous runs with this many nodes each.
 ///
@@ -27,7 +27,7 @@ pub fn provide(nodes: usize, runs: usize) -> Result<()> {
         bail!(
             "{nodes} nodes{at_once} need {needed} open files, but the limit is {hard}, enough for {}; \
              root can raise it: ulimit -n {needed}",
-            counted(affordable(hard), "node", "nodes")
+            counted(nodes_within(hard), "node", "nodes")
         );
     }
 
@@ -50,17 +50,17 @@ pub(super) fn raise_open_file_limit() -> Result<()> {
 /// The hard limit is too low.
 pub fn provide_least() -> Result<()> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).context("failed to read the open file limit")?;
-    if hard < LEAST {
-        bail!("the open file limit is {hard}, but temblor needs {LEAST}; root can raise it: ulimit -n {LEAST}");
+    if hard < MINIMUM {
+        bail!("the open file limit is {hard}, but temblor needs {MINIMUM}; root can raise it: ulimit -n {MINIMUM}");
     }
-    if soft < LEAST {
+    if soft < MINIMUM {
         raise_open_file_limit()?;
     }
     Ok(())
 }
 
 /// The largest number of nodes within a limit.
-fn affordable(limit: u64) -> usize {
+fn nodes_within(limit: u64) -> usize {
     (0_u64..).take_while(|nodes| needed(*nodes) <= limit).count().saturating_sub(1)
 }
 
@@ -71,7 +71,7 @@ pub fn needed(nodes: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{affordable, needed};
+    use super::{needed, nodes_within};
 
     #[test]
     fn five_nodes_need_few_and_a_hundred_need_many() {
@@ -82,9 +82,9 @@ mod tests {
     #[test]
     fn what_is_affordable_is_the_most_that_needs_no_more() {
         for limit in [256, 1_024, 20_000] {
-            let most = affordable(limit) as u64;
+            let most = nodes_within(limit) as u64;
             assert!(needed(most) <= limit && needed(most + 1) > limit, "{limit}: {most}");
         }
-        assert_eq!(affordable(10), 0);
+        assert_eq!(nodes_within(10), 0);
     }
 }

@@ -3,7 +3,7 @@
 //! A served disk runs on another thread and sees every file system call. It can fail a call, or freeze at one until its
 //! node is killed.
 //!
-//! A crash at a call begins with `awaiting`. When the disk freezes, it wakes the event loop, which calls
+//! A crash at a call begins with `register_wait`. When the disk freezes, it wakes the event loop, which calls
 //! `report_disk_notices`. The conductor then orders the kill, and `release` unblocks the dying node.
 
 use std::collections::BTreeMap;
@@ -27,17 +27,19 @@ use crate::testbed::disk::served::{DiskSettings, LIMIT, Notice, ServedDisk, seed
 pub(super) struct Disks {
     all: Vec<ServedDisk>,
     /// The faults that wait for a call in order to crash a node there: the node, by fault id.
-    awaited: BTreeMap<u32, usize>,
+    waiting_faults: BTreeMap<u32, usize>,
 }
 
 impl Disks {
     /// Creates the disks that the plan asks for. `is_scripted` means that a script may request further faults. Call
     /// this within a `LocalSet`.
     pub fn open(plan: &Plan, is_scripted: bool, events: &mpsc::Sender<ControllerEvent>) -> io::Result<Self> {
-        let Some(disk) = plan.surroundings.disk else { return Ok(Self { all: Vec::new(), awaited: BTreeMap::new() }) };
+        let Some(disk) = plan.surroundings.disk else {
+            return Ok(Self { all: Vec::new(), waiting_faults: BTreeMap::new() });
+        };
         // A read can only fail if it reaches the disk, so the kernel must not answer it from its cache.
         let revalidates = is_scripted || plan.faults.iter().any(|fault| matches!(fault.fault, Kind::ReadError { .. }));
-        let woken = Arc::new(Notify::new());
+        let has_notice = Arc::new(Notify::new());
         let mut all = Vec::new();
         for node in 0..plan.nodes.len() {
             let settings = DiskSettings {
@@ -47,8 +49,8 @@ impl Disks {
                 seed: seed_of(plan.seed, node),
                 revalidates,
             };
-            let woken = Arc::clone(&woken);
-            all.push(ServedDisk::new(settings, move || woken.notify_one())?);
+            let has_notice = Arc::clone(&has_notice);
+            all.push(ServedDisk::new(settings, move || has_notice.notify_one())?);
         }
 
         // Wake the event loop whenever a disk has a notice.
@@ -56,12 +58,12 @@ impl Disks {
         tokio::task::spawn_local(async move {
             loop {
                 tokio::select! {
-                    () = woken.notified() => drop(events.send(ControllerEvent::Disk).await),
+                    () = has_notice.notified() => drop(events.send(ControllerEvent::Disk).await),
                     () = events.closed() => return,
                 }
             }
         });
-        Ok(Self { all, awaited: BTreeMap::new() })
+        Ok(Self { all, waiting_faults: BTreeMap::new() })
     }
 
     /// Creates the disk of a single node, without faults, and with syncs that take no time.
@@ -74,7 +76,7 @@ impl Disks {
             seed: 0,
             revalidates: false,
         };
-        Ok(Self { all: vec![ServedDisk::new(settings, || {})?], awaited: BTreeMap::new() })
+        Ok(Self { all: vec![ServedDisk::new(settings, || {})?], waiting_faults: BTreeMap::new() })
     }
 
     /// The disk of a node, if this run serves disks.
@@ -88,9 +90,9 @@ impl Disks {
     }
 
     /// Registers that a fault waits for a call of `node`, and returns the node's disk; `None` without served disks.
-    pub fn awaiting(&mut self, fault: u32, node: usize) -> Option<&ServedDisk> {
+    pub fn register_wait(&mut self, fault: u32, node: usize) -> Option<&ServedDisk> {
         let disk = self.all.get(node)?;
-        self.awaited.insert(fault, node);
+        self.waiting_faults.insert(fault, node);
         Some(disk)
     }
 
@@ -143,7 +145,7 @@ impl ProcessExecutor<'_> {
     /// Ends a fault's wait for a call, and reports whether the call came (`Caught`) or not (`Forgotten`). Returns
     /// `false` if the fault was not waiting on a served disk.
     pub(super) fn end_wait_on_disk(&mut self, fault: u32) -> bool {
-        let Some(node) = self.disks.awaited.remove(&fault) else { return false };
+        let Some(node) = self.disks.waiting_faults.remove(&fault) else { return false };
         match self.disks.all[node].end(fault) {
             Some(evidence) => {
                 // Copy the disk, if the run's caller asked for its state after this fault.

@@ -6,6 +6,8 @@
 //! forwards them.
 //!
 //! The event loop calls `handle` for each event, and `send_service_replies` on each iteration.
+//!
+//! Both use the node's handle in `node_handles`, and pass what they find to the conductor through `report`.
 
 use std::net::SocketAddr;
 use std::process::ExitStatus;
@@ -50,7 +52,7 @@ impl ProcessExecutor<'_> {
             ControllerEvent::Torn { node, .. } if self.node_handles[node].is_killed || self.traps.have_killed(node) => {
             }
             // A thread may end its process while another one writes. The exit is judged, not the line.
-            ControllerEvent::Torn { line, .. } if is_cut_short(&line) => {}
+            ControllerEvent::Torn { line, .. } if is_truncated_message(&line) => {}
             ControllerEvent::Torn { node, line } => self.handle_line(node, &line),
             ControllerEvent::Flood { node, bytes } => {
                 self.report_event(order::Event::Misbehaved { node, misdeed: Misdeed::Flood(bytes) });
@@ -140,7 +142,7 @@ impl ProcessExecutor<'_> {
             Err(why) => node_output::nonsense(line, why),
         };
         let is_reply = matches!(output, NodeOutput::Answer(_));
-        if is_reply || self.admit_report(node, large_values::recorded_bytes(line, &output, self.setup.plan)) {
+        if is_reply || self.charge_report_quota(node, large_values::recorded_bytes(line, &output, self.setup.plan)) {
             self.report_event(order::Event::Said { node, said: output });
         }
     }
@@ -171,15 +173,15 @@ impl ProcessExecutor<'_> {
 
     /// Counts a line that goes to the history, and ends a node that would fill the disk. Frames and replies don't
     /// count: a correct node repeats frames without limit on a busy machine, and its replies grow with its data.
-    fn admit_report(&mut self, node: usize, bytes: u64) -> bool {
+    fn charge_report_quota(&mut self, node: usize, bytes: u64) -> bool {
         let plan = self.setup.plan;
         // `rules` are further broadcasts, which deliveries trigger.
         let steps = (plan.operations.len() + plan.rules.len()) as u64 + plan.length_us / 1_000_000;
         let limit = REPORTS_MIN + steps * REPORTS_PER_STEP;
 
-        let before = self.node_handles[node].reported;
+        let before = self.node_handles[node].report_bytes;
         let reported = before + bytes;
-        self.node_handles[node].reported = reported;
+        self.node_handles[node].report_bytes = reported;
         if before <= limit && reported > limit {
             self.handle(ControllerEvent::Flood { node, bytes: reported });
         }
@@ -324,7 +326,7 @@ impl ProcessExecutor<'_> {
 }
 
 /// Whether a line is the beginning of a message.
-fn is_cut_short(line: &[u8]) -> bool {
+fn is_truncated_message(line: &[u8]) -> bool {
     line.trim_ascii_start().starts_with(b"{")
         && serde_json::from_slice::<serde::de::IgnoredAny>(line).is_err_and(|error| error.is_eof())
 }

@@ -1,15 +1,17 @@
 //! Collects events from the logs of a real system's daemons, and merges them into the history after the run.
 //!
-//! The description gives each daemon patterns. A pattern's [`PatternKey`] is the event that it stands for, such as a delivery
-//! or a claim to lead, and a [`LineMatch`] is a parsed matching line. The line itself is kept in [`Quotes`], for reports.
+//! The description gives each daemon patterns. A pattern's [`PatternKey`] is the event that it stands for, such as a
+//! delivery or a claim to lead, and a [`LineMatch`] is a parsed matching line. The line itself is kept in [`Quotes`],
+//! for reports.
 //!
 //! A killed program loses its buffered lines. So this file also records the gaps where lines may be missing, and how
 //! each log ended. The checker then does not mistake a lost line for a lost message.
 //!
 //! The executor calls `record_log_boundary` when a node starts, and `finish_logs` when it exits. `logs.rs` calls
-//! `record_match` for each matching line. Teardown calls `stop_programs`, `notes_on_logs` and `merge`.
+//! `record_match` for each matching line. Teardown calls `stop_programs`, `notes::notes_on_logs` and `merge`. All of
+//! them work on the executor's `log_collector`.
 
-mod notes;
+pub(super) mod notes;
 mod stop;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,16 +37,17 @@ pub(super) struct LogCollector {
     /// The events to merge after the run. `None` if there are only claims to lead, which enter the history at once.
     pub events: Option<EventLogs>,
     /// How often each pattern has matched, by the daemon's position in the description.
-    matches: BTreeMap<usize, Matches>,
+    match_stats: BTreeMap<usize, Matches>,
+    /// The text of each matching line, which reports quote.
     quotes: Quotes,
     /// The number of the quoted log line for each event that is already in the history, by the index of its op.
-    recorded: BTreeMap<u64, u32>,
-    /// For each key: why a matching line was not used.
-    unused_reasons: BTreeMap<PatternKey, String>,
-    /// Each node and log index that has logged a start since temblor started its program.
-    started: BTreeSet<(usize, usize)>,
+    quote_by_op: BTreeMap<u64, u32>,
+    /// For each kind of event: why the first of its matching lines was skipped, such as a field that can't be parsed.
+    skip_reasons: BTreeMap<PatternKey, String>,
+    /// The logs, as `(node, log index)`, that have shown a start line since temblor started their program.
+    logs_with_start: BTreeSet<(usize, usize)>,
     /// The highest index of a replicated log that each node has logged.
-    indexes: BTreeMap<usize, u64>,
+    highest_indexes: BTreeMap<usize, u64>,
     /// For each daemon: whether its lines have arrived one by one or in batches.
     flushes: BTreeMap<usize, Flushes>,
     /// The messages that probe commands are publishing.
@@ -52,7 +55,7 @@ pub(super) struct LogCollector {
     /// The name of the single daemon that a fault is killing, by fault id.
     daemons_being_killed: BTreeMap<u32, String>,
     /// Whether the run is over, so that the conductor records nothing more.
-    pub is_stopping: bool,
+    pub is_run_over: bool,
 }
 
 /// A daemon that has patterns, and a log on the node in question.
@@ -77,10 +80,15 @@ impl LogCollector {
         self.flushes_of(daemon).is_up_to_date(daemon.process.flushed)
     }
 
+    /// The match statistics of the daemon at this position in the description.
+    fn match_stats_of(&mut self, position: usize, daemon: &Process) -> &mut Matches {
+        self.match_stats.entry(position).or_insert_with(|| Matches::new(&daemon.texts()))
+    }
+
     /// The events so far, with the reasons why some lines were not used.
     pub fn copy_events(&self) -> Option<EventLogs> {
         let mut events = self.events.clone()?;
-        for (key, why) in &self.unused_reasons {
+        for (key, why) in &self.skip_reasons {
             events.skip(*key, why.clone());
         }
         Some(events)
@@ -90,15 +98,15 @@ impl LogCollector {
     pub fn merge(mut self, setup: &super::Setup<'_>) -> io::Result<Option<usize>> {
         let nodes = setup.folder.file("nodes");
         let Some(mut events) = self.events else {
-            return self.quotes.save(&nodes, self.recorded.into_iter()).map(|()| None);
+            return self.quotes.save(&nodes, self.quote_by_op.into_iter()).map(|()| None);
         };
-        for (key, why) in self.unused_reasons {
+        for (key, why) in self.skip_reasons {
             events.skip(key, why);
         }
         self.quotes.flush()?;
         // `merge_into` rewrites the history, and returns one quote number for each of its ops.
         let quotes =
-            events.merge_into(&setup.folder.file("history.jsonl"), setup.header, &self.recorded, &self.quotes)?;
+            events.merge_into(&setup.folder.file("history.jsonl"), setup.header, &self.quote_by_op, &self.quotes)?;
         self.quotes.save(&nodes, (0..).zip(quotes.iter().copied()))?;
         Ok(Some(quotes.len()))
     }
@@ -106,33 +114,30 @@ impl LogCollector {
 
 impl ProcessExecutor<'_> {
     /// The current time and position in the history, at which a line that is read now will be merged.
-    pub(super) fn arrival(&self) -> Arrival {
+    pub(super) fn arrival_now(&self) -> Arrival {
         let ops = match u32::try_from(self.conductor.ops()) {
-            Ok(ops) if !self.log_collector.is_stopping => ops,
+            Ok(ops) if !self.log_collector.is_run_over => ops,
             _ => Arrival::AFTER_STOP,
         };
         Arrival { ops, quote: 0, ns: self.clock.now_ns() }
     }
 
     /// The match statistics of the daemon at this position in the description.
-    pub(super) fn matches_of(&mut self, daemon: usize) -> &mut Matches {
+    pub(super) fn match_stats_of(&mut self, daemon: usize) -> &mut Matches {
         let real = self.setup.launch.real.as_ref().expect("only real systems have daemons");
-        self.log_collector
-            .matches
-            .entry(daemon)
-            .or_insert_with(|| Matches::new(&real.description.process[daemon].texts()))
+        self.log_collector.match_stats_of(daemon, &real.description.process[daemon])
     }
 
     /// Records a line that matches a pattern of this daemon.
     pub(super) fn record_match(&mut self, node: usize, daemon: usize, log_index: usize, matched: MatchedLine) {
-        let MatchedLine { mut fact, line, text, batch } = matched;
-        self.matches_of(daemon).count(node, fact.pattern);
+        let MatchedLine { fact: mut line_match, line, text, batch } = matched;
+        self.match_stats_of(daemon).count(node, line_match.pattern);
         // The statistics also look at the lines' texts. The caller passes those on, except for lines about messages.
-        if fact.key.is_of_messages() {
-            self.matches_of(daemon).take_line(Some(node), &text);
+        if line_match.key.is_of_messages() {
+            self.match_stats_of(daemon).take_line(Some(node), &text);
         }
         if let Some(batch) = batch {
-            self.record_batch(node, daemon, fact.key, batch);
+            self.record_batch(node, daemon, line_match.key, batch);
         }
 
         // Quote the line, with its path relative to the run folder.
@@ -142,40 +147,40 @@ impl ProcessExecutor<'_> {
         // Quotes are numbered, and 0 means none. Failing to store one does not fail the run.
         let quote = if is_full { 0 } else { self.log_collector.quotes.add(file, line, &text).unwrap_or(0) };
         // If the event takes its election term from an earlier line, link the quote to that line's.
-        self.log_collector.quotes.link_term(quote, node, &fact);
+        self.log_collector.quotes.link_term(quote, node, &line_match);
         // A flaw is a field that can't be parsed. A flawed line can trigger a fault only if it has no term (`number`):
         // a claim whose term is unreadable still shows who leads.
-        if !self.log_collector.is_stopping && (fact.flaw.is_none() || fact.number.is_none()) {
-            self.report_trigger(node, &fact, quote);
+        if !self.log_collector.is_run_over && (line_match.flaw.is_none() || line_match.number.is_none()) {
+            self.report_trigger(node, &line_match, quote);
         }
-        if let Some(flaw) = &fact.flaw {
+        if let Some(flaw) = &line_match.flaw {
             self.log_collector
-                .unused_reasons
-                .entry(fact.key)
-                .or_insert_with(|| format!("{file}:{line} matches `{}`, but {flaw}", fact.key.name()));
+                .skip_reasons
+                .entry(line_match.key)
+                .or_insert_with(|| format!("{file}:{line} matches `{}`, but {flaw}", line_match.key.name()));
             return;
         }
 
-        if fact.key == PatternKey::Start {
+        if line_match.key == PatternKey::Start {
             // The first start line belongs to temblor's own start. Any other means that something restarted the
             // program.
-            if self.log_collector.started.insert((node, log_index)) {
+            if self.log_collector.logs_with_start.insert((node, log_index)) {
                 return;
             }
             self.record_log_gap(node, daemon, None);
             // `record_log_gap` has removed this entry, but the restarted program has already logged its start.
-            self.log_collector.started.insert((node, log_index));
+            self.log_collector.logs_with_start.insert((node, log_index));
         }
         // Each role holds its own elections, so the conductor adds the node's role to the election's group.
         if matches!(
-            fact.key,
+            line_match.key,
             PatternKey::Leader | PatternKey::Vote | PatternKey::Follows | PatternKey::StepsDown | PatternKey::Works
         ) {
-            fact.group = self.conductor.claim_of(node, fact.claim())["group"].as_str().map(str::to_owned);
+            line_match.group = self.conductor.claim_of(node, line_match.claim())["group"].as_str().map(str::to_owned);
         }
-        let at = Arrival { quote, ..self.arrival() };
+        let at = Arrival { quote, ..self.arrival_now() };
         if let Some(events) = &mut self.log_collector.events {
-            events.push(node, log_index as u8, at, fact);
+            events.push(node, log_index as u8, at, line_match);
         }
     }
 
@@ -188,28 +193,28 @@ impl ProcessExecutor<'_> {
             return;
         }
         // A program that buffers its lines may flush them when it is asked to stop.
-        let is_ending = self.log_collector.is_stopping || self.node_handles[node].is_terminating;
+        let is_ending = self.log_collector.is_run_over || self.node_handles[node].is_terminating;
         self.log_collector.flushes.entry(daemon).or_default().add(if is_ending { Batch::AtExit } else { batch });
     }
 
     /// Reports at once the events that can trigger a fault: a claim to lead, or a snapshot that advances its node.
-    fn report_trigger(&mut self, node: usize, fact: &LineMatch, quote: u32) {
-        let mut is_ahead = false;
-        if let Some(index) = fact.index {
-            let highest = self.log_collector.indexes.entry(node).or_default();
-            is_ahead = index > *highest;
+    fn report_trigger(&mut self, node: usize, line_match: &LineMatch, quote: u32) {
+        let mut advances_node = false;
+        if let Some(index) = line_match.index {
+            let highest = self.log_collector.highest_indexes.entry(node).or_default();
+            advances_node = index > *highest;
             *highest = index.max(*highest);
         }
 
-        let indication = match (fact.key, fact.number) {
-            (PatternKey::Leader, Some(term)) if fact.group.is_none() => Indication::Leader(term),
-            (PatternKey::Leader, _) => Indication::Other("leader".to_owned(), fact.claim()),
-            (PatternKey::Installed, _) if is_ahead => {
+        let indication = match (line_match.key, line_match.number) {
+            (PatternKey::Leader, Some(term)) if line_match.group.is_none() => Indication::Leader(term),
+            (PatternKey::Leader, _) => Indication::Other("leader".to_owned(), line_match.claim()),
+            (PatternKey::Installed, _) if advances_node => {
                 Indication::Other("event".to_owned(), json!({ "name": INSTALLED }))
             }
             _ => return,
         };
-        self.log_collector.recorded.insert(self.conductor.ops(), quote);
+        self.log_collector.quote_by_op.insert(self.conductor.ops(), quote);
         self.report_event(Event::Said { node, said: NodeOutput::Indication(indication) });
     }
 
@@ -227,10 +232,16 @@ impl ProcessExecutor<'_> {
         daemons
     }
 
+    /// For each node: the positions in the description of its daemons that have patterns.
+    pub(super) fn logging_daemons_by_node(&self) -> Vec<Vec<usize>> {
+        let positions = |node| self.logging_daemons(node).iter().map(|daemon| daemon.position).collect();
+        (0..self.node_handles.len()).map(positions).collect()
+    }
+
     /// Records that the logs of a node begin (`None`), or how they have ended.
     pub(super) fn record_log_boundary(&mut self, node: usize, ending: Option<Ending>) {
-        self.log_collector.started.retain(|(other, _)| *other != node);
-        let at = self.arrival();
+        self.log_collector.logs_with_start.retain(|(other, _)| *other != node);
+        let at = self.arrival_now();
         if self.logging_daemons(node).is_empty() {
             return;
         }
@@ -251,14 +262,16 @@ impl ProcessExecutor<'_> {
         }
 
         let logs = &self.node_handles[node].logs;
-        self.log_collector.started.retain(|(other, log_index)| *other != node || logs[*log_index].0 != Some(daemon));
+        self.log_collector
+            .logs_with_start
+            .retain(|(other, log_index)| *other != node || logs[*log_index].0 != Some(daemon));
 
         // A kind of event stays intact if only other daemons of the node log it.
         let [broadcasts, deliveries, claims] =
             [PatternKey::Broadcast, PatternKey::Deliver, PatternKey::Leader].map(|key| {
                 !self.has_pattern(node, daemon, key) && daemons.iter().any(|at| self.has_pattern(node, *at, key))
             });
-        let at = self.arrival();
+        let at = self.arrival_now();
         if let Some(events) = &mut self.log_collector.events {
             events.set_busy_threads(node, busy_threads);
             events.cut(node, at, Intact { broadcasts, deliveries, claims });
@@ -307,7 +320,7 @@ impl ProcessExecutor<'_> {
     /// Reads what the other nodes have logged before a gap in this one's log. A send that is read later came after the
     /// kill.
     fn read_other_logs(&mut self, node: usize) {
-        if self.log_collector.is_stopping || !self.logs_deliveries(node) {
+        if self.log_collector.is_run_over || !self.logs_deliveries(node) {
             return;
         }
         for other in (0..self.node_handles.len()).filter(|other| *other != node) {
@@ -371,15 +384,15 @@ impl ProcessExecutor<'_> {
     pub(super) fn finish_logs(&mut self, node: usize) {
         // The node's ending is the worst of its daemons': `Complete < Flushed < Unflushed < Killed`.
         let mut ending = None;
-        let mut are_flushed = true;
+        let mut are_all_flushed = true;
         for daemon in self.logging_daemons(node) {
             let is_flushed = self.log_collector.is_up_to_date(&daemon);
-            are_flushed &= is_flushed;
+            are_all_flushed &= is_flushed;
 
-            let has_exited_cleanly = self.node_handles[node].finished.contains(&daemon.process.name);
+            let has_exited_cleanly = self.node_handles[node].cleanly_exited.contains(&daemon.process.name);
             let daemon_ending = if has_exited_cleanly {
                 Ending::Complete
-            } else if !self.log_collector.is_stopping {
+            } else if !self.log_collector.is_run_over {
                 Ending::Killed
             } else if is_flushed {
                 Ending::Flushed
@@ -390,8 +403,8 @@ impl ProcessExecutor<'_> {
         }
 
         // Warn the checker that a daemon may have kept lines in a buffer.
-        if self.log_collector.is_stopping
-            && !are_flushed
+        if self.log_collector.is_run_over
+            && !are_all_flushed
             && let Some(events) = &mut self.log_collector.events
         {
             events.note_buffering();
@@ -410,7 +423,7 @@ impl ProcessExecutor<'_> {
         }
 
         // A log that we stopped is `Flushed` at best: even a clean exit may come between a send and its line.
-        let is_interrupted = self.log_collector.is_stopping && are_flushed;
-        self.record_log_boundary(node, Some(if is_interrupted { ending.max(Ending::Flushed) } else { ending }));
+        let was_stopped_by_us = self.log_collector.is_run_over && are_all_flushed;
+        self.record_log_boundary(node, Some(if was_stopped_by_us { ending.max(Ending::Flushed) } else { ending }));
     }
 }

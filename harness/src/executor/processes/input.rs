@@ -33,8 +33,10 @@ pub struct Line {
 pub struct InputPipe {
     /// The pipe; `None` once it is closed.
     pipe: RefCell<Option<Rc<pipe::Sender>>>,
+    /// The lines that wait for the writer task.
     queue: mpsc::Sender<Line>,
     writer: JoinHandle<()>,
+    /// The writer task's progress, which it shares.
     progress: Rc<RefCell<Progress>>,
 }
 
@@ -101,15 +103,16 @@ impl InputPipe {
         let Some(pipe) = pipe.as_deref().filter(|pipe| has_no_reader(pipe)) else { return Vec::new() };
         // The node has read all that was written, less the bytes that still wait in the pipe.
         let progress = self.progress.borrow();
-        let Some(read) = progress.written.checked_sub(waiting(pipe.as_fd())) else { return Vec::new() };
-        let unread = progress.requests.iter().filter(|(_, request)| request.offset.is_none_or(|offset| offset >= read));
+        let Some(bytes_read) = progress.written.checked_sub(waiting(pipe.as_fd())) else { return Vec::new() };
+        let unread =
+            progress.requests.iter().filter(|(_, request)| request.offset.is_none_or(|offset| offset >= bytes_read));
         unread.map(|(client, request)| (*client, request.msg_id)).collect()
     }
 }
 
 impl Progress {
     /// Joins the lines that are written next, and notes where their requests begin.
-    fn join(&mut self, lines: impl Iterator<Item = Line>) -> Vec<u8> {
+    fn concatenate(&mut self, lines: impl Iterator<Item = Line>) -> Vec<u8> {
         let mut bytes = Vec::new();
         for line in lines {
             if let Some((client, msg_id)) = line.request
@@ -134,7 +137,7 @@ fn has_no_reader(pipe: &pipe::Sender) -> bool {
 async fn write(pipe: Rc<pipe::Sender>, mut queue: mpsc::Receiver<Line>, progress: Rc<RefCell<Progress>>) {
     let mut lines = Vec::new();
     while queue.recv_many(&mut lines, BATCH_MAX).await > 0 {
-        let bytes = progress.borrow_mut().join(lines.drain(..));
+        let bytes = progress.borrow_mut().concatenate(lines.drain(..));
         let mut rest = &bytes[..];
         while !rest.is_empty() {
             match pipe.writable().await.and_then(|()| pipe.try_write(rest)) {
@@ -184,8 +187,8 @@ mod tests {
     fn a_request_is_unread_only_if_no_byte_of_it_can_have_been_read() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let all = [(1, 7), (2, 7), (3, 7), (4, 8)];
-        for (bytes, read) in [(5, 0), (6, 1), (15, 1), (16, 2), (15 + (2 << 20), 2), (16 + (2 << 20), 3)] {
-            assert_eq!(LocalSet::new().block_on(&runtime, unread_after(bytes)), all[read..], "{bytes} bytes");
+        for (bytes, bytes_read) in [(5, 0), (6, 1), (15, 1), (16, 2), (15 + (2 << 20), 2), (16 + (2 << 20), 3)] {
+            assert_eq!(LocalSet::new().block_on(&runtime, unread_after(bytes)), all[bytes_read..], "{bytes} bytes");
         }
     }
 }

@@ -1,5 +1,8 @@
 //! Measures how long temblor and the nodes wait for a CPU, so that an overloaded host is not mistaken for a slow
 //! system.
+//!
+//! The conductor orders `begin_lag_measurement` at the start of a timed phase, and `report_lag` at its end. Both work
+//! on the executor's `lag`. In the result, `crowd_ns` is the wait of the host's other processes.
 
 use nix::unistd::Pid;
 
@@ -37,7 +40,7 @@ impl LagMeasurement {
     }
 
     /// The lag of the harness and the nodes so far.
-    fn so_far(&self) -> Lateness {
+    fn lag_so_far(&self) -> Lateness {
         Lateness { harness_ns: self.timer.worst_ns(), node_ns: self.waits.longest_since_ns(), crowd_ns: 0 }
     }
 
@@ -61,7 +64,7 @@ impl ProcessExecutor<'_> {
         }
 
         // Close the previous measurement first.
-        self.report_delay(self.lag.so_far());
+        self.report_delay(self.lag.lag_so_far());
 
         let processes = self.node_handles.iter().filter_map(|handle| handle.process.as_ref());
         self.lag.restart(processes.map(|process| process.pid));
@@ -77,11 +80,12 @@ impl ProcessExecutor<'_> {
             return self.report_event(Event::Weighed(Lateness::default()));
         }
 
-        let lag = self.lag.so_far();
+        let lag = self.lag.lag_so_far();
         self.report_delay(lag);
         self.report_event(Event::Weighed(Lateness { crowd_ns: self.lag.host_wait_ns(), ..lag }));
     }
 
+    /// Reports a noticeable delay, which explains to the user why the plan's timing was missed.
     fn report_delay(&mut self, lag: Lateness) {
         let delay_ns = self.lag.delay_ns(lag);
         if delay_ns >= DELAY_MIN_NS {

@@ -1,9 +1,12 @@
 //! Polls the logs of a real system while it runs, and reports their content to the conductor, which triggers faults on
 //! log lines and records crashes.
 //!
-//! Each daemon has its own logs, and the adapter's stderr counts as one too. A [`Log`] turns new lines into [`LogEvent`]s,
-//! and an [`Extent`] limits how far it reads. Reading needs the node's served disk, if it has one, because the log may
-//! be on it.
+//! Each daemon has its own logs, and the adapter's stderr counts as one too. A [`Log`] turns new lines into
+//! [`LogEvent`]s, and an [`Extent`] limits how far it reads. Reading needs the node's served disk, if it has one,
+//! because the log may be on it.
+//!
+//! The event loop calls `read_all_logs` at each poll. Other code reads a node's logs just before it reports an event
+//! that they may explain. The readers are in each node's handle, and lines that match a pattern go to `log_collector`.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -59,7 +62,7 @@ impl ProcessExecutor<'_> {
 
     /// Reports a node's new log lines and, until the run is over, its disk calls and Antithesis assertions.
     pub(super) fn read_logs(&mut self, node: usize, extent: Extent) {
-        if !self.log_collector.is_stopping {
+        if !self.log_collector.is_run_over {
             self.read_disk_calls(node);
             self.read_sdk(node, extent);
         }
@@ -75,7 +78,7 @@ impl ProcessExecutor<'_> {
         for log_event in log.read_events(extent, self.disks.of(node)) {
             // These statistics explain to the user why a pattern never matched.
             if let (LogEvent::Line(line), Some(daemon)) = (&log_event, daemon) {
-                self.matches_of(daemon).take_line(Some(node), line);
+                self.match_stats_of(daemon).take_line(Some(node), line);
             }
 
             match log_event {
@@ -90,7 +93,7 @@ impl ProcessExecutor<'_> {
                     }
                 }
                 // Once the run is over, the conductor takes no more inputs.
-                _ if self.log_collector.is_stopping => {}
+                _ if self.log_collector.is_run_over => {}
                 LogEvent::Event(event) => {
                     let indication = Indication::Other("event".to_owned(), serde_json::json!({ "name": event }));
                     self.report_event(Event::Said { node, said: NodeOutput::Indication(indication) });
@@ -109,7 +112,8 @@ impl ProcessExecutor<'_> {
         }
     }
 
-    /// Reads what a node has logged before a fault ends it. A receiver is stopped first, to see whether it is busy.
+    /// Reads what a node has logged before a fault kills it. A node that logs deliveries is stopped first, to count its
+    /// busy threads: each may hold a message that it has not logged yet.
     pub(super) fn read_last_lines(&mut self, node: usize) {
         let handle = &self.node_handles[node];
         if let Some(process) = &handle.process
@@ -126,7 +130,7 @@ impl ProcessExecutor<'_> {
 
     /// Gives the conductor the latest error of each node that is not ready.
     pub(super) fn report_latest_errors(&mut self) {
-        for node in self.conductor.unready() {
+        for node in self.conductor.unready_nodes() {
             let error = self.latest_error(node);
             self.report(Input::LastError { node, error });
         }

@@ -2,6 +2,9 @@
 //! log that most likely has the cause.
 //!
 //! Each daemon of a real system has its own log. The node's stderr comes from the supervisor and the adapter.
+//!
+//! Teardown calls `describe_misbehaviours`, which goes through the executor's `misbehaviours` and reads the logs in the
+//! run folder.
 
 use super::ProcessExecutor;
 use crate::host::text::listed;
@@ -18,11 +21,11 @@ impl ProcessExecutor<'_> {
     /// Notes on the nodes that misbehaved, with the details for debugging.
     pub(super) fn describe_misbehaviours(&self) -> Vec<String> {
         let mut notes = Vec::new();
-        let mut reported: Vec<&String> = Vec::new();
+        let mut described: Vec<&String> = Vec::new();
         for (node, misbehaviour) in &self.misbehaviours {
             // The same misbehaviour at several nodes probably has one cause, so it is described once.
-            if !reported.contains(&misbehaviour) {
-                reported.push(misbehaviour);
+            if !described.contains(&misbehaviour) {
+                described.push(misbehaviour);
                 self.describe_misbehaviour(*node, misbehaviour, &mut notes);
             }
         }
@@ -87,13 +90,15 @@ impl ProcessExecutor<'_> {
             }
             notes.push(format!("log: {}", log.display()));
         }
-        let alike = self.misbehaviours.iter().filter(|(other, what)| *other != node && what == misbehaviour);
-        let alike: Vec<&str> = alike.map(|(other, _)| self.setup.plan.nodes[*other].as_str()).collect();
-        if !alike.is_empty() {
-            notes.push(format!("{} did the same; their logs are in nodes/", listed(alike.iter().copied())));
+
+        // Name the other nodes that did the same.
+        let other_nodes = self.misbehaviours.iter().filter(|(other, what)| *other != node && what == misbehaviour);
+        let other_nodes: Vec<&str> = other_nodes.map(|(other, _)| self.setup.plan.nodes[*other].as_str()).collect();
+        if !other_nodes.is_empty() {
+            notes.push(format!("{} did the same; their logs are in nodes/", listed(other_nodes.iter().copied())));
         }
         if daemon.is_none() && is_real {
-            notes.extend(self.other_last_lines(&alike, lines));
+            notes.extend(self.other_last_lines(&other_nodes, lines));
             notes.push("log: the servers' own output is in nodes/NODE.PROCESS.log".to_owned());
         }
     }

@@ -170,8 +170,11 @@ impl From<Ending> for RunEnd {
 
 /// Executes one run on real processes.
 struct ProcessExecutor<'a> {
+    /// The plan, the run folder, and how to start a node.
     setup: &'a Setup<'a>,
+    /// The time since the run began.
     clock: RunClock,
+    /// Decides what happens next, and writes the history.
     conductor: Conductor<'a>,
     /// The network between the nodes.
     network: Network,
@@ -187,12 +190,15 @@ struct ProcessExecutor<'a> {
     suite: Suite,
     /// The queue for events from the tasks around the run.
     sender: mpsc::Sender<ControllerEvent>,
+    /// The receiving end of that queue.
     events: mpsc::Receiver<ControllerEvent>,
     /// Faults that kill a node at its next write.
     traps: Traps,
     /// The nodes that are paused with SIGSTOP, by fault id.
     paused_nodes: BTreeMap<u32, PausedNode>,
+    /// Measures how long temblor and the nodes wait for a CPU.
     lag: LagMeasurement,
+    /// Notices when the host's disk is full.
     free_space: FreeSpace,
     /// The nodes that misbehaved, each with what it did.
     misbehaviours: Vec<(usize, String)>,
@@ -244,11 +250,11 @@ pub(crate) async fn run_in(
 
     // In a self-check, a second conductor later replays the inputs and must write the same history.
     let path = setup.folder.file("history.jsonl");
-    let is_checked = replay_check::is_wanted() && continuation.is_none();
-    let mut replay_conductor = is_checked.then(|| conductor(setup, &tests, None)).transpose()?;
+    let checks_replay = replay_check::is_wanted() && continuation.is_none();
+    let mut replay_conductor = checks_replay.then(|| conductor(setup, &tests, None)).transpose()?;
     let conductor = create(&path).and_then(|file| conductor(setup, &tests, Some(Box::new(file))));
     let mut conductor = conductor.with_context(|| format!("failed to write {}", path.display()))?;
-    if is_checked {
+    if checks_replay {
         conductor.record_inputs();
     }
     let (clock, state) = match &continuation {
@@ -265,6 +271,8 @@ pub(crate) async fn run_in(
     let has_suite = launch.real.as_ref().is_some_and(|real| real.description.has_suite());
     let has_clocks =
         plan.has_clock_faults() || script.is_some_and(|script| !script.is_plain && !has_suite && can_give_clocks());
+
+    // Tests can request faults over a control socket, except in an exploration.
     let mut socket = None;
     if let Some(setting) = setting
         && !tests.is_empty()
@@ -361,13 +369,15 @@ impl ProcessExecutor<'_> {
         }
         let interrupts = self.setup.interrupts;
         let mut handled_interrupts = 0;
-        let mut logs_due = tokio::time::interval(logs::POLL_INTERVAL);
-        logs_due.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut log_timer = tokio::time::interval(logs::POLL_INTERVAL);
+        log_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let resumes_earlier_run = self.continuation.power_failures.is_some();
         if !resumes_earlier_run {
-            self.reuse_control();
+            self.reuse_suite_control();
             self.report(Input::Begin);
         }
+
+        // A launcher's servers may have caused events already. Let the conductor start those nodes first.
         if !self.launched.deferred.is_empty() {
             self.catch_up().await;
             std::mem::take(&mut self.launched.deferred).into_iter().for_each(|event| self.handle(event));
@@ -391,7 +401,7 @@ impl ProcessExecutor<'_> {
                     }
                 }
                 event = self.events.recv() => self.handle_all(event),
-                _ = logs_due.tick(), if self.setup.launch.real.is_some() => self.read_all_logs(Extent::Piece),
+                _ = log_timer.tick(), if self.setup.launch.real.is_some() => self.read_all_logs(Extent::Piece),
                 () = tokio::time::sleep_until(self.clock.at_ns(next_ns.min(self.services.next_ns()))) => {}
             }
         }
@@ -401,22 +411,22 @@ impl ProcessExecutor<'_> {
     async fn catch_up(&mut self) {
         while self.has_disk_space(None) {
             while self.conductor.wake(self.clock.now_ns()) {}
-            let orders = self.conductor.commands();
+            let commands = self.conductor.commands();
             // These two do nothing unless the run records crash points or copies a disk.
-            self.publish_progress(&orders);
+            self.publish_progress(&commands);
             self.advance_capture(None);
             // The history is written before anything is sent, so no request can take effect without its `invoke`.
             if !self.conductor.flush() {
                 return self.conductor.abort();
             }
             // With nothing to do, `look` moves on to the next phase if this one is over.
-            if orders.is_empty() && !self.conductor.look(self.clock.now_ns()) {
+            if commands.is_empty() && !self.conductor.look(self.clock.now_ns()) {
                 return;
             }
 
-            for order in orders {
-                let starts = matches!(order, Command::Order(Order::Start { .. }, _));
-                self.execute(order);
+            for command in commands {
+                let starts = matches!(command, Command::Order(Order::Start { .. }, _));
+                self.execute(command);
                 if starts {
                     // Many nodes connect to many proxies, so leave time to accept them.
                     tokio::task::yield_now().await;

@@ -33,7 +33,7 @@ pub struct NodeHandle {
     /// The name and exit status of the daemon whose exit ended the machine.
     pub ended_daemon: Option<(String, String)>,
     /// The daemons that have exited with code 0, and so have flushed their logs.
-    pub finished: BTreeSet<String>,
+    pub cleanly_exited: BTreeSet<String>,
     /// For each daemon that was restarted within this incarnation: where the output of its latest start begins in its
     /// log, in bytes.
     pub daemon_log_offsets: BTreeMap<String, u64>,
@@ -51,7 +51,7 @@ pub struct NodeHandle {
     /// lists its neighbours, or until that times out.
     pub pending_ready: Option<Event>,
     /// The bytes of events and invalid lines that this incarnation has written to stdout, which are limited.
-    pub reported: u64,
+    pub report_bytes: u64,
     /// The address where the node listens for peers.
     pub listen: Option<SocketAddr>,
     /// The timer for the reply to `topology`. The next incarnation drops it.
@@ -72,12 +72,12 @@ impl NodeHandle {
         };
     }
 
-    /// Adds a daemon to `finished` if this response of the machine reports its clean exit.
+    /// Adds a daemon to `cleanly_exited` if this response of the machine reports its clean exit.
     pub fn note_finished(&mut self, response: &Response) {
         if let Response::Ended { daemon, status, .. } = response
             && ProcessStatus::parse(status).is_success()
         {
-            self.finished.insert(daemon.clone());
+            self.cleanly_exited.insert(daemon.clone());
         }
     }
 

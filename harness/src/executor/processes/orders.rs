@@ -40,15 +40,15 @@ impl<'a> ProcessExecutor<'a> {
         match command {
             Command::Order(order, aim) => self.carry_out(order, aim.as_deref()),
             // Start or cancel a command, such as a test, on a node's machine.
-            Command::OnMachine { job, node, admin } => self.administer(job, node, admin),
+            Command::OnMachine { job, node, admin } => self.run_on_machine(job, node, admin),
             // Answer the user's script, once all orders are carried out.
             Command::Reply { connection, line } => self.replies.push((connection, line)),
             // An order for a fault that hits a remote call.
             Command::Call(id, order) => self.order_call(id, order),
             Command::Reread(node) => self.reread(node),
             Command::Probe(nodes) => self.send_probes(&nodes),
-            Command::Preview => self.report_owed(),
-            Command::News(text) => print_run_event(&text),
+            Command::JudgePreview => self.report_owed(),
+            Command::ShowProgress(text) => print_run_event(&text),
         }
     }
 
@@ -62,12 +62,13 @@ impl<'a> ProcessExecutor<'a> {
         }
     }
 
+    /// Carries out an order. `aim` narrows a fault to some ports, a file or a disk call.
     fn carry_out(&mut self, order: Order, aim: Option<&Aim>) {
         let ports = aim.map_or(&[][..], |aim| &aim.ports);
         match order {
             Order::Start { node, .. } if self.suite.has(node) => self.start_server_node(node),
             Order::Start { node, life } => self.start(node, life),
-            Order::Ask { node, request } => self.ask(node, request),
+            Order::Ask { node, request } => self.send_request(node, request),
             // Process faults.
             Order::CutPower(node) => self.cut_power(node),
             Order::Kill(node) => {
@@ -77,8 +78,8 @@ impl<'a> ProcessExecutor<'a> {
             Order::Stop { fault, node } => self.signal(fault, node, ExpectedState::Stopped),
             Order::Inspect { fault } => {
                 // Output during a pause shows that the node was not really stopped.
-                let restless = self.paused_nodes.get(&fault).map_or(0, PausedNode::bytes_written);
-                self.report_event(order::Event::Inspected { fault, restless });
+                let bytes_written = self.paused_nodes.get(&fault).map_or(0, PausedNode::bytes_written);
+                self.report_event(order::Event::Inspected { fault, restless: bytes_written });
             }
             Order::Continue { fault, node } => self.signal(fault, node, ExpectedState::Continued),
             // Link faults: begin, heal, or reset connections once. The event reports the fault's hits.
@@ -87,11 +88,11 @@ impl<'a> ProcessExecutor<'a> {
                 self.network.apply(fault, &kind, &links);
             }
             Order::Calm { fault, .. } => {
-                self.report_event(order::Event::Bitten { fault, bites: self.network.heal(fault) });
+                self.report_event(order::Event::link_hits(fault, self.network.heal(fault)));
             }
             Order::Reset { fault, links } => {
                 self.network.limit(fault, ports);
-                self.report_event(order::Event::Bitten { fault, bites: self.network.reset(fault, &links) });
+                self.report_event(order::Event::link_hits(fault, self.network.reset(fault, &links)));
             }
             // Disk and clock faults.
             // `WriteBack` makes all writes durable. The `Await` orders crash a node at a disk call, until `Forget`.
@@ -99,17 +100,17 @@ impl<'a> ProcessExecutor<'a> {
             Order::Damage { fault, node, kind, synced } => self.damage(fault, node, &kind, aim, synced),
             Order::AwaitWrite { fault, node, write, wait_us } => self.await_write(fault, node, write, wait_us),
             Order::AwaitIo { fault, node, kind } => {
-                // `awaiting` registers the wait, and returns the node's served disk. `None`: no `Aim` applies.
-                if let Some(disk) = self.disks.awaiting(fault, node) {
+                // `register_wait` registers the wait, and returns the node's served disk. `None`: no `Aim` applies.
+                if let Some(disk) = self.disks.register_wait(fault, node) {
                     disk.begin(fault, &kind, None);
                 }
             }
-            Order::Degrade { fault, node, kind } => self.degrade(fault, node, &kind, aim),
-            Order::Restore { fault, node } => self.restore(fault, node),
+            Order::Degrade { fault, node, kind } => self.begin_machine_fault(fault, node, &kind, aim),
+            Order::Restore { fault, node } => self.end_machine_fault(fault, node),
             Order::Forget(fault) => self.stop_waiting(fault),
 
             // Operator commands and observation.
-            Order::Administer { fault, node, admin } => self.administer(CommandId::Fault(fault), node, admin),
+            Order::Administer { fault, node, admin } => self.run_on_machine(CommandId::Fault(fault), node, admin),
             Order::LookOut(anchors) => self.watch_frames(&anchors),
             Order::Explain { node, what } => self.note_misbehaviour(node, what),
             Order::Watch => self.begin_lag_measurement(),
@@ -122,7 +123,7 @@ impl<'a> ProcessExecutor<'a> {
         self.read_last_lines(node);
         self.node_handles[node].power_failures += 1;
         self.network.unplug(node);
-        let may_cut_disk = !self.suite.has(node) || self.has_exclusive_loan(node);
+        let may_cut_disk = !self.suite.has(node) || self.has_exclusive_folder(node);
         if may_cut_disk && let Some(disk) = self.disks.of(node) {
             disk.cut_power();
         }
@@ -151,7 +152,7 @@ impl<'a> ProcessExecutor<'a> {
         let mut directory = Directory::new(&self.setup.folder.data(&self.setup.plan.nodes[node]));
         let file = aim.and_then(|aim| aim.file.as_deref());
         let mut files = match self.disks.of(node) {
-            _ if self.suite.has(node) => self.damage_loan(fault, node, kind, file),
+            _ if self.suite.has(node) => self.damage_served_folder(fault, node, kind, file),
             Some(disk) => disk.damage(fault, kind, file),
             None => inflict(kind, &mut directory, &mut synced),
         };
@@ -217,7 +218,7 @@ impl<'a> ProcessExecutor<'a> {
         // If the run's caller asked for copies of this node's disk, they may begin or end at this start.
         self.advance_capture(Some(node));
         // The node of a launcher's server runs already.
-        if !self.launched.unreported.remove(&node)
+        if !self.launched.unannounced.remove(&node)
             && let Err(error) = self.start_process(node)
         {
             return self
@@ -255,7 +256,7 @@ impl<'a> ProcessExecutor<'a> {
         let name = &plan.nodes[node];
         let paths = NodePaths { node, data: folder.data(name), stderr: folder.stderr(name) };
 
-        let view = self.launched.completed(self.conductor.view());
+        let view = self.launched.with_servers(self.conductor.view());
         let sandbox = Sandbox::prepare(&self.network, &self.disks, self.setup, launch, &view, node)?;
         let power_failures = self.node_handles[node].power_failures;
         let sandbox =
@@ -264,7 +265,7 @@ impl<'a> ProcessExecutor<'a> {
     }
 
     /// Sends a client's request to a node.
-    fn ask(&mut self, node: usize, request: OutgoingRequest) {
+    fn send_request(&mut self, node: usize, request: OutgoingRequest) {
         // The network labels the remote calls that follow with the type of this request.
         if let Network::Packets(network) = &self.network {
             network.begin_operation(request.asked.f());
@@ -282,7 +283,7 @@ impl<'a> ProcessExecutor<'a> {
     }
 
     /// Begins a lasting fault of a node's disk or clock.
-    fn degrade(&mut self, fault: u32, node: usize, kind: &Kind, aim: Option<&Aim>) {
+    fn begin_machine_fault(&mut self, fault: u32, node: usize, kind: &Kind, aim: Option<&Aim>) {
         if kind.needs_disk()
             && let Some(disk) = self.disks.of(node)
         {
@@ -292,7 +293,7 @@ impl<'a> ProcessExecutor<'a> {
     }
 
     /// Ends a lasting fault of a node's disk or clock, and reports its effects.
-    fn restore(&mut self, fault: u32, node: usize) {
+    fn end_machine_fault(&mut self, fault: u32, node: usize) {
         if let Some(restored) = self.clocks.end(fault, node) {
             return self.report_event(restored);
         }
@@ -331,7 +332,8 @@ impl<'a> ProcessExecutor<'a> {
         let Some(process) = self.node_handles[node].process.as_ref() else { return };
         let pid = process.pid;
         let output = Rc::clone(&process.output);
-        let restless = self.paused_nodes.remove(&fault).as_ref().map_or(0, PausedNode::bytes_written);
+        // A pause that ends reports how much the node wrote during it.
+        let bytes_written = self.paused_nodes.remove(&fault).as_ref().map_or(0, PausedNode::bytes_written);
 
         let signal = match change {
             ExpectedState::Stopped => Signal::SIGSTOP,
@@ -342,12 +344,13 @@ impl<'a> ProcessExecutor<'a> {
         let sent_ns = clock.now_ns();
         let sent = signals::send(pid, signal).is_ok();
 
+        // Wait in the background until the kernel confirms the change, and report that as an event.
         tokio::task::spawn_local(async move {
-            let seen = sent && signals::seen(pid, change).await;
+            let seen = sent && signals::await_state(pid, change).await;
             let after_ns = clock.now_ns() - sent_ns;
             // Stopping a relay, such as `docker` or `ssh`, does not stop the service behind it.
-            let relay = if seen && change == ExpectedState::Stopped { signals::relay(pid) } else { None };
-            let signalled = Signalled { fault, seen, after_ns, restless, relay };
+            let relay = if seen && change == ExpectedState::Stopped { signals::relay_program(pid) } else { None };
+            let signalled = Signalled { fault, seen, after_ns, restless: bytes_written, relay };
             let event = match change {
                 ExpectedState::Stopped => {
                     ControllerEvent::Stopped { signalled, paused: seen.then(|| PausedNode::begin(output)) }
@@ -361,7 +364,7 @@ impl<'a> ProcessExecutor<'a> {
 
     /// Arranges to kill a node at its next write. A served disk sees the write itself; otherwise inotify reports it.
     fn await_write(&mut self, fault: u32, node: usize, write: Write, wait_us: u64) {
-        if let Some(disk) = self.disks.awaiting(fault, node) {
+        if let Some(disk) = self.disks.register_wait(fault, node) {
             return disk.await_write(fault, write);
         }
 

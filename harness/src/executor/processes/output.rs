@@ -18,7 +18,7 @@ use crate::host::containment::waiting;
 pub struct OutputPipe {
     pipe: Receiver,
     /// The number of bytes read so far.
-    read: Cell<u64>,
+    bytes_read: Cell<u64>,
     /// Whether the reader waits for the end of a line.
     pub(super) is_unended: Cell<bool>,
 }
@@ -28,18 +28,18 @@ pub struct OutputPipe {
 pub struct PausedNode {
     output: Rc<OutputPipe>,
     /// The node's output before it stopped, in bytes.
-    written: u64,
+    written_before: u64,
 }
 
 impl PausedNode {
     /// Begins to measure, for a node that has just stopped.
     pub fn begin(output: Rc<OutputPipe>) -> Self {
-        Self { written: output.written(), output }
+        Self { written_before: output.written(), output }
     }
 
     /// The node's output since it stopped, in bytes.
     pub fn bytes_written(&self) -> u64 {
-        self.output.written().saturating_sub(self.written)
+        self.output.written().saturating_sub(self.written_before)
     }
 }
 
@@ -48,7 +48,7 @@ impl OutputPipe {
     pub fn of(stdout: ChildStdout) -> io::Result<Self> {
         Ok(Self {
             pipe: Receiver::from_owned_fd(stdout.into_owned_fd()?)?,
-            read: Cell::new(0),
+            bytes_read: Cell::new(0),
             is_unended: Cell::new(false),
         })
     }
@@ -61,7 +61,7 @@ impl OutputPipe {
             }
             match self.pipe.try_read_buf(to) {
                 Ok(count) => {
-                    self.read.set(self.read.get() + count as u64);
+                    self.bytes_read.set(self.bytes_read.get() + count as u64);
                     return count;
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
@@ -72,6 +72,6 @@ impl OutputPipe {
 
     /// All output so far in bytes, including what still waits in the pipe.
     pub fn written(&self) -> u64 {
-        self.read.get() + waiting(self.pipe.as_fd())
+        self.bytes_read.get() + waiting(self.pipe.as_fd())
     }
 }

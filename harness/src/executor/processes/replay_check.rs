@@ -1,5 +1,7 @@
 //! A self-check that temblor's tests turn on. The conductor must depend on its inputs alone, so a second conductor
 //! replays the run's inputs, and has to write the same history.
+//!
+//! Teardown calls `check_replay`. The executor has a `replay_conductor` only if the check is turned on.
 
 use anyhow::{Result, bail};
 

@@ -2,6 +2,8 @@
 //!
 //! The node's supervisor delays the restart until it gets `Release`. Meanwhile the daemon's logs are read to their
 //! ends, so that no line is attributed to the wrong incarnation.
+//!
+//! `handle_response` calls `daemon_exited`, which works on the logs in the node's handle.
 
 use super::ProcessExecutor;
 use super::node_handle::NodeHandle;

@@ -31,7 +31,9 @@ pub(super) const WORKLOAD: &str = "TEMBLOR_WORKLOAD";
 
 /// Everything that one start of a machine needs.
 pub struct Sandbox<'a> {
+    /// The machine's network namespace.
     network: Namespace,
+    /// The path of the spec file.
     machine_spec: PathBuf,
     /// The user's environment variables that must not reach the machine.
     unset: Vec<OsString>,
@@ -39,9 +41,10 @@ pub struct Sandbox<'a> {
     hosts: String,
     /// The command and the environment of a launcher's server, which the spec file must not have.
     server: Option<String>,
+    /// The machine's own served disk.
     disk: Option<&'a ServedDisk>,
     /// The served disks of other nodes that this machine reads, by node name.
-    views: Vec<(String, &'a ServedDisk)>,
+    foreign_disks: Vec<(String, &'a ServedDisk)>,
     clock: Option<&'a WallClock>,
     /// The seed of the machine's boot id.
     seed: u64,
@@ -49,7 +52,7 @@ pub struct Sandbox<'a> {
 
 impl<'a> Sandbox<'a> {
     /// Connects the machine of a node, and writes its spec; `None` if nodes are not machines. `view` has the current
-    /// members of the cluster, and is unrelated to the disks in `views`.
+    /// members of the cluster.
     pub(super) fn prepare(
         network: &Network,
         disks: &'a Disks,
@@ -84,6 +87,7 @@ impl<'a> Sandbox<'a> {
             WritableLayers::of(&logs, name).erase()?;
         }
 
+        // A node without files is new, and must first be prepared.
         let is_new = match disk {
             Some(disk) => disk.is_empty(),
             None => std::fs::read_dir(&data).map_or(true, |mut entries| entries.next().is_none()),
@@ -102,19 +106,28 @@ impl<'a> Sandbox<'a> {
             disk.import(&machine_spec.data, if is_launched { Protection::UntilWritten } else { Protection::Always })?;
         }
 
+        // Collect what the spec file does not hold: a launched server's command, host names, and the disks of other
+        // nodes.
         let server = machine_spec.daemons.iter_mut().find_map(|daemon| daemon.environment.remove(SERVER_VARIABLE));
         let unset = real.unset();
         let hosts = if has_suite { named_localhost(name) } else { serde_json::to_string(&real.hosts(&plan.nodes))? };
-        let mut views = Vec::new();
+        let mut foreign_disks = Vec::new();
         for other in real.description.nodes_read_by(name) {
             let Some(position) = plan.nodes.iter().position(|name| name == other) else {
                 return Err(io::Error::other(format!("`volumes` refers to {other}, but this run has no such node")));
             };
             if let Some(disk) = disks.of(position) {
-                views.push((other.to_owned(), disk));
+                foreign_disks.push((other.to_owned(), disk));
             }
         }
-        Ok(Some(Self { unset, hosts, server, disk, views, ..Self::begin(network, plan.seed, node, &machine_spec)? }))
+        Ok(Some(Self {
+            unset,
+            hosts,
+            server,
+            disk,
+            foreign_disks,
+            ..Self::begin(network, plan.seed, node, &machine_spec)?
+        }))
     }
 
     /// Writes the spec file and gets a network namespace without traces of the machine's earlier starts. The sandbox
@@ -148,7 +161,7 @@ impl<'a> Sandbox<'a> {
             hosts: String::new(),
             server: None,
             disk: None,
-            views: Vec::new(),
+            foreign_disks: Vec::new(),
             clock: None,
             seed: 0,
         })
@@ -193,7 +206,7 @@ impl<'a> Sandbox<'a> {
         if let Some(disk) = self.disk {
             disk.connect(command.as_std_mut())?;
         }
-        ServedDisk::show(&self.views, command.as_std_mut())?;
+        ServedDisk::show(&self.foreign_disks, command.as_std_mut())?;
         if let Some(clock) = self.clock {
             clock.give_to(command.as_std_mut())?;
         }

@@ -99,11 +99,11 @@ async fn receive(connection: TcpStream, inbox: mpsc::Sender<Line>) {
 /// Writes frames to a peer, and connects again as soon as the connection breaks. Otherwise frames on the broken
 /// connection would be lost without a known fault.
 async fn send(network: Network, node: usize, peer: usize, mut frames: mpsc::Receiver<Vec<u8>>) {
-    let mut nothing = [0; 1];
-    let mut waiting = Vec::new();
+    let mut unused_buffer = [0; 1];
+    let mut batch = Vec::new();
     // On a packet network, connect only once there is a frame. The daemons of a real system make their own connections,
     // and an idle one of ours would count as their traffic.
-    if matches!(network, Network::Packets(_)) && frames.recv_many(&mut waiting, 1).await == 0 {
+    if matches!(network, Network::Packets(_)) && frames.recv_many(&mut batch, 1).await == 0 {
         return;
     }
 
@@ -112,14 +112,14 @@ async fn send(network: Network, node: usize, peer: usize, mut frames: mpsc::Rece
             && let Ok(mut connection) = socket.connect(network.address(node, peer)).await
         {
             let _ = connection.set_nodelay(true);
-            while connection.write_all(&std::mem::take(&mut waiting).concat()).await.is_ok() {
-                let taken = tokio::select! {
+            while connection.write_all(&std::mem::take(&mut batch).concat()).await.is_ok() {
+                let count = tokio::select! {
                     biased;
                     // This connection never brings anything except its end.
-                    _ = connection.read(&mut nothing) => break,
-                    taken = frames.recv_many(&mut waiting, 256) => taken,
+                    _ = connection.read(&mut unused_buffer) => break,
+                    count = frames.recv_many(&mut batch, 256) => count,
                 };
-                if taken == 0 {
+                if count == 0 {
                     return;
                 }
             }

@@ -19,8 +19,9 @@ use super::events::ControllerEvent;
 use crate::host::files::by_short_path;
 use crate::testbed::machines::control::{CONTROL_FOLDER, CONTROL_INSIDE, SOCKET, STOP_FAULTS, line};
 
-/// The longest request, in bytes, and the most connections at a time.
+/// The longest request, in bytes.
 const LINE_MAX: u64 = 256 << 10;
+/// The most connections at a time.
 const CONNECTIONS_MAX: usize = 256;
 
 /// The socket and the helper programs in its folder. Dropping this removes the folder.

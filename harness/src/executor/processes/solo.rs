@@ -33,13 +33,14 @@ use crate::testbed::images::WritableLayers;
 use crate::testbed::launcher::Workspace;
 use crate::testbed::machines::control::Response;
 
-/// The longest time for a recovery, and the most steps that are kept of it.
+/// The longest time for a recovery.
 const TIME_MAX: Duration = Duration::from_secs(8);
+/// The most steps that are kept of a recovery.
 const STEPS_MAX: usize = 400;
-/// More calls a second are work, such as copying a file, and not the ticks of a timer.
+/// A node that makes more disk calls a second is working, for example copying a file. Fewer may be a timer's ticks.
 const BUSY_CALLS: f64 = 100.0;
 /// The shortest idle time for a node that has not read its files yet. The start of a machine can sleep in the kernel.
-const START_QUIET: Duration = Duration::from_secs(1);
+const START_IDLE_TIME: Duration = Duration::from_secs(1);
 
 /// Runs one node again and again. Its peers are down.
 pub(crate) struct Solo<'a> {
@@ -47,7 +48,7 @@ pub(crate) struct Solo<'a> {
     /// The node and the members of its cluster, from the run whose disk was copied.
     captured: &'a Captured,
     /// Returns `false` once the caller wants to stop.
-    goes_on: &'a dyn Fn() -> bool,
+    should_continue: &'a dyn Fn() -> bool,
     network: Network,
     disks: Disks,
     sender: mpsc::Sender<ControllerEvent>,
@@ -64,9 +65,11 @@ pub(crate) struct Recovery {
     pub is_ready: bool,
     /// The node's log lines and disk calls, with their variable parts masked.
     pub steps: BTreeSet<String>,
+    /// How many pages of its files the node has read.
     pub pages_read: usize,
     /// The longest wait after which the node read more of its files, became ready or exited.
     pub longest_pause: Duration,
+    /// The processor time that the node has used.
     pub cpu: Duration,
 }
 
@@ -119,7 +122,7 @@ impl RecoveryFailure {
 
 impl<'a> Solo<'a> {
     /// Creates the network and the disks, without starting the node. Call this within a `LocalSet`.
-    pub fn open(setup: &'a Setup<'a>, captured: &'a Captured, goes_on: &'a dyn Fn() -> bool) -> Result<Self> {
+    pub fn open(setup: &'a Setup<'a>, captured: &'a Captured, should_continue: &'a dyn Fn() -> bool) -> Result<Self> {
         let has_suite = setup.launch.real.as_ref().is_some_and(|real| real.description.has_suite());
         anyhow::ensure!(!has_suite, "only the suite can start its servers");
         let (sender, events) = mpsc::channel(EVENTS_MAX);
@@ -130,20 +133,23 @@ impl<'a> Solo<'a> {
             Some(real) => Some(Workspace::create(&absolute(setup.folder.file("nodes"))?, &real.launcher_folder()?)?),
             None => None,
         };
-        Ok(Self { setup, captured, goes_on, network, disks, sender, events, _workspace })
+        Ok(Self { setup, captured, should_continue, network, disks, sender, events, _workspace })
     }
 
     /// Starts the node on these files after so many losses of power, and kills it once it has been idle for the time
-    /// `quiet`. Returns what it did, and the files that it left.
+    /// `idle_time`. Returns what it did, and the files that it left.
     pub async fn recover(
         &mut self,
         files: &DiskState,
         power_failures: u64,
-        quiet: Duration,
+        idle_time: Duration,
     ) -> Result<(Recovery, DiskState)> {
         let (process, mut monitor) = self.start(files, power_failures)?;
         let begun = Instant::now();
-        while monitor.recovery.failure.is_none() && !monitor.is_quiet(&process, quiet) && (self.goes_on)() {
+        while monitor.recovery.failure.is_none()
+            && !monitor.is_idle_for(&process, idle_time)
+            && (self.should_continue)()
+        {
             let event = timeout(POLL_INTERVAL, self.events.recv()).await.ok().flatten();
             monitor.read(self.disk());
             if let Some(event) = event {
@@ -171,7 +177,7 @@ impl<'a> Solo<'a> {
             let _ = std::fs::remove_file(log.path());
         }
         WritableLayers::of(&self.setup.folder.file("nodes"), self.name()).erase()?;
-        ensure!((self.goes_on)(), "interrupted");
+        ensure!((self.should_continue)(), "interrupted");
         Ok((monitor.recovery, self.disk().copy()))
     }
 
@@ -275,7 +281,7 @@ impl RecoveryMonitor {
         self.calls += calls.values().sum::<u64>();
         let calls = calls.into_keys().map(|(call, path)| format!("{} {}", call.name(), pattern_of_file(&path)));
         let mut steps = Vec::from_iter(calls);
-        // `signs` reads and classifies all new complete lines.
+        // Add the new complete log lines to the steps.
         for log_event in self.logs.iter_mut().flat_map(|(_, log)| log.read_events(Extent::Lines, Some(disk))) {
             match log_event {
                 LogEvent::Line(line) if !is_stack_frame(&line) => steps.push(template(&line)),
@@ -312,20 +318,20 @@ impl RecoveryMonitor {
 
     /// Whether the node has done nothing new for this long, and is not working on its files, computing or waiting for a
     /// processor.
-    fn is_quiet(&mut self, process: &NodeProcess, quiet: Duration) -> bool {
+    fn is_idle_for(&mut self, process: &NodeProcess, idle_time: Duration) -> bool {
         let has_begun = self.recovery.is_ready || self.recovery.pages_read > 0;
-        let quiet = if has_begun { quiet } else { quiet.max(START_QUIET) };
-        if self.last_activity.elapsed() < quiet / 2 {
+        let idle_time = if has_begun { idle_time } else { idle_time.max(START_IDLE_TIME) };
+        if self.last_activity.elapsed() < idle_time / 2 {
             return false;
         }
         // The use of the processor is measured over the second half of the idle time.
         let sample = self.sample.get_or_insert_with(|| Waits::of([process.pid]));
         self.recovery.cpu = sample.cpu();
-        if Duration::from_nanos(sample.span_ns()) < quiet / 2 {
+        if Duration::from_nanos(sample.span_ns()) < idle_time / 2 {
             return false;
         }
 
-        let is_busy = self.calls as f64 > BUSY_CALLS * quiet.as_secs_f64() || sample.is_busy();
+        let is_busy = self.calls as f64 > BUSY_CALLS * idle_time.as_secs_f64() || sample.is_busy();
         if is_busy {
             self.note_activity();
         }

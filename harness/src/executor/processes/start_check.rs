@@ -110,7 +110,7 @@ async fn pause_and_resume(pid: Pid) -> Result<(Duration, Duration), String> {
 async fn signalled(pid: Pid, signal: Signal, change: ExpectedState) -> Result<Duration, String> {
     let begun = Instant::now();
     signals::send(pid, signal).map_err(|error| format!("failed to send {signal}: {error}"))?;
-    if signals::seen(pid, change).await {
+    if signals::await_state(pid, change).await {
         return Ok(begun.elapsed());
     }
     Err(format!("after {signal} the kernel does not report that the process has {}", change_name(change)))

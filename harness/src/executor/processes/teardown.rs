@@ -1,6 +1,8 @@
 //! Ends a run on real processes: stops the nodes, saves their files, and completes the history.
 //!
 //! The result has notes for the user, and facts for `run.json`: details such as pids, which no verdict depends on.
+//!
+//! The executor calls `tear_down` once, after its event loop has ended.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,6 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Result, anyhow};
 
 use super::event_logs::LogCollector;
+use super::event_logs::notes::notes_on_logs;
 use super::events::ControllerEvent;
 use super::{Continuation, END_TIMEOUT_NS, Ending, ProcessExecutor, Setup, layers};
 use crate::run::recorder::Recorder;
@@ -33,7 +36,8 @@ impl ProcessExecutor<'_> {
             let _ = self.setup.folder.forget_data(&self.setup.plan.nodes);
         }
         let trace_failure = self.network.trace_failure();
-        let log_notes = self.notes_on_logs();
+        let logging_daemons = self.logging_daemons_by_node();
+        let log_notes = notes_on_logs(&mut self.log_collector, self.setup, &logging_daemons);
 
         // The resumed runs of an exploration come in thousands and most pass, so their caller saves the files of those
         // that fail.

@@ -62,7 +62,7 @@ impl Traps {
 
         let network = self.network.clone();
         tokio::task::spawn_local(async move {
-            let seen = tokio::time::timeout(wait, watch.seen()).await;
+            let seen = tokio::time::timeout(wait, watch.await_write()).await;
             if matches!(seen, Ok(Ok(()))) && state.get() == State::Armed {
                 state.set(State::Fired);
                 // As in a power failure, no packet leaves the node any more.

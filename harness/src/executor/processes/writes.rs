@@ -39,7 +39,7 @@ impl Watch {
     ///
     /// # Errors
     /// The descriptor can't be polled.
-    pub async fn seen(&self) -> io::Result<()> {
+    pub async fn await_write(&self) -> io::Result<()> {
         self.0.readable().await
     }
 }

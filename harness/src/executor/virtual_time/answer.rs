@@ -1,5 +1,5 @@
-//! Parses the lines of an answer under a virtual clock: directly, if they have the form that temblor's own nodes write,
-//! otherwise with a JSON parser. Bodies for peers are not parsed.
+//! Parses the lines with which a node answers an input under the virtual clock. Frames in the exact form that temblor's
+//! own nodes write take a fast path, and all other lines go through a JSON parser. Bodies for peers are not parsed.
 
 use serde_json::Value;
 
@@ -55,7 +55,7 @@ pub enum InitReply {
 pub fn read<'a>(line: &'a [u8], names: &[String]) -> AnswerLine<'a> {
     let line = line.trim_ascii();
     let invalid = |why: String| AnswerLine::NodeOutput(node_output::nonsense(line, why));
-    if let Some((dest, key, body)) = canonical(line)
+    if let Some((dest, key, body)) = parse_canonical_frame(line)
         && let Some(to) = names.iter().position(|name| name.as_bytes() == dest)
     {
         return match std::str::from_utf8(key) {
@@ -69,6 +69,7 @@ pub fn read<'a>(line: &'a [u8], names: &[String]) -> AnswerLine<'a> {
     }
 }
 
+/// Decides by its `dest` what a parsed line means.
 fn classify<'a>(
     envelope: &Envelope<'a>,
     body: &Body<'_>,
@@ -138,7 +139,7 @@ fn idle(body: &Value) -> AnswerLine<'static> {
 
 /// The parts of a line in the form that temblor's own nodes write:
 /// `{"src":"n1","dest":"n2","key":"relay/17","body":{...}}`.
-fn canonical(line: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
+fn parse_canonical_frame(line: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let (_, rest) = quoted(line.strip_prefix(br#"{"src":"#)?)?;
     let (dest, rest) = quoted(rest.strip_prefix(br#","dest":"#)?)?;
     let (key, rest) = quoted(rest.strip_prefix(br#","key":"#)?)?;

@@ -5,6 +5,8 @@
 //!
 //! `report_event` passes an event to the conductor, and `execute_orders` carries out its reaction. That may re-enter
 //! this file through `start`, `kill`, `resume` or `deliver`, so a node may be down or restarted afterwards.
+//!
+//! These methods use the `cluster`, which runs the nodes, each node's state in `node_handles`, and the event `queue`.
 
 use std::collections::BTreeMap;
 
@@ -32,15 +34,15 @@ impl<C: Cluster> World<'_, C> {
     pub(super) fn start(&mut self, node: usize, life: Life) {
         let node_handle = &mut self.node_handles[node];
         node_handle.is_up = true;
-        node_handle.is_stopped = false;
+        node_handle.is_paused = false;
         node_handle.is_interrupted = false;
         node_handle.incarnation = life.incarnation;
-        self.record_coverage(node, "start");
+        self.record_event_for_search(node, "start");
         self.report_event(order::Event::Started(node));
 
         let reaction = self.cluster.start(node, life, self.now_ns);
         let is_ready = reaction.end.is_none();
-        self.react(node, reaction);
+        self.apply_reaction(node, reaction);
         if is_ready {
             // Pass on which kinds of events the node offers to report. If it reports its syncs, only the data that they
             // cover counts as durable.
@@ -55,25 +57,25 @@ impl<C: Cluster> World<'_, C> {
     pub(super) fn kill(&mut self, node: usize) {
         if self.node_handles[node].is_up {
             self.cluster.kill(node);
-            self.exit(node, KILLED.to_owned(), None);
+            self.mark_exited(node, KILLED.to_owned(), None);
         }
     }
 
     /// Records an event of a node, if a search is looking for new sequences of events.
-    fn record_coverage(&mut self, node: usize, kind: &str) {
+    fn record_event_for_search(&mut self, node: usize, kind: &str) {
         if let Some(sequences) = &mut self.sequences {
-            sequences.met(self.now_ns, node, kind);
+            sequences.record_event(self.now_ns, node, kind);
         }
     }
 
     /// Marks a node as down, drops all that was pending for it, and reports its exit.
-    fn exit(&mut self, node: usize, status: String, why: Option<String>) {
+    fn mark_exited(&mut self, node: usize, status: String, why: Option<String>) {
         let node_handle = &mut self.node_handles[node];
         node_handle.is_up = false;
         node_handle.wake = None;
         node_handle.pending_output = None;
         node_handle.inbox.clear();
-        self.record_coverage(node, "crash");
+        self.record_event_for_search(node, "crash");
         self.traps.retain(|trap| trap.node != node);
         self.report_event(order::Event::Exited { node, status, why });
     }
@@ -82,7 +84,7 @@ impl<C: Cluster> World<'_, C> {
     fn handle_exit(&mut self, node: usize, end: NodeExit) {
         let misdeed = match end {
             NodeExit::Exited { status, why } => {
-                self.exit(node, status, Some(why));
+                self.mark_exited(node, status, Some(why));
                 // The conductor may ask for details of the exit, so the cluster only forgets the node afterwards.
                 self.execute_orders();
                 if !self.node_handles[node].is_up {
@@ -111,9 +113,9 @@ impl<C: Cluster> World<'_, C> {
     /// Continues a node, with its remaining output and the inputs that arrived in the meantime.
     pub(super) fn resume(&mut self, node: usize) {
         if let Some(reaction) = self.node_handles[node].pending_output.take() {
-            self.react(node, reaction);
+            self.apply_reaction(node, reaction);
         }
-        while !(self.node_handles[node].is_stopped || self.node_handles[node].is_interrupted)
+        while !(self.node_handles[node].is_paused || self.node_handles[node].is_interrupted)
             && self.node_handles[node].is_up
             && let Some(input) = self.node_handles[node].inbox.pop_front()
         {
@@ -124,19 +126,19 @@ impl<C: Cluster> World<'_, C> {
     /// Handles an event from the event queue.
     pub(super) fn handle_event(&mut self, event: Event<C::Body>) {
         match event {
-            Event::Arrival(frame, transit) => {
-                // `transit` is what has happened to the frame on its way. `arrived` traces the frame, and returns false
-                // if the receiver is down or the connection was reset.
-                if self.network.arrived(self.now_ns, &frame, transit, self.node_handles[frame.to].is_up) {
+            Event::Arrival(frame, progress) => {
+                // `arrived` traces the frame, and returns
+                // false if the receiver is down or the connection was reset.
+                if self.network.arrived(self.now_ns, &frame, progress, self.node_handles[frame.to].is_up) {
                     self.deliver(frame.to, Input::Frame(frame));
                 }
             }
             // A frame from a node to itself. `count_self_input` needs the chain of inputs that it continues.
-            Event::Return(returned, chain) => {
-                self.chains.next = Some(chain);
-                let (frame, transit) = *returned;
-                self.handle_event(Event::Arrival(frame, transit));
-                self.chains.next = None;
+            Event::Loopback(returned, chain) => {
+                self.input_chains.next = Some(chain);
+                let (frame, progress) = *returned;
+                self.handle_event(Event::Arrival(frame, progress));
+                self.input_chains.next = None;
             }
             Event::Served(node, incarnation, service, reply) => {
                 if u64::from(self.node_handles[node].incarnation) == incarnation {
@@ -159,7 +161,7 @@ impl<C: Cluster> World<'_, C> {
     pub(super) fn deliver(&mut self, node: usize, input: Input<C::Body>) {
         match &mut self.node_handles[node] {
             node_handle if !node_handle.is_up => {}
-            node_handle if node_handle.is_stopped || node_handle.is_interrupted => node_handle.inbox.push_back(input),
+            node_handle if node_handle.is_paused || node_handle.is_interrupted => node_handle.inbox.push_back(input),
             _ => self.step_node(node, input),
         }
     }
@@ -180,24 +182,24 @@ impl<C: Cluster> World<'_, C> {
         self.node_handles[node].input_count += 1;
 
         // The entries of the plan that interrupt this step, each as (outputs before it, delay in ns, entry).
-        let cuts = self.conductor.within_input(self.now_ns, node, self.node_handles[node].input_count);
+        let interruptions = self.conductor.within_input(self.now_ns, node, self.node_handles[node].input_count);
         let triggered =
             if is_trapped && reaction.end.is_none() { self.triggered_traps(node, &before) } else { Vec::new() };
         if !triggered.is_empty() {
             // The node dies before any output of this step leaves, so its reports of syncs don't count either.
             self.fire_traps(triggered);
-            for (_, delay_ns, entry) in cuts {
+            for (_, delay_ns, entry) in interruptions {
                 self.conductor.follow(self.now_ns, delay_ns, entry);
             }
-        } else if cuts.is_empty() {
-            self.react(node, reaction);
+        } else if interruptions.is_empty() {
+            self.apply_reaction(node, reaction);
         } else {
-            self.react_with_cuts(node, reaction, cuts);
+            self.apply_interrupted_reaction(node, reaction, interruptions);
         }
 
         if is_spinning && self.node_handles[node].is_up {
-            let is_spinning = format!("loops: it caused more than {SPIN_MAX} inputs within one virtual millisecond");
-            self.handle_exit(node, NodeExit::Breach(is_spinning));
+            let reason = format!("loops: it caused more than {SPIN_MAX} inputs within one virtual millisecond");
+            self.handle_exit(node, NodeExit::Breach(reason));
         }
     }
 
@@ -205,20 +207,20 @@ impl<C: Cluster> World<'_, C> {
     /// to the node itself. Returns whether the chain has got too long within this millisecond.
     fn count_self_input(&mut self, node: usize) -> bool {
         // An input from outside begins a new chain.
-        let Some(chain) = self.chains.next.take() else {
-            self.chains.count += 1;
-            self.chains.current = self.chains.count;
+        let Some(chain) = self.input_chains.next.take() else {
+            self.input_chains.count += 1;
+            self.input_chains.current = self.input_chains.count;
             return false;
         };
-        self.chains.current = chain;
+        self.input_chains.current = chain;
 
         let now_ms = self.now_ns / 1_000_000;
-        let (counted_ms, inputs_by_chain) = &mut self.node_handles[node].self_inputs;
-        if *counted_ms != now_ms {
-            *counted_ms = now_ms;
-            *inputs_by_chain = BTreeMap::new();
+        let loopbacks = &mut self.node_handles[node].loopbacks;
+        if loopbacks.millisecond != now_ms {
+            loopbacks.millisecond = now_ms;
+            loopbacks.by_chain = BTreeMap::new();
         }
-        let inputs = inputs_by_chain.entry(chain).or_default();
+        let inputs = loopbacks.by_chain.entry(chain).or_default();
         *inputs += 1;
         *inputs > SPIN_MAX
     }
@@ -254,19 +256,20 @@ impl<C: Cluster> World<'_, C> {
     }
 
     /// Applies a node's reaction: its outputs (`said`) in order, then its wake-up and its exit.
-    fn react(&mut self, node: usize, reaction: Reaction<C::Body>) {
+    fn apply_reaction(&mut self, node: usize, reaction: Reaction<C::Body>) {
         for output in reaction.said {
             self.emit(node, output);
         }
 
+        // Queue the wake-up that the node asks for, unless it is queued already.
         let wake = reaction.wake.map(|wake| wake.max(self.now_ns + LOOKAHEAD_NS));
         let node_handle = &mut self.node_handles[node];
         if wake != node_handle.wake
             && let Some(at_ns) = wake
         {
             // The seed decides the order of simultaneous events.
-            let tie = mix(self.plan.seed, &[node as u64, at_ns]);
-            self.queue.enter(at_ns, tie, Event::Wake(node, node_handle.incarnation));
+            let tie_break = mix(self.plan.seed, &[node as u64, at_ns]);
+            self.queue.push(at_ns, tie_break, Event::Wake(node, node_handle.incarnation));
         }
         node_handle.wake = wake;
 
@@ -275,25 +278,25 @@ impl<C: Cluster> World<'_, C> {
         }
     }
 
-    /// Applies a node's outputs, and interrupts them for each of `cuts`: after that many outputs, an entry of the plan
-    /// is due with a delay in ns. The remaining outputs are lost if that kills the node, and come later if it pauses
-    /// the node.
-    fn react_with_cuts(
+    /// Applies a node's outputs, and interrupts them for each of the `interruptions`: after that many outputs, an entry
+    /// of the plan is due with a delay in ns. The remaining outputs are lost if that kills the node, and come later if
+    /// it pauses the node.
+    fn apply_interrupted_reaction(
         &mut self,
         node: usize,
         mut reaction: Reaction<C::Body>,
-        mut cuts: Vec<(u32, u64, ScheduleEntry)>,
+        mut interruptions: Vec<(u32, u64, ScheduleEntry)>,
     ) {
-        cuts.sort_by_key(|(cut, ..)| *cut);
+        interruptions.sort_by_key(|(outputs_before, ..)| *outputs_before);
         let incarnation = self.node_handles[node].incarnation;
         let mut emitted = 0;
 
         // Inputs must wait until the step is over: orders that precede the kill may be requests to this node.
         self.node_handles[node].is_interrupted = true;
-        for (cut, delay_ns, due) in cuts {
-            let more = (cut as usize).saturating_sub(emitted).min(reaction.said.len());
-            emitted += more;
-            for output in reaction.said.drain(..more) {
+        for (outputs_before, delay_ns, due) in interruptions {
+            let count = (outputs_before as usize).saturating_sub(emitted).min(reaction.said.len());
+            emitted += count;
+            for output in reaction.said.drain(..count) {
                 self.emit(node, output);
             }
             self.conductor.follow(self.now_ns, delay_ns, due);
@@ -306,7 +309,7 @@ impl<C: Cluster> World<'_, C> {
 
         self.node_handles[node].is_interrupted = false;
         self.node_handles[node].pending_output = Some(reaction);
-        if !self.node_handles[node].is_stopped {
+        if !self.node_handles[node].is_paused {
             self.resume(node);
         }
     }
@@ -319,33 +322,33 @@ impl<C: Cluster> World<'_, C> {
             Emitted::Call(service, body) => {
                 let incarnation = self.node_handles[node].incarnation.into();
                 self.services.call(self.now_ns, Call { service, node, incarnation, body }, &self.conductor);
-                self.serve();
+                self.queue_service_replies();
             }
         }
     }
 
     /// Schedules the due replies of built-in services, such as `lin-kv`.
-    pub(super) fn serve(&mut self) {
+    pub(super) fn queue_service_replies(&mut self) {
         while let Some(Call { service, node, incarnation, body }) = self.services.reply(self.now_ns) {
             let at_ns = self.now_ns + SERVICE_NS;
-            let tie = mix(self.plan.seed, &[node as u64, at_ns]);
-            self.queue.enter(at_ns, tie, Event::Served(node, incarnation, service, body));
+            let tie_break = mix(self.plan.seed, &[node as u64, at_ns]);
+            self.queue.push(at_ns, tie_break, Event::Served(node, incarnation, service, body));
         }
     }
 
-    /// Sends a frame, and schedules its arrivals. One to the node itself comes back as `Event::Return`, and any other
+    /// Sends a frame, and schedules its arrivals. One to the node itself comes back as `Event::Loopback`, and any other
     /// as `Event::Arrival`.
     fn send(&mut self, node: usize, frame: PeerFrame<C::Body>) {
         self.count_awaited_frame(&frame);
-        let returns = frame.to == node;
-        let departures = self.network.send(self.now_ns, frame).into_iter().flatten();
-        if returns { self.depart_and_return(departures) } else { self.depart(departures) }
+        let is_loopback = frame.to == node;
+        let arrivals = self.network.send(self.now_ns, frame).into_iter().flatten();
+        if is_loopback { self.queue_loopback_arrivals(arrivals) } else { self.queue_arrivals(arrivals) }
     }
 
     /// Counts down the entries of the plan that wait for the n-th frame with this link and key, and reports those that
     /// reach zero.
     fn count_awaited_frame(&mut self, frame: &PeerFrame<C::Body>) {
-        self.watches.retain_mut(|(at, anchor)| {
+        self.awaited_frames.retain_mut(|(at, anchor)| {
             if (anchor.from, anchor.to) != (frame.from, frame.to) || *anchor.key != *frame.key {
                 return true;
             }

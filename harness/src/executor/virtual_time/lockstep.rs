@@ -42,15 +42,18 @@ const ENVIRONMENT: &[(&str, &str)] =
 
 /// Nodes as processes.
 pub struct Lockstep {
+    /// How to start a node's program.
     launch: Launch,
     names: Vec<String>,
     /// The `topology` message, if the workload needs one.
     topology: Option<Value>,
     folder: PathBuf,
+    /// The process of each node; `None` while it is down.
     processes: Vec<Option<LockstepProcess>>,
     /// The kinds of events that each node offered to report in its reply to `init`.
     offers: Vec<Vec<String>>,
     init_timeout: Duration,
+    /// Keeps this thread and the nodes on one core, until it is dropped.
     _core: OneCore,
 }
 
@@ -129,10 +132,11 @@ impl Cluster for Lockstep {
         });
         let mut answer = self.exchange(node, now_ns, "c0", format!(",\"body\":{init}").as_bytes());
         let observe = self.processes[node].as_ref().map(LockstepProcess::observe).unwrap_or_default();
-        let is_plain = observe.is_empty() && answer.end.is_none();
+        let is_maelstrom_style = observe.is_empty() && answer.end.is_none();
         self.offers[node] = observe.to_vec();
 
-        if is_plain && let Some(topology) = self.topology.clone() {
+        // A node that offers to report no events also gets Maelstrom's `topology`, as part of the same step.
+        if is_maelstrom_style && let Some(topology) = self.topology.clone() {
             let topology_answer = self.exchange(node, now_ns, "c0", format!(",\"body\":{topology}").as_bytes());
             answer.said.extend(topology_answer.said);
             answer.wake = topology_answer.wake;

@@ -39,7 +39,7 @@ use crate::store::record::facts::RunFacts;
 use crate::testbed::proxy::trace::Trace;
 use world::World;
 
-/// The part of a history that may wait in memory, in bytes.
+/// How many bytes of the history may wait in memory before they are written.
 const PIECE: usize = 16 << 10;
 /// The number of steps between two checks for an interrupt.
 const STEPS_PER_INTERRUPT_CHECK: usize = 256;
@@ -100,8 +100,8 @@ pub(crate) fn run_in<C: Cluster>(setup: &Setup<'_>, cluster: C) -> Result<Ending
     let history = setup.folder.file("history.jsonl");
     let messages = setup.folder.file("messages.jsonl");
     let trace = create(&messages).with_context(|| format!("failed to write {}", messages.display()))?;
-    let files = RunIo { history: Some(&history), messages: Some(trace), interrupts: setup.interrupts.clone() };
-    let (report, facts) = run_with_facts(setup.plan, setup.header, setup.bound_ms, cluster, files, &mut None)?;
+    let io = RunIo { history: Some(&history), messages: Some(trace), interrupts: setup.interrupts.clone() };
+    let (report, facts) = run_with_facts(setup.plan, setup.header, setup.bound_ms, cluster, io, &mut None)?;
 
     let VirtualReport { notes, inputs, frames, bytes, length_ns, untraced, served, aborted, history: _ } = report;
     let failure = untraced.map(|error| anyhow!("failed to write {}: {error}", messages.display()));
@@ -125,9 +125,9 @@ pub fn run<C: Cluster>(
     header: &Header,
     bound_ms: u64,
     cluster: C,
-    files: RunIo<'_>,
+    io: RunIo<'_>,
 ) -> Result<VirtualReport> {
-    Ok(run_with_facts(plan, header, bound_ms, cluster, files, &mut None)?.0)
+    Ok(run_with_facts(plan, header, bound_ms, cluster, io, &mut None)?.0)
 }
 
 /// Like [`run`], but also returns the facts for `run.json`. If there are `sequences`, they record the nodes' events.
@@ -136,26 +136,28 @@ pub(crate) fn run_with_facts<C: Cluster>(
     header: &Header,
     bound_ms: u64,
     cluster: C,
-    files: RunIo<'_>,
+    io: RunIo<'_>,
     sequences: &mut Option<Sequences>,
 ) -> Result<(VirtualReport, RunFacts)> {
-    let unwritten = || files.history.map_or(String::new(), |path| format!("failed to write {}", path.display()));
-    let file = files.history.map(create).transpose().with_context(unwritten)?;
+    let write_error = || io.history.map_or(String::new(), |path| format!("failed to write {}", path.display()));
+    let file = io.history.map(create).transpose().with_context(write_error)?;
     let recorder = Recorder::begin(file.map(|file| Box::new(file) as Box<dyn Write>), PIECE, header);
     // In virtual time, all nodes answer `init` immediately.
     let task = Task { plan, header, bound_ms, init_timeout_us: 0, is_real: false };
-    let conductor = Conductor::new(task, recorder.with_context(unwritten)?);
-    let mut world = World::new(conductor, plan, files.messages.map(Trace::new), cluster);
+    let conductor = Conductor::new(task, recorder.with_context(write_error)?);
+    let mut world = World::new(conductor, plan, io.messages.map(Trace::new), cluster);
     world.sequences = sequences.take();
 
+    // Nodes accept or decline the virtual clock as they start.
     world.begin();
     if world.is_clockless {
         return Err(usage(CLOCKLESS));
     }
-    play(&mut world, &files.interrupts);
+    run_to_end(&mut world, &io.interrupts);
     *sequences = world.sequences.take();
 
-    let (frames, bytes) = world.network.sent;
+    let frames = world.network.frames_sent;
+    let bytes = world.network.bytes_sent;
     let untraced = world.network.close_trace();
     let facts = world.conductor.facts(&Features::default());
     let (recorder, Report { notes, aborted, failure, .. }) = world.conductor.into_parts();
@@ -168,7 +170,7 @@ pub(crate) fn run_with_facts<C: Cluster>(
         frames,
         bytes,
         length_ns: world.now_ns,
-        history: recorder.finish().with_context(unwritten)?,
+        history: recorder.finish().with_context(write_error)?,
         untraced,
         served: world.services.served(),
         aborted,
@@ -177,7 +179,7 @@ pub(crate) fn run_with_facts<C: Cluster>(
 }
 
 /// Continues until the run is over.
-fn play<C: Cluster>(world: &mut World<'_, C>, interrupts: &Interrupts) {
+fn run_to_end<C: Cluster>(world: &mut World<'_, C>, interrupts: &Interrupts) {
     let mut handled_interrupts = 0;
     while !world.conductor.is_over() {
         if interrupts.count() > handled_interrupts {

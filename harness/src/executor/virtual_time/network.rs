@@ -33,7 +33,7 @@ const RELEASE_GAP_NS: u64 = 1_000;
 /// The latency of a frame whose planned time of arrival has passed, in ns.
 const AT_ONCE_NS: u64 = 1_000;
 /// Separates the random latencies from all other random choices.
-const LATENCY: u64 = 0x4C41_5445_4E43_5921;
+const LATENCY_SALT: u64 = 0x4C41_5445_4E43_5921;
 
 /// A future arrival.
 #[derive(Debug)]
@@ -41,19 +41,20 @@ pub struct ScheduledArrival<B> {
     /// When the frame arrives, in ns.
     pub at_ns: u64,
     /// The order among arrivals at the same time.
-    pub tie: u64,
+    pub tie_break: u64,
     /// The frame.
     pub frame: PeerFrame<B>,
     /// What the trace will record about the frame.
-    pub transit: Transit,
+    pub progress: FrameProgress,
 }
 
 /// What has happened to a frame so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Transit {
+pub struct FrameProgress {
     /// When the frame was sent.
-    in_ns: u64,
-    what: FrameOutcome,
+    sent_ns: u64,
+    /// Whether the frame has passed, or what a fault has done to it.
+    outcome: FrameOutcome,
     /// The fault that has affected the frame.
     fault: Option<u32>,
     /// The number of resets of its link before it left.
@@ -66,8 +67,10 @@ pub struct VirtualNetwork<B> {
     seed: u64,
     nodes: usize,
     links: Vec<Link<B>>,
-    /// Frames that nodes have sent, and their bytes.
-    pub sent: (u64, u64),
+    /// The number of frames that nodes have sent.
+    pub frames_sent: u64,
+    /// The total size of those frames.
+    pub bytes_sent: u64,
     trace: Option<Trace>,
     /// The text of a body, for the trace.
     text: fn(&B) -> &[u8],
@@ -77,24 +80,27 @@ pub struct VirtualNetwork<B> {
 struct Link<B> {
     /// The names of its nodes, for the trace.
     ends: Box<[u8]>,
+    /// The link's active faults, and their hits.
     policy: Policy,
+    /// How often each frame key has been sent on this link.
     occurrences: Occurrences,
     /// When the last frame arrives, in ns; the next one does not overtake it.
-    last_ns: u64,
+    last_arrival_ns: u64,
+    /// The frames that a partition holds back until it is healed.
     held: Vec<HeldFrame<B>>,
     /// The frames that a reordering fault has set aside, and that none has overtaken yet: arrival time and fault.
-    aside: Vec<(u64, u32)>,
+    set_aside_frames: Vec<(u64, u32)>,
     /// How often the connection was reset.
     resets: u32,
     /// The fault of the last reset.
     reset_by: Option<u32>,
 }
 
-/// A frame that a partition holds. `in_ns` is when it was sent.
+/// A frame that a partition holds.
 #[derive(Debug)]
 struct HeldFrame<B> {
     fault: u32,
-    in_ns: u64,
+    sent_ns: u64,
     frame: PeerFrame<B>,
 }
 
@@ -103,52 +109,60 @@ impl<B: Clone> VirtualNetwork<B> {
     pub fn new(seed: u64, names: &[String], trace: Option<Trace>, text: fn(&B) -> &[u8]) -> Self {
         let pairs = names.iter().flat_map(|from| names.iter().map(move |to| (from, to)));
         let links = pairs.map(|(from, to)| Link::new(ends(from, to))).collect();
-        Self { seed, nodes: names.len(), links, sent: (0, 0), trace, text }
+        Self { seed, nodes: names.len(), links, frames_sent: 0, bytes_sent: 0, trace, text }
     }
 
     /// Sends a frame. Returns the future arrivals: none, one, or two.
     pub fn send(&mut self, now_ns: u64, frame: PeerFrame<B>) -> [Option<ScheduledArrival<B>>; 2] {
-        self.sent = (self.sent.0 + 1, self.sent.1 + frame.bytes as u64);
+        self.frames_sent += 1;
+        self.bytes_sent += frame.bytes as u64;
+
         let seed = self.seed;
         let index = self.link_index((frame.from, frame.to));
         let link = &mut self.links[index];
-        let transit = Transit { in_ns: now_ns, what: FrameOutcome::Passed, fault: None, resets: link.resets };
+        let progress =
+            FrameProgress { sent_ns: now_ns, outcome: FrameOutcome::Passed, fault: None, resets: link.resets };
         if link.policy.is_clear() {
-            return [Some(link.depart(seed, now_ns, frame, transit)), None];
+            return [Some(link.schedule_in_order(seed, now_ns, frame, progress)), None];
         }
+
+        // Let the link's faults decide whether the frame is held, lost, or sent, perhaps late or twice.
         let key =
             Key { from: frame.from, to: frame.to, key: frame.key.as_bytes(), bytes: frame.bytes as u64, at_ns: now_ns };
         let decision = link.policy.decide(seed, key);
         match decision.blocked {
             Some((fault, PartitionMode::Hold)) => {
-                link.held.push(HeldFrame { fault, in_ns: now_ns, frame });
+                link.held.push(HeldFrame { fault, sent_ns: now_ns, frame });
                 [None, None]
             }
             Some((fault, mode)) => {
-                let what = if mode == PartitionMode::Reset { FrameOutcome::Reset } else { FrameOutcome::Dropped };
-                self.trace_frame(&frame, Transit { what, fault: Some(fault), ..transit }, None);
+                let outcome = if mode == PartitionMode::Reset { FrameOutcome::Reset } else { FrameOutcome::Dropped };
+                self.trace_frame(&frame, FrameProgress { outcome, fault: Some(fault), ..progress }, None);
                 [None, None]
             }
             None => {
                 let leaves_ns = now_ns.saturating_add(decision.delay_ns);
-                let what = if decision.delayed_by.is_some() { FrameOutcome::Delayed } else { FrameOutcome::Passed };
+                let outcome = if decision.delayed_by.is_some() { FrameOutcome::Delayed } else { FrameOutcome::Passed };
                 let copy = decision.doubled_by.map(|fault| {
-                    (frame.clone(), Transit { what: FrameOutcome::Doubled, fault: Some(fault), ..transit })
+                    (frame.clone(), FrameProgress { outcome: FrameOutcome::Doubled, fault: Some(fault), ..progress })
                 });
-                let frames = [Some((frame, Transit { what, fault: decision.delayed_by, ..transit })), copy];
+                let frames = [Some((frame, FrameProgress { outcome, fault: decision.delayed_by, ..progress })), copy];
                 // A fault may fix the time of arrival or the duration. That replaces the latency and the link's order.
                 let arrives_ns = decision.arrives_ns.or(decision.takes_ns.map(|takes_ns| now_ns + takes_ns));
                 frames.map(|frame| {
-                    let (frame, transit) = frame?;
-                    let departure = match (arrives_ns, decision.set_aside_by) {
-                        (Some(arrives_ns), _) => {
-                            ScheduledArrival { at_ns: arrives_ns.max(now_ns + AT_ONCE_NS), tie: 0, frame, transit }
-                        }
-                        (None, Some(fault)) => link.set_aside(fault, seed, leaves_ns, frame, transit),
-                        (None, None) => link.depart(seed, leaves_ns, frame, transit),
+                    let (frame, progress) = frame?;
+                    let arrival = match (arrives_ns, decision.set_aside_by) {
+                        (Some(arrives_ns), _) => ScheduledArrival {
+                            at_ns: arrives_ns.max(now_ns + AT_ONCE_NS),
+                            tie_break: 0,
+                            frame,
+                            progress,
+                        },
+                        (None, Some(fault)) => link.schedule_out_of_order(fault, seed, leaves_ns, frame, progress),
+                        (None, None) => link.schedule_in_order(seed, leaves_ns, frame, progress),
                     };
-                    link.record_delay(&departure);
-                    Some(departure)
+                    link.record_delay(&arrival);
+                    Some(arrival)
                 })
             }
         }
@@ -156,16 +170,20 @@ impl<B: Clone> VirtualNetwork<B> {
 
     /// Traces the arrival of a frame. Returns whether it is delivered: not if its receiver is down, or its connection
     /// was reset.
-    pub fn arrived(&self, now_ns: u64, frame: &PeerFrame<B>, transit: Transit, is_up: bool) -> bool {
+    pub fn arrived(&self, now_ns: u64, frame: &PeerFrame<B>, progress: FrameProgress, is_up: bool) -> bool {
         let link = &self.links[self.link_index((frame.from, frame.to))];
-        if transit.resets != link.resets {
-            self.trace_frame(frame, Transit { what: FrameOutcome::Reset, fault: link.reset_by, ..transit }, None);
+        if progress.resets != link.resets {
+            self.trace_frame(
+                frame,
+                FrameProgress { outcome: FrameOutcome::Reset, fault: link.reset_by, ..progress },
+                None,
+            );
         } else if is_up {
-            self.trace_frame(frame, transit, Some(now_ns));
+            self.trace_frame(frame, progress, Some(now_ns));
         } else {
-            self.trace_frame(frame, Transit { what: FrameOutcome::Down, fault: None, ..transit }, None);
+            self.trace_frame(frame, FrameProgress { outcome: FrameOutcome::Down, fault: None, ..progress }, None);
         }
-        is_up && transit.resets == link.resets
+        is_up && progress.resets == link.resets
     }
 
     /// Resets the connection of this link for a fault. The frames that are in flight or held there are lost.
@@ -177,8 +195,9 @@ impl<B: Clone> VirtualNetwork<B> {
 
         let resets = link.resets;
         for held in std::mem::take(&mut link.held) {
-            let transit = Transit { in_ns: held.in_ns, what: FrameOutcome::Reset, fault: Some(id), resets };
-            self.trace_frame(&held.frame, transit, None);
+            let progress =
+                FrameProgress { sent_ns: held.sent_ns, outcome: FrameOutcome::Reset, fault: Some(id), resets };
+            self.trace_frame(&held.frame, progress, None);
         }
     }
 
@@ -202,23 +221,29 @@ impl<B: Clone> VirtualNetwork<B> {
         let effects = link.policy.remove(id).expect("a fault is lifted where it was applied");
 
         // The remaining faults decide on each held frame: it stays, passes to another partition, leaves, or is lost.
-        let mut left = Vec::new();
+        let mut released = Vec::new();
         let mut lost = Vec::new();
         for held in std::mem::take(&mut link.held) {
-            let transit =
-                Transit { in_ns: held.in_ns, what: FrameOutcome::Held, fault: Some(held.fault), resets: link.resets };
+            let progress = FrameProgress {
+                sent_ns: held.sent_ns,
+                outcome: FrameOutcome::Held,
+                fault: Some(held.fault),
+                resets: link.resets,
+            };
             match link.policy.after(Gate::UntilHeal(held.fault)) {
                 Disposition::Stay => link.held.push(held),
                 Disposition::Held(fault) => link.held.push(HeldFrame { fault, ..held }),
-                Disposition::Go => left.push(link.depart(seed, now_ns, held.frame, transit)),
-                Disposition::Lost => lost.push((held.frame, Transit { what: FrameOutcome::Dropped, ..transit })),
+                Disposition::Go => released.push(link.schedule_in_order(seed, now_ns, held.frame, progress)),
+                Disposition::Lost => {
+                    lost.push((held.frame, FrameProgress { outcome: FrameOutcome::Dropped, ..progress }))
+                }
             }
         }
 
-        for (frame, transit) in &lost {
-            self.trace_frame(frame, *transit, None);
+        for (frame, progress) in &lost {
+            self.trace_frame(frame, *progress, None);
         }
-        (effects, left)
+        (effects, released)
     }
 
     /// Whether this link has no faults; then no frame may arrive later than the longest latency.
@@ -230,10 +255,10 @@ impl<B: Clone> VirtualNetwork<B> {
     pub fn release_delayed<'a>(&'a mut self, link: (usize, usize), now_ns: u64) -> impl FnMut() -> u64 + 'a {
         let index = self.link_index(link);
         let link = &mut self.links[index];
-        link.last_ns = link.last_ns.min(now_ns.saturating_add(LATENCY_MAX_NS));
+        link.last_arrival_ns = link.last_arrival_ns.min(now_ns.saturating_add(LATENCY_MAX_NS));
         move || {
-            link.last_ns = link.last_ns.saturating_add(RELEASE_GAP_NS);
-            link.last_ns
+            link.last_arrival_ns = link.last_arrival_ns.saturating_add(RELEASE_GAP_NS);
+            link.last_arrival_ns
         }
     }
 
@@ -249,12 +274,12 @@ impl<B: Clone> VirtualNetwork<B> {
     }
 
     /// Adds a frame to the trace. `out_ns` is when it was delivered, if it was.
-    fn trace_frame(&self, frame: &PeerFrame<B>, transit: Transit, out_ns: Option<u64>) {
+    fn trace_frame(&self, frame: &PeerFrame<B>, progress: FrameProgress, out_ns: Option<u64>) {
         let Some(trace) = &self.trace else { return };
-        let Transit { in_ns, what, fault, resets: _ } = transit;
+        let FrameProgress { sent_ns, outcome, fault, resets: _ } = progress;
         let ends = &self.links[self.link_index((frame.from, frame.to))].ends;
         trace.add_frame(
-            &TraceEntry { ends, in_ns, out_ns, what, fault, framing: FrameFormat::Lines },
+            &TraceEntry { ends, in_ns: sent_ns, out_ns, what: outcome, fault, framing: FrameFormat::Lines },
             &frame.key,
             frame.bytes,
             (self.text)(&frame.body),
@@ -268,66 +293,81 @@ impl<B> Link<B> {
             ends,
             policy: Policy::default(),
             occurrences: Occurrences::default(),
-            last_ns: 0,
+            last_arrival_ns: 0,
             held: Vec::new(),
-            aside: Vec::new(),
+            set_aside_frames: Vec::new(),
             resets: 0,
             reset_by: None,
         }
     }
 
     /// Schedules a frame behind the earlier frames of this link.
-    fn depart(&mut self, seed: u64, leaves_ns: u64, frame: PeerFrame<B>, transit: Transit) -> ScheduledArrival<B> {
-        let last_ns = self.last_ns;
-        let departure = self.leave(seed, leaves_ns, frame, transit);
-        let at_ns = departure.at_ns.max(last_ns);
-        self.last_ns = at_ns;
+    fn schedule_in_order(
+        &mut self,
+        seed: u64,
+        leaves_ns: u64,
+        frame: PeerFrame<B>,
+        progress: FrameProgress,
+    ) -> ScheduledArrival<B> {
+        let last_arrival_ns = self.last_arrival_ns;
+        let arrival = self.schedule_after_latency(seed, leaves_ns, frame, progress);
+        let at_ns = arrival.at_ns.max(last_arrival_ns);
+        self.last_arrival_ns = at_ns;
         // A reordering fault only scores a hit when a frame that it has set aside is overtaken.
-        for (_, fault) in self.aside.extract_if(.., |(aside_ns, _)| at_ns < *aside_ns) {
+        for (_, fault) in
+            self.set_aside_frames.extract_if(.., |(set_aside_arrival_ns, _)| at_ns < *set_aside_arrival_ns)
+        {
             self.policy.count_hits(fault, 1);
         }
-        ScheduledArrival { at_ns, ..departure }
+        ScheduledArrival { at_ns, ..arrival }
     }
 
     /// Schedules a frame outside the link's order, so that later frames can overtake it.
-    fn set_aside(
+    fn schedule_out_of_order(
         &mut self,
         fault: u32,
         seed: u64,
         leaves_ns: u64,
         frame: PeerFrame<B>,
-        transit: Transit,
+        progress: FrameProgress,
     ) -> ScheduledArrival<B> {
-        let departure = self.leave(seed, leaves_ns, frame, transit);
+        let arrival = self.schedule_after_latency(seed, leaves_ns, frame, progress);
         // Frames that have arrived by now can't be overtaken any more.
-        self.aside.retain(|(aside_ns, _)| *aside_ns > transit.in_ns);
-        self.aside.push((departure.at_ns, fault));
-        departure
+        self.set_aside_frames.retain(|(set_aside_arrival_ns, _)| *set_aside_arrival_ns > progress.sent_ns);
+        self.set_aside_frames.push((arrival.at_ns, fault));
+        arrival
     }
 
     /// Adds one frame to its fault's statistics of delays. The delay includes the latency.
-    fn record_delay(&mut self, departure: &ScheduledArrival<B>) {
-        if let Some(fault) = departure.transit.fault {
-            self.policy.kept(fault, departure.at_ns - departure.transit.in_ns, 1);
+    fn record_delay(&mut self, arrival: &ScheduledArrival<B>) {
+        if let Some(fault) = arrival.progress.fault {
+            self.policy.kept(fault, arrival.at_ns - arrival.progress.sent_ns, 1);
         }
     }
 
     /// Schedules a frame after its own latency, regardless of other frames.
-    fn leave(&mut self, seed: u64, leaves_ns: u64, frame: PeerFrame<B>, transit: Transit) -> ScheduledArrival<B> {
+    fn schedule_after_latency(
+        &mut self,
+        seed: u64,
+        leaves_ns: u64,
+        frame: PeerFrame<B>,
+        progress: FrameProgress,
+    ) -> ScheduledArrival<B> {
         let key = of_bytes(frame.key.as_bytes());
         let nth = self.occurrences.next(key);
         let ends = (frame.from as u64) << 32 | frame.to as u64;
-        let draw = mix(seed, &[LATENCY, ends, key, u64::from(nth)]);
-        let at_ns = leaves_ns.saturating_add(latency_ns(draw));
-        ScheduledArrival { at_ns, tie: draw, frame, transit }
+        let random = mix(seed, &[LATENCY_SALT, ends, key, u64::from(nth)]);
+        let at_ns = leaves_ns.saturating_add(latency_ns(random));
+        ScheduledArrival { at_ns, tie_break: random, frame, progress }
     }
 }
 
 /// The latency for a random number. It is log-uniform: most frames are fast, but a few are late enough for others to be
 /// answered first.
-fn latency_ns(draw: u64) -> u64 {
-    let octave = draw % LATENCY_OCTAVES;
-    let fraction = (draw >> 32) as u32;
-    let least = LATENCY_MIN_NS << octave;
-    least + ((least * u64::from(fraction)) >> 32)
+fn latency_ns(random: u64) -> u64 {
+    // Choose one of the doublings, and then a uniform point within it.
+    let octave = random % LATENCY_OCTAVES;
+    let fraction = (random >> 32) as u32;
+    let octave_start_ns = LATENCY_MIN_NS << octave;
+    octave_start_ns + ((octave_start_ns * u64::from(fraction)) >> 32)
 }

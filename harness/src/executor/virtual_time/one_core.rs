@@ -15,6 +15,7 @@ use nix::unistd::Pid;
 /// Keeps the calling thread and its children on one core; several threads share the cores.
 #[derive(Debug)]
 pub struct OneCore {
+    /// The cores that the thread could use before, if it is now pinned to one.
     before: Option<CpuSet>,
 }
 
@@ -25,6 +26,8 @@ impl OneCore {
         let this_thread = Pid::from_raw(0);
         let Ok(before) = sched_getaffinity(this_thread) else { return Self { before: None } };
         let allowed: Vec<usize> = (0..CpuSet::count()).filter(|core| before.is_set(*core).unwrap_or(false)).collect();
+
+        // Threads take the allowed cores in rotation.
         let nth = NEXT_CORE.fetch_add(1, Ordering::Relaxed);
         let mut one = CpuSet::new();
         let has_core = allowed.get(nth % allowed.len().max(1)).is_some_and(|core| one.set(*core).is_ok());

@@ -58,6 +58,7 @@ pub struct LockstepProcess {
     ended: bool,
     /// The last input.
     line: Vec<u8>,
+    /// The output so far for the last input.
     answer: Vec<u8>,
 }
 
@@ -131,7 +132,7 @@ impl LockstepProcess {
 
     /// Checks that the process has written nothing since its last `idle`.
     fn check_silence(&mut self) -> Result<(), NodeExit> {
-        if !ready(self.stdout.as_fd(), PollFlags::POLLIN, Duration::ZERO) {
+        if !is_ready_within(self.stdout.as_fd(), PollFlags::POLLIN, Duration::ZERO) {
             return Ok(());
         }
         if self.read() == 0 {
@@ -146,14 +147,14 @@ impl LockstepProcess {
     /// Writes the input, and reads the answer up to its `idle`.
     fn exchange(&mut self) -> Result<(), NodeExit> {
         let mut deadline = Instant::now() + self.timeout();
-        let last = deadline + self.timeout() * EXTENSIONS_MAX;
+        let last_deadline = deadline + self.timeout() * EXTENSIONS_MAX;
         self.write(deadline)?;
         let mut line_start = 0;
         let mut searched = 0;
         loop {
             // A process that had no processor is not to blame, and gets more time.
             while !self.await_output(deadline) {
-                if !self.was_starved || deadline >= last {
+                if !self.was_starved || deadline >= last_deadline {
                     return Err(self.explain_timeout());
                 }
                 deadline += self.timeout();
@@ -183,14 +184,14 @@ impl LockstepProcess {
     fn await_output(&mut self, deadline: Instant) -> bool {
         let half = self.timeout() / 2;
         let left = || deadline.saturating_duration_since(Instant::now());
-        if ready(self.stdout.as_fd(), PollFlags::POLLIN, left().saturating_sub(half)) {
+        if is_ready_within(self.stdout.as_fd(), PollFlags::POLLIN, left().saturating_sub(half)) {
             return true;
         }
 
-        let waits = Waits::of([Pid::from_raw(self.child.id().cast_signed())]);
-        let has_output = ready(self.stdout.as_fd(), PollFlags::POLLIN, left());
+        let cpu_waits = Waits::of([Pid::from_raw(self.child.id().cast_signed())]);
+        let has_output = is_ready_within(self.stdout.as_fd(), PollFlags::POLLIN, left());
         // The process is starved if it waited for a processor during at least a third of that half.
-        self.was_starved = u128::from(waits.longest_since_ns()) * 3 >= half.as_nanos();
+        self.was_starved = u128::from(cpu_waits.longest_since_ns()) * 3 >= half.as_nanos();
         has_output
     }
 
@@ -202,7 +203,7 @@ impl LockstepProcess {
                 Ok(count) => written += count,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
                     let left = deadline.saturating_duration_since(Instant::now());
-                    if !ready(self.stdin.as_fd(), PollFlags::POLLOUT, left) {
+                    if !is_ready_within(self.stdin.as_fd(), PollFlags::POLLOUT, left) {
                         return Err(self.explain_timeout());
                     }
                 }
@@ -252,8 +253,8 @@ impl LockstepProcess {
 
     /// Nothing may follow `idle`.
     fn check_end(&mut self, end: usize) -> Result<(), NodeExit> {
-        let behind = self.answer.split_off(end);
-        if behind.is_empty() { Ok(()) } else { Err(unsolicited_output(&behind, self.inputs)) }
+        let trailing = self.answer.split_off(end);
+        if trailing.is_empty() { Ok(()) } else { Err(unsolicited_output(&trailing, self.inputs)) }
     }
 
     /// Explains why no answer came in time. The process may have exited while its children hold its output open.
@@ -324,7 +325,7 @@ impl Drop for LockstepProcess {
 }
 
 /// Waits until reading or writing is possible, with a time limit.
-fn ready(fd: BorrowedFd<'_>, flags: PollFlags, timeout: Duration) -> bool {
+fn is_ready_within(fd: BorrowedFd<'_>, flags: PollFlags, timeout: Duration) -> bool {
     let begin = (!timeout.is_zero()).then(Instant::now);
     loop {
         let left = begin.map_or(Duration::ZERO, |begin| timeout.saturating_sub(begin.elapsed()));

@@ -32,11 +32,15 @@ pub type Build = Box<dyn Fn() -> Vec<Box<dyn Layer>>>;
 
 /// Nodes as stacks of layers.
 pub struct Simulated {
+    /// Builds the layers for each incarnation of a node.
     build: Build,
+    /// The planted bugs that are switched on.
     bugs: PlantedBugs,
     ids: Vec<NodeId>,
     names: Vec<String>,
+    /// Each node; `None` while it is down.
     nodes: Vec<Option<Node<Client>>>,
+    /// Each node's files, which outlast its incarnations.
     disks: Vec<Disk>,
 }
 
@@ -73,10 +77,11 @@ impl Simulated {
         Ok(Self { build, bugs, ids: ids?, names: names.to_vec(), nodes, disks })
     }
 
-    /// Lets a node do a step. Its records are durable before anything else leaves, and this is reported first.
+    /// Runs one step of the node at this position, and then syncs its files. The report of that sync precedes all other
+    /// outputs.
     fn step(&mut self, at: usize, step: impl FnOnce(&mut Node<Client>) -> Vec<Effect<Client>>) -> Reaction<Payload> {
         let node = self.nodes[at].as_mut().expect("inputs are for nodes that are alive");
-        let effects = match caught(|| step(node)) {
+        let effects = match catch_panic(|| step(node)) {
             Ok(effects) => effects,
             Err(panic) => return Reaction::silence(Some(panic)),
         };
@@ -84,26 +89,28 @@ impl Simulated {
         let disk = &mut self.disks[at];
         let actions = match node.sync(|name| disk.files.get(name).cloned().unwrap_or_default()) {
             Ok(actions) => actions,
-            Err(damaged) => return failed(&damaged),
+            Err(damaged) => return exit_for_damage(&damaged),
         };
 
         let wake = node.next_wake();
         let mut emitted = Vec::with_capacity(effects.len() + 1);
-        emitted.extend(disk.carry_out(&actions));
+        emitted.extend(disk.apply_changes(&actions));
         effects.into_iter().for_each(|effect| self.emit(at, effect, &mut emitted));
         Reaction { said: emitted, wake, end: None }
     }
 
+    /// Translates an effect of a node into outputs for the simulation.
     fn emit(&self, node: usize, effect: Effect<Client>, emitted: &mut Vec<Emitted<Payload>>) {
         match effect {
             Effect::Send { to, key, body } => emitted.push(Emitted::Frame(self.frame(node, to, key, body))),
-            Effect::Report(indication) => emitted.push(reported(indication)),
-            Effect::Answer(askers, reply) => emitted.extend(askers.into_iter().map(|asker| answered(asker, &reply))),
+            Effect::Report(indication) => emitted.push(emit_indication(indication)),
+            Effect::Answer(askers, reply) => emitted.extend(askers.into_iter().map(|asker| emit_reply(asker, &reply))),
             // Nobody reads logs here.
             Effect::Complain(_) => {}
         }
     }
 
+    /// Builds a frame, with the size that it would have on the wire.
     fn frame(&self, from: usize, to: NodeId, key: Key, body: Payload) -> PeerFrame<Payload> {
         let to = self.ids.iter().position(|id| *id == to).expect("a stack sends to nodes of its cluster");
         let names = self.names[from].len() + self.names[to].len();
@@ -120,12 +127,12 @@ impl Cluster for Simulated {
         let identity = NodeIdentity { me: self.ids[node], nodes: self.ids.clone(), incarnation, seed, bugs: self.bugs };
         let (opened, actions) = match Node::open(Stack::new(identity, (self.build)()), &self.disks[node].files) {
             Ok(opened) => opened,
-            Err(damaged) => return failed(&damaged),
+            Err(damaged) => return exit_for_damage(&damaged),
         };
         self.nodes[node] = Some(opened);
-        let recovered = self.disks[node].carry_out(&actions);
+        let sync_report = self.disks[node].apply_changes(&actions);
         let mut answer = self.step(node, |node| node.start(now_ns));
-        answer.said.splice(0..0, recovered);
+        answer.said.splice(0..0, sync_report);
         answer
     }
 
@@ -174,25 +181,25 @@ impl Cluster for Simulated {
 }
 
 impl Disk {
-    /// Carries out the actions of a step. Returns the report if something became durable.
-    fn carry_out(&mut self, actions: &[FileChange]) -> Option<Emitted<Payload>> {
+    /// Applies a step's changes to the files. Returns the report of the sync, if something became durable.
+    fn apply_changes(&mut self, actions: &[FileChange]) -> Option<Emitted<Payload>> {
         actions.iter().for_each(|action| journal::apply(&mut self.files, action));
-        let synced = actions.iter().rposition(|action| matches!(action, FileChange::Sync(..))).unwrap_or(0);
-        let removed = actions[..synced].iter().filter_map(|action| match action {
+        let last_sync = actions.iter().rposition(|action| matches!(action, FileChange::Sync(..))).unwrap_or(0);
+        let removed = actions[..last_sync].iter().filter_map(|action| match action {
             FileChange::Remove(file) => Some(file.clone()),
             _ => None,
         });
         self.removed = removed.collect();
-        actions.last()?.report().map(reported)
+        actions.last()?.report().map(emit_indication)
     }
 }
 
-/// Ends a node whose files no crash can explain, as that would end its process.
-fn failed(damaged: &DamagedFile) -> Reaction<Payload> {
+/// Ends a node whose files are damaged in a way that no crash explains. A real process would exit with code 1.
+fn exit_for_damage(damaged: &DamagedFile) -> Reaction<Payload> {
     Reaction::silence(Some(NodeExit::Exited { status: "code 1".to_owned(), why: damaged.to_string() }))
 }
 
-fn reported(indication: Indication) -> Emitted<Payload> {
+fn emit_indication(indication: Indication) -> Emitted<Payload> {
     Emitted::Said(NodeOutput::Indication(match indication {
         Indication::Broadcast { message } => node_output::Indication::Broadcast(message),
         Indication::Deliver { message, pos } => node_output::Indication::Deliver(message, pos),
@@ -205,7 +212,7 @@ fn reported(indication: Indication) -> Emitted<Payload> {
     }))
 }
 
-fn answered(asker: Asker<Client>, reply: &reply::Reply) -> Emitted<Payload> {
+fn emit_reply(asker: Asker<Client>, reply: &reply::Reply) -> Emitted<Payload> {
     let reply = match reply {
         reply::Reply::Done => Reply::Done,
         reply::Reply::Value(name, value) => {
@@ -225,9 +232,9 @@ thread_local! {
 }
 
 /// Runs a node's step. A panic ends the node, as it would end its process, but not the run.
-fn caught<T>(step: impl FnOnce() -> T) -> Result<T, NodeExit> {
+fn catch_panic<T>(step: impl FnOnce() -> T) -> Result<T, NodeExit> {
     static HOOK: Once = Once::new();
-    HOOK.call_once(keep_panics_of_steps);
+    HOOK.call_once(install_panic_hook);
     IN_A_STEP.set(true);
     let done = catch_unwind(AssertUnwindSafe(step));
     IN_A_STEP.set(false);
@@ -235,7 +242,7 @@ fn caught<T>(step: impl FnOnce() -> T) -> Result<T, NodeExit> {
 }
 
 /// The panic of a step becomes part of the node's log; any other is printed as usual.
-fn keep_panics_of_steps() {
+fn install_panic_hook() {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(
         move |panic| {

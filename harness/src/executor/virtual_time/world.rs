@@ -11,7 +11,7 @@ use temblor_workloads::plan::Plan;
 use temblor_workloads::reboot::Write;
 
 use super::cluster::{Cluster, Input, PeerFrame, Reaction};
-use super::network::{Transit, VirtualNetwork};
+use super::network::{FrameProgress, VirtualNetwork};
 use super::queue::EventQueue;
 use crate::executor::inflict;
 use crate::run::client_op::Asked;
@@ -40,14 +40,18 @@ pub struct World<'a, C: Cluster> {
     /// Whether a node has declined the virtual clock.
     pub is_clockless: bool,
     pub(super) plan: &'a Plan,
+    /// The nodes themselves.
     pub(super) cluster: C,
+    /// The simulation's state for each node.
     pub(super) node_handles: Vec<NodeHandle<C::Body>>,
+    /// The future arrivals of frames, wake-ups and replies of services.
     pub(super) queue: EventQueue<Event<C::Body>>,
-    /// The frames that the plan waits for: the entry and the frame, whose `nth` counts down.
-    pub(super) watches: Vec<(usize, FrameAnchor)>,
+    /// The frames that entries of the plan wait for, each with its index in the conductor's list. `nth` counts down.
+    pub(super) awaited_frames: Vec<(usize, FrameAnchor)>,
     /// Faults that kill a node at its next write.
     pub(super) traps: Vec<Trap>,
-    pub(super) chains: Chains,
+    /// Tracks which inputs follow from a node's frames to itself, to detect a node that loops.
+    pub(super) input_chains: InputChains,
     /// The services for nodes.
     pub(super) services: Calls,
     /// The sequences of events at each node, if a search collects them.
@@ -62,7 +66,7 @@ pub(super) struct NodeHandle<B> {
     /// Whether the node is running.
     pub(super) is_up: bool,
     /// Whether a fault has paused the node.
-    pub(super) is_stopped: bool,
+    pub(super) is_paused: bool,
     /// Whether a fault is due in the middle of its current step.
     pub(super) is_interrupted: bool,
     /// The inputs that arrived while the node was paused or interrupted.
@@ -73,8 +77,17 @@ pub(super) struct NodeHandle<B> {
     pub(super) input_count: u64,
     /// The time of the node's next wake-up. Any other on the event queue is obsolete.
     pub(super) wake: Option<u64>,
-    /// The millisecond of the node's last frame to itself, and the number of those frames in it, by chain.
-    pub(super) self_inputs: (u64, BTreeMap<u64, u64>),
+    /// The node's recent frames to itself, to detect a loop.
+    pub(super) loopbacks: LoopbackCounts,
+}
+
+/// How many frames a node has got from itself within one virtual millisecond.
+#[derive(Debug, Default)]
+pub(super) struct LoopbackCounts {
+    /// The millisecond that is being counted.
+    pub(super) millisecond: u64,
+    /// The number of frames in each chain of inputs.
+    pub(super) by_chain: BTreeMap<u64, u64>,
 }
 
 /// A fault that waits for a write.
@@ -85,9 +98,10 @@ pub(super) struct Trap {
     pub write: Write,
 }
 
-/// Chains of a node's inputs, in which each one caused the next. Each input from outside begins a new chain.
+/// Groups inputs into chains, to detect a node that loops. An input from outside begins a new chain, and a frame that a
+/// node sends to itself continues the chain of the input that caused it.
 #[derive(Debug, Default)]
-pub(super) struct Chains {
+pub(super) struct InputChains {
     /// The number of chains so far.
     pub(super) count: u64,
     /// The chain of the current input.
@@ -100,9 +114,9 @@ pub(super) struct Chains {
 #[derive(Debug)]
 pub(super) enum Event<B> {
     /// A frame reaches its receiver.
-    Arrival(PeerFrame<B>, Transit),
+    Arrival(PeerFrame<B>, FrameProgress),
     /// A node's frame to itself arrives, in this chain of inputs.
-    Return(Box<(PeerFrame<B>, Transit)>, u64),
+    Loopback(Box<(PeerFrame<B>, FrameProgress)>, u64),
     /// A wake-up, unless it is obsolete.
     Wake(usize, u32),
     /// The service with this name replies to this incarnation of a node.
@@ -114,13 +128,13 @@ impl<B> Default for NodeHandle<B> {
         Self {
             incarnation: 0,
             is_up: false,
-            is_stopped: false,
+            is_paused: false,
             is_interrupted: false,
             inbox: VecDeque::new(),
             pending_output: None,
             input_count: 0,
             wake: None,
-            self_inputs: (0, BTreeMap::new()),
+            loopbacks: LoopbackCounts::default(),
         }
     }
 }
@@ -139,9 +153,9 @@ impl<'a, C: Cluster> World<'a, C> {
             cluster,
             node_handles: plan.nodes.iter().map(|_| NodeHandle::default()).collect(),
             queue: EventQueue::default(),
-            watches: Vec::new(),
+            awaited_frames: Vec::new(),
             traps: Vec::new(),
-            chains: Chains::default(),
+            input_chains: InputChains::default(),
             services: Calls::new(plan),
             sequences: None,
         }
@@ -158,14 +172,16 @@ impl<'a, C: Cluster> World<'a, C> {
     pub fn step(&mut self) {
         let due_ns = self.conductor.next_ns().unwrap_or(u64::MAX);
         let arrival_ns = self.queue.next_ns().unwrap_or(u64::MAX).min(self.services.next_ns());
-        let look_ns = self.conductor.look_ns();
-        self.now_ns = due_ns.min(arrival_ns).min(look_ns).max(self.now_ns);
-        if look_ns < due_ns.min(arrival_ns) {
+        let phase_check_ns = self.conductor.look_ns();
+        self.now_ns = due_ns.min(arrival_ns).min(phase_check_ns).max(self.now_ns);
+
+        // `look` checks whether the current phase is over, and `wake` runs a timer of the conductor.
+        if phase_check_ns < due_ns.min(arrival_ns) {
             self.conductor.look(self.now_ns);
         } else if due_ns <= arrival_ns {
             self.conductor.wake(self.now_ns);
         } else if self.services.next_ns() == arrival_ns {
-            self.serve();
+            self.queue_service_replies();
         } else if let Some(event) = self.queue.pop() {
             self.handle_event(event);
         }
@@ -200,19 +216,22 @@ impl<'a, C: Cluster> World<'a, C> {
             Order::CutPower(_) | Order::WriteBack => {}
             Order::Kill(node) => self.kill(node),
             Order::Stop { fault, node } => {
-                self.node_handles[node].is_stopped = true;
+                self.node_handles[node].is_paused = true;
                 self.report_event(order::Event::Stopped(Signalled { fault, seen: true, ..Signalled::default() }));
             }
             // A paused node gets no input, so it has written nothing.
             Order::Inspect { fault } => self.report_event(order::Event::Inspected { fault, restless: 0 }),
             Order::Continue { fault, node } => {
                 self.report_event(order::Event::Continued(Signalled { fault, seen: true, ..Signalled::default() }));
-                self.node_handles[node].is_stopped = false;
+                self.node_handles[node].is_paused = false;
                 self.resume(node);
             }
+
+            // Link faults: begin one, heal one, or reset connections once.
             Order::Disturb { fault, kind, links } => self.begin_link_fault(fault, &kind, &links),
             Order::Calm { fault, links } => self.heal_links(fault, &links),
-            Order::Reset { fault, links } => self.reset(fault, &links),
+            Order::Reset { fault, links } => self.reset_connections(fault, &links),
+            // Disk faults: damage files, or kill a node at its next write until the wait is called off (`Forget`).
             Order::Damage { fault, node, kind, mut synced } => {
                 let files = inflict(&kind, &mut *self.cluster.disk(node), &mut synced);
                 self.report_event(order::Event::Damaged { fault, node, files, synced: synced.bytes });
@@ -225,13 +244,17 @@ impl<'a, C: Cluster> World<'a, C> {
             Order::Administer { .. } | Order::AwaitIo { .. } | Order::Degrade { .. } | Order::Restore { .. } => {
                 unreachable!("a plan with such faults is refused in virtual time")
             }
-            Order::LookOut(anchors) => self.watches = anchors.into_iter().enumerate().collect(),
+
+            // The plan waits for these frames.
+            Order::LookOut(anchors) => self.awaited_frames = anchors.into_iter().enumerate().collect(),
+            // A node has misbehaved, so keep the details for the user.
             Order::Explain { node, what } => {
                 self.notes.push(format!("{} {what}", self.plan.nodes[node]));
                 self.notes.extend(self.cluster.records(node));
             }
+
+            // These two measure the lag, and in virtual time nothing is late.
             Order::Watch => {}
-            // In virtual time, nothing is late.
             Order::Weigh => self.report_event(order::Event::Weighed(Lateness::default())),
         }
     }

@@ -1,4 +1,7 @@
 //! The outer process: starts the reaper, forwards signals, and returns the exit code.
+//!
+//! It is the process that the user started. Its child, the reaper, runs the controller and then kills all that is left.
+//! The two share a socket pair, the lifeline, whose end tells the reaper that the outer process has died.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitStatus, exit};
@@ -78,8 +81,12 @@ pub fn run(kind: ReaperKind, controller: Controller<'_>) -> Result<u8, Unavailab
         process::reap(reaper, Wait::Block);
         return Err(reason);
     }
+
     let status = wait_for_reaper(reaper, outer_end, &signals);
-    if let (Some(_), Some(backup)) = (status.signal(), backup) {
+    // A reaper that was killed could not clean up.
+    if status.signal().is_some()
+        && let Some(backup) = backup
+    {
         backup.take_over();
     }
     Ok(exit_code(status))

@@ -1,6 +1,8 @@
 //! The common part of both reapers: start the controller, wait for its end or the outer's, continue it if something
 //! stops it, and reap dead processes.
 //!
+//! The outer process, which the user started, is the reaper's parent. The lifeline is a socket pair between the two.
+//!
 //! An orphan below the reaper becomes its child, and stays a zombie until the reaper waits for it.
 
 use std::os::fd::AsFd;

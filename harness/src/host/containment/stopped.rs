@@ -63,6 +63,7 @@ pub(crate) struct StoppedProcesses {
 impl StoppedProcesses {
     /// Stops these processes.
     pub fn of(processes: &[ProcEntry]) -> Self {
+        // In /proc, the state R is running, S sleeping, D waiting for a disk, T stopped, and Z or X dead.
         let mut busy = BTreeSet::new();
         let mut stopped = Vec::new();
         for process in processes {
@@ -73,6 +74,7 @@ impl StoppedProcesses {
             busy.extend(states.into_iter().filter(|(state, _)| b"RD".contains(state)).map(|(_, thread)| thread));
         }
 
+        // Wait for each thread to stop, and look at the call that it is in.
         let deadline = Instant::now() + STOP_LIMIT;
         for thread in processes.iter().flat_map(threads) {
             // A thread that waits for a disk stops only afterwards, and the disk may be stalled.

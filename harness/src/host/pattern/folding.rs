@@ -42,7 +42,9 @@ fn splits<'a>(template: &'a str, punctuation: &'a str) -> impl Iterator<Item = (
     words.map(move |(at, word)| (&template[..at], word, &template[at + word.len()..]))
 }
 
+/// Whether a word is variable. `values` has all words that occur between the same `before` and `after`.
 fn varies(before: &str, word: &str, after: &str, values: &BTreeSet<&str>) -> bool {
+    // A word that is the whole message of a structured line identifies that line.
     if values.len() == 1 || MESSAGE_KEYS.iter().any(|key| before.ends_with(key)) && after.starts_with('"') {
         return false;
     }
@@ -52,10 +54,15 @@ fn varies(before: &str, word: &str, after: &str, values: &BTreeSet<&str>) -> boo
     let is_temporary =
         before.ends_with(SEPARATORS) && (matches!(word.len(), 6 | 8) || word.contains('*') && word.len() < 9);
     let same_length = || values.iter().filter(|value| value.len() == word.len()).count();
-    is_line && has_text && values.len() >= MIN_VALUES_IN_LINE
-        || values.len() >= MIN_VALUES_IN_PATH && (word.contains('*') || same_length() >= MIN_VALUES_OF_SAME_LENGTH)
-        || values.contains("*") && (is_temporary || is_hexadecimal(word) && (is_line || word.len() >= 4))
-        || word.len() >= 6 && same_length() >= MIN_VALUES_OF_SAME_LENGTH && 2 * same_length() > values.len()
+
+    let varies_in_line = is_line && has_text && values.len() >= MIN_VALUES_IN_LINE;
+    let varies_in_path =
+        || values.len() >= MIN_VALUES_IN_PATH && (word.contains('*') || same_length() >= MIN_VALUES_OF_SAME_LENGTH);
+    let is_masked_elsewhere =
+        || values.contains("*") && (is_temporary || is_hexadecimal(word) && (is_line || word.len() >= 4));
+    let is_generated_name =
+        || word.len() >= 6 && same_length() >= MIN_VALUES_OF_SAME_LENGTH && 2 * same_length() > values.len();
+    varies_in_line || varies_in_path() || is_masked_elsewhere() || is_generated_name()
 }
 
 /// Whether `word` is a base64 id that was not fully masked, because part of it looked like a word, in a line whose

@@ -22,13 +22,15 @@ pub(crate) fn is_stack_frame(line: &str) -> bool {
 
     let is_frame = match first {
         // Java, Node and Rust.
-        "at" => has_position(rest) || is_call(rest) || !indent.is_empty() && rest.ends_with(')'),
+        "at" => has_source_position(rest) || is_call(rest) || !indent.is_empty() && rest.ends_with(')'),
         "..." => rest.ends_with(" more") || rest.ends_with(" omitted"),
+        // Python.
         "File" => rest.starts_with('"') && rest.contains("\", line "),
+        // Go.
         "goroutine" => rest.ends_with("]:"),
         "created" => rest.strip_prefix("by ").and_then(|rest| rest.split(' ').next()).is_some_and(is_function),
         // gdb and the sanitizers.
-        _ if first.strip_prefix('#').is_some_and(is_number) => rest.starts_with("0x") || has_position(rest),
+        _ if first.strip_prefix('#').is_some_and(is_number) => rest.starts_with("0x") || has_source_position(rest),
         // Rust.
         _ if first.strip_suffix(':').is_some_and(is_number) => {
             !indent.is_empty() && (rest.contains("::") || rest.starts_with("0x") || !rest.contains(' '))
@@ -38,19 +40,19 @@ pub(crate) fn is_stack_frame(line: &str) -> bool {
             is_call(text)
                 || is_function(text)
                     && (text.contains(['/', '(']) || text.starts_with("main.") || text.starts_with("runtime."))
-                || has_position(first) && (rest.is_empty() || rest.starts_with("+0x"))
+                || has_source_position(first) && (rest.is_empty() || rest.starts_with("+0x"))
         }
     };
 
-    // glibc.
-    let has_address =
+    // glibc prints `program(function+0x1f) [0x4005d4]`.
+    let is_glibc_frame =
         text.strip_suffix(']').and_then(|text| text.rsplit_once("[0x")).is_some_and(|(symbol, address)| {
             is_hexadecimal(address) && (symbol.trim_end().ends_with(')') || !symbol.contains(' '))
         });
 
     is_frame
-        || has_address
-        || indent == "    " && is_source(first, text)
+        || is_glibc_frame
+        || indent == "    " && is_python_source(first, text)
         || are_registers(text)
         || HEADINGS.iter().any(|heading| text.starts_with(heading))
 }
@@ -70,7 +72,7 @@ fn is_function(name: &str) -> bool {
 }
 
 /// Whether a text ends with a file and a line, such as `store.go:12` or `(node:net:5:1)`.
-fn has_position(text: &str) -> bool {
+fn has_source_position(text: &str) -> bool {
     let last = text.trim_end_matches([')', '{', ' ']).rsplit([' ', '(']).next().unwrap_or_default();
     let file = last.trim_end_matches(|c: char| c.is_ascii_digit() || c == ':');
     let is_file = file.starts_with("node:")
@@ -80,7 +82,7 @@ fn has_position(text: &str) -> bool {
 }
 
 /// Whether a line looks like the source code that Python quotes for each frame, or like its underlining.
-fn is_source(first: &str, text: &str) -> bool {
+fn is_python_source(first: &str, text: &str) -> bool {
     ["return", "raise", "await", "yield", "with", "for", "if", "while", "assert", "import", "from"].contains(&first)
         || first.contains(['(', '^'])
         || text.contains(" = ")

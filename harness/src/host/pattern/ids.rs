@@ -5,19 +5,19 @@
 
 use super::substrings;
 
-const DATES: [&str; 19] = [
+const MONTHS_AND_WEEKDAYS: [&str; 19] = [
     "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec", "Mon", "Tue", "Wed", "Thu",
     "Fri", "Sat", "Sun",
 ];
 /// The punctuation of base64 and of its form for URLs.
-const BASE64: [char; 4] = ['+', '/', '-', '_'];
+const BASE64_PUNCTUATION: [char; 4] = ['+', '/', '-', '_'];
 /// What comes before the random part of a temporary name.
 pub(super) const SEPARATORS: [char; 3] = ['.', '-', '_'];
 
 /// Whether a word probably differs from run to run. `before` is the text that precedes it.
 pub(super) fn is_variable(before: &str, word: &str) -> bool {
     word.contains(|c: char| c.is_ascii_digit())
-        || word.len() == 3 && DATES.contains(&word)
+        || word.len() == 3 && MONTHS_AND_WEEKDAYS.contains(&word)
         || word.len() >= 7 && is_hexadecimal(word)
         || word.len() >= 6 && word.is_ascii() && has_random_letters(before, word)
 }
@@ -33,17 +33,18 @@ fn has_random_letters(before: &str, word: &str) -> bool {
         // Base32 may have no digit. Real words are shorter, or have at least 30% vowels.
         return length >= 24 || length >= 16 && 10 * vowels(word) < 3 * length;
     }
-    // mkstemp and mktemp append 6, 8 or 10 characters of mixed case. The parts of CamelCase are longer than theirs.
+    // mkstemp and mktemp append 6, 8 or 10 characters of mixed case. Unlike CamelCase, these often have a capital with
+    // at most one small letter after it.
     let has_short_part = word.split(|c: char| c.is_ascii_uppercase()).skip(1).any(|part| part.len() < 2);
     let is_temporary = before.ends_with(SEPARATORS) && (length == 6 || matches!(length, 8 | 10) && has_short_part);
     if is_temporary || length == 10 && before.ends_with("tmp.") {
         return true;
     }
 
-    // Anywhere else, it takes a capital after a small letter, and at least 40% capitals.
-    let capitals = word.bytes().filter(u8::is_ascii_uppercase).count();
-    let has_inner_capital = pairs(word).any(|(one, next)| one.is_ascii_lowercase() && next.is_ascii_uppercase());
-    has_inner_capital && 5 * capitals >= 2 * length
+    // Any other word is random if it has a capital after a small letter, and at least 40% capitals.
+    let uppercase = word.bytes().filter(u8::is_ascii_uppercase).count();
+    let has_inner_capital = byte_pairs(word).any(|(one, next)| one.is_ascii_lowercase() && next.is_ascii_uppercase());
+    has_inner_capital && 5 * uppercase >= 2 * length
 }
 
 /// For each byte, whether it belongs to an id that contains punctuation. The parts of such an id may look like words.
@@ -55,7 +56,7 @@ pub(super) fn ids_with_punctuation(text: &str) -> Vec<bool> {
             is_id[at..at + run.len()].fill(true);
         }
     }
-    for (at, run) in substrings(text, |c| c.is_ascii_alphanumeric() || BASE64.contains(&c)) {
+    for (at, run) in substrings(text, |c| c.is_ascii_alphanumeric() || BASE64_PUNCTUATION.contains(&c)) {
         if run.len() >= 16 {
             mark_base64(run, &mut is_id[at..]);
         }
@@ -68,18 +69,19 @@ fn mark_hex_groups(text: &str, is_id: &mut [bool]) {
     let words = Vec::from_iter(substrings(text, char::is_alphanumeric));
     for groups in words.windows(5).filter(|groups| groups.iter().all(|(_, word)| is_hexadecimal(word))) {
         let span = groups[0].0..groups[4].0 + groups[4].1.len();
-        let lengths = |sign| text[span.clone()].split(sign).map(str::len);
+        let lengths = |separator| text[span.clone()].split(separator).map(str::len);
         if lengths('-').eq([8, 4, 4, 4, 12]) || lengths(':').filter(|length| (1..=4).contains(length)).count() == 5 {
             is_id[span].fill(true);
         }
     }
 }
 
-/// Marks the base64 in a run of its characters. Names of folders and prefixes stay unmarked, with their punctuation: in
-/// `data/ID/index`, only `ID` is examined.
+/// Marks the base64 in a sequence of letters, digits and base64 punctuation. Parts that look like words split the
+/// sequence and stay unmarked: in `data/ID/index`, only `ID` is examined.
 fn mark_base64(run: &str, is_id: &mut [bool]) {
     let mut begin = 0;
-    for (at, name) in substrings(run, |c| !BASE64.contains(&c)).filter(|(_, word)| is_name(word)) {
+    for (at, name) in substrings(run, |c| !BASE64_PUNCTUATION.contains(&c)).filter(|(_, word)| looks_human_chosen(word))
+    {
         let end = at.saturating_sub(1);
         if run.get(begin..end).is_some_and(is_base64) {
             is_id[begin..end].fill(true);
@@ -95,7 +97,7 @@ fn mark_base64(run: &str, is_id: &mut [bool]) {
 fn is_python_temporary(run: &str) -> bool {
     let has_form = match run.len() {
         11 => run.starts_with("tmp"),
-        8 => pairs(run).any(|(one, next)| one.is_ascii_digit() && next.is_ascii_lowercase()),
+        8 => byte_pairs(run).any(|(one, next)| one.is_ascii_digit() && next.is_ascii_lowercase()),
         _ => false,
     };
     has_form && !run.contains(char::is_uppercase)
@@ -109,21 +111,21 @@ fn is_base64(text: &str) -> bool {
     }
 
     // Each case makes up at least an eighth, and small letters less than two thirds. CamelCase has more of them.
-    let capitals = text.bytes().filter(u8::is_ascii_uppercase).count();
-    let small = text.bytes().filter(u8::is_ascii_lowercase).count();
-    if 8 * capitals < length || 8 * small < length || 3 * (length - small) <= length {
+    let uppercase = text.bytes().filter(u8::is_ascii_uppercase).count();
+    let lowercase = text.bytes().filter(u8::is_ascii_lowercase).count();
+    if 8 * uppercase < length || 8 * lowercase < length || 3 * (length - lowercase) <= length {
         return false;
     }
 
     // The kinds of characters alternate often, and no long part is a real word.
-    let changes = pairs(text).filter(|(one, next)| {
+    let changes = byte_pairs(text).filter(|(one, next)| {
         one.is_ascii_lowercase() && next.is_ascii_uppercase() || one.is_ascii_digit() && next.is_ascii_alphabetic()
     });
-    8 * changes.count() >= length && text.split(BASE64).all(|word| word.len() < 8 || is_variable("", word))
+    8 * changes.count() >= length && text.split(BASE64_PUNCTUATION).all(|word| word.len() < 8 || is_variable("", word))
 }
 
 /// Whether a word looks as if a person had chosen it.
-fn is_name(word: &str) -> bool {
+fn looks_human_chosen(word: &str) -> bool {
     if word.len() < 6 {
         return word.len() >= 3 && word.bytes().all(|byte| byte.is_ascii_lowercase());
     }
@@ -143,6 +145,6 @@ fn vowels(word: &str) -> usize {
     word.bytes().filter(|byte| b"aeiouy".contains(&byte.to_ascii_lowercase())).count()
 }
 
-fn pairs(text: &str) -> impl Iterator<Item = (u8, u8)> {
+fn byte_pairs(text: &str) -> impl Iterator<Item = (u8, u8)> {
     text.bytes().zip(text.bytes().skip(1))
 }

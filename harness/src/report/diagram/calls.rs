@@ -4,7 +4,7 @@ use temblor_checkers::faults::{CallHit, CallerResult};
 use temblor_checkers::verdict::Witness;
 
 use super::drawn_frame::DrawnFrame;
-use super::evidence::Evidence;
+use super::evidence::HistoryExcerpt;
 use super::faults::FaultSpan;
 use crate::host::text::{clipped, harmless};
 
@@ -15,7 +15,7 @@ const LABEL_MAX: usize = 32;
 
 /// One arrow of a call: a request, a reply or a retry.
 struct CallArrow<'a> {
-    ends: (&'a str, &'a str),
+    sender_and_receiver: (&'a str, &'a str),
     time: u64,
     arrived: bool,
     label: String,
@@ -37,15 +37,16 @@ pub(crate) fn in_words(hit: &CallHit) -> String {
         (None, None) => format!("{to} did not reply"),
     };
 
-    let but = if hit.reply.is_some() && !got_true_reply(hit) { "but" } else { "and" };
+    let conjunction = if hit.reply.is_some() && !got_true_reply(hit) { "but" } else { "and" };
     let retry = hit.retry.as_ref().map_or(String::new(), |retry| {
         let reply =
             retry.reply.as_ref().map_or(String::new(), |reply| format!(", which replied {}", escaped_line(reply)));
         format!(". The retry went to {}{reply}", escaped_line(&retry.to))
     });
-    format!("{name} from {from} to {to}: {server}, {but} {from} got {got}{}{retry}", held_suffix(hit))
+    format!("{name} from {from} to {to}: {server}, {conjunction} {from} got {got}{}{retry}", held_suffix(hit))
 }
 
+/// Whether the caller got what the server had replied, whole or in slices.
 fn got_true_reply(hit: &CallHit) -> bool {
     matches!(hit.got, Some(CallerResult::Reply | CallerResult::Slices))
 }
@@ -61,10 +62,11 @@ fn arrows<'a>(hit: &'a CallHit, fault: &FaultSpan) -> Vec<CallArrow<'a>> {
     let name = escaped_line(hit.exact_name());
     let label = clipped(&name, LABEL_MAX);
     let mut arrows = Vec::new();
-    let mut add = |ends: (&'a str, &'a str), time, arrived, label, note| {
-        arrows.push(CallArrow { ends, time, arrived, label, note })
+    let mut add = |sender_and_receiver: (&'a str, &'a str), time, arrived, label, note| {
+        arrows.push(CallArrow { sender_and_receiver, time, arrived, label, note })
     };
 
+    // The request, and its late arrival if the fault held it back.
     let fate = match (hit.late_ns, &*fault.mode) {
         (Some(_), _) | (_, "late") => ", held back",
         (_, "never") => ", dropped",
@@ -75,6 +77,7 @@ fn arrows<'a>(hit: &'a CallHit, fault: &FaultSpan) -> Vec<CallArrow<'a>> {
         add(to_server, late_ns, true, format!("{label}, late"), "the first call arrives late".to_owned());
     }
 
+    // The server's true reply, and what the caller got instead.
     let mut got = escaped_line(hit.result());
     match hit.reply.as_deref().map(escaped_line) {
         Some(reply) if got_true_reply(hit) => got = format!("{got} ({reply})"),
@@ -98,9 +101,13 @@ fn arrows<'a>(hit: &'a CallHit, fault: &FaultSpan) -> Vec<CallArrow<'a>> {
 }
 
 /// The faults to draw call by call: the steps of the witness, and those at the `blamed` positions.
-pub(in crate::report) fn shown<'e>(witness: &Witness, evidence: &'e Evidence, blamed: &[usize]) -> Vec<&'e FaultSpan> {
-    let is_step = |fault: &FaultSpan| witness.steps.iter().any(|step| step.index == fault.began.0);
-    let all = evidence.faults.iter().enumerate().filter(|(_, fault)| fault.hit.is_some());
+pub(in crate::report) fn shown<'e>(
+    witness: &Witness,
+    history: &'e HistoryExcerpt,
+    blamed: &[usize],
+) -> Vec<&'e FaultSpan> {
+    let is_step = |fault: &FaultSpan| witness.steps.iter().any(|step| step.index == fault.begin_index());
+    let all = history.faults.iter().enumerate().filter(|(_, fault)| fault.hit_call.is_some());
     all.filter(|(at, fault)| blamed.contains(at) || is_step(fault)).map(|(_, fault)| fault).collect()
 }
 
@@ -108,17 +115,17 @@ pub(in crate::report) fn shown<'e>(witness: &Witness, evidence: &'e Evidence, bl
 pub(in crate::report) fn sentences(faults: &[&FaultSpan]) -> Vec<String> {
     faults
         .iter()
-        .filter_map(|fault| Some(format!("Call #{} hit {}", fault.id, in_words(fault.hit.as_ref()?))))
+        .filter_map(|fault| Some(format!("Call #{} hit {}", fault.id, in_words(fault.hit_call.as_ref()?))))
         .collect()
 }
 
 /// The arrows of a fault's call.
 pub(super) fn drawn_frames(fault: &FaultSpan, nodes: &[String]) -> Vec<DrawnFrame> {
     let node = |name: &str| nodes.iter().position(|node| node == name);
-    let to_frame = |CallArrow { ends, time, arrived, label, note }| {
-        let (from, to) = node(ends.0).zip(node(ends.1)).filter(|(from, to)| from != to)?;
-        // Evidence can't be later than the line that reports it.
-        let sent = time.min(fault.ended?.1);
+    let to_frame = |CallArrow { sender_and_receiver: (sender, receiver), time, arrived, label, note }| {
+        let (from, to) = node(sender).zip(node(receiver)).filter(|(from, to)| from != to)?;
+        // An arrow must not be later than the end of its fault, whose op reports the call.
+        let sent = time.min(fault.end_ns()?);
         let fault = Some(fault.id);
         let why = String::new();
         Some(DrawnFrame {
@@ -135,5 +142,5 @@ pub(super) fn drawn_frames(fault: &FaultSpan, nodes: &[String]) -> Vec<DrawnFram
             why,
         })
     };
-    fault.hit.iter().flat_map(|hit| arrows(hit, fault)).filter_map(to_frame).collect()
+    fault.hit_call.iter().flat_map(|hit| arrows(hit, fault)).filter_map(to_frame).collect()
 }

@@ -30,7 +30,7 @@ impl Diagram {
         }
 
         let paragraphs = match &self.cluster.diagnosis_text {
-            Some(diagnosis_text) => self.diagnosed(diagnosis_text),
+            Some(diagnosis_text) => self.diagnosis_paragraphs(diagnosis_text),
             None => vec![self.drawn_faults()],
         };
         paragraphs
@@ -41,7 +41,7 @@ impl Diagram {
     }
 
     /// The paragraphs of a diagnosis: when things went wrong, the cause with its effects, and the other suspects.
-    fn diagnosed(&self, diagnosis_text: &DiagnosisText) -> Vec<Vec<String>> {
+    fn diagnosis_paragraphs(&self, diagnosis_text: &DiagnosisText) -> Vec<Vec<String>> {
         let mut cause = Vec::from_iter(diagnosis_text.cause.clone());
         if diagnosis_text.has_cleared_faults {
             // Shrinking has ruled out some faults. Leave out the arrows' sentences, which would blame those too.
@@ -79,17 +79,20 @@ impl Diagram {
             return self.obstacles.clone();
         }
 
-        // Messages that differ only in their receivers share a sentence. An arrow's ends begin with their lanes (`.0`),
-        // and `why` says what a fault did to it. An `Inferred` arrow is a guess, made when the messages are unknown.
+        // Group the arrows that a fault touched, so that messages that differ only in their receivers share a sentence.
+        // Inferred arrows stand for no known frame.
         let mut causes: Vec<(FrameOutcome, Vec<usize>)> = Vec::new();
         let touched = self.arrows.iter().filter(|arrow| !arrow.why.is_empty() && arrow.fate != Fate::Inferred);
         for arrow in touched {
-            let outcome = FrameOutcome { carries: arrow.carries.clone(), from: arrow.from.0, why: arrow.why.clone() };
+            let from = arrow.sender_lane();
+            let to = arrow.receiver_lane();
+            let outcome = FrameOutcome { carries: arrow.carries.clone(), from, why: arrow.why.clone() };
             match causes.iter_mut().find(|(other, _)| *other == outcome) {
-                Some((_, to)) => to.push(arrow.to.0),
-                None => causes.push((outcome, vec![arrow.to.0])),
+                Some((_, receivers)) => receivers.push(to),
+                None => causes.push((outcome, vec![to])),
             }
         }
+
         // The fault that the diagnosis blames comes first.
         if let Some(blamed) =
             self.cluster.diagnosis_text.as_ref().and_then(|diagnosis_text| diagnosis_text.fault_name.as_ref())
@@ -211,9 +214,9 @@ impl Diagram {
         let route = format!("on its way from {} to {to}", self.lanes[outcome.from]);
 
         match (outcome.why.split_once(" by "), outcome.why.strip_prefix("lost: ")) {
-            (Some((did, fault)), _) => {
-                let did = if did == "doubled" { "duplicated" } else { did };
-                format!("{} {did} {what} {route}", capitalised(fault))
+            (Some((verb, fault)), _) => {
+                let verb = if verb == "doubled" { "duplicated" } else { verb };
+                format!("{} {verb} {what} {route}", capitalised(fault))
             }
             (None, Some(why)) => format!("{} was lost {route}: {why}", capitalised(what)),
             (None, None) => format!("{} was {} {route}", capitalised(what), outcome.why),

@@ -16,21 +16,25 @@ const VALUE_MAX: usize = 24;
 
 /// The values of the `copy` ops that are steps, by their nodes.
 #[derive(Debug, Default)]
-pub(super) struct Copies(BTreeMap<Node, Value>);
+pub(super) struct Copies {
+    by_node: BTreeMap<Node, Value>,
+}
 
 impl Copies {
     /// Records a step of the witness, if it is a `copy` op with a node's state.
     pub fn record(&mut self, node: Node, Other { f, value }: &Other) {
         if f == COPY && value.get("state").is_some() {
-            self.0.insert(node, value.clone());
+            self.by_node.insert(node, value.clone());
         }
     }
 
     /// A column for each node, and a row for each field; those that differ come first. `None` without any copy.
     pub fn table(&self, nodes: &[String]) -> Option<Table> {
-        let part = self.0.values().next()?["part"].as_str().unwrap_or_default();
+        let part = self.by_node.values().next()?["part"].as_str().unwrap_or_default();
+
+        // Builds the row of a field, which `value` picks out of a node's copy.
         let row = |name: &str, value: &dyn Fn(&Value) -> Option<&Value>| {
-            let values = Vec::from_iter(self.0.values().map(value));
+            let values = Vec::from_iter(self.by_node.values().map(value));
             let path = path_to_show(&values);
             let cells = values.iter().map(|value| value.and_then(|value| path.follow(value)));
             let cells = cells.map(|value| value.as_ref().map_or("-".to_owned(), cell_text));
@@ -42,21 +46,25 @@ impl Copies {
                 remark,
             }
         };
+
+        // A state that is an object gets a row for each key, and any other state a single row.
         let names = BTreeSet::from_iter(
-            self.0.values().filter_map(|copy| copy["state"].as_object()).flat_map(|state| state.keys()),
+            self.by_node.values().filter_map(|copy| copy["state"].as_object()).flat_map(|state| state.keys()),
         );
         let mut fields = Vec::from_iter(names.into_iter().map(|name| row(name, &|copy| copy["state"].get(name))));
-        if self.0.values().any(|copy| !copy["state"].is_object()) {
+        if self.by_node.values().any(|copy| !copy["state"].is_object()) {
             fields = vec![row("state", &|copy| copy.get("state"))];
         }
         fields.sort_by_key(|row| !row.wrong);
         fields.truncate(FIELDS_MAX);
-        // Positions may differ in a correct system.
+
+        // Replicas of a correct system may be at different positions, so that row is never marked.
         let position =
             TableRow { wrong: false, remark: String::new(), ..row("position", &|copy| copy.get("position")) };
         let rows = [position, row("members", &|copy| copy.get("members"))].into_iter().chain(fields).collect();
-        let head =
-            ["field".to_owned()].into_iter().chain(self.0.keys().filter_map(|node| nodes.get(node.at()).cloned()));
+        let head = ["field".to_owned()]
+            .into_iter()
+            .chain(self.by_node.keys().filter_map(|node| nodes.get(node.at()).cloned()));
         Some(Table {
             title: format!("Each node's own copy of {}", clipped(part, VALUE_MAX)),
             head: head.collect(),

@@ -2,11 +2,11 @@
 //!
 //! A broadcast message travels in many frames. The diagram needs the one that led to each delivery, the first that
 //! reached a node that never delivered it, and those that were lost. [`Frames`] has the candidates from the trace, and
-//! [`Evidence`] the relevant ops and faults from the history.
+//! [`HistoryExcerpt`] the relevant ops and faults from the history.
 //!
 //! A frame's `key` is its sender's name for it: `relay/17` carries message 17, and `ack/relay/17` acknowledges that.
 
-use super::evidence::{Evidence, OpMeaning};
+use super::evidence::{HistoryExcerpt, OpMeaning};
 use super::frames::{Frames, Lost, TracedFrame};
 use crate::host::text::{counted, time_ms};
 
@@ -29,7 +29,7 @@ pub struct Passage {
     pub ended: u64,
     /// Whether the frame arrived.
     pub arrived: bool,
-    /// The delivery that the frame caused, as a position in [`Evidence::op`].
+    /// The delivery that the frame caused, as a position in the history's relevant ops.
     pub delivery: Option<usize>,
     /// The number of the responsible fault in the history.
     pub fault: Option<u64>,
@@ -45,15 +45,15 @@ pub struct Passage {
 pub(crate) type DrawnFrame = Passage;
 
 /// All frames that matter to the `concerned` nodes, which the violation is about. Their senders may not be drawn.
-pub fn all(evidence: &Evidence, frames: &Frames, concerned: &[usize]) -> Vec<DrawnFrame> {
+pub fn all(history: &HistoryExcerpt, frames: &Frames, concerned: &[usize]) -> Vec<DrawnFrame> {
     let mut drawn = Vec::new();
     for ((message, to), arrived) in &frames.arrived {
-        let carrying = carrying(evidence, *message, *to, arrived);
+        let arrivals = arrivals_to_draw(history, *message, *to, arrived);
         // How other nodes got it only matters if they forwarded it; then the drawing has their delivery.
-        drawn.extend(carrying.into_iter().filter(|frame| frame.delivery.is_some() || concerned.contains(to)));
+        drawn.extend(arrivals.into_iter().filter(|frame| frame.delivery.is_some() || concerned.contains(to)));
     }
     for ((message, to), lost) in &frames.lost {
-        let delivered_ns = deliveries(evidence, *message, *to).next().map_or(u64::MAX, |(_, time)| time);
+        let delivered_ns = deliveries(history, *message, *to).next().map_or(u64::MAX, |(_, time)| time);
         for lost in lost {
             // A lost acknowledgement matters to the node that sent it, because the message comes again. A lost message
             // matters to its receiver, until that has delivered it.
@@ -63,7 +63,7 @@ pub fn all(evidence: &Evidence, frames: &Frames, concerned: &[usize]) -> Vec<Dra
                 concerned.contains(to) && lost.first.sent <= delivered_ns
             };
             if matters {
-                drawn.push(lost_frame(evidence, lost, *message));
+                drawn.push(lost_frame(history, lost, *message));
             }
         }
     }
@@ -73,52 +73,55 @@ pub fn all(evidence: &Evidence, frames: &Frames, concerned: &[usize]) -> Vec<Dra
     for frame in frames.last_before.iter().flatten().filter(|frame| !frame.is_flow()) {
         let name = if frame.body.is_empty() { frame.key.clone() } else { super::body::summary(&frame.body) };
         let note = format!("{name} arrives");
-        drawn.push(annotated(evidence, frame, Annotation { message: None, delivery: None, note }));
+        drawn.push(annotated(history, frame, Annotation { message: None, delivery: None, note }));
     }
     drawn
 }
 
 /// One arrow for all copies of a message that were lost in the same way.
-fn lost_frame(evidence: &Evidence, lost: &Lost, message: u64) -> DrawnFrame {
-    let mut note = loss_note(evidence, &lost.first, message);
+fn lost_frame(history: &HistoryExcerpt, lost: &Lost, message: u64) -> DrawnFrame {
+    let mut note = loss_note(history, &lost.first, message);
     if lost.count != 1 {
         note += &format!(", {} times until {} ms", lost.count, time_ms(lost.last).trim_end_matches(" ms"));
     }
-    annotated(evidence, &lost.first, Annotation { message: Some(message), delivery: None, note })
+    annotated(history, &lost.first, Annotation { message: Some(message), delivery: None, note })
 }
 
 /// The frame that caused each delivery of a message at a node; if there is none, the first frame that arrived.
-fn carrying(evidence: &Evidence, message: u64, to: usize, arrived: &[TracedFrame]) -> Vec<DrawnFrame> {
+fn arrivals_to_draw(history: &HistoryExcerpt, message: u64, to: usize, arrived: &[TracedFrame]) -> Vec<DrawnFrame> {
     let mut drawn = Vec::new();
-    let mut earlier = None;
-    for (delivery, time) in deliveries(evidence, message, to) {
-        if let Some(frame) = carrier(arrived, earlier, time) {
-            let note = arrival_note(evidence, frame, message);
+    let mut previous_cause_ns = None;
+    for (delivery, time) in deliveries(history, message, to) {
+        if let Some(frame) = causing_frame(arrived, previous_cause_ns, time) {
+            let note = arrival_note(history, frame, message);
             drawn.push(annotated(
-                evidence,
+                history,
                 frame,
                 Annotation { message: Some(message), delivery: Some(delivery), note },
             ));
-            earlier = frame.arrived;
+            previous_cause_ns = frame.arrived;
         }
     }
     // The node that broadcast the message needs no frame to have it.
-    let is_origin = broadcast(evidence, message).is_some_and(|(node, _)| node == to);
+    let is_origin = broadcast(history, message).is_some_and(|(node, _)| node == to);
     if drawn.is_empty()
         && !is_origin
         && let Some(frame) = arrived.first()
     {
-        let note = arrival_note(evidence, frame, message);
-        drawn.push(annotated(evidence, frame, Annotation { message: Some(message), delivery: None, note }));
+        let note = arrival_note(history, frame, message);
+        drawn.push(annotated(history, frame, Annotation { message: Some(message), delivery: None, note }));
     }
     drawn
 }
 
-/// The frame that caused a delivery at the time `by`. `earlier` is when the cause of the previous delivery arrived.
-fn carrier(arrived: &[TracedFrame], earlier: Option<u64>, by: u64) -> Option<&TracedFrame> {
-    let mut candidates =
-        arrived.iter().enumerate().filter(|(_, frame)| frame.arrived > earlier && frame.arrived <= Some(by));
-    if earlier.is_none() {
+/// The frame that caused the delivery at `delivery_ns`. `previous_cause_ns` is when the cause of the node's previous
+/// delivery of the same message arrived.
+fn causing_frame(arrived: &[TracedFrame], previous_cause_ns: Option<u64>, delivery_ns: u64) -> Option<&TracedFrame> {
+    let mut candidates = arrived
+        .iter()
+        .enumerate()
+        .filter(|(_, frame)| frame.arrived > previous_cause_ns && frame.arrived <= Some(delivery_ns));
+    if previous_cause_ns.is_none() {
         return candidates.next().map(|(_, frame)| frame);
     }
 
@@ -126,7 +129,11 @@ fn carrier(arrived: &[TracedFrame], earlier: Option<u64>, by: u64) -> Option<&Tr
     // a sender's repetition that arrived just before, then the latest.
     let likeliest = candidates.max_by_key(|(at, frame)| {
         let is_repeated = arrived[..*at].iter().any(|first| first.from == frame.from);
-        (frame.arrived == Some(by), is_repeated && frame.arrived >= Some(by.saturating_sub(LAG_NS)), frame.arrived)
+        (
+            frame.arrived == Some(delivery_ns),
+            is_repeated && frame.arrived >= Some(delivery_ns.saturating_sub(LAG_NS)),
+            frame.arrived,
+        )
     });
     likeliest.map(|(_, frame)| frame)
 }
@@ -138,13 +145,14 @@ struct Annotation {
     note: String,
 }
 
+/// Turns a frame of the trace into one to draw.
 fn annotated(
-    evidence: &Evidence,
+    history: &HistoryExcerpt,
     frame: &TracedFrame,
     Annotation { message, delivery, note }: Annotation,
 ) -> DrawnFrame {
     // The history may record a broadcast after its frame passed, but an arrow must not begin before it.
-    let begun = message.and_then(|message| broadcast(evidence, message)).filter(|(node, _)| *node == frame.from);
+    let begun = message.and_then(|message| broadcast(history, message)).filter(|(node, _)| *node == frame.from);
     let sent = frame.sent.max(begun.map_or(0, |(_, time)| time));
     let ended = frame.arrived.unwrap_or(sent).max(sent);
     let ack = if frame.key.starts_with("ack/") { "ack of " } else { "" };
@@ -159,30 +167,30 @@ fn annotated(
         fault: frame.fault,
         note,
         carries: message.map_or(String::new(), |message| format!("{ack}m{message}")),
-        why: why(evidence, frame),
+        why: why(history, frame),
     }
 }
 
 /// What delayed or dropped a frame; empty if nothing did.
-pub fn why(evidence: &Evidence, frame: &TracedFrame) -> String {
+pub fn why(history: &HistoryExcerpt, frame: &TracedFrame) -> String {
     match frame.fate.as_str() {
         "passed" => String::new(),
-        "down" => format!("lost: {} is down", evidence.nodes[frame.to]),
-        fate => format!("{fate}{}", by_fault(evidence, frame.fault)),
+        "down" => format!("lost: {} is down", history.nodes[frame.to]),
+        fate => format!("{fate}{}", by_fault(history, frame.fault)),
     }
 }
 
 /// What happened to a frame that arrived, if anything did.
-fn arrival_note(evidence: &Evidence, frame: &TracedFrame, message: u64) -> String {
-    let by = by_fault(evidence, frame.fault);
+fn arrival_note(history: &HistoryExcerpt, frame: &TracedFrame, message: u64) -> String {
+    let by = by_fault(history, frame.fault);
     let delay_ns = frame.arrived.unwrap_or(frame.sent).saturating_sub(frame.sent);
     match frame.fate.as_str() {
         "held" => format!("held {} ms{by}", delay_ns / 1_000_000),
         "delayed" => format!("{} ms late{by}", delay_ns / 1_000_000),
         "doubled" => format!("a second copy{by}"),
         // In an `order` frame, the leader gives the message its sequence number.
-        _ if frame.key.split('/').any(|step| step == "order") => format!("ordered by {}", evidence.nodes[frame.from]),
-        _ => match broadcast(evidence, message) {
+        _ if frame.key.split('/').any(|step| step == "order") => format!("ordered by {}", history.nodes[frame.from]),
+        _ => match broadcast(history, message) {
             Some((node, time)) if node == frame.from && frame.sent > time + LAG_NS => "sent again".to_owned(),
             _ => String::new(),
         },
@@ -190,34 +198,34 @@ fn arrival_note(evidence: &Evidence, frame: &TracedFrame, message: u64) -> Strin
 }
 
 /// How a frame was lost.
-fn loss_note(evidence: &Evidence, frame: &TracedFrame, message: u64) -> String {
-    let by = by_fault(evidence, frame.fault);
+fn loss_note(history: &HistoryExcerpt, frame: &TracedFrame, message: u64) -> String {
+    let by = by_fault(history, frame.fault);
     if frame.key.starts_with("ack/") {
         return format!("{} {}{by}", frame.key, frame.fate);
     }
     match frame.fate.as_str() {
-        "down" => format!("m{message} lost: {} is down", evidence.nodes[frame.to]),
+        "down" => format!("m{message} lost: {} is down", history.nodes[frame.to]),
         "reset" => format!("m{message} lost in a reset{by}"),
         fate => format!("m{message} {fate}{by}"),
     }
 }
 
 /// The suffix ` by partition #3`; empty without a fault.
-fn by_fault(evidence: &Evidence, id: Option<u64>) -> String {
+fn by_fault(history: &HistoryExcerpt, id: Option<u64>) -> String {
     let Some(id) = id else { return String::new() };
-    let fault = evidence.faults.iter().find(|fault| fault.id == id);
+    let fault = history.faults.iter().find(|fault| fault.id == id);
     format!(" by {}", fault.map_or_else(|| format!("fault {id}"), super::faults::FaultSpan::name))
 }
 
 /// The broadcast of a message: the node and the time, in ns.
-pub fn broadcast(evidence: &Evidence, message: u64) -> Option<(usize, u64)> {
-    let op = evidence.seen.iter().find(|op| op.what == OpMeaning::Broadcast(message))?;
+pub fn broadcast(history: &HistoryExcerpt, message: u64) -> Option<(usize, u64)> {
+    let op = history.ops().iter().find(|op| op.what == OpMeaning::Broadcast(message))?;
     Some((op.node?, op.time))
 }
 
-/// The deliveries of a message at a node: their positions in [`Evidence::op`], and their times, in ns.
-pub fn deliveries(evidence: &Evidence, message: u64, node: usize) -> impl Iterator<Item = (usize, u64)> {
-    let ops = evidence.seen.iter().enumerate();
+/// The deliveries of a message at a node: their positions in the history's relevant ops, and their times, in ns.
+pub fn deliveries(history: &HistoryExcerpt, message: u64, node: usize) -> impl Iterator<Item = (usize, u64)> {
+    let ops = history.ops().iter().enumerate();
     let at_node = ops.filter(move |(_, op)| op.what == OpMeaning::Deliver(message) && op.node == Some(node));
     at_node.map(|(at, op)| (at, op.time))
 }
@@ -229,7 +237,7 @@ pub fn frames(count: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{TracedFrame, carrier};
+    use super::{TracedFrame, causing_frame};
 
     #[test]
     fn a_second_delivery_comes_from_the_repeated_frame_and_not_from_an_earlier_relay() {
@@ -238,7 +246,7 @@ mod tests {
             arrived: Some(ms * 1_000_000),
             ..TracedFrame::default()
         });
-        assert_eq!(carrier(&frames, None, 3_000_000), Some(&frames[0]));
-        assert_eq!(carrier(&frames, frames[0].arrived, 72_000_000), Some(&frames[2]));
+        assert_eq!(causing_frame(&frames, None, 3_000_000), Some(&frames[0]));
+        assert_eq!(causing_frame(&frames, frames[0].arrived, 72_000_000), Some(&frames[2]));
     }
 }

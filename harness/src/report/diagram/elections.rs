@@ -75,12 +75,12 @@ impl Elections {
     }
 
     /// The table around these terms; `None` if one of them has no entry.
-    pub fn table(&self, named: &BTreeSet<u64>, names: &[String]) -> Option<Table> {
-        let near = |term: &u64| named.iter().any(|named| named.abs_diff(*term) <= 1);
+    pub fn table(&self, mentioned: &BTreeSet<u64>, names: &[String]) -> Option<Table> {
+        let near = |term: &u64| mentioned.iter().any(|mentioned| mentioned.abs_diff(*term) <= 1);
         let mut shown: Vec<u64> = self.terms.keys().copied().filter(near).collect();
         // Named terms stay; of their neighbours, the oldest are dropped first.
         while shown.len() > ROWS_MAX {
-            let at = shown.iter().position(|term| !named.contains(term)).unwrap_or(0);
+            let at = shown.iter().position(|term| !mentioned.contains(term)).unwrap_or(0);
             shown.remove(at);
         }
         if shown.is_empty() {

@@ -1,10 +1,10 @@
-//! Reads a history a second time, to collect what the diagram of a violation needs ([`Evidence`]).
+//! Reads a history a second time, and keeps the excerpt that the diagram of a violation needs.
 //!
-//! The verdict has only the steps of the witness. The diagram also shows other ops with the same messages, the starts
-//! and exits of nodes, the faults, and the parts of each node's order of broadcasts or deliveries around those
-//! messages. temblor only reads and keeps all that if somebody asks.
+//! The verdict has only the witness, whose ops are called its steps. The diagram also shows other ops with the same
+//! messages, the starts and exits of nodes, the faults, and the order in which each node broadcast or delivered those
+//! messages and their neighbours.
 //!
-//! The reading ends at the last step, or a little later, when the faults at that moment have ended.
+//! The reading ends at the witness's last step, or a little later, when the faults at that moment have ended.
 
 mod events;
 
@@ -28,7 +28,7 @@ use super::message_ids::MessageIds;
 use super::orders::{Track, TrackCollector};
 use super::payments::Payments;
 use super::{OrderOf, Table, messages_of};
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 
 /// The most lines to read after the last step, to find the ends of the faults that are still in force.
 const FAULT_LOOKAHEAD: u64 = 100_000;
@@ -37,7 +37,7 @@ const DELIVERY_LOOKAHEAD: u64 = 1_000;
 /// The most ops per node to keep that are not steps.
 const OPS_PER_NODE_MAX: usize = 64;
 
-/// The most leaders to keep that began to lead after the first step.
+/// The most elections to keep that came after the witness's first step.
 const LEADERS_AFTER: usize = 2;
 
 /// The ops and faults of a history that give a witness its context.
@@ -45,23 +45,26 @@ const LEADERS_AFTER: usize = 2;
 pub struct Evidence {
     /// All nodes, by the history's names.
     pub nodes: Vec<String>,
-    /// The ops that matter, in the order of the file.
+    /// The ops that the diagram may show, in the order of the file.
     pub seen: Vec<RelevantOp>,
     /// All faults that had begun.
     pub faults: Vec<FaultSpan>,
     /// The kills that are part of another fault, such as a crash loop.
     pub kills: Vec<Kill>,
-    /// The relevant parts of the nodes' orders.
+    /// Excerpts of the orders in which nodes broadcast and delivered, around the messages of the witness.
     pub tracks: Vec<Track>,
-    /// The terms, logs, charges and copies in the witness.
+    /// Tables of the election terms, replicated logs, card payments and replicas that the witness mentions.
     pub tables: Vec<Table>,
     /// A cause that is more likely than any fault, in words.
     pub suspicion: Option<String>,
-    /// The steps of the witness as data, where the witness has them as text.
+    /// What each step of the witness did, as data. The witness itself only has that as text.
     pub steps: TypedSteps,
 }
 
-/// An op that matters.
+/// The plain name of [`Evidence`].
+pub(crate) type HistoryExcerpt = Evidence;
+
+/// An op that the diagram may show.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RelevantOp {
     /// The op's line, counted from 0.
@@ -81,7 +84,7 @@ pub enum OpMeaning {
     Broadcast(u64),
     /// The node delivered a message.
     Deliver(u64),
-    /// A client's request to the node, or its reply, with the number of the message or payment charge if it has one.
+    /// A client's request to the node, or its reply, with the number of its message or card payment if it has one.
     Client(Option<u64>),
     /// The node claims a term.
     Leads(u64),
@@ -95,17 +98,19 @@ pub enum OpMeaning {
     Other(String),
 }
 
-/// Reads the evidence for `witness`. To get its typed steps, this keeps the history in memory and checks it again.
+/// Reads the excerpt of a history for `witness`.
+///
+/// This keeps the history in memory and checks it again, because only the checker can supply [`Evidence::steps`].
 pub fn read(mut input: impl Read, witness: &Witness) -> Result<Evidence, HistoryError> {
     let mut history = Vec::new();
     input.read_to_end(&mut history).map_err(|error| HistoryError { line: 1, offset: 0, what: ErrorKind::Io(error) })?;
 
-    let typed = check_typed(|| Ok(history.as_slice()), &Options::default()).ok();
-    let steps = typed.as_ref().and_then(|typed| typed.steps_of(witness)).cloned();
+    let verdict = check_typed(|| Ok(history.as_slice()), &Options::default()).ok();
+    let steps = verdict.as_ref().and_then(|verdict| verdict.steps_of(witness)).cloned();
     read_typed(history.as_slice(), witness, steps.unwrap_or_default())
 }
 
-/// Reads the evidence for a witness with these typed steps.
+/// Like [`read`], for a caller that already has the checker's data on the witness's steps.
 pub(crate) fn read_typed(input: impl Read, witness: &Witness, steps: TypedSteps) -> Result<Evidence, HistoryError> {
     read_with_ids(input, witness, steps).map(|(evidence, _)| evidence)
 }
@@ -120,7 +125,7 @@ pub(crate) fn read_with_ids(
     let mut collector = Collector::new(witness, &steps);
     while let Some(op) = reader.next()? {
         // The header names a checker program only if the user defines the requests.
-        collector.has_own_requests = reader.header().is_some_and(|header| header.checker.is_some());
+        collector.has_custom_requests = reader.header().is_some_and(|header| header.checker.is_some());
         if !collector.record(&op, reader.names()) {
             break;
         }
@@ -131,6 +136,21 @@ pub(crate) fn read_with_ids(
 }
 
 impl Evidence {
+    /// The ops that the diagram may show, in the order of the history.
+    pub(crate) fn ops(&self) -> &[RelevantOp] {
+        &self.seen
+    }
+
+    /// What each step of the witness did, as data.
+    pub(crate) fn typed_steps(&self) -> &TypedSteps {
+        &self.steps
+    }
+
+    /// The node that broke the property, if the witness names one.
+    pub(crate) fn violating_node(&self, witness: &Witness) -> Option<usize> {
+        self.nodes.iter().position(|name| Some(name) == witness.node.as_ref())
+    }
+
     /// When the first of these messages was requested or broadcast, in ns; no earlier network traffic carried it.
     /// `None` if this is unknown for one of them.
     pub fn first(&self, messages: &BTreeSet<u64>) -> Option<u64> {
@@ -141,17 +161,17 @@ impl Evidence {
     /// When a message was first requested or broadcast.
     fn created_ns(&self, message: u64) -> Option<u64> {
         let creations = [OpMeaning::Broadcast(message), OpMeaning::Client(Some(message))];
-        self.seen.iter().filter(|op| creations.contains(&op.what)).map(|op| op.time).min()
+        self.ops().iter().filter(|op| creations.contains(&op.what)).map(|op| op.time).min()
     }
 
     /// Steps without a visible cause, each as a node and a time: the delivery of a message that no node broadcast, or
     /// an exit. The last network message that arrived there may be the cause.
     pub fn unexplained(&self, witness: &Witness) -> Vec<(usize, u64)> {
-        let broadcast = |message: u64| self.seen.iter().any(|op| op.what == OpMeaning::Broadcast(message));
-        let steps = self.seen.iter().filter(|op| witness.steps.iter().any(|step| step.index == op.index));
+        let was_broadcast = |message: u64| self.ops().iter().any(|op| op.what == OpMeaning::Broadcast(message));
+        let steps = self.ops().iter().filter(|op| witness.steps.iter().any(|step| step.index == op.index));
         // The `shape` is the kind of violation; `creation` is the delivery of a message that was never sent.
         let without_cause = steps.filter(|op| match &op.what {
-            OpMeaning::Deliver(message) => witness.shape == "creation" && !broadcast(*message),
+            OpMeaning::Deliver(message) => witness.shape == "creation" && !was_broadcast(*message),
             OpMeaning::Exits(_) => true,
             _ => false,
         });
@@ -168,14 +188,16 @@ fn short_label(other: &Other) -> String {
     object.map_or_else(|| other.f.clone(), |object| format!("{} {object}", other.f))
 }
 
-/// Collects the evidence op by op.
+/// Collects a [`HistoryExcerpt`] op by op.
 struct Collector {
     /// The messages of the witness.
     messages: BTreeSet<u64>,
-    /// The lines of the steps.
-    steps: BTreeSet<u64>,
-    tracks: TrackCollector,
-    seen: Vec<RelevantOp>,
+    /// The line in the history of each step of the witness.
+    step_lines: BTreeSet<u64>,
+    /// The orders in which nodes broadcast and delivered those messages.
+    orders: TrackCollector,
+    /// The ops that have been kept so far.
+    ops: Vec<RelevantOp>,
     /// The number of ops kept for each node.
     op_counts: Vec<usize>,
     faults: Faults,
@@ -185,23 +207,23 @@ struct Collector {
     elections: Elections,
     /// The table of replicated logs.
     logs: Logs,
-    /// The table of the payment workload's charges.
+    /// The table of card payments, for the workload in which shops charge cards.
     payments: Payments,
     /// The table of replicas that were compared.
     copies: Copies,
     /// Notices if no read ever returns anything, which is a likelier cause than any fault.
     empty_reads: EmptyReads,
     /// Whether the user defines the requests. Then a name such as `read` has no known meaning.
-    has_own_requests: bool,
+    has_custom_requests: bool,
 }
 
 impl Collector {
-    fn new(witness: &Witness, typed: &TypedSteps) -> Self {
+    fn new(witness: &Witness, typed_steps: &TypedSteps) -> Self {
         Self {
             messages: messages_of(witness),
-            steps: witness.steps.iter().map(|step| step.index).collect(),
-            tracks: TrackCollector::new(witness, typed),
-            seen: Vec::new(),
+            step_lines: witness.steps.iter().map(|step| step.index).collect(),
+            orders: TrackCollector::new(witness, typed_steps),
+            ops: Vec::new(),
             op_counts: Vec::new(),
             faults: Faults::default(),
             events: Events::of(witness),
@@ -210,13 +232,13 @@ impl Collector {
             payments: Payments::default(),
             copies: Copies::default(),
             empty_reads: EmptyReads::default(),
-            has_own_requests: false,
+            has_custom_requests: false,
         }
     }
 
     fn finish(mut self, steps: TypedSteps, names: &Names) -> Evidence {
         let nodes: Vec<String> = names.iter().map(|(_, name)| name.to_owned()).collect();
-        // `numbers` gives the terms, log indexes or charges that the steps mention.
+        // Each table is limited to the terms, log entries or payments that the witness mentions.
         let tables = [
             self.elections.table(&steps.numbers(Subject::Term), &nodes),
             self.logs.table(&steps.numbers(Subject::Entry), names),
@@ -225,51 +247,56 @@ impl Collector {
         ];
         let tables = tables.into_iter().flatten().collect();
 
-        self.seen.extend(self.events.into_ops());
-        self.seen.sort_cold_by_key(|op| op.index);
+        self.ops.extend(self.events.into_ops());
+        self.ops.stable_sort_by_key(|op| op.index);
 
         let (faults, kills) = self.faults.into_all();
         let suspicion = self.empty_reads.cause();
-        Evidence { nodes, seen: self.seen, faults, kills, tracks: self.tracks.finish(), tables, suspicion, steps }
+        Evidence { nodes, seen: self.ops, faults, kills, tracks: self.orders.finish(), tables, suspicion, steps }
+    }
+
+    /// Whether the op at this line is a step of the witness.
+    fn is_step(&self, index: u64) -> bool {
+        self.step_lines.contains(&index)
     }
 
     /// Records the next op. Returns whether to continue reading.
     fn record(&mut self, op: &Op, names: &Names) -> bool {
-        let last = self.steps.last().copied().unwrap_or(0);
-        let is_past_steps = op.index > last;
-        if matches!(op.process, Process::Client(_)) && !self.has_own_requests {
+        let last_step_line = self.step_lines.last().copied().unwrap_or(0);
+        let is_after_witness = op.index > last_step_line;
+        if matches!(op.process, Process::Client(_)) && !self.has_custom_requests {
             self.empty_reads.record(op);
         }
 
-        // If reads have returned nothing yet, the rest of the run shows whether they ever do.
-        if is_past_steps && !self.empty_reads.are_all_empty() && !self.needs_more(op.index - last) {
+        // Stop soon after the witness, unless every read so far was empty. Only the whole run can show that all are.
+        if is_after_witness && !self.empty_reads.are_all_empty() && !self.needs_more(op.index - last_step_line) {
             return false;
         }
 
         self.faults.record(op, names);
-        self.tracks.record_sender(op, names);
+        self.orders.record_sender(op, names);
         match (&op.process, &op.event) {
             (Process::Nemesis, Event::Other(other)) => {
-                self.tracks.reset_on_join(op, other, names);
-                // Both ops end a time to settle: `drained` at the end of the run, and `return` just before nodes that
-                // were kept down or cut off come back.
-                let drained = matches!(&*other.f, "drained" | "return") && self.steps.contains(&op.index);
+                self.orders.reset_on_join(op, other, names);
+                // A message that is missing is due at the end of a drain. The history marks that with `drained` at the
+                // end of the run, and with `return` just before nodes that were kept down or cut off come back.
+                let drained = matches!(&*other.f, "drained" | "return") && self.is_step(op.index);
                 if drained {
                     self.keep(op, None, OpMeaning::Drained);
                 }
             }
-            // After the last step, deliveries still complete the tracks, and nothing else matters.
-            (Process::Node(node), Event::Deliver { message, pos }) if is_past_steps => {
-                self.tracks.add(*node, OrderOf::Deliveries, *message, *pos, names);
+            // After the last step, deliveries still extend the excerpts of orders, and nothing else matters.
+            (Process::Node(node), Event::Deliver { message, pos }) if is_after_witness => {
+                self.orders.add(*node, OrderOf::Deliveries, *message, *pos, names);
             }
-            _ if is_past_steps => {}
+            _ if is_after_witness => {}
             // An `event` op is a named event from the node's log.
-            (Process::Node(node), Event::Other(other)) if other.f == "event" && !self.steps.contains(&op.index) => {
+            (Process::Node(node), Event::Other(other)) if other.f == "event" && !self.is_step(op.index) => {
                 self.events.record(op, *node, other);
             }
             (Process::Node(node), event) => {
                 if let Event::Other(other) = event
-                    && self.steps.contains(&op.index)
+                    && self.is_step(op.index)
                 {
                     self.copies.record(*node, other);
                 }
@@ -277,11 +304,11 @@ impl Collector {
                 self.record_node_op(op, *node, event, names);
             }
             (Process::Client(_), Event::Other(other)) => self.record_other_request(op, other, names),
-            (_, Event::Request { node, message }) if self.steps.contains(&op.index) => {
+            (_, Event::Request { node, message }) if self.is_step(op.index) => {
                 self.keep(op, Some(node.at()), OpMeaning::Client(Some(*message)));
             }
             (_, Event::Read { node, .. } | Event::Write { node, .. } | Event::Cas { node, .. })
-                if self.steps.contains(&op.index) =>
+                if self.is_step(op.index) =>
             {
                 self.keep(op, Some(node.at()), OpMeaning::Client(None));
             }
@@ -293,7 +320,7 @@ impl Collector {
     /// Records a client's op that is about neither a broadcast nor a register.
     fn record_other_request(&mut self, op: &Op, request: &Other, names: &Names) {
         self.payments.record_request(op.kind, request);
-        if self.steps.contains(&op.index) {
+        if self.is_step(op.index) {
             let node = request.value["node"].as_str().and_then(|name| names.find(name));
             self.keep(op, node.map(Node::at), OpMeaning::Client(request.value["charge"].as_u64()));
         }
@@ -301,8 +328,8 @@ impl Collector {
 
     /// Whether the history may still have something interesting this many lines after the last step.
     fn needs_more(&self, lines: u64) -> bool {
-        let has_open_track = lines <= DELIVERY_LOOKAHEAD && self.tracks.wants_more();
-        has_open_track || lines <= FAULT_LOOKAHEAD && self.faults.in_force()
+        let needs_deliveries = lines <= DELIVERY_LOOKAHEAD && self.orders.wants_more();
+        needs_deliveries || lines <= FAULT_LOOKAHEAD && self.faults.in_force()
     }
 
     /// Records the data for the tables.
@@ -318,15 +345,15 @@ impl Collector {
         }
     }
 
-    /// Adds a node's op to its track, and keeps it if the diagram may show it.
+    /// Adds a node's op to its order of broadcasts or deliveries, and keeps it if the diagram may show it.
     fn record_node_op(&mut self, op: &Op, node: Node, event: &Event, names: &Names) {
         let what = match event {
             Event::Broadcast(message) => {
-                self.tracks.add(node, OrderOf::Broadcasts, *message, None, names);
+                self.orders.add(node, OrderOf::Broadcasts, *message, None, names);
                 OpMeaning::Broadcast(*message)
             }
             Event::Deliver { message, pos } => {
-                self.tracks.add(node, OrderOf::Deliveries, *message, *pos, names);
+                self.orders.add(node, OrderOf::Deliveries, *message, *pos, names);
                 OpMeaning::Deliver(*message)
             }
             Event::Start { incarnation } => OpMeaning::Starts(*incarnation),
@@ -334,7 +361,8 @@ impl Collector {
             Event::Other(other) if other.f == "exit" => {
                 OpMeaning::Exits(other.value.get("status").and_then(|s| s.as_str()).unwrap_or_default().to_owned())
             }
-            // The delivery of a log entry has no track: with snapshots and replays, the nth is not the nth entry.
+            // The delivery of a log entry joins no order. A node may skip entries by a snapshot, or replay them, so its
+            // nth delivery need not be the nth entry.
             Event::Other(other) if other.f == "deliver" => match other.value["message"].as_u64() {
                 Some(message) => OpMeaning::Deliver(message),
                 None => OpMeaning::Other(format!("index {}", other.value["index"])),
@@ -345,38 +373,39 @@ impl Collector {
             Event::Read { .. } | Event::Write { .. } | Event::Cas { .. } => return,
         };
 
-        let concerns = match &what {
+        let is_relevant = match &what {
             OpMeaning::Broadcast(message) | OpMeaning::Deliver(message) => self.messages.contains(message),
             OpMeaning::Starts(_) | OpMeaning::Exits(_) => true,
             OpMeaning::Leads(_) => self.wants_leader(op.index),
             _ => false,
         };
-        if concerns || self.steps.contains(&op.index) {
+        if is_relevant || self.is_step(op.index) {
             self.keep(op, Some(node.at()), what);
         }
     }
 
-    /// Whether to keep the election at this line. Apart from steps, we keep the last election before the first step and
-    /// [`LEADERS_AFTER`] after it. So an election before the first step removes the older ones from `seen`.
+    /// Whether to keep the election at this line. Besides those in the witness, the diagram shows the last election
+    /// before the first step, and [`LEADERS_AFTER`] after it. So an election before that step replaces the older ones.
     fn wants_leader(&mut self, index: u64) -> bool {
-        let first = self.steps.first().copied().unwrap_or(0);
-        let is_bystander = |op: &RelevantOp| matches!(op.what, OpMeaning::Leads(_)) && !self.steps.contains(&op.index);
-        if index < first {
-            self.seen.retain(|op| !is_bystander(op));
+        let first_step_line = self.step_lines.first().copied().unwrap_or(0);
+        let is_other_election =
+            |op: &RelevantOp| matches!(op.what, OpMeaning::Leads(_)) && !self.step_lines.contains(&op.index);
+        if index < first_step_line {
+            self.ops.retain(|op| !is_other_election(op));
         }
-        self.seen.iter().filter(|op| is_bystander(op) && op.index > first).count() < LEADERS_AFTER
+        self.ops.iter().filter(|op| is_other_election(op) && op.index > first_step_line).count() < LEADERS_AFTER
     }
 
-    /// Adds an op to the evidence, unless its node has too many already and it is not a step.
+    /// Adds an op to the excerpt, unless its node has too many already and it is not a step.
     fn keep(&mut self, op: &Op, node: Option<usize>, what: OpMeaning) {
         let at = node.unwrap_or(0);
         if at >= self.op_counts.len() {
             self.op_counts.resize(at + 1, 0);
         }
 
-        if self.op_counts[at] < OPS_PER_NODE_MAX || self.steps.contains(&op.index) {
+        if self.op_counts[at] < OPS_PER_NODE_MAX || self.is_step(op.index) {
             self.op_counts[at] += 1;
-            self.seen.push(RelevantOp { index: op.index, time: op.time, node, what });
+            self.ops.push(RelevantOp { index: op.index, time: op.time, node, what });
         }
     }
 }

@@ -47,22 +47,22 @@ pub struct FaultSpan {
     pub damage: String,
     /// The name of an action; empty for other faults.
     pub action: String,
-    /// The evidence of an action or a shutdown, in words.
+    /// The result of an action or a shutdown, in words.
     pub result: String,
     /// The nodes of a power failure.
     pub(crate) nodes: Vec<usize>,
-    /// The completion of a fault that had an effect on a served disk or on a clock.
-    pub(crate) evidence: Option<Value>,
+    /// The value of the op that completed the fault, if that had an effect on a served disk or on a clock.
+    pub(crate) completion_value: Option<Value>,
     /// The server process that the fault hit, if it left the rest of the node alone.
     pub(crate) process: Option<String>,
     /// The fault's aim, such as `db/dcs`; may be empty.
-    pub(crate) on: String,
+    pub(crate) aim: String,
     /// Whether the fault changed the members or a version.
-    pub(crate) is_change: bool,
+    pub(crate) changes_cluster: bool,
     /// Whether the fault left connections half open or hit a call, which may show much later.
-    pub(crate) lingers: bool,
+    pub(crate) has_lasting_effect: bool,
     /// The remote call that the fault hit.
-    pub(crate) hit: Option<CallHit>,
+    pub(crate) hit_call: Option<CallHit>,
     /// Whether the fault is a pause whose node exited instead of continuing.
     pub(crate) ends_with_node: bool,
 }
@@ -74,7 +74,7 @@ pub struct Faults {
     all: Vec<FaultSpan>,
     kills: Vec<Kill>,
     /// Whether temblor served the disks.
-    has_disks: bool,
+    has_served_disks: bool,
 }
 
 /// A kill that belongs to a larger fault, such as a crash loop.
@@ -103,7 +103,7 @@ impl Faults {
         let fault = FaultOp::read(f, value);
         // `run` is the history's first line, with the run's settings.
         if f == "run" {
-            self.has_disks = value["disk"].is_string();
+            self.has_served_disks = value["disk"].is_string();
         }
         // A kill without an id of its own is part of a larger fault.
         if fault.kind() == FaultKind::Kill && op.kind == Kind::Invoke && fault.id.is_none() {
@@ -143,25 +143,25 @@ impl Faults {
 
     fn add(&mut self, fault: FaultSpan) {
         if self.all.len() == FAULTS_MAX {
-            let over = self.all.iter().position(|fault| fault.ended.is_some()).unwrap_or(0);
-            self.all.remove(over);
+            let oldest_ended = self.all.iter().position(|fault| fault.ended.is_some()).unwrap_or(0);
+            self.all.remove(oldest_ended);
         }
         self.all.push(fault);
     }
 
-    /// Adds the evidence in `value` to the fault with this id.
+    /// Records what the fault with this id was observed to do, from the `value` of the op that completes it.
     fn complete(&mut self, id: u64, effect: Effect, op: &FaultOp, value: &Value, names: &Names) {
         let Some(fault) = self.all.iter_mut().rfind(|fault| fault.id == id) else { return };
         let links: LinkEvidence = evidence::read(value);
         fault.struck = fault.struck.max(links.messages());
         fault.result = result(effect, op, value);
-        fault.lingers = fault.f == "silent-drop" && links.closed.is_some_and(|closed| !closed.is_empty());
+        fault.has_lasting_effect = fault.f == "silent-drop" && links.closed.is_some_and(|closed| !closed.is_empty());
 
-        // The evidence on clocks and served disks is kept whole, for a detailed account. Other damage is summed up now.
+        // For clocks and served disks the value is kept whole, for a detailed account. Other damage is summed up now.
         let class = op.class.as_deref().unwrap_or_default();
-        let keeps_evidence = class == "clock" || self.has_disks && matches!(class, "disk" | "io");
-        if keeps_evidence {
-            fault.evidence = (effect == Effect::Observed).then(|| value.clone());
+        let keeps_value = class == "clock" || self.has_served_disks && matches!(class, "disk" | "io");
+        if keeps_value {
+            fault.completion_value = (effect == Effect::Observed).then(|| value.clone());
         } else if let Some(files) = evidence::read::<CrashEvidence>(value).files {
             fault.damage = damage(&files);
         }
@@ -174,8 +174,8 @@ impl Faults {
             if let Some(link) = link(&hit.from, &hit.to, names) {
                 fault.links = vec![link];
             }
-            fault.lingers = true;
-            fault.hit = Some(hit);
+            fault.has_lasting_effect = true;
+            fault.hit_call = Some(hit);
         }
     }
 
@@ -210,12 +210,12 @@ impl FaultSpan {
             action: op.action.as_deref().map_or_else(String::new, shortened),
             result: String::new(),
             nodes: op.nodes.iter().filter_map(|name| names.find(name)).map(Node::at).collect(),
-            evidence: None,
+            completion_value: None,
             process: op.process.as_deref().map(shortened),
-            on: op.on.as_deref().map_or_else(String::new, shortened),
-            is_change: fault.kind.is_change(),
-            lingers: false,
-            hit: None,
+            aim: op.on.as_deref().map_or_else(String::new, shortened),
+            changes_cluster: fault.kind.is_change(),
+            has_lasting_effect: false,
+            hit_call: None,
             ends_with_node: false,
         }
     }
@@ -277,7 +277,7 @@ impl FaultSpan {
     }
 
     /// Whether the fault impairs the clock or disk of a node that keeps running.
-    pub(crate) fn degrades(&self) -> bool {
+    pub(crate) fn impairs_disk_or_clock(&self) -> bool {
         ["clock-", "disk-"].iter().any(|family| self.f.starts_with(family)) || self.f.ends_with("-error")
     }
 
@@ -340,7 +340,7 @@ fn list_links(links: &BTreeSet<(usize, usize)>, nodes: &[String], drawn: &[usize
 /// What the completion of an action or a shutdown says.
 fn result(effect: Effect, op: &FaultOp, value: &Value) -> String {
     if op.f == "shutdown" {
-        return took(evidence::read::<CrashEvidence>(value).stopped_us);
+        return duration_text(evidence::read::<CrashEvidence>(value).stopped_us);
     }
     if op.kind() != FaultKind::Action {
         return String::new();
@@ -351,12 +351,12 @@ fn result(effect: Effect, op: &FaultOp, value: &Value) -> String {
     let last_line = texts.find_map(|text| text.lines().rfind(|line| !line.trim().is_empty()));
     let detail = last_line.map_or_else(String::new, |line| format!(": {}", shortened(line.trim())));
     match effect {
-        Effect::Observed => format!("done {}", took(action.took_us)).trim_end().to_owned() + &detail,
+        Effect::Observed => format!("done {}", duration_text(action.took_us)).trim_end().to_owned() + &detail,
         _ => format!("failed{detail}"),
     }
 }
 
-fn took(us: Option<u64>) -> String {
+fn duration_text(us: Option<u64>) -> String {
     us.map_or_else(String::new, |us| format!("in {} ms", us.div_ceil(1_000)))
 }
 

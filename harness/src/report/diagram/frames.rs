@@ -83,8 +83,8 @@ pub struct Frames {
     pub last_before: Vec<Option<TracedFrame>>,
 }
 
-/// The protocol steps (a key's text before its number) whose number is a term, ballot, view or epoch, not a message.
-const TERM_STEPS: &[&str] = &[
+/// The message types (a key's text before its number) whose number is a term, ballot, view or epoch, not a message.
+const TERM_MESSAGE_TYPES: &[&str] = &[
     "request-vote",
     "vote",
     "request-pre-vote",
@@ -117,8 +117,8 @@ const TERM_STEPS: &[&str] = &[
 enum FrameContent {
     Message(u64),
     Acknowledgement(u64),
-    /// A step of an election or of consensus, which is about a term.
-    Step,
+    /// A frame of an election or of consensus, which is about a term.
+    Consensus,
 }
 
 /// Reads a trace; `nodes` are the names in the history. Skips all lines that are not frames between these nodes.
@@ -189,14 +189,14 @@ pub fn begin(file: &File, from: u64) -> io::Result<u64> {
 }
 
 /// The first line from a position on: where it begins, and when its frame arrived or was lost, in ns.
-fn first_line_from(file: &File, place: u64) -> io::Result<Option<(u64, u64)>> {
+fn first_line_from(file: &File, offset: u64) -> io::Result<Option<(u64, u64)>> {
     let mut bytes = vec![0; SEARCH_PRECISION as usize];
-    let count = file.read_at(&mut bytes, place)?;
-    let begins = if place == 0 { Some(0) } else { memchr::memchr(b'\n', &bytes[..count]).map(|at| at + 1) };
-    let Some(begins) = begins else { return Ok(None) };
+    let count = file.read_at(&mut bytes, offset)?;
+    let line_start = if offset == 0 { Some(0) } else { memchr::memchr(b'\n', &bytes[..count]).map(|at| at + 1) };
+    let Some(line_start) = line_start else { return Ok(None) };
     // Only the times matter here, so any node's name is accepted.
-    let frame = bytes[begins..count].split(|byte| *byte == b'\n').find_map(|line| parse_frame(line, |_| Some(0)));
-    Ok(frame.map(|frame| (place + begins as u64, frame.arrived.unwrap_or(frame.sent).max(frame.sent))))
+    let frame = bytes[line_start..count].split(|byte| *byte == b'\n').find_map(|line| parse_frame(line, |_| Some(0)));
+    Ok(frame.map(|frame| (offset + line_start as u64, frame.arrived.unwrap_or(frame.sent).max(frame.sent))))
 }
 
 /// Parses a line of the trace; `None` if it is damaged, or names a node that `find_node` doesn't know.
@@ -223,19 +223,22 @@ pub(super) fn flow_port(key: &str) -> Option<u16> {
 
 impl FrameContent {
     fn of_key(key: &str) -> Option<Self> {
-        let (step, number) = key.rsplit_once('/')?;
+        let (message_type, number) = key.rsplit_once('/')?;
         let number = number.parse().ok()?;
         // A key with two numbers has a term and a log index, so it names no message either.
-        if TERM_STEPS.contains(&step) || step.split('/').any(|part| part.parse::<u64>().is_ok()) {
-            return Some(FrameContent::Step);
+        if TERM_MESSAGE_TYPES.contains(&message_type) || message_type.split('/').any(|part| part.parse::<u64>().is_ok())
+        {
+            return Some(FrameContent::Consensus);
         }
-        let acknowledges = step.split('/').any(|part| part == "ack");
+        let acknowledges = message_type.split('/').any(|part| part == "ack");
         Some(if acknowledges { FrameContent::Acknowledgement(number) } else { FrameContent::Message(number) })
     }
+
+    /// Whether the frame carries or acknowledges one of these messages.
     fn concerns(self, messages: &BTreeSet<u64>) -> bool {
         match self {
             Self::Message(message) | Self::Acknowledgement(message) => messages.contains(&message),
-            Self::Step => false,
+            Self::Consensus => false,
         }
     }
 }
@@ -245,9 +248,10 @@ impl TracedFrame {
     pub fn message(&self) -> Option<u64> {
         match FrameContent::of_key(&self.key)? {
             FrameContent::Message(message) => Some(message),
-            FrameContent::Acknowledgement(_) | FrameContent::Step => None,
+            FrameContent::Acknowledgement(_) | FrameContent::Consensus => None,
         }
     }
+
     /// Whether this line of the trace stands for a flow of packets, and not for one message.
     pub(super) fn is_flow(&self) -> bool {
         flow_port(&self.key).is_some()
@@ -274,16 +278,16 @@ impl TracedFrame {
 impl Frames {
     /// Records a frame that carried or acknowledged `message`.
     fn record(&mut self, frame: TracedFrame, message: u64) {
-        let place = (message, frame.to);
+        let message_and_receiver = (message, frame.to);
         if frame.arrived.is_some() {
-            let arrived = self.arrived.entry(place).or_default();
+            let arrived = self.arrived.entry(message_and_receiver).or_default();
             if arrived.len() < ARRIVALS_MAX {
                 arrived.push(frame);
             }
             return;
         }
 
-        let lost = self.lost.entry(place).or_default();
+        let lost = self.lost.entry(message_and_receiver).or_default();
         match lost.iter_mut().find(|lost| lost.first.is_same_loss(&frame)) {
             Some(lost) => {
                 lost.count += 1;
@@ -315,8 +319,8 @@ mod tests {
             ("relay/17", Some(FrameContent::Message(17))),
             ("fifo/relay/17", Some(FrameContent::Message(17))),
             ("ack/relay/17", Some(FrameContent::Acknowledgement(17))),
-            ("vote/17", Some(FrameContent::Step)),
-            ("append/3/17", Some(FrameContent::Step)),
+            ("vote/17", Some(FrameContent::Consensus)),
+            ("append/3/17", Some(FrameContent::Consensus)),
             ("545aa8c54f55b7f1", None),
             ("relay/", None),
         ] {

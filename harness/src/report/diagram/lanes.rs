@@ -4,10 +4,10 @@ use temblor_checkers::steps::{Actor, Subject};
 use temblor_checkers::verdict::Witness;
 
 use super::drawn_frame::DrawnFrame;
-use super::evidence::{Evidence, OpMeaning, RelevantOp};
+use super::evidence::{HistoryExcerpt, OpMeaning, RelevantOp};
 use super::frames::Frames;
 use super::messages_of;
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::store::roster::Roster;
 
 /// The most lanes that fit beside their notes.
@@ -19,30 +19,35 @@ const BYSTANDERS_MAX: usize = 4;
 /// faults.
 pub fn choose(
     witness: &Witness,
-    evidence: &Evidence,
+    history: &HistoryExcerpt,
     frames: &Frames,
     (drawn, hit): (&[DrawnFrame], &[usize]),
     roster: &Roster,
 ) -> Vec<usize> {
     let mut chosen = Vec::new();
-    let named = steps(witness, evidence).chain(subjects(evidence)).chain(senders(witness, evidence));
-    named.for_each(|node| add(&mut chosen, node, LANES_MAX));
-    hit.iter()
-        .copied()
-        .chain(fault_victims(witness, evidence, roster))
-        .for_each(|node| add(&mut chosen, node, LANES_MAX));
-    let leads = |op: &&RelevantOp| matches!(op.what, OpMeaning::Leads(_)) && is_about_requests(witness);
-    // Behind clients, the node that led at the first step and its successor are the ones that served.
-    let leaders = evidence.seen.iter().filter(leads).filter_map(|op| op.node);
-    leaders.filter(|node| roster.is_backend(*node)).take(2).for_each(|node| add(&mut chosen, node, LANES_MAX));
-    drawn.iter().flat_map(|frame| [frame.from, frame.to]).for_each(|node| add(&mut chosen, node, BYSTANDERS_MAX + 1));
-    for node in evidence.seen.iter().rev().filter(leads).filter_map(|op| op.node) {
+
+    // The nodes of the witness come first, then those that faults hit.
+    let witness_nodes = step_nodes(witness, history).chain(mentioned_nodes(history)).chain(senders(witness, history));
+    for node in witness_nodes.chain(hit.iter().copied()).chain(fault_victims(witness, history, roster)) {
+        add(&mut chosen, node, LANES_MAX);
+    }
+
+    // If only clients saw the violation, the backend that led at the first step, or its successor, served them.
+    let is_election = |op: &&RelevantOp| matches!(op.what, OpMeaning::Leads(_)) && is_about_requests(witness);
+    let leaders = history.ops().iter().filter(is_election).filter_map(|op| op.node);
+    for node in leaders.clone().filter(|node| roster.is_backend(*node)).take(2) {
+        add(&mut chosen, node, LANES_MAX);
+    }
+
+    // Any room that is left goes to the ends of arrows, the latest leaders, and the senders of relevant frames.
+    for node in drawn.iter().flat_map(|frame| [frame.from, frame.to]) {
+        add(&mut chosen, node, BYSTANDERS_MAX + 1);
+    }
+    for node in leaders.rev().chain(frame_senders(frames, &concerned(witness, history))) {
         add(&mut chosen, node, BYSTANDERS_MAX);
     }
-    for node in frame_senders(frames, &concerned(witness, evidence)) {
-        add(&mut chosen, node, BYSTANDERS_MAX);
-    }
-    chosen.sort_cold_by_key(|node| roster.rank(*node));
+
+    chosen.stable_sort_by_key(|node| roster.sort_key(*node));
     chosen
 }
 
@@ -52,13 +57,14 @@ pub fn is_about_requests(witness: &Witness) -> bool {
 }
 
 /// The nodes that the witness is about; only what reaches them matters.
-pub fn concerned(witness: &Witness, evidence: &Evidence) -> Vec<usize> {
-    let mut all: Vec<usize> = steps(witness, evidence).chain(subjects(evidence)).collect();
+pub fn concerned(witness: &Witness, history: &HistoryExcerpt) -> Vec<usize> {
+    let mut all: Vec<usize> = step_nodes(witness, history).chain(mentioned_nodes(history)).collect();
     all.sort_unstable();
     all.dedup();
     all
 }
 
+/// Gives a node a lane, unless it has one or there are `limit` lanes already.
 fn add(chosen: &mut Vec<usize>, node: usize, limit: usize) {
     if chosen.len() < limit && !chosen.contains(&node) {
         chosen.push(node);
@@ -66,35 +72,38 @@ fn add(chosen: &mut Vec<usize>, node: usize, limit: usize) {
 }
 
 /// The nodes of the steps, with that which broke the property first.
-fn steps<'a>(witness: &'a Witness, evidence: &'a Evidence) -> impl Iterator<Item = usize> + 'a {
-    let violating_node = witness.node.as_ref().and_then(|name| evidence.nodes.iter().position(|node| node == name));
+fn step_nodes<'a>(witness: &'a Witness, history: &'a HistoryExcerpt) -> impl Iterator<Item = usize> + 'a {
+    let violating_node = history.violating_node(witness);
     let steps = witness.steps.iter().map(|step| step.index);
-    let acted = steps.filter_map(|index| evidence.seen.iter().find(|op| op.index == index)?.node);
+    let acted = steps.filter_map(|index| history.ops().iter().find(|op| op.index == index)?.node);
     violating_node.into_iter().chain(acted)
 }
 
-/// The nodes of faults among the steps that no other step need name: they changed, or they are behind those that serve.
+/// The nodes that a fault in the witness hit, if they may have no step of their own: backends, and nodes whose
+/// membership or version changed.
 fn fault_victims<'a>(
     witness: &'a Witness,
-    evidence: &'a Evidence,
+    history: &'a HistoryExcerpt,
     roster: &'a Roster,
 ) -> impl Iterator<Item = usize> + 'a {
-    let steps = evidence.faults.iter().filter(|fault| witness.steps.iter().any(|step| step.index == fault.began.0));
-    steps.filter_map(|fault| fault.node.filter(|node| fault.is_change || roster.is_backend(*node)))
+    let steps =
+        history.faults.iter().filter(|fault| witness.steps.iter().any(|step| step.index == fault.begin_index()));
+    steps.filter_map(|fault| fault.node.filter(|node| fault.changes_cluster || roster.is_backend(*node)))
 }
 
 /// The nodes that the witness speaks of, with or without a step.
-fn subjects(evidence: &Evidence) -> impl Iterator<Item = usize> + '_ {
-    evidence.steps.subjects().filter_map(|subject| match subject {
-        Subject::Node(name) => evidence.nodes.iter().position(|node| node == name),
+fn mentioned_nodes(history: &HistoryExcerpt) -> impl Iterator<Item = usize> + '_ {
+    history.typed_steps().subjects().filter_map(|subject| match subject {
+        Subject::Node(name) => history.nodes.iter().position(|node| node == name),
         _ => None,
     })
 }
 
-fn senders<'a>(witness: &Witness, evidence: &'a Evidence) -> impl Iterator<Item = usize> + 'a {
+/// The nodes that broadcast the messages of the witness.
+fn senders<'a>(witness: &Witness, history: &'a HistoryExcerpt) -> impl Iterator<Item = usize> + 'a {
     let messages = messages_of(witness);
     let sent =
-        evidence.seen.iter().filter(move |op| matches!(&op.what, OpMeaning::Broadcast(m) if messages.contains(m)));
+        history.ops().iter().filter(move |op| matches!(&op.what, OpMeaning::Broadcast(m) if messages.contains(m)));
     sent.filter_map(|op| op.node)
 }
 

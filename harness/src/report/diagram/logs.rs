@@ -60,10 +60,10 @@ impl Logs {
     }
 
     /// The entries around these indices, and around the first difference between two logs; `None` if no node has a log.
-    pub fn table(&self, named: &BTreeSet<u64>, names: &Names) -> Option<Table> {
+    pub fn table(&self, mentioned: &BTreeSet<u64>, names: &Names) -> Option<Table> {
         let indices: BTreeSet<u64> = self.by_node.values().flat_map(|log| log.entries.keys().copied()).collect();
-        let first = indices.iter().copied().find(|index| self.differs(*index));
-        let important: Vec<u64> = named.iter().copied().chain(first).collect();
+        let first_difference = indices.iter().copied().find(|index| self.differs(*index));
+        let important: Vec<u64> = mentioned.iter().copied().chain(first_difference).collect();
 
         let near = |index: &u64| important.iter().any(|other| other.abs_diff(*index) <= CONTEXT_ENTRIES);
         let mut shown: Vec<u64> = indices.into_iter().filter(near).collect();
@@ -81,7 +81,7 @@ impl Logs {
         let nodes: Vec<(usize, &str)> =
             all.into_iter().filter(|(at, _)| fits_all || self.by_node.contains_key(at)).collect();
 
-        let rows = shown.iter().map(|index| self.row(*index, Some(*index) == first, &nodes));
+        let rows = shown.iter().map(|index| self.row(*index, Some(*index) == first_difference, &nodes));
         Some(Table {
             title: "The logs at the last step (* is committed)".to_owned(),
             head: std::iter::once("entry".to_owned()).chain(nodes.iter().map(|(_, name)| (*name).to_owned())).collect(),
@@ -96,7 +96,7 @@ impl Logs {
         entries.any(|entry| Some(entry) != first)
     }
 
-    fn row(&self, index: u64, first: bool, nodes: &[(usize, &str)]) -> TableRow {
+    fn row(&self, index: u64, is_first_difference: bool, nodes: &[(usize, &str)]) -> TableRow {
         let mut hashes: Vec<&str> = Vec::new();
         for (_, hash) in self.by_node.values().filter_map(|log| log.entries.get(&index)) {
             if !hashes.contains(&hash.as_str()) {
@@ -118,6 +118,10 @@ impl Logs {
             format!("term {term}{letter}{committed}")
         };
         let cells = std::iter::once(index.to_string()).chain(nodes.iter().map(cell)).collect();
-        TableRow { cells, wrong: first, remark: if first { "differs".to_owned() } else { String::new() } }
+        TableRow {
+            cells,
+            wrong: is_first_difference,
+            remark: if is_first_difference { "differs".to_owned() } else { String::new() },
+        }
     }
 }

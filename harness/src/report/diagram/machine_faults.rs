@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::faults::FaultSpan;
 use super::{Table, TableRow};
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::host::text::{and_listed, capitalised, clipped, counted, harmless, seconds};
 
 /// The most clauses in the sentence of one fault.
@@ -24,7 +24,7 @@ const POWER_FAILED: &str = "The power failed";
 /// What one file of a node has lost.
 struct FileChange<'a> {
     node: &'a str,
-    /// The file's entry in the evidence:
+    /// The file's entry in that list:
     ///
     /// - `file`: the path;
     /// - `bytes`: the lengths before and after the fault;
@@ -45,28 +45,29 @@ pub(super) fn sentences(faults: &[&FaultSpan]) -> Vec<String> {
     sentences
 }
 
+/// What one fault did; `None` if it had no effect on a disk or a clock.
 fn sentence(fault: &FaultSpan) -> Option<String> {
     // Damage to files on an ordinary disk is already in words.
     if !fault.damage.is_empty() {
         return Some(format!("{} {}", capitalised(&fault.name()), fault.damage));
     }
 
-    let value = fault.evidence.as_ref()?;
+    let value = fault.completion_value.as_ref()?;
     let name = capitalised(&fault.name());
     let node = value["node"].as_str().unwrap_or_default();
-    let files = losses(value);
+    let files = changed_files(value);
     let time = |key: &str| format!("{} s", seconds(value[key].as_i64().unwrap_or(0).unsigned_abs()));
 
     Some(match fault.f.as_str() {
-        "power-failure" | "lose-unsynced" => format!("{POWER_FAILED}{}", unsynced(&files)),
-        "crash-at-io" => format!("{name} crashed {node} {}{}", crash_point(&value["at"]), unsynced(&files)),
+        "power-failure" | "lose-unsynced" => format!("{POWER_FAILED}{}", unsynced_sentence(&files)),
+        "crash-at-io" => format!("{name} crashed {node} {}{}", crash_point(&value["at"]), unsynced_sentence(&files)),
         "stall-at-io" => {
             let end = if value["kills"].is_null() { "" } else { ", and then crashed it" };
             format!(
                 "{name} held {node} for {} {}{end}{}",
                 time("stalled_us"),
                 crash_point(&value["at"]),
-                unsynced(&files)
+                unsynced_sentence(&files)
             )
         }
         "disk-full" => format!("{name} left no room for {}", hit_calls(value, "write", "writes")),
@@ -79,7 +80,7 @@ fn sentence(fault: &FaultSpan) -> Option<String> {
         "bitflip" | "torn-write" | "truncate-tail" => {
             format!("{name} damaged {} on {node}: {}", files.first()?.name(), files.first()?.change())
         }
-        // All remaining faults with evidence are those of clocks.
+        // All remaining faults with a `completion_value` are those of clocks.
         _ => {
             let direction = if value["offset_us"].as_i64().is_some_and(i64::is_negative) { "behind" } else { "ahead" };
             let bound = if fault.f == "clock-jump" { "" } else { "up to " };
@@ -93,21 +94,21 @@ fn sentence(fault: &FaultSpan) -> Option<String> {
 }
 
 /// The system calls that a fault hit, as in `3 writes of 1.wal on n1`. `one` and `many` are the words for them.
-fn hit_calls(evidence: &Value, one: &str, many: &str) -> String {
-    let node = evidence["node"].as_str().unwrap_or_default();
-    let names: BTreeSet<String> = losses(evidence).iter().map(FileChange::name).collect();
+fn hit_calls(value: &Value, one: &str, many: &str) -> String {
+    let node = value["node"].as_str().unwrap_or_default();
+    let names: BTreeSet<String> = changed_files(value).iter().map(FileChange::name).collect();
     let place =
         if names.len() > 2 { counted(names.len(), "file", "files") } else { Vec::from_iter(names).join(" and ") };
-    format!("{} of {place} on {node}", counted(evidence["calls"].as_u64().unwrap_or(0), one, many))
+    format!("{} of {place} on {node}", counted(value["calls"].as_u64().unwrap_or(0), one, many))
 }
 
 /// The files that these faults have changed; `None` if there are none.
 pub(super) fn table(faults: &[&FaultSpan]) -> Option<Table> {
     let mut rows = Vec::new();
-    for (fault, value) in faults.iter().filter_map(|fault| Some((fault, fault.evidence.as_ref()?))) {
+    for (fault, value) in faults.iter().filter_map(|fault| Some((fault, fault.completion_value.as_ref()?))) {
         let mut changed: Vec<FileChange<'_>> =
-            losses(value).into_iter().filter(|loss| loss.file["bytes"].is_array()).collect();
-        changed.sort_cold_by_key(|loss| std::cmp::Reverse(loss.changed_bytes()));
+            changed_files(value).into_iter().filter(|loss| loss.file["bytes"].is_array()).collect();
+        changed.stable_sort_by_key(|loss| std::cmp::Reverse(loss.changed_bytes()));
         for loss in changed {
             let cells = vec![format!("#{}", fault.id), loss.node.to_owned(), loss.path().to_owned(), loss.change()];
             rows.push(TableRow { cells, ..TableRow::default() });
@@ -124,7 +125,8 @@ pub(super) fn table(faults: &[&FaultSpan]) -> Option<Table> {
     (!rows.is_empty()).then(|| Table { title: format!("What the faults did to files{more}:"), head, rows })
 }
 
-fn losses(value: &Value) -> Vec<FileChange<'_>> {
+/// The entries of `files` in the value of a fault's completion.
+fn changed_files(value: &Value) -> Vec<FileChange<'_>> {
     let files = value["files"].as_array().into_iter().flatten().filter(|file| file["file"].is_string());
     files
         .map(|file| FileChange { node: file["node"].as_str().or(value["node"].as_str()).unwrap_or_default(), file })
@@ -132,24 +134,24 @@ fn losses(value: &Value) -> Vec<FileChange<'_>> {
 }
 
 /// The first listed loss of each node, as a further sentence. Nodes that lost the same kind of thing share a clause.
-fn unsynced(files: &[FileChange<'_>]) -> String {
-    let mut seen = BTreeSet::new();
+fn unsynced_sentence(files: &[FileChange<'_>]) -> String {
+    let mut nodes_with_loss = BTreeSet::new();
     let mut groups: Vec<Vec<&FileChange<'_>>> = Vec::new();
     for loss in files {
         // A lost rename is listed under both names, of which the new one says more.
         let is_old_name =
             files.iter().any(|other| other.node == loss.node && other.file["renamed_from"] == loss.path());
-        if is_old_name || !seen.insert(loss.node) {
+        if is_old_name || !nodes_with_loss.insert(loss.node) {
             continue;
         }
         // Two losses are of the same kind if they read the same without their amounts.
-        match groups.iter_mut().find(|group| group[0].words("") == loss.words("")) {
+        match groups.iter_mut().find(|group| group[0].loss_words("") == loss.loss_words("")) {
             Some(group) => group.push(loss),
             None => groups.push(vec![loss]),
         }
     }
     let clauses: Vec<String> = groups.iter().take(CLAUSES_MAX).map(|group| loss_clause(group)).collect();
-    match seen.len() {
+    match nodes_with_loss.len() {
         0 => String::new(),
         count => {
             format!(". {}, which {} had not synced", clauses.join(", and "), if count == 1 { "it" } else { "they" })
@@ -161,13 +163,13 @@ fn unsynced(files: &[FileChange<'_>]) -> String {
 fn loss_clause(group: &[&FileChange<'_>]) -> String {
     let least = group.iter().map(|loss| loss.amount()).min().unwrap_or(0);
     let most = group.iter().map(|loss| loss.amount()).max().unwrap_or(0);
-    let amount = if least == most { bytes(most) } else { format!("{} to {}", grouped(least), bytes(most)) };
+    let amount = if least == most { bytes(most) } else { format!("{} to {}", with_separators(least), bytes(most)) };
 
     // The list has ranges such as `n1-n3`. Spell those out, unless a hyphen may be part of a name.
     let nodes: BTreeSet<&str> = group.iter().map(|loss| loss.node).collect();
-    let is_plain = !nodes.iter().any(|node| node.contains('-'));
+    let has_no_hyphens = !nodes.iter().any(|node| node.contains('-'));
     let nodes = and_listed(nodes.into_iter());
-    format!("{} lost {}", if is_plain { nodes.replace('-', " to ") } else { nodes }, group[0].words(&amount))
+    format!("{} lost {}", if has_no_hyphens { nodes.replace('-', " to ") } else { nodes }, group[0].loss_words(&amount))
 }
 
 /// The system call at which a fault struck: `just before a sync of 1.wal`.
@@ -197,6 +199,7 @@ impl FileChange<'_> {
         base_name(self.path())
     }
 
+    /// The file's length before and after the fault.
     fn lengths(&self) -> [u64; 2] {
         [0, 1].map(|at| self.file["bytes"][at].as_u64().unwrap_or(0))
     }
@@ -212,7 +215,7 @@ impl FileChange<'_> {
     }
 
     /// What was lost, with these words for the number of bytes.
-    fn words(&self, amount: &str) -> String {
+    fn loss_words(&self, amount: &str) -> String {
         let [before, after] = self.lengths();
         let name = self.name();
         match self.file["name"].as_str() {
@@ -237,8 +240,8 @@ impl FileChange<'_> {
             (Some("lost"), _) => format!("gone, with {}", bytes(before)),
             (Some("back"), _) => format!("back, with {}", bytes(after)),
             (Some(_), _) => "reverted to an older file".to_owned(),
-            (None, Some(at)) => format!("changed at byte {}", grouped(at)),
-            (None, None) if before != after => format!("from {} to {}", grouped(before), bytes(after)),
+            (None, Some(at)) => format!("changed at byte {}", with_separators(at)),
+            (None, None) if before != after => format!("from {} to {}", with_separators(before), bytes(after)),
             (None, None) => format!("{} differ", bytes(self.changed_bytes())),
         }
     }
@@ -249,32 +252,36 @@ fn base_name(path: &str) -> String {
 }
 
 fn bytes(count: u64) -> String {
-    counted(grouped(count), "byte", "bytes")
+    counted(with_separators(count), "byte", "bytes")
 }
 
 /// A number with separators: `4,604`.
-fn grouped(number: u64) -> String {
-    if number < 1_000 { number.to_string() } else { format!("{},{:03}", grouped(number / 1_000), number % 1_000) }
+fn with_separators(number: u64) -> String {
+    if number < 1_000 {
+        number.to_string()
+    } else {
+        format!("{},{:03}", with_separators(number / 1_000), number % 1_000)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
-    use super::{losses, unsynced};
+    use super::{changed_files, unsynced_sentence};
 
     #[test]
     fn an_undone_rename_is_not_a_lost_file() {
         let files =
             json!([{ "file": "a.tmp", "name": "back" }, { "file": "b", "name": "lost", "renamed_from": "a.tmp" }]);
-        let said = unsynced(&losses(&json!({ "node": "n1", "files": files })));
+        let said = unsynced_sentence(&changed_files(&json!({ "node": "n1", "files": files })));
         assert_eq!(said, ". n1 lost the rename of a.tmp to b, which it had not synced");
     }
 
     #[test]
     fn nodes_that_lost_alike_share_their_words() {
         let tail = |node, after| json!({ "node": node, "file": "js/1.blk", "bytes": [5_015, after], "differ": 9 });
-        let said = |files| unsynced(&losses(&json!({ "files": files })));
+        let said = |files| unsynced_sentence(&changed_files(&json!({ "files": files })));
         assert_eq!(
             said(json!([tail("n1", 411), tail("n2", 411), tail("n3", 411)])),
             ". n1 to n3 lost the last 4,604 bytes of 1.blk, which they had not synced"

@@ -18,7 +18,8 @@ static NUMBER: LazyLock<Regex> = LazyLock::new(|| Regex::new(r#""[^"]*"|\bm(\d+)
 /// The ids of a history's messages. Empty if they are numbers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MessageIds {
-    of_witness: BTreeMap<u64, String>,
+    /// The id of each message of the witness, by its number.
+    witness_ids: BTreeMap<u64, String>,
     /// The history's names, with the ids of other messages too, if the history was read.
     names: Names,
 }
@@ -31,23 +32,24 @@ impl MessageIds {
 
     /// The ids of the messages in a witness, and the names in its history. Empty if the ids would make the witness
     /// ambiguous.
-    pub fn new(of_witness: BTreeMap<u64, String>, names: Names, witness: &Witness) -> Self {
-        let ids: BTreeSet<&str> = of_witness.values().map(String::as_str).collect();
+    pub fn new(witness_ids: BTreeMap<u64, String>, names: Names, witness: &Witness) -> Self {
+        let ids: BTreeSet<&str> = witness_ids.values().map(String::as_str).collect();
         let is_confusing = |node: &str| NUMBER.is_match(node) || ids.contains(node);
         let nodes: Vec<&str> =
             names.iter().map(|(_, name)| name).chain(witness.steps.iter().map(|step| &*step.process)).collect();
-        if ids.is_empty() || ids.len() < of_witness.len() || nodes.into_iter().any(is_confusing) {
+        if ids.is_empty() || ids.len() < witness_ids.len() || nodes.into_iter().any(is_confusing) {
             return Self::default();
         }
-        Self { of_witness, names }
+        Self { witness_ids, names }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.of_witness.is_empty()
+        self.witness_ids.is_empty()
     }
 
+    /// The name to show for a message: its id, quoted if necessary, or else `m14`.
     pub fn name(&self, message: u64) -> String {
-        match self.names.message(message).or(self.of_witness.get(&message).map(String::as_str)) {
+        match self.names.message(message).or(self.witness_ids.get(&message).map(String::as_str)) {
             Some(id) if id.is_empty() || id.contains(' ') => format!("\"{}\"", harmless(id)),
             Some(id) => harmless(id).to_string(),
             None => format!("m{message}"),
@@ -60,6 +62,7 @@ impl MessageIds {
         if let Some(first) = witness.messages.first()
             && !self.is_empty()
         {
+            // The sentence may end with a legend such as `(m1 is "a")`, which the ids make redundant.
             let legend = shown.sentence.rfind(&format!(" (m{first} is \""));
             shown.sentence.truncate(legend.unwrap_or(usize::MAX));
             let steps = shown.steps.iter_mut().flat_map(|step| [&mut step.what, &mut step.fact]);

@@ -2,7 +2,7 @@
 //! shows the faults, and the frames that carried the witness's messages.
 //!
 //! A [`Diagram`] is plain data, so that the terminal ([`text`]), the HTML report and Mermaid draw the same thing. It
-//! comes from the witness, a second reading of the history ([`evidence`]) and, if the run has one, the trace of its
+//! comes from the witness, an excerpt of the history ([`evidence`]) and, if the run has one, the trace of its
 //! [`frames`]. Both files are read as streams, so memory depends on the witness and the number of nodes, not on the
 //! length of the run.
 //!
@@ -113,6 +113,7 @@ pub struct Cluster {
     pub(crate) quotes: Vec<(usize, Quote)>,
     /// The kind of each row; read it with [`Diagram::row_kind`].
     pub(crate) row_kinds: Vec<row_kind::RowKind>,
+    /// Whether the rows' times were measured.
     pub(crate) times: Times,
     /// The definition of the violated property, in the form that was judged.
     pub(crate) guarantee: Option<&'static str>,
@@ -229,6 +230,26 @@ pub struct Arrow {
     pub carries: String,
     /// What delayed or dropped the frame, in a few words: `dropped by partition #3`; may be empty.
     pub why: String,
+}
+
+impl Arrow {
+    pub(crate) fn sender_lane(&self) -> usize {
+        self.from.0
+    }
+
+    pub(crate) fn receiver_lane(&self) -> usize {
+        self.to.0
+    }
+
+    /// The row in which the arrow begins.
+    pub(crate) fn first_row(&self) -> usize {
+        self.from.1
+    }
+
+    /// The row in which the frame arrives or is lost.
+    pub(crate) fn last_row(&self) -> usize {
+        self.to.1
+    }
 }
 
 /// The outcome of a frame.

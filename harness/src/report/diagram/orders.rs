@@ -33,7 +33,8 @@ pub struct Track {
     recent: VecDeque<Item>,
     /// How many more items to keep in any case.
     neighbours_due: usize,
-    count: u64,
+    /// The position of the latest message in this order.
+    last_position: u64,
 }
 
 /// Collects a [`Track`] for each order that the steps of a witness are about.
@@ -41,15 +42,16 @@ pub(super) struct TrackCollector {
     /// The messages of the witness.
     messages: BTreeSet<u64>,
     /// By process: the line of its last step.
-    last_steps: BTreeMap<String, u64>,
+    last_step_lines: BTreeMap<String, u64>,
     /// The orders that need a track and have none yet: those of the processes that deliver or broadcast in a step.
-    orders: Vec<(String, OrderOf)>,
+    untracked_orders: Vec<(String, OrderOf)>,
     tracks: Vec<Track>,
     /// The group of messages, such as a topic, that the witness is about. Tracks leave out all others.
     group: Option<Arc<Group>>,
-    /// The only sender whose order matters, if there is one, and the messages of all others. Tracks leave those out.
-    sender: Option<String>,
-    of_other_senders: BTreeSet<u64>,
+    /// The only sender whose order matters, if there is one.
+    only_sender: Option<String>,
+    /// The messages of all other senders, which the excerpts leave out.
+    other_senders_messages: BTreeSet<u64>,
 }
 
 impl TrackCollector {
@@ -68,12 +70,12 @@ impl TrackCollector {
 
         Self {
             messages: messages_of(witness),
-            last_steps: witness.steps.iter().map(|step| (step.process.clone(), step.index)).collect(),
-            orders,
+            last_step_lines: witness.steps.iter().map(|step| (step.process.clone(), step.index)).collect(),
+            untracked_orders: orders,
             tracks: Vec::new(),
             group: typed.details().group.clone(),
-            sender: typed.details().sender.clone(),
-            of_other_senders: BTreeSet::new(),
+            only_sender: typed.details().sender.clone(),
+            other_senders_messages: BTreeSet::new(),
         }
     }
 
@@ -82,12 +84,13 @@ impl TrackCollector {
         if self.group.as_ref().is_some_and(|group| group.messages.binary_search(&message).is_err()) {
             return;
         }
-        if self.of_other_senders.contains(&message) {
+        if self.other_senders_messages.contains(&message) {
             return;
         }
 
-        if let Some(at) = self.orders.iter().position(|(name, kind)| *kind == of && name == names.name(node)) {
-            self.orders.remove(at);
+        if let Some(at) = self.untracked_orders.iter().position(|(name, kind)| *kind == of && name == names.name(node))
+        {
+            self.untracked_orders.remove(at);
             self.tracks.push(Track::new(node.at(), of));
         }
         if let Some(track) = self.tracks.iter_mut().find(|track| track.node == node.at() && track.of == of) {
@@ -102,18 +105,21 @@ impl TrackCollector {
             (_, Event::Request { node, message }) => (*node, *message),
             _ => return,
         };
-        if self.sender.as_ref().is_some_and(|sender| sender != names.name(node)) && !self.messages.contains(&message) {
-            self.of_other_senders.insert(message);
+        if self.only_sender.as_ref().is_some_and(|only_sender| only_sender != names.name(node))
+            && !self.messages.contains(&message)
+        {
+            self.other_senders_messages.insert(message);
         }
     }
 
-    /// Empties a node's tracks if it joins the cluster before a step of its own. They belong to its predecessor.
+    /// Empties a node's excerpts if it joins the cluster before one of its steps in the witness. What they hold was
+    /// done by an earlier node of the same name.
     pub fn reset_on_join(&mut self, op: &Op, Other { f, value }: &Other, names: &Names) {
         if f != "join" || op.kind != Kind::Invoke {
             return;
         }
         let Some(name) = value["node"].as_str() else { return };
-        if self.last_steps.get(name).is_none_or(|last| *last <= op.index) {
+        if self.last_step_lines.get(name).is_none_or(|last| *last <= op.index) {
             return;
         }
 
@@ -144,7 +150,7 @@ impl Track {
             items: Vec::new(),
             recent: VecDeque::with_capacity(NEIGHBOURS + 1),
             neighbours_due: 0,
-            count: 0,
+            last_position: 0,
         }
     }
 
@@ -155,10 +161,12 @@ impl Track {
 
     /// Records the next message in this order, at its own position if it has one.
     pub fn take(&mut self, message: u64, position: Option<NonZeroU32>, named: &BTreeSet<u64>) {
-        let position = position.map_or(self.count + 1, |position| position.get().into());
+        let position = position.map_or(self.last_position + 1, |position| position.get().into());
         let item = Item { position, message, named: named.contains(&message) };
-        // After a restart, a node delivers its log again. Only a message that has changed is news.
-        if position <= self.count {
+
+        // After a restart, a node delivers its log again. Skip such a repeat, unless it puts a message of the witness
+        // at a new position. That replaces the neighbours from there on.
+        if position <= self.last_position {
             let is_kept = |kept: &Item| (kept.position, kept.message) == (position, message);
             if !item.named || self.items.iter().any(is_kept) {
                 return;
@@ -166,10 +174,12 @@ impl Track {
             self.recent.retain(|recent| recent.position < position);
             self.items.retain(|kept| kept.named || kept.position < position);
         }
-        self.count = position;
+        self.last_position = position;
         if self.items.len() >= ITEMS_MAX {
             return;
         }
+
+        // Keep a message of the witness (`named`) with the neighbours before and after it.
         if item.named {
             self.items.extend(self.recent.drain(..));
             self.items.push(item);

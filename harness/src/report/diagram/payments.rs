@@ -84,7 +84,7 @@ impl Payments {
     }
 
     /// The table of the charges with these numbers; `None` if there are none.
-    pub fn table(&self, named: &BTreeSet<u64>) -> Option<Table> {
+    pub fn table(&self, mentioned: &BTreeSet<u64>) -> Option<Table> {
         let row = |number: &u64| {
             let charge = self.charges.get(number)?;
             let records = self.records.get(&(charge.card.clone(), charge.amount));
@@ -100,7 +100,7 @@ impl Payments {
             let cells = vec![number.to_string(), requester, charge.outcome.to_owned(), ledger_cell];
             Some(TableRow { cells, wrong: !remark.is_empty(), remark: remark.to_owned() })
         };
-        let rows: Vec<TableRow> = named.iter().filter_map(row).collect();
+        let rows: Vec<TableRow> = mentioned.iter().filter_map(row).collect();
         let head = ["charge", "asked by", "reply", "ledger"].map(str::to_owned).to_vec();
         let title = "What the shop learned, and what the ledger says".to_owned();
         (!rows.is_empty()).then_some(Table { title, head, rows })

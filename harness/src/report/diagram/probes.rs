@@ -9,9 +9,11 @@ use temblor_checkers::op::{Event, Kind, Message, Op, Other, Process};
 /// The probes of a history that is being read.
 #[derive(Default)]
 pub struct Probes {
+    /// Whether the heal has completed.
     is_healed: bool,
-    /// The messages and charges, by their numbers.
+    /// The numbers of the messages and card payments that probes asked for.
     numbers: BTreeSet<Message>,
+    /// The clients whose latest request is a probe.
     clients: BTreeSet<u32>,
     /// The card and the amount of charges.
     charges: Vec<(Option<Value>, Option<Value>)>,
@@ -32,7 +34,7 @@ impl Probes {
                 self.clients.contains(client)
             }
             (_, Event::Broadcast(message) | Event::Deliver { message, .. }) => self.asked_for(*message),
-            (_, Event::Other(other)) => other.f == "charged" && self.charges.contains(&purchase(other)),
+            (_, Event::Other(other)) => other.f == "charged" && self.charges.contains(&card_and_amount(other)),
             _ => false,
         }
     }
@@ -55,13 +57,13 @@ impl Probes {
             Event::Request { message, .. } => drop(self.numbers.insert(*message)),
             Event::Other(other) if other.f == "charge" => {
                 self.numbers.extend(other.value.get("charge").and_then(Value::as_u64));
-                self.charges.push(purchase(other));
+                self.charges.push(card_and_amount(other));
             }
             _ => {}
         }
     }
 }
 
-fn purchase(other: &Other) -> (Option<Value>, Option<Value>) {
+fn card_and_amount(other: &Other) -> (Option<Value>, Option<Value>) {
     (other.value.get("card").cloned(), other.value.get("amount").cloned())
 }

@@ -49,27 +49,27 @@ pub(crate) fn add(diagram: &mut Diagram, witness: &Witness, history: impl BufRea
 
 /// The servers that differ from the node that was asked, by the line of a step.
 fn servers(witness: &Witness, history: impl BufRead) -> io::Result<BTreeMap<u64, String>> {
-    let of_clients = witness.steps.iter().filter(|step| matches!(step.actor(), Actor::Client(_)));
-    let mut steps: BTreeSet<u64> = of_clients.map(|step| step.index).collect();
+    let client_steps = witness.steps.iter().filter(|step| matches!(step.actor(), Actor::Client(_)));
+    let mut unread_steps: BTreeSet<u64> = client_steps.map(|step| step.index).collect();
     // The steps that wait for their reply, by client.
-    let mut open = BTreeMap::new();
+    let mut open_requests = BTreeMap::new();
     let mut servers = BTreeMap::new();
     let mut lines = history.split(b'\n').zip(0..);
 
-    while !steps.is_empty() || !open.is_empty() {
+    while !unread_steps.is_empty() || !open_requests.is_empty() {
         let Some((line, index)) = lines.next() else { break };
         let line = line?;
-        let is_step = steps.remove(&index);
-        let parsed = (is_step || !open.is_empty()).then(|| serde_json::from_slice::<Line>(&line).ok());
+        let is_step = unread_steps.remove(&index);
+        let parsed = (is_step || !open_requests.is_empty()).then(|| serde_json::from_slice::<Line>(&line).ok());
         let Some(Line { process, kind, value, served_by }) = parsed.flatten() else { continue };
         if kind == "invoke" {
             if is_step {
-                open.insert(process, index);
+                open_requests.insert(process, index);
             }
             continue;
         }
 
-        let step = is_step.then_some(index).or(open.remove(&process));
+        let step = is_step.then_some(index).or(open_requests.remove(&process));
         let server = served_by.as_ref().and_then(Value::as_str).filter(|server| Some(*server) != value.node.as_deref());
         servers.extend(step.zip(server.map(|server| clipped(&harmless(server), NAME_MAX))));
     }

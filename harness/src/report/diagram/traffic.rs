@@ -1,14 +1,15 @@
-//! Sums up the traffic during a witness: how much each link carried, and what the faults did to it.
+//! Sums up the traffic between the first and the last step of a witness: how much each link carried, and what the
+//! faults did to it.
 //!
-//! The trace has a line for each frame or, for a real system, for up to a second of a packet flow. Often no key says
-//! which frames belong to a witness: only clients saw the violation, or the nodes don't name their frames. The trace
-//! still shows which fault really came between the nodes, and which one was merely in force.
+//! The trace has a line for each frame or, for a real system, for up to a second of a packet flow. It is often unknown
+//! which frames belong to a witness, because only clients saw the violation, or the nodes give their frames no keys.
+//! The totals still show which fault really came between the nodes, and which one was merely in force.
 //!
 //! The best explanation is a frame that contains a value from the witness. Failing that, it is the first frame that
 //! each likely fault hit. This file finds both, and `wording` turns them into sentences and a table.
 //!
-//! The caller creates a `Traffic` with `of` and `with_backends`, and fills it with `read`. Once the diagnosis has
-//! ranked the suspects, it passes the likeliest to `blame`. The diagram then takes its arrows from `passages`.
+//! The caller creates a [`Traffic`] for a witness, reads the trace into it, and may narrow it to the faults that the
+//! diagnosis blames. It then asks for the frames to draw.
 
 mod wording;
 
@@ -19,15 +20,15 @@ use temblor_checkers::steps::Action;
 use temblor_checkers::verdict::{Step, Witness};
 
 use super::drawn_frame::{self, DrawnFrame};
-use super::evidence::{Evidence, OpMeaning};
+use super::evidence::{HistoryExcerpt, OpMeaning};
 use super::faults::FaultSpan;
 use super::frames::{self, TracedFrame};
 use super::{body, is_fault, lanes, values};
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::store::roster::Roster;
 
-/// A line of packets covers up to this long, and lines are out of order by up to this much, in ns.
-const LINE_NS: u64 = 1_000_000_000;
+/// One line of the trace sums up a packet flow for at most this long, in ns. Lines are out of order by as much.
+const FLOW_INTERVAL_NS: u64 = 1_000_000_000;
 /// The most frames to draw.
 const DRAWN_MAX: usize = 4;
 /// The most faults to name.
@@ -43,32 +44,35 @@ pub(super) const UNTOUCHED: &str = "no link fault touched a message of these nod
 #[derive(Debug, Default)]
 pub struct Traffic {
     /// The lowest and the highest number of a step that is not a fault, from 1.
-    steps: (usize, usize),
+    step_numbers: (usize, usize),
     /// The number of the latest step. The steps of a cycle are in the order of its argument, not of time.
-    latest: usize,
-    /// From the first request to the last step, in ns.
-    window: (u64, u64),
-    /// The node of the last step. It usually lacks something.
+    latest_step: usize,
+    /// The time of the witness's first request or step.
+    first_ns: u64,
+    /// The time of its last step.
+    last_ns: u64,
+    /// The node of the last step. It usually lacks a value, so the links to it matter most.
     target: Option<usize>,
     /// The messages and written values in the witness.
     values: BTreeSet<u64>,
-    /// The faults that were over before the last write began. They can't have kept it from anybody.
-    ended_earlier: BTreeSet<u64>,
-    /// The faults that were in force at a step, or during a request.
-    at_steps: BTreeSet<u64>,
+    /// The ids of the faults that were over before the witness's last write began, and so can't have blocked it.
+    faults_before_write: BTreeSet<u64>,
+    /// The ids of the faults that were in force at a step of the witness, or during one of its requests.
+    faults_at_steps: BTreeSet<u64>,
     /// The nodes that get no requests, such as brokers. No witness names them, but their traffic matters most.
     backends: Vec<usize>,
-    /// The senders whose messages reached a broker, since another node has them. Their links explain no loss.
-    cleared_senders: Vec<usize>,
+    /// The senders of messages that some node delivered, but the target didn't. Such a message reached a broker, so
+    /// faults on its sender's links don't explain the loss.
+    innocent_senders: Vec<usize>,
     /// The ids of the faults that a diagnosis blames. No others are named or drawn then.
     blamed: Option<BTreeSet<u64>>,
     detail: TraceDetail,
-    /// By sender and receiver.
+    /// The totals of each link, by sender and receiver.
     links: BTreeMap<(usize, usize), LinkTraffic>,
     /// The first frames that contain one of the values, each with that value.
     value_frames: Vec<(u64, TracedFrame)>,
     /// How many frames with a value were lost: by value, sender and receiver.
-    losses: BTreeMap<(u64, usize, usize), u64>,
+    loss_counts: BTreeMap<(u64, usize, usize), u64>,
 }
 
 /// How much a trace says about its frames.
@@ -86,20 +90,40 @@ enum TraceDetail {
 /// The traffic of one link: frames, or bytes of flows.
 #[derive(Debug, Default)]
 struct LinkTraffic {
+    /// The amount that arrived in time, untouched by any fault.
     undisturbed: u64,
-    /// For each outcome in words: the amount, and the first frame.
+    /// For each other outcome, such as `dropped by partition #1`: the amount, and the first frame.
     disturbed: BTreeMap<String, (u64, TracedFrame)>,
     /// The lower port of each flow, which is usually the server's.
     ports: BTreeSet<u16>,
 }
 
+/// How much a link matters to the witness, most first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum LinkPriority {
+    AmongBackends,
+    TargetToItself,
+    ToTarget,
+    FromTarget,
+    Other,
+}
+
+/// How well a frame that a fault hit explains the violation. The best one compares as the least.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct HitPriority {
+    /// Whether the fault was in force only between the witness's steps.
+    is_between_steps: bool,
+    /// Whether the frame still arrived by the last step.
+    arrived_in_time: bool,
+    link: LinkPriority,
+}
+
 impl Traffic {
     /// The traffic of a witness before any frame was read; `None` if the witness has fewer than two steps besides
-    /// faults. `evidence` comes from the history: its nodes, its faults, and the ops that matter to the witness
-    /// (`seen`).
-    pub fn of(witness: &Witness, evidence: &Evidence) -> Option<Self> {
+    /// faults.
+    pub fn of(witness: &Witness, history: &HistoryExcerpt) -> Option<Self> {
         let numbered = witness.steps.iter().zip(1..);
-        let steps: Vec<(&Step, usize)> = numbered.filter(|(step, _)| !is_fault(step, &evidence.steps)).collect();
+        let steps: Vec<(&Step, usize)> = numbered.filter(|(step, _)| !is_fault(step, history.typed_steps())).collect();
         let &(earliest, earliest_number) = steps.iter().min_by_key(|(step, _)| step.time)?;
         let &(latest, latest_number) = steps.iter().max_by_key(|(step, _)| step.time)?;
         if earliest_number == latest_number {
@@ -107,39 +131,42 @@ impl Traffic {
         }
 
         // The clients' operations in a witness may begin before its first step.
-        let begin_ns = witness.bars.iter().map(|operation| operation.begin_ns).fold(earliest.time, u64::min);
-        let written_ns = last_write_ns(witness, evidence).unwrap_or(begin_ns);
-        let ended_earlier = evidence.faults.iter().filter(|fault| fault.end_ns().is_some_and(|end| end < written_ns));
-        let at_steps = evidence.faults.iter().filter(|fault| is_in_force_at(fault, &steps));
+        let operations = &witness.bars;
+        let begin_ns = operations.iter().map(|operation| operation.begin_ns).fold(earliest.time, u64::min);
+        let written_ns = last_write_ns(witness, history).unwrap_or(begin_ns);
+        let faults_before_write =
+            history.faults.iter().filter(|fault| fault.end_ns().is_some_and(|end| end < written_ns));
+        let faults_at_steps = history.faults.iter().filter(|fault| is_in_force_at(fault, &steps));
 
-        let last_node = evidence.seen.iter().find(|seen| seen.index == latest.index).and_then(|seen| seen.node);
+        let last_node = history.ops().iter().find(|op| op.index == latest.index).and_then(|op| op.node);
         Some(Self {
-            steps: (steps.first()?.1, steps.last()?.1),
-            latest: latest_number,
-            window: (begin_ns, latest.time),
-            target: last_node.or_else(|| evidence.nodes.iter().position(|name| Some(name) == witness.node.as_ref())),
-            values: values(witness, &evidence.steps),
-            at_steps: at_steps.map(|fault| fault.id).collect(),
-            ended_earlier: ended_earlier.map(|fault| fault.id).collect(),
+            step_numbers: (steps.first()?.1, steps.last()?.1),
+            latest_step: latest_number,
+            first_ns: begin_ns,
+            last_ns: latest.time,
+            target: last_node.or_else(|| history.violating_node(witness)),
+            values: values(witness, history.typed_steps()),
+            faults_at_steps: faults_at_steps.map(|fault| fault.id).collect(),
+            faults_before_write: faults_before_write.map(|fault| fault.id).collect(),
             ..Self::default()
         })
     }
 
     /// Includes the traffic of the backends, if the system has any.
-    pub(crate) fn with_backends(mut self, roster: &Roster, evidence: &Evidence) -> Self {
+    pub(crate) fn with_backends(mut self, roster: &Roster, history: &HistoryExcerpt) -> Self {
         self.backends = (0..roster.nodes.len()).filter(|node| roster.is_backend(*node)).collect();
         if !self.backends.is_empty() {
-            self.cleared_senders =
-                self.values.iter().filter_map(|message| self.cleared_sender(*message, evidence)).collect();
+            self.innocent_senders =
+                self.values.iter().filter_map(|message| self.innocent_sender(*message, history)).collect();
         }
         self
     }
 
     /// The sender of a message that the target lacks, if another node has got it.
-    fn cleared_sender(&self, message: u64, evidence: &Evidence) -> Option<usize> {
-        let (sender, _) = drawn_frame::broadcast(evidence, message)?;
-        let deliveries = evidence.seen.iter().filter(|seen| seen.what == OpMeaning::Deliver(message));
-        let holders = Vec::from_iter(deliveries.filter_map(|seen| seen.node));
+    fn innocent_sender(&self, message: u64, history: &HistoryExcerpt) -> Option<usize> {
+        let (sender, _) = drawn_frame::broadcast(history, message)?;
+        let deliveries = history.ops().iter().filter(|op| op.what == OpMeaning::Deliver(message));
+        let holders = Vec::from_iter(deliveries.filter_map(|op| op.node));
 
         let target = self.target?;
         let is_cleared = sender != target && !holders.contains(&target) && !holders.is_empty();
@@ -148,34 +175,34 @@ impl Traffic {
 
     /// The earliest time that matters, in ns.
     pub fn begin_ns(&self) -> u64 {
-        self.window.0.saturating_sub(LINE_NS)
+        self.first_ns.saturating_sub(FLOW_INTERVAL_NS)
     }
 
-    /// Reads a trace. `None` if that adds nothing: there was no traffic, or the frames have keys and a node reported
-    /// one of the steps. A witness without such a step `is_about_requests`.
+    /// Counts the frames of a trace. Returns `None` if the totals add nothing: there was no traffic, or the witness is
+    /// about nodes' messages and their frames have keys, so that the diagram can draw exactly those.
     ///
     /// # Errors
     /// The trace can't be read.
-    pub fn read(mut self, trace: impl Read, witness: &Witness, evidence: &Evidence) -> io::Result<Option<Self>> {
+    pub fn read(mut self, trace: impl Read, witness: &Witness, history: &HistoryExcerpt) -> io::Result<Option<Self>> {
         // Only the frames of backends and of the nodes that the witness is about are counted.
-        let concerned = [lanes::concerned(witness, evidence), self.backends.clone()].concat();
-        let (_, end) = self.window;
+        let concerned = [lanes::concerned(witness, history), self.backends.clone()].concat();
 
         // Read on until the faults have ended, because a held frame only gets its line then.
-        let ends = evidence.faults.iter().filter(|fault| fault.begin_ns() <= end).filter_map(|fault| fault.ended);
-        let until = ends.map(|(_, time)| time).fold(end, u64::max).saturating_add(LINE_NS);
-        frames::each(trace, &evidence.nodes, |frame| {
+        let begun_faults = history.faults.iter().filter(|fault| fault.begin_ns() <= self.last_ns);
+        let until_ns =
+            begun_faults.filter_map(FaultSpan::end_ns).fold(self.last_ns, u64::max).saturating_add(FLOW_INTERVAL_NS);
+        frames::each(trace, &history.nodes, |frame| {
             let detail = TraceDetail::of(&frame);
             let sent = frame.sent;
             let is_near = concerned.contains(&frame.from) || concerned.contains(&frame.to);
-            if is_near && self.is_in_window(&frame, detail, evidence) {
+            if is_near && self.is_in_window(&frame, detail, history) {
                 if detail != TraceDetail::Keys {
                     self.detail = detail;
                 }
-                self.count(frame, evidence);
+                self.count(frame, history);
             }
             // Returning false stops the reading.
-            sent <= until
+            sent <= until_ns
         })?;
 
         let is_useful =
@@ -183,32 +210,33 @@ impl Traffic {
         Ok(is_useful.then_some(self))
     }
 
-    fn is_in_window(&self, frame: &TracedFrame, detail: TraceDetail, evidence: &Evidence) -> bool {
-        let (begin, end) = self.window;
-        if frame.sent >= begin {
-            return frame.sent <= end;
+    /// Whether a frame was sent during the witness.
+    fn is_in_window(&self, frame: &TracedFrame, detail: TraceDetail, history: &HistoryExcerpt) -> bool {
+        if frame.sent >= self.first_ns {
+            return frame.sent <= self.last_ns;
         }
 
         // A flow that began a little earlier may reach into the window, unless its fault was over by then.
-        let mut ended = evidence.faults.iter().filter(|fault| fault.end_ns().is_some_and(|time| time < begin));
+        let mut ended = history.faults.iter().filter(|fault| fault.end_ns().is_some_and(|time| time < self.first_ns));
         detail == TraceDetail::Flows
             && frame.sent >= self.begin_ns()
             && frame.fault.is_none_or(|id| ended.all(|fault| fault.id != id))
     }
 
     /// Adds a frame to the totals of its link, and keeps it if it contains a value of the witness.
-    fn count(&mut self, frame: TracedFrame, evidence: &Evidence) {
+    fn count(&mut self, frame: TracedFrame, history: &HistoryExcerpt) {
         // A value may be the number in the frame's key, or occur in its body.
         for value in frame.message().into_iter().chain(body::data(&frame.body)).filter(|v| self.values.contains(v)) {
             if frame.arrived.is_none() {
-                *self.losses.entry((value, frame.from, frame.to)).or_default() += 1;
+                *self.loss_counts.entry((value, frame.from, frame.to)).or_default() += 1;
             }
             let is_new = !self.value_frames.iter().any(|(other, first)| *other == value && ended_alike(first, &frame));
             if is_new && self.value_frames.len() < VALUE_FRAMES_MAX {
                 self.value_frames.push((value, frame.clone()));
             }
         }
-        let outcome = self.outcome(&frame, evidence);
+
+        let outcome = self.outcome(&frame, history);
         let amount = if self.detail == TraceDetail::Flows { frame.bytes } else { 1 };
         let link = self.links.entry((frame.from, frame.to)).or_default();
         link.ports.extend(frames::flow_port(&frame.key));
@@ -222,9 +250,9 @@ impl Traffic {
 
     /// What became of a frame, such as `dropped by partition #1`; empty if it arrived in time and untouched. Only a
     /// single message can count as in flight, not a flow.
-    fn outcome(&self, frame: &TracedFrame, evidence: &Evidence) -> String {
-        let why = drawn_frame::why(evidence, frame);
-        if why.is_empty() && self.is_missed(frame) && self.detail != TraceDetail::Flows {
+    fn outcome(&self, frame: &TracedFrame, history: &HistoryExcerpt) -> String {
+        let why = drawn_frame::why(history, frame);
+        if why.is_empty() && self.is_lost_or_late(frame) && self.detail != TraceDetail::Flows {
             IN_FLIGHT.to_owned()
         } else {
             why
@@ -232,59 +260,72 @@ impl Traffic {
     }
 
     /// Whether a frame had not arrived by the last step.
-    fn is_missed(&self, frame: &TracedFrame) -> bool {
-        frame.arrived.is_none_or(|arrived| arrived > self.window.1)
+    fn is_lost_or_late(&self, frame: &TracedFrame) -> bool {
+        frame.arrived.is_none_or(|arrived| arrived > self.last_ns)
     }
 
-    /// A sort key that puts the links to the target first, then those from it. With backends, those among them lead.
-    fn link_rank(&self, (from, to): (usize, usize)) -> (bool, bool) {
+    fn link_priority(&self, (from, to): (usize, usize)) -> LinkPriority {
         if !self.backends.is_empty() {
-            return (!self.backends.contains(&from) || !self.backends.contains(&to), false);
+            let is_among_backends = self.backends.contains(&from) && self.backends.contains(&to);
+            return if is_among_backends { LinkPriority::AmongBackends } else { LinkPriority::Other };
         }
-        (Some(to) != self.target, Some(from) != self.target)
+
+        match self.target {
+            Some(target) if to == target && from == target => LinkPriority::TargetToItself,
+            Some(target) if to == target => LinkPriority::ToTarget,
+            Some(target) if from == target => LinkPriority::FromTarget,
+            _ => LinkPriority::Other,
+        }
     }
 
     /// The frames that should have brought the values to the target; if there are none, those that were lost elsewhere.
     fn value_frames(&self) -> Vec<&(u64, TracedFrame)> {
-        let mut all: Vec<_> = self.value_frames.iter().filter(|(_, frame)| Some(frame.to) == self.target).collect();
-        if all.is_empty() {
-            all = self.value_frames.iter().filter(|(_, frame)| frame.arrived.is_none()).collect();
+        let mut frames: Vec<_> = self.value_frames.iter().filter(|(_, frame)| Some(frame.to) == self.target).collect();
+        if frames.is_empty() {
+            frames = self.value_frames.iter().filter(|(_, frame)| frame.arrived.is_none()).collect();
         }
 
-        all.dedup_by_key(|(_, frame)| frame);
-        all.sort_cold_by_key(|(_, frame)| !self.is_missed(frame));
-        all.truncate(DRAWN_MAX);
-        all
+        frames.dedup_by_key(|(_, frame)| frame);
+        frames.stable_sort_by_key(|(_, frame)| !self.is_lost_or_late(frame));
+        frames.truncate(DRAWN_MAX);
+        frames
     }
 
     /// The first frame that was hit by each of the faults that did most to keep the nodes apart, with its outcome.
     fn first_hits(&self) -> Vec<(&String, &TracedFrame)> {
-        let all = self.links.values().flat_map(|link| &link.disturbed).map(|(outcome, (_, frame))| (outcome, frame));
-        let mut all: Vec<_> = all.filter(|(_, frame)| frame.fault.is_some_and(|id| self.may_blame(id))).collect();
-        all.retain(|(_, frame)| {
-            !self.cleared_senders.contains(&frame.from) && !self.cleared_senders.contains(&frame.to)
+        let hits = self.links.values().flat_map(|link| &link.disturbed).map(|(outcome, (_, frame))| (outcome, frame));
+        let mut hits: Vec<_> = hits.filter(|(_, frame)| frame.fault.is_some_and(|id| self.may_blame(id))).collect();
+        hits.retain(|(_, frame)| {
+            !self.innocent_senders.contains(&frame.from) && !self.innocent_senders.contains(&frame.to)
         });
-        all.sort_cold_by_key(|(_, frame)| (self.hit_rank(frame), frame.sent));
-        let Some((_, first)) = all.first().copied() else { return all };
-        // Another fault only counts if it did the same at about the same time.
-        let mut named = BTreeSet::new();
-        all.retain(|(_, frame)| {
-            let is_alike = self.hit_rank(frame) == self.hit_rank(first) && frame.sent - first.sent < LINE_NS / 2;
-            is_alike && named.insert(frame.fault)
+
+        hits.stable_sort_by_key(|(_, frame)| (self.hit_priority(frame), frame.sent));
+        let Some((_, best)) = hits.first().copied() else { return hits };
+
+        // Name further faults only if they explain as much as the best one, and hit at about the same time.
+        let mut named_faults = BTreeSet::new();
+        hits.retain(|(_, frame)| {
+            let is_alike =
+                self.hit_priority(frame) == self.hit_priority(best) && frame.sent - best.sent < FLOW_INTERVAL_NS / 2;
+            is_alike && named_faults.insert(frame.fault)
         });
-        all.truncate(NAMED_MAX);
-        all
+        hits.truncate(NAMED_MAX);
+        hits
     }
 
-    /// A sort key for frames that a fault hit: those that didn't arrive in time come first, then those on closer links.
-    fn hit_rank(&self, frame: &TracedFrame) -> (bool, bool, (bool, bool)) {
-        // With backends, every fault is near the witness, so those in force at one of its steps go before all others.
-        let is_at_step = self.backends.is_empty() || frame.fault.is_some_and(|id| self.at_steps.contains(&id));
-        (!is_at_step, !self.is_missed(frame), self.link_rank((frame.from, frame.to)))
+    fn hit_priority(&self, frame: &TracedFrame) -> HitPriority {
+        // With backends, nearly every fault hits a link that is counted, so its time has to decide first.
+        let is_at_step = frame.fault.is_some_and(|id| self.faults_at_steps.contains(&id));
+        HitPriority {
+            is_between_steps: !self.backends.is_empty() && !is_at_step,
+            arrived_in_time: !self.is_lost_or_late(frame),
+            link: self.link_priority((frame.from, frame.to)),
+        }
     }
 
+    /// Whether the fault with this id may be named as a cause.
     fn may_blame(&self, fault: u64) -> bool {
-        self.blamed.as_ref().map_or(!self.ended_earlier.contains(&fault), |blamed| blamed.contains(&fault))
+        self.blamed.as_ref().map_or(!self.faults_before_write.contains(&fault), |blamed| blamed.contains(&fault))
     }
 
     /// Restricts the faults that are named and drawn to these ids.
@@ -296,23 +337,24 @@ impl Traffic {
     pub(super) fn faults_on_value_frames(&self) -> Vec<u64> {
         self.value_frames()
             .iter()
-            .filter(|(_, frame)| self.is_missed(frame))
+            .filter(|(_, frame)| self.is_lost_or_late(frame))
             .filter_map(|(_, frame)| frame.fault)
             .collect()
     }
 
     /// Whether a frame with one of the values shows the cause.
     fn has_disturbed_value_frame(&self) -> bool {
-        self.value_frames().iter().any(|(_, frame)| self.is_missed(frame) || frame.fault.is_some())
+        self.value_frames().iter().any(|(_, frame)| self.is_lost_or_late(frame) || frame.fault.is_some())
     }
 
-    /// The frames to draw.
-    pub fn passages(&self, evidence: &Evidence) -> Vec<DrawnFrame> {
+    /// The frames that the diagram draws as arrows: those with a value of the witness and, if they show no cause, the
+    /// first that each likely fault hit.
+    pub fn passages(&self, history: &HistoryExcerpt) -> Vec<DrawnFrame> {
         let mut frames = Vec::from_iter(self.value_frames().into_iter().map(|(_, frame)| frame));
         if !self.has_disturbed_value_frame() {
             frames.extend(self.first_hits().into_iter().map(|(_, frame)| frame));
         }
-        frames.into_iter().map(|frame| to_drawn_frame(frame, evidence)).collect()
+        frames.into_iter().map(|frame| to_drawn_frame(frame, history)).collect()
     }
 }
 
@@ -328,10 +370,11 @@ fn is_in_force_at(fault: &FaultSpan, steps: &[(&Step, usize)]) -> bool {
 }
 
 /// When the last write of a witness began, not counting the operation that broke the property.
-fn last_write_ns(witness: &Witness, evidence: &Evidence) -> Option<u64> {
-    let correct = witness.bars.iter().filter(|operation| !operation.is_wrong);
-    let writes =
-        correct.filter(|operation| operation.lines.iter().all(|line| evidence.steps.action(*line) != Action::Reads));
+fn last_write_ns(witness: &Witness, history: &HistoryExcerpt) -> Option<u64> {
+    let operations = &witness.bars;
+    let correct = operations.iter().filter(|operation| !operation.is_wrong);
+    let writes = correct
+        .filter(|operation| operation.lines.iter().all(|line| history.typed_steps().action(*line) != Action::Reads));
     writes.map(|operation| operation.begin_ns).max()
 }
 
@@ -341,13 +384,13 @@ fn ended_alike(one: &TracedFrame, other: &TracedFrame) -> bool {
 }
 
 /// A frame with the labels of its arrow.
-fn to_drawn_frame(frame: &TracedFrame, evidence: &Evidence) -> DrawnFrame {
+fn to_drawn_frame(frame: &TracedFrame, history: &HistoryExcerpt) -> DrawnFrame {
     let (carries, content) = match TraceDetail::of(frame) {
         TraceDetail::Keys => (frame.key.clone(), frame.key.clone()),
         TraceDetail::Bodies => (body::kind(&frame.body), body::summary(&frame.body)),
         TraceDetail::Flows => ("packets".to_owned(), "packets".to_owned()),
     };
-    let why = drawn_frame::why(evidence, frame);
+    let why = drawn_frame::why(history, frame);
     let note = if why.is_empty() { content } else { format!("{content} {why}") };
 
     let TracedFrame { from, to, sent, fault, .. } = *frame;

@@ -15,7 +15,7 @@ const ROW_HEIGHT: f64 = 32.0;
 const BAR_HEIGHT: f64 = 12.0;
 
 /// A table with a row for each operation: the client, the operation, its beginning and its end; empty if there are
-/// none.
+/// none. `number` is the violation's position on the page.
 pub fn bars(bars: &[Bar], times: Times, number: usize) -> Markup {
     let (placed, columns) = place(bars);
     let width = (columns as f64 + 0.5) * COLUMN_WIDTH;
@@ -48,8 +48,10 @@ pub fn bars(bars: &[Bar], times: Times, number: usize) -> Markup {
     }
 }
 
+/// One operation's bar. Without a reply, it reaches the last of the `columns`.
 fn bar(placed: &Placed<'_>, row: usize, columns: usize) -> Markup {
-    let (x, y) = (placed.from as f64 * COLUMN_WIDTH + 4.0, row as f64 * ROW_HEIGHT + (ROW_HEIGHT - BAR_HEIGHT) / 2.0);
+    let x = placed.from as f64 * COLUMN_WIDTH + 4.0;
+    let y = row as f64 * ROW_HEIGHT + (ROW_HEIGHT - BAR_HEIGHT) / 2.0;
     let width = (placed.to.unwrap_or(columns) as f64 - placed.from as f64) * COLUMN_WIDTH;
     let class = match (placed.bar.is_wrong, placed.to) {
         (true, _) => "bar wrong",

@@ -194,10 +194,10 @@ impl Segment {
 }
 
 fn arrow(arrow: &Arrow, layout: &Layout, number: usize) -> Markup {
-    // An arrow's ends are `(lane, column)`. If nothing else happened while the frame travelled, both have the same
+    // If nothing else happened while the frame travelled, both ends have the same
     // column, and the arrow is slanted to give it a width.
     let mut segment = Segment { from: layout.point(arrow.from), to: layout.point(arrow.to) };
-    let is_in_one_column = arrow.from.1 == arrow.to.1;
+    let is_in_one_column = arrow.first_row() == arrow.last_row();
     if is_in_one_column {
         segment.from.0 -= SLANT;
     }

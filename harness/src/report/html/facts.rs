@@ -69,6 +69,7 @@ impl Facts {
         let run = run.unwrap_or_default();
         let plan = read::<PlanSize>(folder, "plan.json");
         let shrunk = read::<PlanSize>(folder, "shrunk.json");
+
         let mut facts = Self::default();
         let machine = info::in_words(&run.machine);
         let rows = [
@@ -84,21 +85,25 @@ impl Facts {
             ("Machine", (!machine.is_empty()).then_some(machine)),
         ];
         facts.rows = rows.into_iter().filter_map(|(title, value)| Some((title, value?))).collect();
+
+        // Programs from an archive only run with `--trust`.
         let has_description = plan.as_ref().is_some_and(|plan| is_description(&plan.algorithm));
         let has_programs = has_description || run.bin.is_some() || run.script.is_some() || run.upgrade.is_some();
-        let trust = Vec::from_iter((invocation.is_packed && has_programs).then(|| "--trust".to_owned()));
+        let trust_flag = Vec::from_iter((invocation.is_packed && has_programs).then(|| "--trust".to_owned()));
         let is_in_folder = invocation.is_packed && invocation.path.as_deref() == Some(".");
-        let replays =
+        let replay_purpose =
             if is_in_folder { "repeats the run, from the directory of this report" } else { "repeats the run" };
-        let is_run = plan.is_some() && has_run_file;
-        // No plan stands for the faults of a script.
-        let shrinks = is_run && violated && shrunk.is_none() && run.script.is_none();
+
+        let can_replay = plan.is_some() && has_run_file;
+        // The faults that a script requested are not in the plan, so such a run can't be shrunk.
+        let can_shrink = can_replay && violated && shrunk.is_none() && run.script.is_none();
         let commands = [
-            (invocation.command("replay", &trust).filter(|_| is_run), replays),
-            (invocation.command("explain", &[&invocation.flags[..], &trust].concat()), EXPLAIN_PURPOSE),
-            (invocation.command("shrink", &trust).filter(|_| shrinks), "finds the smallest plan that fails"),
+            (invocation.command("replay", &trust_flag).filter(|_| can_replay), replay_purpose),
+            (invocation.command("explain", &[&invocation.flags[..], &trust_flag].concat()), EXPLAIN_PURPOSE),
+            (invocation.command("shrink", &trust_flag).filter(|_| can_shrink), "finds the smallest plan that fails"),
         ];
         facts.commands = commands.into_iter().filter_map(|(command, what)| Some((command?, what))).collect();
+
         facts.shrunk = shrunk.zip(plan).map(|(shrunk, plan)| match shrunk.to_string() == plan.to_string() {
             true => format!("This run has the smallest failing plan that was found: {plan}."),
             false => format!("The smallest failing plan has {shrunk} of {plan}. It is in the run's shrunk.json."),

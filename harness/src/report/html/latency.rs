@@ -12,7 +12,7 @@ use temblor_checkers::op::{Kind, Process};
 use temblor_checkers::reader::{HistoryError, Reader};
 
 use super::safe_text;
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 
 /// The number of slices.
 const SLICES: usize = 120;
@@ -25,19 +25,28 @@ const FAULTS_MAX: usize = 200;
 /// The size of a chart, px.
 const WIDTH: f64 = 900.0;
 const HEIGHT: f64 = 120.0;
+/// The width of the labels to the left of a chart, px.
 const LEFT: f64 = 70.0;
 
 /// The latencies and faults of a run over time.
 #[derive(Debug, Default)]
 pub struct LatencySeries {
     /// The end of the run, ns.
-    length: u64,
+    length_ns: u64,
     /// The time and latency of each reply, in ns.
     replies: Vec<(u64, u64)>,
     /// Faults with their names, beginnings and ends, in ns.
     faults: Vec<(String, u64, u64)>,
     /// Only one of this many replies is kept.
-    every: u64,
+    sampling_interval: u64,
+}
+
+/// The vertical axis of a chart.
+#[derive(Clone, Copy)]
+enum Scale {
+    Linear,
+    /// For latencies, which differ by orders of magnitude.
+    Logarithmic,
 }
 
 /// Reads latencies and faults from a history.
@@ -46,19 +55,19 @@ pub struct LatencySeries {
 /// A line is no op.
 pub fn read(input: impl Read) -> Result<LatencySeries, HistoryError> {
     let mut reader = Reader::new(input);
-    let mut latency = LatencySeries { every: 1, ..LatencySeries::default() };
+    let mut latency = LatencySeries { sampling_interval: 1, ..LatencySeries::default() };
     let mut invoked_ns = HashMap::<u64, u64>::new();
     let mut timeline = FaultTimeline::default();
     let mut count = 0_u64;
     while let Some(op) = reader.next()? {
-        latency.length = latency.length.max(op.time);
+        latency.length_ns = latency.length_ns.max(op.time);
         match &op.process {
             Process::Client(client) => match op.kind {
                 Kind::Invoke => drop(invoked_ns.insert(u64::from(*client), op.time)),
                 Kind::Ok => {
                     if let Some(begun) = invoked_ns.remove(&u64::from(*client)) {
                         count += 1;
-                        if count.is_multiple_of(latency.every) {
+                        if count.is_multiple_of(latency.sampling_interval) {
                             latency.record_reply(op.time, op.time - begun);
                         }
                     }
@@ -76,9 +85,9 @@ pub fn read(input: impl Read) -> Result<LatencySeries, HistoryError> {
     }
 
     for fault in timeline.in_force() {
-        latency.add_fault(fault, latency.length);
+        latency.add_fault(fault, latency.length_ns);
     }
-    latency.faults.sort_cold_by_key(|(_, from, to)| (*from, *to));
+    latency.faults.stable_sort_by_key(|(_, from, to)| (*from, *to));
     Ok(latency)
 }
 
@@ -96,25 +105,27 @@ impl LatencySeries {
                 at += 1;
                 at % 2 == 0
             });
-            self.every *= 2;
+            self.sampling_interval *= 2;
         }
     }
 
     /// Both charts; empty if there were hardly any replies.
     pub fn charts(&self) -> Markup {
-        if self.replies.len() < REPLIES_MIN || self.length == 0 {
+        if self.replies.len() < REPLIES_MIN || self.length_ns == 0 {
             return html! {};
         }
+
         let mut slices: Vec<Vec<u64>> = vec![Vec::new(); SLICES];
         for (time, latency) in &self.replies {
             slices[self.slice(*time)].push(*latency);
         }
         slices.iter_mut().for_each(|slice| slice.sort_unstable());
+
         let medians: Vec<Option<f64>> = slices.iter().map(|slice| Some(ms(*slice.get(slice.len() / 2)?))).collect();
         let longest: Vec<Option<f64>> = slices.iter().map(|slice| Some(ms(*slice.last()?))).collect();
-        let seconds = float(self.length) / 1e9 / float(SLICES as u64);
+        let seconds = float(self.length_ns) / 1e9 / float(SLICES as u64);
         let rate: Vec<Option<f64>> =
-            slices.iter().map(|slice| Some(float(slice.len() as u64 * self.every) / seconds)).collect();
+            slices.iter().map(|slice| Some(float(slice.len() as u64 * self.sampling_interval) / seconds)).collect();
         html! {
             section {
                 h2 { "Latency and throughput" }
@@ -124,31 +135,37 @@ impl LatencySeries {
                     "."
                 }
                 div class="scroll" tabindex="0" role="region" aria-label="Latency and throughput over time" {
-                    (self.chart("Latency in ms, on a logarithmic scale", true, &[("longest", &longest), ("median", &medians)]))
-                    (self.chart("Replies per second", false, &[("median", &rate)]))
+                    (self.chart("Latency in ms, on a logarithmic scale", Scale::Logarithmic, &[("longest", &longest), ("median", &medians)]))
+                    (self.chart("Replies per second", Scale::Linear, &[("median", &rate)]))
                 }
             }
         }
     }
 
+    /// The slice that a time falls into.
     fn slice(&self, time: u64) -> usize {
-        let at = u128::from(time) * SLICES as u128 / u128::from(self.length.max(1));
+        let at = u128::from(time) * SLICES as u128 / u128::from(self.length_ns.max(1));
         usize::try_from(at).unwrap_or(SLICES).min(SLICES - 1)
     }
 
-    fn chart(&self, title: &str, logarithmic: bool, series: &[(&str, &[Option<f64>])]) -> Markup {
+    /// One chart. Each series has its class in the style sheet, and a value for each slice.
+    fn chart(&self, title: &str, scale: Scale, series: &[(&str, &[Option<f64>])]) -> Markup {
         let values = series.iter().flat_map(|(_, values)| values.iter().flatten().copied());
         let (low, high) = values.fold((f64::MAX, 0.0), |(low, high), value| (value.min(low), value.max(high)));
-        // Latencies differ by orders of magnitude, so their scale is logarithmic.
-        let (low, high) =
-            if logarithmic { (round_up(low.max(1e-3)) / 10.0, round_up(high)) } else { (0.0, round_up(high)) };
-        let part = |value: f64| match logarithmic {
-            true => (value.max(low) / low).ln() / (high / low).ln(),
-            false => value / high,
+        let (low, high) = match scale {
+            Scale::Logarithmic => (round_up(low.max(1e-3)) / 10.0, round_up(high)),
+            Scale::Linear => (0.0, round_up(high)),
         };
-        let y = |value: f64| 20.0 + (HEIGHT - 20.0) * (1.0 - part(value));
-        let x = |time: u64| LEFT + (WIDTH - LEFT) * float(time) / float(self.length.max(1));
+
+        // These map values and times to pixels.
+        let fraction = |value: f64| match scale {
+            Scale::Logarithmic => (value.max(low) / low).ln() / (high / low).ln(),
+            Scale::Linear => value / high,
+        };
+        let y = |value: f64| 20.0 + (HEIGHT - 20.0) * (1.0 - fraction(value));
+        let x = |time: u64| LEFT + (WIDTH - LEFT) * float(time) / float(self.length_ns.max(1));
         let slice_x = |at: usize| LEFT + (WIDTH - LEFT) * (float(at as u64) + 0.5) / float(SLICES as u64);
+
         let faults = &self.faults[..self.faults.len().min(FAULTS_MAX)];
         html! {
             svg class="witness chart" role="img" aria-label=(title) width=(WIDTH) height=(HEIGHT + 22.0) viewBox=(format!("0 0 {WIDTH} {}", HEIGHT + 22.0)) {
@@ -159,13 +176,13 @@ impl LatencySeries {
                     }
                 }
                 path class="rail" d=(format!("M{LEFT} {}H{WIDTH}M{LEFT} {HEIGHT}H{WIDTH}", y(high))) {}
-                text class="scale" x=(LEFT - 6.0) y=(y(high) + 4.0) { (label(high)) }
-                text class="scale" x=(LEFT - 6.0) y=(HEIGHT + 4.0) { (label(low)) }
+                text class="scale" x=(LEFT - 6.0) y=(y(high) + 4.0) { (axis_label(high)) }
+                text class="scale" x=(LEFT - 6.0) y=(HEIGHT + 4.0) { (axis_label(low)) }
                 @for (name, values) in series {
                     path class=(format!("series {name}")) d=(path(values, slice_x, y)) {}
                 }
                 text class="time" x=(LEFT) y=(HEIGHT + 18.0) { "0" }
-                text class="scale" x=(WIDTH) y=(HEIGHT + 18.0) { (self.length / 1_000_000) " ms" }
+                text class="scale" x=(WIDTH) y=(HEIGHT + 18.0) { (self.length_ns / 1_000_000) " ms" }
             }
         }
     }
@@ -188,10 +205,10 @@ fn path(values: &[Option<f64>], x: impl Fn(usize) -> f64, y: impl Fn(f64) -> f64
 /// One, two or five times a power of ten, at least as large.
 fn round_up(value: f64) -> f64 {
     let power = 10_f64.powf(value.max(1e-3).log10().floor());
-    [1.0, 2.0, 5.0, 10.0].into_iter().map(|part| part * power).find(|round| *round >= value).unwrap_or(power * 10.0)
+    [1.0, 2.0, 5.0, 10.0].into_iter().map(|factor| factor * power).find(|round| *round >= value).unwrap_or(power * 10.0)
 }
 
-fn label(value: f64) -> String {
+fn axis_label(value: f64) -> String {
     if value >= 1.0 || value == 0.0 {
         format!("{value:.0}")
     } else {

@@ -1,4 +1,5 @@
-//! The layout of a drawing: a column for each row of the diagram, as wide as its words need.
+//! The layout of a drawing: a column for each row of the diagram, as wide as its words need. All positions are in
+//! pixels.
 //!
 //! **Why are columns of the drawing events, and not lengths of time?** A violation often happens within a millisecond,
 //! seconds after the fault that caused it. The trace viewer below has time to scale, and two other axes.
@@ -30,6 +31,7 @@ const LABEL_MAX: usize = 36;
 pub struct Layout {
     /// The width of the whole drawing.
     pub width: f64,
+    /// Where the lanes begin, to the right of their names.
     begin: f64,
     /// The left and right edge of each row.
     columns: Vec<(f64, f64)>,
@@ -41,41 +43,29 @@ pub struct Layout {
 impl Layout {
     /// Computes the layout of a diagram.
     pub fn of(diagram: &Diagram) -> Self {
-        let text_width = |text: &str| f64::from(u32::try_from(columns(text)).unwrap_or(u32::MAX)) * CHARACTER_WIDTH;
-        let names = diagram
-            .lanes
-            .iter()
-            .chain(&diagram.cluster.roles)
-            .map(|name| text_width(&clipped(&harmless(name), NAME_MAX)));
-        let begin = names.fold(24.0, f64::max) + 20.0;
-        let mut at = begin + 10.0;
+        // The lanes begin to the right of the longest name.
+        let names = diagram.lanes.iter().chain(&diagram.cluster.roles);
+        let name_widths = names.map(|name| text_width(&clipped(&harmless(name), NAME_MAX)));
+        let begin = name_widths.fold(24.0, f64::max) + 20.0;
+
+        let mut x = begin + 10.0;
         let mut columns = Vec::new();
-        for (row, what) in diagram.rows.iter().enumerate() {
-            at += diagram.gap_before(row).map_or(0.0, |_| GAP_WIDTH);
-            let label = |mark: &Mark| {
-                let text = label(mark, &diagram.row_kind(row), &diagram.lanes);
-                text_width(&text) + if self::columns(&text) > SHORT_LABEL_MAX { COLUMN_MIN / 2.0 } else { 16.0 }
-            };
-            let label = what.marks.iter().map(label).fold(COLUMN_MIN, f64::max);
-            // The name of a frame and the reason for its loss are to the right of it.
-            let why = diagram
-                .arrows
-                .iter()
-                .filter(|arrow| arrow.to.1 == row && (!arrow.why.is_empty() || what.marks.is_empty()));
-            let why = why
-                .map(|arrow| {
-                    COLUMN_MIN / 2.0 + text_width(&arrow.why) + text_width(&arrow.carries).max(text_width("m1000 "))
-                })
-                .fold(0.0, f64::max);
-            columns.push((at, at + label.max(why)));
-            at += label.max(why);
+        for row in 0..diagram.rows.len() {
+            if diagram.gap_before(row).is_some() {
+                x += GAP_WIDTH;
+            }
+            let width = column_width(diagram, row);
+            columns.push((x, x + width));
+            x += width;
         }
+
+        // The label of a link fault may reach beyond the last column.
         let labels = labels(diagram);
-        let words = labels.iter().map(|(span, _)| {
-            let from = columns.get(span.from).map_or(at, |column| column.0);
-            from + text_width(&fault_name(&diagram.rows[span.from].note)) + 16.0
+        let label_ends = labels.iter().map(|(span, _)| {
+            let left = columns.get(span.from).map_or(x, |(left, _)| *left);
+            left + text_width(&fault_name(&diagram.rows[span.from].note)) + 16.0
         });
-        let width = words.fold(at + 24.0, f64::max);
+        let width = label_ends.fold(x + 24.0, f64::max);
         Self { width: width.ceil(), begin, columns, lanes: diagram.lanes.len(), labels }
     }
 
@@ -142,6 +132,26 @@ impl Layout {
     }
 }
 
+/// The width that the labels of a row's marks and arrows need.
+fn column_width(diagram: &Diagram, row: usize) -> f64 {
+    let marks = &diagram.rows[row].marks;
+    let mark_widths = marks.iter().map(|mark| {
+        let text = label(mark, &diagram.row_kind(row), &diagram.lanes);
+        text_width(&text) + if columns(&text) > SHORT_LABEL_MAX { COLUMN_MIN / 2.0 } else { 16.0 }
+    });
+
+    // An arrow's label has the frame's content and what disturbed it, and is to the right of where it ends.
+    let labelled_arrows =
+        diagram.arrows.iter().filter(|arrow| arrow.last_row() == row && (!arrow.why.is_empty() || marks.is_empty()));
+    let arrow_widths = labelled_arrows
+        .map(|arrow| COLUMN_MIN / 2.0 + text_width(&arrow.why) + text_width(&arrow.carries).max(text_width("m1000 ")));
+    mark_widths.chain(arrow_widths).fold(COLUMN_MIN, f64::max)
+}
+
+fn text_width(text: &str) -> f64 {
+    f64::from(u32::try_from(columns(text)).unwrap_or(u32::MAX)) * CHARACTER_WIDTH
+}
+
 /// The label of a mark. That of a client's op says what it did, without the names of the client and the node.
 pub fn label(mark: &Mark, kind: &RowKind, lanes: &[String]) -> String {
     let action = match kind {
@@ -151,6 +161,8 @@ pub fn label(mark: &Mark, kind: &RowKind, lanes: &[String]) -> String {
         }
         _ => return mark.label.clone(),
     };
+
+    // The lane already shows the node, so remove its name with the word that introduces it.
     let node = &lanes[mark.lane];
     let action = action.replacen(&format!("node {node}"), node, 1);
     let place = [

@@ -65,12 +65,13 @@ impl Page<'_> {
     /// nodes, the times without service, and the error of a crashed node.
     pub(crate) fn html_with(
         &self,
-        reading: &[String],
+        conversion_notes: &[String],
         nodes: Option<&Table>,
         outages: Option<&[Outage]>,
         error: Option<&str>,
     ) -> String {
         let (_, word, _) = self.word();
+        let latency_series = self.pulse;
         let markup = html! {
             (DOCTYPE)
             html lang="en" {
@@ -83,13 +84,13 @@ impl Page<'_> {
                     style { (PreEscaped(STYLE)) }
                 }
                 body {
-                    (self.header(reading, error))
+                    (self.header(conversion_notes, error))
                     main {
                         (self.violation_sections())
                         (self.omitted_violations())
                         (self.properties(outages))
                         @if let Some(nodes) = nodes { (nodes_section(nodes)) }
-                        (self.pulse.charts())
+                        (latency_series.charts())
                         (explorer::explorer(self.trace))
                         (self.environment())
                     }
@@ -121,7 +122,7 @@ impl Page<'_> {
     }
 
     /// The top of the page: the verdict, its likely cause, and the commands that repeat or explain the run.
-    fn header(&self, reading: &[String], error: Option<&str>) -> Markup {
+    fn header(&self, conversion_notes: &[String], error: Option<&str>) -> Markup {
         let (class, word, symbol) = self.word();
         html! {
             header class=(class) {
@@ -133,8 +134,8 @@ impl Page<'_> {
                 h1 { (self.sentence()) }
                 @if let Some(error) = error { p class="cause" { (safe_text(error)) } }
                 (self.cause())
-                @for sentence in reading { p { (capitalised(&safe_text(sentence))) "." } }
-                @if !reading.is_empty() { p class="faint" { "The whole trace below shows the ops as temblor converted them, with their own line numbers." } }
+                @for sentence in conversion_notes { p { (capitalised(&safe_text(sentence))) "." } }
+                @if !conversion_notes.is_empty() { p class="faint" { "The whole trace below shows the ops as temblor converted them, with their own line numbers." } }
                 @if let Some(shrunk) = &self.facts.shrunk { p { (shrunk) } }
                 dl class="commands" {
                     @for (command, what) in &self.facts.commands { div { dt { (what) } dd { code { (harmless(command)) } } } }

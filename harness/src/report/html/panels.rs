@@ -85,15 +85,15 @@ fn context_row(at: usize, row: &Row, diagram: &Diagram) -> Markup {
 /// The subject of a row: a node, a message between two nodes, or the nemesis.
 fn subject(at: usize, row: &Row, diagram: &Diagram) -> String {
     let name = |lane: usize| diagram.lanes[lane].as_str();
-    // The ends of an arrow are `(lane, row)`.
-    let frame = diagram.arrows.iter().find(|arrow| arrow.to.1 == at || arrow.from.1 == at);
+    let frame = diagram.arrows.iter().find(|arrow| arrow.last_row() == at || arrow.first_row() == at);
     match (row.marks.first(), frame) {
         (Some(mark), _) => name(mark.lane).to_owned(),
-        (None, Some(arrow)) => format!("{} → {}", name(arrow.from.0), name(arrow.to.0)),
+        (None, Some(arrow)) => format!("{} → {}", name(arrow.sender_lane()), name(arrow.receiver_lane())),
         (None, None) => "nemesis".to_owned(),
     }
 }
 
+/// Whether the step with this number is the one that broke the property.
 fn is_wrong(diagram: &Diagram, step: usize) -> bool {
     diagram.rows.iter().any(|row| row.wrong && row.step == Some(step))
 }
@@ -171,6 +171,7 @@ pub fn holders(diagram: &Diagram) -> Markup {
     html! { @for holders in &diagram.holders { (holders_of(holders, &diagram.cluster.ids)) } }
 }
 
+/// The table of one message: a row for each group of nodes, by whether they delivered it and whether they are down.
 fn holders_of(holders: &Holders, ids: &MessageIds) -> Markup {
     let rows = [
         ("delivered it", &holders.has, ""),

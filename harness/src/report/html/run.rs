@@ -56,8 +56,10 @@ pub(crate) fn write_for(
 
 pub(crate) fn page_for(history: &History, verdict: &Verdict, folder: &Path, invocation: &Invocation) -> Result<String> {
     let all = violations(verdict);
-    let in_full = if history.bytes_about() > LARGE_RUN_BYTES { 1 } else { IN_FULL_MAX };
-    let shown = &all[..all.len().min(in_full)];
+    let shown_max = if history.bytes_about() > LARGE_RUN_BYTES { 1 } else { IN_FULL_MAX };
+    let shown = &all[..all.len().min(shown_max)];
+
+    // Draw each violation, and call its messages by the system's own ids.
     let diagrams = shown.iter().map(|violation| diagram(history, *violation));
     let diagrams: Vec<Diagram> = diagrams.collect::<Result<_>>()?;
     let witnesses: Vec<_> =
@@ -66,20 +68,24 @@ pub(crate) fn page_for(history: &History, verdict: &Verdict, folder: &Path, invo
     let drawn: Vec<DrawnViolation<'_>> = drawn
         .map(|(((property, _), witness), diagram)| DrawnViolation { property: &property.property, witness, diagram })
         .collect();
+
     let broken = verdict.properties.iter().filter(|property| is_broken(property));
-    let count: u64 = broken.map(|property| property.violations).sum();
+    let violation_count: u64 = broken.map(|property| property.violations).sum();
     let facts = Facts::with(folder, !all.is_empty(), invocation);
     let logged = match all.first().zip(diagrams.first()) {
         Some(((_, witness), diagram)) => violations::selected_lines(folder, history, witness, diagram)?,
         None => Vec::new(),
     };
-    let more = count.saturating_sub(drawn.len() as u64);
+    let more = violation_count.saturating_sub(drawn.len() as u64);
+
+    // Both of these read the whole history, so they run in parallel.
     let (packed, latency) = std::thread::scope(|scope| {
         let latency = scope.spawn(|| latency::read(history.bytes()?).with_context(|| history.failed()));
         (packed(history, shown), latency.join().expect("reading does not panic"))
     });
     let packed = packed?;
     let latency = if history.has_times() { latency? } else { latency::LatencySeries::default() };
+
     let verdict = &summary::with_named_faults(verdict, &history.effects());
     let page =
         Page { verdict, violations: &drawn, more, logged: &logged, facts: &facts, pulse: &latency, trace: &packed };

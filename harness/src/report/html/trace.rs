@@ -98,6 +98,7 @@ const GZIP_LEVEL_SAMPLED: u32 = 3;
 /// The history or the messages can't be read.
 pub fn pack(history: Again<'_>, messages: Again<'_>, bytes: u64, mut about: TraceInfo) -> io::Result<Packed> {
     about.every = if bytes > RAW_MAX { bytes.div_ceil(RAW_MAX_SAMPLED) } else { 1 };
+    // The size after compression can't be predicted, so try ever sparser samples until one fits.
     for attempt in 0.. {
         let sampler =
             Sampler::new(&about, if attempt < ATTEMPTS_WITH_CONTEXT { Context::Kept } else { Context::Sampled });
@@ -118,7 +119,7 @@ pub fn pack(history: Again<'_>, messages: Again<'_>, bytes: u64, mut about: Trac
         serde_json::to_writer(&mut packer, &LastLine { about: &about, faults: faults.by_line })?;
         let packed = packer.finish()?;
         // Stop if the sample fits or can't get any sparser. Otherwise try again with fewer lines.
-        if packed.len() <= PACKED_MAX || about.every > about.lines.0 + about.lines.1 {
+        if packed.len() <= PACKED_MAX || about.every > ops.lines + frames.lines {
             return Ok(Packed { text: STANDARD.encode(packed), about });
         }
         let factor = packed.len().div_ceil(PACKED_MAX) as u64;
@@ -132,6 +133,7 @@ pub fn pack(history: Again<'_>, messages: Again<'_>, bytes: u64, mut about: Trac
 struct LastLine<'a> {
     #[serde(flatten)]
     about: &'a TraceInfo,
+    /// See [`FaultEnds::by_line`].
     faults: BTreeMap<u64, Option<u64>>,
 }
 
@@ -177,15 +179,15 @@ struct Copied {
     lines: u64,
 }
 
-/// Copies the lines of a file that `keeps` selects by their number and content.
-fn copy(open: Again<'_>, mut keeps: impl FnMut(u64, &[u8]) -> bool) -> io::Result<Copied> {
+/// Copies the lines of a file that `is_kept_line` selects by their number and content.
+fn copy(open: Again<'_>, mut is_kept_line: impl FnMut(u64, &[u8]) -> bool) -> io::Result<Copied> {
     let Some(input) = open()? else { return Ok(Copied::default()) };
     let mut copied = Copied::default();
     let mut next = 1;
     let lines = each_line(input, |number, line| {
         // Incomplete or invalid lines are ignored here; `check` reports them.
         let is_complete = line.last() == Some(&b'\n') && line.first() == Some(&b'{');
-        if !is_complete || !keeps(number, line) || std::str::from_utf8(line).is_err() {
+        if !is_complete || !is_kept_line(number, line) || std::str::from_utf8(line).is_err() {
             return;
         }
 
@@ -268,7 +270,7 @@ impl Sampler {
         let margin = if keeps_context { CONTEXT_LINES } else { 0 };
         copy(history, |number, line| {
             let mut is_kept = self.is_sampled(number) || self.steps.iter().any(|step| number.abs_diff(*step) <= margin);
-            if is_landmark(line) {
+            if is_fault_or_node_event(line) {
                 is_kept |= keeps_context;
                 // Even a line that is left out may end a fault that is in the sample.
                 faults.read(number, line);
@@ -305,18 +307,18 @@ impl Sampler {
 
 /// Whether a line of a history is about a fault, the start or end of a node, or a leader. A line written by temblor
 /// names its process at the beginning; any other line is searched.
-fn is_landmark(line: &[u8]) -> bool {
+fn is_fault_or_node_event(line: &[u8]) -> bool {
     const PROCESS: &str = ",\"process\":";
     static FINDERS: LazyLock<[Finder<'static>; 6]> =
         LazyLock::new(|| [PROCESS, "\"f\":", "\"nemesis\"", "\"start\"", "\"exit\"", "\"leader\""].map(Finder::new));
 
-    let [process, f, words @ ..] = &*FINDERS;
+    let [process, f_key, words @ ..] = &*FINDERS;
     let Some(at) = process.find(&line[..line.len().min(PROCESS_SEARCH_BYTES)]) else {
         return words.iter().any(|word| word.find(line).is_some());
     };
     let [nemesis, node_events @ ..] = words;
     let rest = &line[at + PROCESS.len()..];
-    let f = f.find(rest).map_or(&[][..], |at| &rest[at + 4..]);
+    let f = f_key.find(rest).map_or(&[][..], |at| &rest[at + f_key.needle().len()..]);
     rest.starts_with(nemesis.needle()) || node_events.iter().any(|word| f.starts_with(word.needle()))
 }
 

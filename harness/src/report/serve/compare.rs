@@ -26,7 +26,8 @@ struct ComparedRun {
     path: String,
     facts: Facts,
     verdict: Verdict,
-    first: Option<(String, Diagram)>,
+    /// The property and the diagram of its first violation.
+    first_violation: Option<(String, Diagram)>,
     bytes: Vec<u8>,
 }
 
@@ -35,7 +36,8 @@ struct ComparedRun {
 /// # Errors
 /// A history can't be read.
 pub fn page(root: &Path, a: &Path, b: &Path) -> Result<String> {
-    let (a, b) = (ComparedRun::read(root, a)?, ComparedRun::read(root, b)?);
+    let a = ComparedRun::read(root, a)?;
+    let b = ComparedRun::read(root, b)?;
     let body = html! {
         header { h1 { "Two runs" } p { a href="/" { "All runs" } } }
         main {
@@ -52,27 +54,29 @@ impl ComparedRun {
     fn read(root: &Path, folder: &Path) -> Result<Self> {
         let history = History::open(folder)?;
         let verdict = history.judge(&Options::default())?;
-        let first = violations(&verdict).first().copied();
-        let first = first
-            .map(|violation| Ok::<_, anyhow::Error>((violation.0.property.clone(), diagram(&history, violation)?)));
-        let first = first.transpose()?;
+        let first_violation = match violations(&verdict).first().copied() {
+            Some((property, witness)) => Some((property.property.clone(), diagram(&history, (property, witness))?)),
+            None => None,
+        };
+
         let mut bytes = Vec::new();
         history.bytes()?.take(COMPARED_BYTES_MAX).read_to_end(&mut bytes).with_context(|| history.failed())?;
         let path = folder.strip_prefix(root).unwrap_or(folder).display().to_string();
-        let facts = Facts::of(folder, first.is_some());
-        Ok(Self { path, facts, verdict, first, bytes })
+        let facts = Facts::of(folder, first_violation.is_some());
+        Ok(Self { path, facts, verdict, first_violation, bytes })
     }
 
     fn fact(&self, title: &str) -> &str {
         self.facts.rows.iter().find(|(name, _)| *name == title).map_or("", |(_, value)| value)
     }
 
+    /// The run's side of the page, with its first violation drawn. `at` keeps the ids of the two drawings apart.
     fn shown(&self, name: &str, at: usize) -> Markup {
-        let first = violations(&self.verdict);
+        let all = violations(&self.verdict);
         html! {
             div {
                 h3 { (name) ": " a href=(format!("/run/{}", encoded(&self.path))) { (safe_text(&self.path)) } }
-                @match (&self.first, first.first()) {
+                @match (&self.first_violation, all.first()) {
                     (Some((property, diagram)), Some((_, witness))) => {
                         p { strong { (safe_text(&witness.sentence)) } }
                         (DrawnViolation { property, witness, diagram }.drawn(at))

@@ -20,13 +20,13 @@ use nix::sys::socket::{setsockopt, sockopt::TcpUserTimeout};
 use tokio::sync::Semaphore;
 
 /// The most replies to prepare at a time: a page with millions of events takes a while.
-const THREADS: usize = 4;
+const THREADS_MAX: usize = 4;
 /// The most open connections. With a file each, they fit the usual limit of 1024 open files.
-const CONNECTIONS: usize = 400;
+const CONNECTIONS_MAX: usize = 400;
 /// How long a client may read nothing, or take to send a request, before the server gives up.
 const STALL_TIMEOUT_MS: u32 = 10_000;
 /// The most bytes to read from a file at a time.
-const CHUNK: u64 = 64 * 1024;
+const CHUNK_BYTES: u64 = 64 * 1024;
 
 pub(super) type Reply = Response<ReplyBody>;
 
@@ -34,7 +34,7 @@ pub(super) type Reply = Response<ReplyBody>;
 pub(super) struct ReplyBody {
     source: Box<dyn Read + Send>,
     /// Bytes still to send. A file that grows meanwhile is sent at the length that was announced.
-    left: u64,
+    remaining_bytes: u64,
 }
 
 /// Sets up a listener for [`serve`].
@@ -50,14 +50,18 @@ pub(super) fn serve(
     answer: impl Fn(&Parts) -> Reply + Clone + Send + 'static,
 ) -> io::Result<Infallible> {
     let service = service_fn(move |request: Request<Incoming>| {
-        let (answer, (head, _)) = (answer.clone(), request.into_parts());
+        let answer = answer.clone();
+        let (head, _) = request.into_parts();
         tokio::task::spawn_blocking(move || answer(&head))
     });
+
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(Duration::from_millis(STALL_TIMEOUT_MS.into()));
     http.half_close(true).title_case_headers(true);
-    let permits = Arc::new(Semaphore::new(CONNECTIONS));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(THREADS).build()?;
+
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(THREADS_MAX).build()?;
     runtime.block_on(async {
         let listener = tokio::net::TcpListener::from_std(listener.try_clone()?)?;
         loop {
@@ -75,12 +79,12 @@ pub(super) fn serve(
 
 impl ReplyBody {
     pub(super) fn text(text: String) -> Self {
-        Self { left: text.len() as u64, source: Box::new(Cursor::new(text)) }
+        Self { remaining_bytes: text.len() as u64, source: Box::new(Cursor::new(text)) }
     }
 
     /// The file must be a regular one, because it is read on the thread of all connections.
     pub(super) fn file(file: File) -> io::Result<Self> {
-        Ok(Self { left: file.metadata()?.len(), source: Box::new(file) })
+        Ok(Self { remaining_bytes: file.metadata()?.len(), source: Box::new(file) })
     }
 }
 
@@ -89,15 +93,15 @@ impl Body for ReplyBody {
     type Error = io::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        if self.left == 0 {
+        if self.remaining_bytes == 0 {
             return Poll::Ready(None);
         }
-        let mut chunk = vec![0; self.left.min(CHUNK) as usize];
-        self.left -= chunk.len() as u64;
+        let mut chunk = vec![0; self.remaining_bytes.min(CHUNK_BYTES) as usize];
+        self.remaining_bytes -= chunk.len() as u64;
         Poll::Ready(Some(self.source.read_exact(&mut chunk).map(|()| Frame::data(chunk.into()))))
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.left)
+        SizeHint::with_exact(self.remaining_bytes)
     }
 }

@@ -12,10 +12,6 @@
 //! elsewhere could point its own name here: DNS rebinding) and from its own origin. No path leads out of the folder,
 //! neither by `..` nor by a link. A run may come from a stranger, so runs with pipes or links to other places are not
 //! shown. Clients that don't read their replies don't block others.
-//!
-//! **Why does `serve` check the name in a request?** Every page in the browser can send requests to 127.0.0.1. If its
-//! owner points a name to this address, they look like the server's own (DNS rebinding). So requests with another name
-//! or from another origin are refused.
 
 mod compare;
 mod connections;
@@ -57,18 +53,18 @@ struct Pages {
 #[derive(Debug)]
 enum Refusal {
     /// The page does not exist.
-    Absent,
+    NotFound,
     /// The client has no permission.
     Forbidden(String),
     /// The method would change something.
     Method,
     /// Reading failed.
-    Broken(anyhow::Error),
+    ReadFailed(anyhow::Error),
 }
 
 impl From<anyhow::Error> for Refusal {
     fn from(error: anyhow::Error) -> Self {
-        Refusal::Broken(error)
+        Refusal::ReadFailed(error)
     }
 }
 
@@ -95,29 +91,31 @@ impl Site {
     pub fn answer_all(&self) {
         let pages = self.pages.clone();
         let Err(_exhausted) =
-            connections::serve(&self.listener, move |request| pages.answer(request).unwrap_or_else(refused));
+            connections::serve(&self.listener, move |request| pages.reply(request).unwrap_or_else(refused));
     }
 }
 
 impl Pages {
-    fn answer(&self, request: &Parts) -> Result<Reply, Refusal> {
+    fn reply(&self, request: &Parts) -> Result<Reply, Refusal> {
         self.admit(request)?;
         let query = Query::parse(request.uri.query().unwrap_or_default());
-        let path = paths::decoded(request.uri.path()).ok_or(Refusal::Absent)?;
-        let (what, rest) = path.trim_start_matches('/').split_once('/').unwrap_or((path.trim_start_matches('/'), ""));
-        match what {
+        let path = paths::decoded(request.uri.path()).ok_or(Refusal::NotFound)?;
+        let path = path.trim_start_matches('/');
+        let (route, rest) = path.split_once('/').unwrap_or((path, ""));
+        match route {
             "" => Ok(html(listing::page(&self.root, &query))),
             "run" => Ok(html(self.run(rest)?)),
             "compare" => {
-                let run = |key: &str| self.folder(query.get(key).ok_or(Refusal::Absent)?);
-                let (a, b) = (run("a")?, run("b")?);
+                let run = |key: &str| self.folder(query.get(key).ok_or(Refusal::NotFound)?);
+                let a = run("a")?;
+                let b = run("b")?;
                 Ok(html(compare::page(&self.root, &a, &b)?))
             }
             "zip" => self.zip(rest),
             "files" => self.file(rest),
             // Browsers request it automatically.
-            "favicon.ico" => Ok(answer(StatusCode::NO_CONTENT, TEXT, ReplyBody::text(String::new()))),
-            _ => Err(Refusal::Absent),
+            "favicon.ico" => Ok(reply(StatusCode::NO_CONTENT, TEXT, ReplyBody::text(String::new()))),
+            _ => Err(Refusal::NotFound),
         }
     }
 
@@ -130,6 +128,7 @@ impl Pages {
             // A value that is not ASCII stays in the list, and matches no name.
             request.headers.get_all(name).iter().map(|value| value.to_str().unwrap_or_default()).collect::<Vec<_>>()
         };
+
         let own_hosts = [format!("127.0.0.1:{}", self.port), format!("localhost:{}", self.port)];
         match header("Host").as_slice() {
             [host]
@@ -137,8 +136,9 @@ impl Pages {
                     && request.uri.authority().is_none_or(|named| named == host) => {}
             _ => return Err(Refusal::Forbidden("the Host header does not match this server".to_owned())),
         }
-        let foreign = |origin: &&str| !own_hosts.iter().any(|name| **origin == format!("http://{name}"));
-        if header("Origin").iter().any(foreign) || header("Sec-Fetch-Site").contains(&"cross-site") {
+
+        let is_foreign = |origin: &&str| !own_hosts.iter().any(|name| **origin == format!("http://{name}"));
+        if header("Origin").iter().any(is_foreign) || header("Sec-Fetch-Site").contains(&"cross-site") {
             return Err(Refusal::Forbidden("the Origin header does not match this server".to_owned()));
         }
         Ok(())
@@ -146,9 +146,9 @@ impl Pages {
 
     /// A run folder by its path below the root, without links to other places.
     fn folder(&self, path: &str) -> Result<PathBuf, Refusal> {
-        let folder = below(&self.root, path).ok_or(Refusal::Absent)?;
+        let folder = below(&self.root, path).ok_or(Refusal::NotFound)?;
         if !listing::is_run(&folder) {
-            return Err(Refusal::Absent);
+            return Err(Refusal::NotFound);
         }
         for name in export::NAMES {
             match open_within(&folder, name) {
@@ -175,59 +175,60 @@ impl Pages {
         let mut file = tempfile::tempfile().context("failed to create a temporary file for the archive")?;
         export::zip(&folder, &mut file).context("failed to pack the run")?;
         std::io::Seek::rewind(&mut file).context("failed to read the archive")?;
+
         let name = folder
             .file_name()
             .unwrap_or_default()
             .to_string_lossy()
             .replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "-");
         let content = ReplyBody::file(file).context("failed to read the archive")?;
-        let mut answer = answer(StatusCode::OK, "application/zip", content);
-        set(&mut answer, header::CONTENT_DISPOSITION, &format!("attachment; filename=\"{name}.zip\""));
-        Ok(answer)
+        let mut reply = reply(StatusCode::OK, "application/zip", content);
+        set_header(&mut reply, header::CONTENT_DISPOSITION, &format!("attachment; filename=\"{name}.zip\""));
+        Ok(reply)
     }
 
     /// An unchanged file. Browsers never run scripts in it, except in pages that temblor wrote.
     fn file(&self, path: &str) -> Result<Reply, Refusal> {
-        let path = below(&self.root, path).filter(|path| path.is_file() && is_shown(path)).ok_or(Refusal::Absent)?;
-        let kind = match path.extension().and_then(|ending| ending.to_str()) {
+        let path = below(&self.root, path).filter(|path| path.is_file() && is_shown(path)).ok_or(Refusal::NotFound)?;
+        let content_type = match path.extension().and_then(|ending| ending.to_str()) {
             Some("html") => HTML,
             Some("json") => "application/json",
             _ => TEXT,
         };
         let content = open_regular(&path).and_then(ReplyBody::file);
-        Ok(answer(StatusCode::OK, kind, content.with_context(|| format!("failed to open {}", path.display()))?))
+        Ok(reply(StatusCode::OK, content_type, content.with_context(|| format!("failed to open {}", path.display()))?))
     }
 }
 
 fn html(page: String) -> Reply {
-    answer(StatusCode::OK, HTML, ReplyBody::text(page))
+    reply(StatusCode::OK, HTML, ReplyBody::text(page))
 }
 
 fn refused(refusal: Refusal) -> Reply {
     let (status, text) = match refusal {
-        Refusal::Absent => (StatusCode::NOT_FOUND, "There is no such run or file in this directory.\n".to_owned()),
+        Refusal::NotFound => (StatusCode::NOT_FOUND, "There is no such run or file in this directory.\n".to_owned()),
         Refusal::Forbidden(why) => (StatusCode::FORBIDDEN, format!("Refused: {why}.\n")),
         Refusal::Method => {
             (StatusCode::METHOD_NOT_ALLOWED, "This server is read-only and accepts only GET and HEAD.\n".to_owned())
         }
-        Refusal::Broken(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error:#}\n")),
+        Refusal::ReadFailed(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error:#}\n")),
     };
-    answer(status, TEXT, ReplyBody::text(text))
+    reply(status, TEXT, ReplyBody::text(text))
 }
 
-fn answer(status: StatusCode, kind: &str, content: ReplyBody) -> Reply {
-    let mut answer = Response::new(content);
-    *answer.status_mut() = status;
-    set(&mut answer, header::CONTENT_TYPE, kind);
+fn reply(status: StatusCode, content_type: &str, content: ReplyBody) -> Reply {
+    let mut reply = Response::new(content);
+    *reply.status_mut() = status;
+    set_header(&mut reply, header::CONTENT_TYPE, content_type);
     // Somebody may have changed a page in the folder, so only the report's own script may run.
-    set(&mut answer, header::CONTENT_SECURITY_POLICY, &policy());
-    set(&mut answer, header::X_CONTENT_TYPE_OPTIONS, "nosniff");
-    set(&mut answer, HeaderName::from_static("cross-origin-resource-policy"), "same-origin");
-    set(&mut answer, header::REFERRER_POLICY, "no-referrer");
-    set(&mut answer, header::CACHE_CONTROL, "no-store");
-    answer
+    set_header(&mut reply, header::CONTENT_SECURITY_POLICY, &policy());
+    set_header(&mut reply, header::X_CONTENT_TYPE_OPTIONS, "nosniff");
+    set_header(&mut reply, HeaderName::from_static("cross-origin-resource-policy"), "same-origin");
+    set_header(&mut reply, header::REFERRER_POLICY, "no-referrer");
+    set_header(&mut reply, header::CACHE_CONTROL, "no-store");
+    reply
 }
 
-fn set(answer: &mut Reply, name: HeaderName, value: &str) {
-    answer.headers_mut().insert(name, HeaderValue::from_str(value).expect("a header of this server is ASCII"));
+fn set_header(reply: &mut Reply, name: HeaderName, value: &str) {
+    reply.headers_mut().insert(name, HeaderValue::from_str(value).expect("a header of this server is ASCII"));
 }

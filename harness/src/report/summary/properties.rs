@@ -89,13 +89,13 @@ fn unpromised_line(names: &[&str]) -> Option<String> {
 
 /// A line for each property. Those that belong to other workloads share one line at the end.
 fn property_lines<'v>(properties: impl Iterator<Item = &'v PropertyVerdict>, outcome: &Outcome) -> String {
-    let (idle, shown): (Vec<_>, Vec<_>) = properties
+    let (of_other_workloads, shown): (Vec<_>, Vec<_>) = properties
         .partition(|property| matches!(&property.standing, Standing::NotInForce(why) if why == OTHER_WORKLOAD));
     let width = shown.iter().map(|property| property.property.len()).max().unwrap_or(0).max(20);
     let mut text = String::from_iter(shown.iter().map(|property| property_line(property, outcome, width)));
 
-    if !idle.is_empty() {
-        let names = Vec::from_iter(idle.iter().map(|judged| &*judged.property)).join(", ");
+    if !of_other_workloads.is_empty() {
+        let names = Vec::from_iter(of_other_workloads.iter().map(|property| &*property.property)).join(", ");
         let why = if names == ASSERTIONS_HOLD { "no assertion was reached" } else { "their workloads did not run" };
         push_line(&mut text, &format!("  -   {}", wrap(&format!("not checked, because {why}: {names}"), NAME_COLUMN)));
     }

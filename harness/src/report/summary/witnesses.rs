@@ -18,15 +18,15 @@ const WITNESSES_MAX: usize = 3;
 pub(super) fn first(verdict: &Verdict) -> String {
     let Some(&(property, witness)) = violations(verdict).first() else { return String::new() };
 
-    // Only their witnesses name the user's other tests or assertions that failed.
-    let names_checks = [TESTS_PASS, ASSERTIONS_HOLD].contains(&property.property.as_str());
-    let mut text = if names_checks {
+    // For the user's tests and assertions, show several witnesses: nothing else names the other ones that failed.
+    let is_about_user_checks = [TESTS_PASS, ASSERTIONS_HOLD].contains(&property.property.as_str());
+    let mut text = if is_about_user_checks {
         of_property(property, &mut Vec::new())
     } else {
         format!("\n{}", in_words(property, witness))
     };
 
-    if broken(verdict).len() > 1 || !names_checks && property.violations > 1 {
+    if broken(verdict).len() > 1 || !is_about_user_checks && property.violations > 1 {
         push_line(&mut text, "(`temblor check` and `run --verbose` show more violations)");
     }
     text
@@ -44,10 +44,10 @@ pub(super) fn of_each_property(verdict: &Verdict) -> String {
 
 /// The first violations of a property. Isolation levels share their witnesses, so those in `printed` are skipped.
 fn of_property<'v>(property: &'v PropertyVerdict, printed: &mut Vec<&'v Witness>) -> String {
-    let is_level = isolation::is_level(&property.property);
-    let (known, new): (Vec<_>, Vec<_>) =
-        property.witnesses.iter().partition(|witness| is_level && printed.contains(witness));
-    if is_level && new.is_empty() {
+    let is_isolation_level = isolation::is_level(&property.property);
+    let (already_printed, new): (Vec<_>, Vec<_>) =
+        property.witnesses.iter().partition(|witness| is_isolation_level && printed.contains(witness));
+    if is_isolation_level && new.is_empty() {
         return String::new();
     }
 
@@ -57,7 +57,7 @@ fn of_property<'v>(property: &'v PropertyVerdict, printed: &mut Vec<&'v Witness>
         printed.push(witness);
     }
     // Count the rest from all violations: a level keeps only one witness for each kind of anomaly.
-    let shown = (known.len() + new.len().min(WITNESSES_MAX)) as u64;
+    let shown = (already_printed.len() + new.len().min(WITNESSES_MAX)) as u64;
     if property.violations > shown {
         push_line(&mut text, &format!("... and {} more", property.violations - shown));
     }

@@ -7,6 +7,8 @@
 //! During a run, the conductor passes log lines to `handle_log_line`, disk calls to `handle_disk_calls` and packets to
 //! `record_packets`. `observed` returns the first occurrence of each behaviour, and the count of each step by node and
 //! scene.
+//!
+//! They are collected in the conductor's `coverage`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -25,14 +27,16 @@ use crate::testbed::disk::served::is_meant;
 
 /// The most behaviours of a run. A log of random words has no end of them.
 const BEHAVIOURS_MAX: usize = 3_000;
+/// The usual limit on the steps of a run; see `record_step`.
 const STEPS_MAX: usize = 12_000;
 /// After so much time without packets, the next one begins a burst, in ns.
 const SILENCE_NS: u64 = 10_000_000;
 /// The fewest letters that a log line's template needs to count as a behaviour.
 const LETTERS_MIN: usize = 4;
-/// The most kinds of message, and the longest name of one, in bytes.
+/// The most kinds of message.
 const KINDS_MAX: usize = 200;
-const KIND_MAX: usize = 40;
+/// The longest name of a kind of message.
+const KIND_BYTES_MAX: usize = 40;
 
 /// What a run has shown to a search.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -57,8 +61,9 @@ pub(crate) struct Observed {
     /// The messages of the assertions that were checked.
     pub assertions: BTreeSet<String>,
 
-    /// The steps of each node in each scene, and how many scenes have begun, if the plan waits for conditions.
+    /// The steps of each node in each scene, if the plan waits for conditions.
     pub steps: Vec<SeenStep>,
+    /// How many scenes have begun.
     pub scenes: usize,
     /// The positions of the scenes that began although none of their conditions held.
     pub expired: Vec<usize>,
@@ -121,11 +126,11 @@ struct StepCount {
 #[derive(Debug, Default)]
 pub(in crate::run) struct Coverage {
     /// The first occurrence of each behaviour in each stage of a node: first start, service or recovery.
-    first: BTreeMap<(Stage, String), FirstOccurrence>,
+    first_occurrences: BTreeMap<(Stage, String), FirstOccurrence>,
     /// The steps by scene, node and event.
     steps: BTreeMap<(usize, usize, String), StepCount>,
     /// The time of each node's latest packet, in ns.
-    packets_ns: BTreeMap<usize, u64>,
+    last_packet_ns: BTreeMap<usize, u64>,
     /// The faults that took effect only in part.
     pub incomplete: Vec<u32>,
     /// The name in the plan of the node that led when each fault began.
@@ -166,7 +171,7 @@ impl Conductor<'_> {
 
         // Record that the tests on this node used the system at this instant. A disk call shows that only if there are
         // no servers, or a fault affects this node's disk or clock. Otherwise the files are just the test's own.
-        if self.layout.roles.iter().all(|role| !role.has_daemons) || self.user_tests.is_degraded(node) {
+        if self.layout.roles.iter().all(|role| !role.has_daemons) || self.user_tests.has_disk_or_clock_fault(node) {
             self.user_tests.record_use(node, now_ns, now_ns);
         }
 
@@ -193,12 +198,12 @@ impl Conductor<'_> {
 
     /// Whether the executor has to report packets, for the steps or for an entry of the plan.
     pub(crate) fn tracks_bursts(&self) -> bool {
-        self.records_steps() || self.triggers.await_packets()
+        self.records_steps() || self.triggers.awaits_packets()
     }
 
     /// Records that a node has sent or received packets in this interval. After a silence, they begin a burst.
     pub(in crate::run) fn record_packets(&mut self, node: usize, first_ns: u64, last_ns: u64) {
-        let latest_ns = self.coverage.packets_ns.entry(node).or_default();
+        let latest_ns = self.coverage.last_packet_ns.entry(node).or_default();
         let begins_burst = first_ns > *latest_ns + SILENCE_NS;
         *latest_ns = last_ns.max(*latest_ns);
 
@@ -256,10 +261,10 @@ impl Conductor<'_> {
 
         let key = (stage, behaviour);
         // The current scene's start in the plan and the time since it began, in us.
-        let scene = self.present_scene();
-        if let Some(existing) = self.coverage.first.get_mut(&key) {
+        let scene = self.current_scene_times();
+        if let Some(existing) = self.coverage.first_occurrences.get_mut(&key) {
             existing.spot.times += times;
-        } else if self.coverage.first.len() < BEHAVIOURS_MAX {
+        } else if self.coverage.first_occurrences.len() < BEHAVIOURS_MAX {
             let mut spot = Spot::default();
             spot.behaviour.clone_from(&key.1);
             spot.stage = stage;
@@ -267,7 +272,9 @@ impl Conductor<'_> {
             spot.after_us = scene.map_or(0, |(_, after_us)| after_us);
             spot.times = times;
             spot.after_start_us = (self.now_ns - state.started_ns) / 1_000;
-            self.coverage.first.insert(key, FirstOccurrence { spot, scene_us: scene.map(|(at_us, _)| at_us) });
+            self.coverage
+                .first_occurrences
+                .insert(key, FirstOccurrence { spot, scene_us: scene.map(|(at_us, _)| at_us) });
         }
     }
 
@@ -275,7 +282,12 @@ impl Conductor<'_> {
     fn folded_names(&self) -> BTreeMap<&str, String> {
         let mut names = BTreeMap::new();
         for (kind, separator) in [("log:", ':'), ("disk:", ' ')] {
-            let all = self.coverage.first.keys().map(|(_, name)| name.as_str()).filter(|name| name.starts_with(kind));
+            let all = self
+                .coverage
+                .first_occurrences
+                .keys()
+                .map(|(_, name)| name.as_str())
+                .filter(|name| name.starts_with(kind));
             let parts = Vec::from_iter(all.filter_map(|name| Some((name, name.split_once(separator)?))));
             let texts = folded(&Vec::from_iter(parts.iter().map(|(_, (_, text))| *text)));
 
@@ -291,15 +303,15 @@ impl Conductor<'_> {
         // A search injects faults into the first start only if it knows how long that takes. The time is withheld if
         // tests or a set-up event have to come before any fault. It is unknown if the plan began without waiting for
         // the nodes to be ready (`from_first_start`), or never began.
-        let is_prepared = self.layout.awaits_setup
+        let needs_preparation = self.layout.awaits_setup
             || self.layout.has_launcher
             || self.layout.has_suite
             || self.layout.tests.iter().any(|test| test.when == When::Before);
         let has_plain_start =
-            !self.task.plan.surroundings.from_first_start && self.report.main_phase_ns > 0 && !is_prepared;
+            !self.task.plan.surroundings.from_first_start && self.report.main_phase_ns > 0 && !needs_preparation;
 
         let names = self.folded_names();
-        let effective = self.recorder.effective.iter().flatten().copied();
+        let effective = self.recorder.effective_faults.iter().flatten().copied();
         let served = self.coverage.served.iter().filter(|(_, is_served)| **is_served);
         Observed {
             sightings: self.merged_first_occurrences(&names),
@@ -319,7 +331,7 @@ impl Conductor<'_> {
             harm_ns: None,
             calls: self.coverage.calls.clone(),
             connections: self.connections.kinds(&self.layout),
-            met_data: self.connections.met_data.clone(),
+            met_data: self.connections.faults_that_hit_data.clone(),
             awaited: self.coverage.awaited.clone(),
         }
     }
@@ -327,7 +339,7 @@ impl Conductor<'_> {
     /// The first occurrences under their folded names. Those that share a name are merged, and their counts added.
     fn merged_first_occurrences(&self, names: &BTreeMap<&str, String>) -> Vec<FirstOccurrence> {
         let mut merged: BTreeMap<(Stage, String), FirstOccurrence> = BTreeMap::new();
-        for ((stage, behaviour), occurrence) in &self.coverage.first {
+        for ((stage, behaviour), occurrence) in &self.coverage.first_occurrences {
             let name = names.get(behaviour.as_str()).unwrap_or(behaviour);
             let existing = merged
                 .entry((*stage, name.clone()))
@@ -373,23 +385,24 @@ fn file_pattern(path: &str) -> String {
 /// The behaviours of nodes that exchange messages.
 #[derive(Debug, Default)]
 pub(crate) struct Sequences {
+    /// The kinds of event so far.
     kinds: Vec<String>,
     /// The last three events of each node, one in each byte and the newest lowest, as 1 + their index in `kinds`.
     recent: Vec<u32>,
     /// When each sequence came first, in ns, and how often.
-    seen: BTreeMap<u32, (u64, u64)>,
+    occurrences: BTreeMap<u32, (u64, u64)>,
 }
 
 impl Sequences {
     /// Records an event of this kind at a node, and counts the sequence that it completes.
-    pub fn met(&mut self, now_ns: u64, node: usize, kind: &str) {
+    pub fn record_event(&mut self, now_ns: u64, node: usize, kind: &str) {
         let Some(index) = self.intern(kind) else { return };
         self.recent.resize(self.recent.len().max(node + 1), 0);
         let sequence = (self.recent[node] << 8 | (index as u32 + 1)) & 0xff_ffff;
         self.recent[node] = sequence;
 
-        if self.seen.len() < BEHAVIOURS_MAX || self.seen.contains_key(&sequence) {
-            let (_, times) = self.seen.entry(sequence).or_insert((now_ns, 0));
+        if self.occurrences.len() < BEHAVIOURS_MAX || self.occurrences.contains_key(&sequence) {
+            let (_, times) = self.occurrences.entry(sequence).or_insert((now_ns, 0));
             *times += 1;
         }
     }
@@ -399,7 +412,7 @@ impl Sequences {
         if let Some(index) = self.kinds.iter().position(|existing| existing == kind) {
             return Some(index);
         }
-        if self.kinds.len() >= KINDS_MAX || kind.len() > KIND_MAX {
+        if self.kinds.len() >= KINDS_MAX || kind.len() > KIND_BYTES_MAX {
             return None;
         }
         self.kinds.push(kind.to_owned());
@@ -411,19 +424,19 @@ impl Sequences {
     pub fn received(&mut self, now_ns: u64, node: usize, key: &str, body: &[u8]) {
         if !crate::testbed::proxy::frames::is_hash(key.as_bytes()) {
             let kind = key.split('/').next().unwrap_or(key).trim_end_matches(|c: char| c.is_ascii_digit());
-            return self.met(now_ns, node, kind);
+            return self.record_event(now_ns, node, kind);
         }
 
         // Find the string after `"type"`, without parsing the JSON.
         let after =
             memchr::memmem::find(body, b"\"type\"").and_then(|at| body[at + 6..].split(|byte| *byte == b'"').nth(1));
-        self.met(now_ns, node, after.and_then(|kind| str::from_utf8(kind).ok()).unwrap_or("message"));
+        self.record_event(now_ns, node, after.and_then(|kind| str::from_utf8(kind).ok()).unwrap_or("message"));
     }
 
     /// All sequences as behaviours, with their times counted from `main_phase_ns`, when the plan began.
     pub fn observed(&self, main_phase_ns: u64) -> Observed {
-        let mut sightings = Vec::with_capacity(self.seen.len());
-        for (sequence, (at_ns, times)) in &self.seen {
+        let mut sightings = Vec::with_capacity(self.occurrences.len());
+        for (sequence, (at_ns, times)) in &self.occurrences {
             let kinds =
                 sequence.to_be_bytes().into_iter().filter(|at| *at > 0).map(|at| &*self.kinds[usize::from(at) - 1]);
             let mut spot = Spot::default();
@@ -443,11 +456,11 @@ mod tests {
     #[test]
     fn a_behaviour_is_the_last_three_kinds_that_one_node_met() {
         let mut sequences = Sequences::default();
-        sequences.met(0, 0, "start");
-        sequences.met(0, 1, "start");
+        sequences.record_event(0, 0, "start");
+        sequences.record_event(0, 1, "start");
         sequences.received(1_000, 0, "vote/17", b"");
         sequences.received(2_000, 0, "00ff00ff00ff00ff", br#"{"n":1,"type": "append","x":2}"#);
-        sequences.met(3_000, 0, "crash");
+        sequences.record_event(3_000, 0, "crash");
         let seen = sequences
             .observed(0)
             .sightings

@@ -7,6 +7,8 @@
 //! During a run, the conductor stores each call with `record_call`, and its reply with `answer`. The search then calls
 //! `steps`. Each occurrence has three numbers, from 1: `nth` among the calls with its name and payload hash, `position`
 //! among those with its name, and `loose_position` among those with its loose name (see [`Numbering`]).
+//!
+//! The calls are kept in the conductor's `coverage.calls`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
@@ -41,7 +43,9 @@ pub(in crate::run) struct CallContext {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct RecordedCall {
+    /// The call as the proxy has seen it: its route, name and payload.
     seen: SeenCall,
+    /// The state of the run when the call began.
     circumstances: CallContext,
     /// Once the call has a reply: a hash of what it looked like, and the id of the latest call by then.
     answer: Option<(u64, u64)>,
@@ -65,8 +69,9 @@ impl Conductor<'_> {
         links.filter(|(from, to)| all || role_pairs.contains(&(layout.role_of(*from), layout.role_of(*to)))).collect()
     }
 
+    /// Stores a call, with the current scene, the roles of its ends, and the running tests.
     pub(in crate::run) fn record_call(&mut self, call: SeenCall) {
-        let role = |node| self.layout.roles[self.layout.role_of(node)].name.clone();
+        let role = |node| self.layout.role(node).name.clone();
         let circumstances = CallContext {
             scene: self.phases.scenes_begun(),
             roles: (role(call.route.from), role(call.route.to)),
@@ -121,7 +126,7 @@ impl RemoteCalls {
 
             kind.is_to_s3 = call.seen.identity.is_to_s3;
             occurrence.access = call.seen.identity.access;
-            occurrence.context = self.context(call);
+            occurrence.context = self.context_hash(call);
             occurrence.is_alone = !shared_ports.contains(&kind.port);
             let (_, occurrences) = kinds.entry(kind).or_insert((call.seen.id, Vec::new()));
             occurrences.push(occurrence);
@@ -133,7 +138,7 @@ impl RemoteCalls {
 
     /// A hash that is equal for calls that probably run the same code. It covers what the call looked like, the
     /// previous call on its connection, and the running tests.
-    fn context(&self, call: &RecordedCall) -> u32 {
+    fn context_hash(&self, call: &RecordedCall) -> u32 {
         let before = call.seen.previous.and_then(|id| self.0.get(&id)).map(|before| &before.seen.identity);
         // `by_first_bytes` is left out, because it depends on how the bytes happened to be split.
         let before = before.map(|call| (&call.full_name, &call.short_name, call.shape, call.access, call.is_to_s3));
@@ -156,6 +161,7 @@ struct Numbering<'a> {
     /// The pattern for each name that has one.
     patterns: &'a BTreeMap<&'a str, String>,
     distinct_patterns: BTreeSet<&'a str>,
+    /// The number of calls so far of each kind.
     counts: BTreeMap<RemoteCall, u32>,
     /// The counts by loose name, in which every part of the path is a wildcard: `POST /*/*`.
     loose_counts: BTreeMap<RemoteCall, u32>,

@@ -1,4 +1,7 @@
 //! Records which nodes the faults of a run have hit, for the counts by role.
+//!
+//! The recorder passes each op of a fault to `Hits::note`. At the end of the run, `faults_by_role` adds them up for
+//! `run.json`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,6 +22,7 @@ pub(in crate::run) struct Hits(BTreeMap<u64, Hit>);
 struct Hit {
     /// The names of its nodes, or of the ends of its links.
     nodes: BTreeSet<String>,
+    /// Whether the fault has killed a node.
     is_crash: bool,
 }
 
@@ -31,6 +35,8 @@ impl Hits {
         if !had_effect {
             return;
         }
+
+        // The op of a step, such as a kill, names its fault in `of`.
         let Some(id) = op.id.or(op.of) else { return };
 
         let hit = self.0.entry(id).or_default();
@@ -44,6 +50,7 @@ impl Hits {
 
 /// The ends of the links on which a fault had an effect, or of all its links if the evidence doesn't tell them apart.
 fn ends_of_links(op: &FaultOp, evidence: &Value) -> Vec<String> {
+    // Each of these lists a count per link: closed connections, blocked frames, and other hits.
     let LinkEvidence { closed, blocked, bites, .. } = evidence::read(evidence);
     let affected = [closed, blocked, bites].into_iter().flatten().flatten().filter(|(_, _, count)| *count > 0);
     let mut links = Vec::from_iter(affected.map(|(from, to, _)| (from, to)));
@@ -54,6 +61,7 @@ fn ends_of_links(op: &FaultOp, evidence: &Value) -> Vec<String> {
 }
 
 impl Conductor<'_> {
+    /// How many faults and crashes have hit each role. It is empty for a system with a single role.
     pub(super) fn faults_by_role(&self) -> RoleFaults {
         let roles = &self.task.header.roles;
         if roles.len() < 2 {

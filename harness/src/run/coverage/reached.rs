@@ -1,4 +1,6 @@
 //! Counts a run's elections, restarts, actions and named events. A fault that leads to none of them tests little.
+//!
+//! At the end of the run, `facts` combines these counts with those of the tests, the phases and the nemesis.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +24,9 @@ pub(in crate::run) struct Reached {
     pub elections: u64,
     /// The restarted nodes that got ready.
     pub restarts: u64,
+    /// The outcomes of each action, by its name.
     actions: BTreeMap<String, Attempts>,
+    /// How often each named event was reported.
     events: BTreeMap<String, u64>,
 }
 
@@ -92,9 +96,9 @@ impl Conductor<'_> {
             reached: Some(reached),
             off_target_faults: [&self.triggers.untriggered[..], &self.coverage.incomplete[..]].concat(),
             leaders_at_faults: self.coverage.leaders.clone(),
-            unsent_requests: self.requests.waiting().shed as u64,
+            unsent_requests: self.requests.waiting().dropped_count as u64,
             skipped_faults: self.nemesis.skipped_faults(),
-            stops: self.excused_stops(),
+            stops: self.listed_excused_exits(),
             ..RunFacts::default()
         }
     }

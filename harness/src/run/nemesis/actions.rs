@@ -20,18 +20,21 @@ use crate::run::schedule::ScheduleEntry;
 /// How long a command may take unless its fault or its description says so, in ns.
 pub(super) const LIMIT_NS: u64 = 10_000_000_000;
 
+/// An operator's command, such as a compaction, that is running as a fault.
 #[derive(Debug)]
 pub(super) struct Action {
     id: u32,
     op: OpenOp,
+    /// The name of the action in the description.
     name: String,
     node: usize,
     begun_ns: u64,
     /// The end of the limit in the description, in ns. The heal waits until then.
-    until_ns: Option<u64>,
+    described_deadline_ns: Option<u64>,
 }
 
 impl Action {
+    /// Starts the command on the fault's node, and sets its time limit.
     pub fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
         let Kind::Action { name, peer, .. } = &fault.fault else { unreachable!("it is an action") };
         let node = cx.running_target(fault)?;
@@ -42,24 +45,25 @@ impl Action {
         let op = OpenOp::invoke(op, cx);
         cx.administer(fault.id, node, Admin::Run { action: name.clone(), peer });
 
-        // The fault's own length overrides both limits.
-        let mut until_ns = None;
+        // A fault with its own length ends then. Otherwise the description's limit for this action applies, or the
+        // default.
+        let mut described_deadline_ns = None;
         if fault.for_us.is_none() {
             let limit_ns = cx.layout.role(node).action_limits.get(name).map(|us| us.saturating_mul(1_000));
-            until_ns = limit_ns.map(|limit_ns| cx.now_ns.saturating_add(limit_ns));
+            described_deadline_ns = limit_ns.map(|limit_ns| cx.now_ns.saturating_add(limit_ns));
             cx.schedule_in(limit_ns.unwrap_or(LIMIT_NS), ScheduleEntry::Lift(fault.id));
         }
-        Ok(Self { id: fault.id, op, name: name.clone(), node, begun_ns: cx.now_ns, until_ns })
+        Ok(Self { id: fault.id, op, name: name.clone(), node, begun_ns: cx.now_ns, described_deadline_ns })
     }
 
     /// Kills the command, unless its description gives it more time.
     pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
-        if let Some(until_ns) = self.until_ns
-            && cx.now_ns < until_ns
+        if let Some(described_deadline_ns) = self.described_deadline_ns
+            && cx.now_ns < described_deadline_ns
             && !cx.phases.is_plan_abandoned()
         {
-            cx.schedule.push(until_ns, ScheduleEntry::Lift(self.id));
-            cx.notify(Notice::ProlongHeal(until_ns));
+            cx.schedule.push(described_deadline_ns, ScheduleEntry::Lift(self.id));
+            cx.notify(Notice::ProlongHeal(described_deadline_ns));
             return FaultStatus::Running;
         }
 
@@ -90,6 +94,7 @@ impl Action {
         if exit.node == self.node { self.give_up("its node exited", cx) } else { FaultStatus::Running }
     }
 
+    /// Ends the fault as missed, for this reason.
     fn give_up(&mut self, reason: &str, cx: &mut Context<'_>) -> FaultStatus {
         cx.notify(Notice::Acted { name: self.name.clone(), result: Err(reason.to_owned()) });
         self.op.conclude(Effect::Missed(reason.to_owned()), (), cx)

@@ -1,5 +1,8 @@
 //! Decides whether a fault that is due can begin, or has to wait: for its node, for an earlier change, or for a
 //! command.
+//!
+//! The conductor calls `admit` for each planned fault, and `is_next_in_line` for a script's. Changes of members or
+//! versions run one at a time, in the order of `queued_changes`.
 
 use temblor_workloads::faults::class_of;
 use temblor_workloads::plan::{Fault, Kind, When};
@@ -17,41 +20,43 @@ impl Nemesis {
         let fault = &cx.task.plan.faults[at];
         let is_cancelled = cx.phases.is_healed_by_scene(fault.id);
 
-        // Other faults fail in a quiet time, but later faults depend on a change.
-        let is_postponed = cx.is_quiet && is_change(&fault.fault);
-        if !is_cancelled && (self.queue_behind_others(at, cx) || is_postponed || self.has_to_wait(fault, cx)) {
+        // While a script has paused the faults, most are recorded as impossible. A change is postponed instead, because
+        // later faults depend on it.
+        let is_postponed = cx.are_faults_paused && changes_members_or_version(&fault.fault);
+        if !is_cancelled && (self.join_change_queue(at, cx) || is_postponed || self.has_to_wait(fault, cx)) {
             cx.schedule_in(POLL_NS, ScheduleEntry::Fault(at));
             return false;
         }
 
-        self.queued.retain(|other| *other != at);
+        self.queued_changes.retain(|other| *other != at);
         !is_cancelled
     }
 
     /// Whether a script's fault need not wait for an earlier change, or for the command before it.
     pub fn is_next_in_line(&mut self, fault: &Fault, cx: &mut Context<'_>) -> bool {
-        !is_change(&fault.fault) || !self.has_to_wait(fault, cx)
+        !changes_members_or_version(&fault.fault) || !self.has_to_wait(fault, cx)
     }
 
-    /// Queues a change. Returns whether another of its class was due before it.
-    fn queue_behind_others(&mut self, at: usize, cx: &Context<'_>) -> bool {
+    /// Adds a change of members or versions to the queue. Returns whether it must wait behind another of its class.
+    fn join_change_queue(&mut self, at: usize, cx: &Context<'_>) -> bool {
         let faults = &cx.task.plan.faults;
-        if cx.phases.has_heal_begun() || !is_change(&faults[at].fault) {
+        if cx.phases.has_heal_begun() || !changes_members_or_version(&faults[at].fault) {
             return false;
         }
 
-        if !self.queued.contains(&at) {
-            self.queued.push(at);
+        if !self.queued_changes.contains(&at) {
+            self.queued_changes.push(at);
         }
         let class = class_of(&faults[at].fault);
-        self.queued.iter().find(|other| class_of(&faults[**other].fault) == class) != Some(&at)
+        self.queued_changes.iter().find(|other| class_of(&faults[**other].fault) == class) != Some(&at)
     }
 
-    /// Whether a fault has to wait. A version change begins the command that has to come before it.
+    /// Whether a fault has to wait. For a version change, this also starts the description's command that must precede
+    /// it.
     fn has_to_wait(&mut self, fault: &Fault, cx: &mut Context<'_>) -> bool {
         match &fault.fault {
             // An operator makes one change at a time, however long that takes.
-            kind if kind.changes_members() && self.is_changing() => true,
+            kind if kind.changes_members() && self.is_changing_members() => true,
             kind if kind.changes_version() => {
                 self.rollout.is_blocked(fault, &self.running, cx) || self.rollout.prepare_for(fault, cx)
             }
@@ -61,8 +66,8 @@ impl Nemesis {
         }
     }
 
-    /// Whether another fault stops the node or one of its daemons, and may be about to let it continue. The signal for
-    /// that would undo this pause.
+    /// Whether a pause should wait briefly for an earlier pause of its node to end. Otherwise the earlier one's SIGCONT
+    /// would undo it.
     fn awaits_resume(&self, fault: &Fault, cx: &Context<'_>) -> bool {
         let When::AtUs(due_us) = fault.when else { return false };
         let Some(Ok(node)) = fault.fault.target().map(|name| cx.resolve(name, fault)) else { return false };
@@ -72,7 +77,7 @@ impl Nemesis {
     }
 }
 
-fn is_change(kind: &Kind) -> bool {
+fn changes_members_or_version(kind: &Kind) -> bool {
     kind.changes_members() || kind.changes_version()
 }
 
@@ -85,7 +90,8 @@ fn awaits_restart(fault: &Fault, cx: &Context<'_>) -> bool {
     let When::AtUs(due_us) = fault.when else { return false };
     let Some(Ok(node)) = fault.fault.target().map(|name| cx.resolve(name, fault)) else { return false };
 
-    let patience_ns = fault.for_us.map_or(START_WAIT_NS, |for_us| for_us * 500);
+    // Half of the fault's length, converted from us to ns.
+    let max_wait_ns = fault.for_us.map_or(START_WAIT_NS, |for_us| for_us * 500);
     let waited_ns = cx.now_ns.saturating_sub(cx.plan_origin_ns + due_us * 1_000);
-    (!cx.nodes[node].is_up() || cx.nodes[node].is_vacant) && waited_ns < patience_ns
+    (!cx.nodes[node].is_up() || cx.nodes[node].lacks_server) && waited_ns < max_wait_ns
 }

@@ -24,14 +24,17 @@ use crate::testbed::machines::calls::CallOrder;
 
 /// The longest wait for another client's write, in ns. Its adapter may make it wait for the very call that is held.
 const WRITE_NS: u64 = 3_000_000_000;
-/// The ids of the actions begin so far above those of the plan, beyond those of scripts.
+/// The actions that run during held calls get ids this far above the plan's, beyond those of scripts.
 const ID_GAP: usize = 10_000;
 
+/// A fault that targets one remote call.
 #[derive(Debug)]
 pub(super) struct CallFault {
     id: u32,
     op: OpenOp,
+    /// The fault's settings: which call it hits, and what happens to the request and the reply.
     call: Call,
+    /// What the reply waits for, while the proxy holds it.
     wait: Option<Wait>,
     /// The write or action that succeeded while the reply was held.
     held_for: Option<String>,
@@ -53,8 +56,8 @@ impl Nemesis {
         fault.wait = match &fault.call.hold {
             Some(Hold::Write) => Some(request_write(caller, cx)),
             Some(Hold::Action(name)) => {
-                let action = fault_ids::unused(cx.task.plan, ID_GAP + self.actions_for_calls);
-                self.actions_for_calls += 1;
+                let action = fault_ids::unused(cx.task.plan, ID_GAP + self.held_call_actions);
+                self.held_call_actions += 1;
                 Some(request_action(action, name, caller, cx))
             }
             _ => return,
@@ -67,7 +70,7 @@ impl Nemesis {
         if let Some(RunningFault::Call(fault)) = self.running.get_mut(id)
             && let Some(Wait::Write { node: None, .. }) = fault.wait
         {
-            fault.release(Some(fault.awaited()), cx);
+            fault.release(Some(fault.wait_description()), cx);
         }
     }
 
@@ -78,11 +81,11 @@ impl Nemesis {
             match result.clone() {
                 Ok(mut hit) => {
                     hit.held_for = fault.held_for.take();
-                    self.hits.insert(id, Some(hit.clone()));
+                    self.call_hits.insert(id, Some(hit.clone()));
                     fault.on_hit(hit, cx)
                 }
                 Err(reason) => {
-                    self.hits.insert(id, None);
+                    self.call_hits.insert(id, None);
                     fault.op.conclude(Effect::Missed(reason.to_owned()), (), cx)
                 }
             }
@@ -96,55 +99,63 @@ impl CallFault {
         let (op, links) = links::invoke(fault, cx)?;
 
         let ports = op.fields.ports.clone();
-        cx.orders.push(Command::Call(fault.id, CallOrder::Arm { fault: Box::new(call.clone()), links, ports }));
+        cx.outbox.push(Command::Call(fault.id, CallOrder::Arm { fault: Box::new(call.clone()), links, ports }));
         Ok(Self { id: fault.id, op, call, wait: None, held_for: None })
     }
 
     pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
-        cx.orders.push(Command::Call(self.id, CallOrder::Lift));
+        cx.outbox.push(Command::Call(self.id, CallOrder::Lift));
         FaultStatus::Running
     }
 
     /// Releases the reply if its wait is over.
     pub fn on_timer(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
         match self.wait {
-            Some(Wait::Write { since, .. }) if cx.phases.last_write() > since => self.release(Some(self.awaited()), cx),
+            Some(Wait::Write { since, .. }) if cx.phases.last_write() > since => {
+                self.release(Some(self.wait_description()), cx)
+            }
             Some(Wait::Write { until_ns, .. }) if cx.now_ns >= until_ns => self.release(None, cx),
-            Some(Wait::Write { node: Some(node), since, .. }) if !cx.clients.is_asked_since(node, since) => {
+            Some(Wait::Write { node: Some(node), since, .. }) if !cx.clients.has_open_request_since(node, since) => {
                 self.release(None, cx);
             }
             Some(Wait::Action(action)) if others.get(action).is_none() => {
-                self.release(cx.recorder.had_effect(action).then(|| self.awaited()), cx);
+                self.release(cx.recorder.had_effect(action).then(|| self.wait_description()), cx);
             }
-            Some(_) => cx.schedule_in(POLL_NS / 2, ScheduleEntry::Turn(self.id)),
+            Some(_) => cx.schedule_in(POLL_NS / 2, ScheduleEntry::fault_timer(self.id)),
             None => {}
         }
         FaultStatus::Running
     }
 
     /// What the reply waits for, in words.
-    fn awaited(&self) -> String {
+    fn wait_description(&self) -> String {
         match &self.call.hold {
             Some(Hold::Action(name)) => name.clone(),
             _ => "a write".to_owned(),
         }
     }
 
+    /// Lets the proxy pass the reply on. `held_for` is the write or action that has succeeded meanwhile.
     fn release(&mut self, held_for: Option<String>, cx: &mut Context<'_>) {
         self.held_for = held_for;
         self.wait = None;
-        cx.orders.push(Command::Call(self.id, CallOrder::Release));
+        cx.outbox.push(Command::Call(self.id, CallOrder::Release));
     }
 
+    /// Completes the op with the call that was hit, and kills the caller if the fault asks for that.
     fn on_hit(&mut self, hit: CallHit, cx: &mut Context<'_>) -> FaultStatus {
-        if let Some(missing) = missing_effect(&self.call, &hit) {
+        if let Some(missing_part) = missing_effect(&self.call, &hit) {
             cx.notify(Notice::Incomplete(self.id));
-            cx.note(format!("call #{} took effect only in part: {missing}", self.id));
+            cx.note(format!("call #{} took effect only in part: {missing_part}", self.id));
         }
 
         let caller = position(cx.task.plan, &hit.from);
         let ended = self.op.conclude(Effect::Observed, CallEvidence::new(hit), cx);
-        if self.call.caller == Response::Kill { Reboot::of_running(self.id, caller, cx).follow() } else { ended }
+        if self.call.caller == Response::Kill {
+            Reboot::killing_and_restarting(self.id, caller, cx).into_follow_up()
+        } else {
+            ended
+        }
     }
 }
 
@@ -159,7 +170,7 @@ fn request_write(caller: usize, cx: &mut Context<'_>) -> Wait {
     if let Some(node) = node {
         cx.notify(Notice::Write(node));
     }
-    Wait::Write { node, since: cx.clients.latest(), until_ns: cx.now_ns + WRITE_NS }
+    Wait::Write { node, since: cx.clients.latest_msg_id(), until_ns: cx.now_ns + WRITE_NS }
 }
 
 /// Asks for an action at the leader of the role that has it, or else at a node of that role other than the caller.

@@ -23,26 +23,33 @@ use crate::systems::daemons::{Layout, MemberView};
 /// The parts of a run that faults read or change.
 pub(in crate::run) struct Context<'a> {
     pub(super) now_ns: u64,
-    /// When the plan's clock stood at 0, had it never stopped for a scene, in ns.
+    /// The run's time that corresponds to the plan's time 0, shifted by the waits before scenes, in ns.
     pub(super) plan_origin_ns: u64,
     /// Whether a test has asked for a time without faults.
-    pub(super) is_quiet: bool,
+    pub(super) are_faults_paused: bool,
+    /// The plan, the history's header and the time limits.
     pub(super) task: Task<'a>,
+    /// The roles of the system, and the role of each node.
     pub(super) layout: &'a Layout,
     /// The disk errors from which the system claims to recover.
     pub(super) recovers_from: &'a [String],
     pub(super) phases: &'a Phases,
+    /// The latest claim to lead each role, as `(term, node)`.
     pub(super) leaders: &'a BTreeMap<usize, (u64, usize)>,
     pub(super) clients: &'a Clients,
     pub(super) scripts: &'a Scripts,
 
     pub(super) nodes: &'a mut [ClusterNode],
+    /// The cluster's membership, as the system's commands see it.
     pub(super) members: &'a mut MemberView,
     pub(super) recorder: &'a mut Recorder,
-    pub(super) orders: &'a mut Outbox,
+    /// The commands for the executor.
+    pub(super) outbox: &'a mut Outbox,
     pub(super) schedule: &'a mut Schedule,
+    /// The entries of the plan that wait for an event.
     pub(super) triggers: &'a mut Triggers,
     pub(super) command_timers: &'a mut CommandTimers,
+    /// The requests to the conductor so far.
     pub(super) notices: Vec<Notice>,
 }
 
@@ -92,7 +99,7 @@ impl<'a> Context<'a> {
     }
 
     /// The fault of the plan or of a script that has this id, or that is repeated under it.
-    pub(super) fn planned(&self, id: u32) -> Option<&'a Fault> {
+    pub(super) fn fault_by_id(&self, id: u32) -> Option<&'a Fault> {
         fault_ids::find(id, self.task.plan, self.phases, self.scripts)
     }
 
@@ -120,7 +127,7 @@ impl<'a> Context<'a> {
     /// The node of a fault that needs it to be running.
     pub(super) fn running_target(&self, fault: &Fault) -> Result<usize, NotApplied> {
         let node = self.target(fault)?;
-        if self.nodes[node].is_vacant {
+        if self.nodes[node].lacks_server {
             return Err(NotApplied(format!("{} has no server", self.name(node))));
         }
         if self.nodes[node].is_up() {
@@ -142,14 +149,14 @@ impl<'a> Context<'a> {
 
     /// Orders what an operator does on the machine of a node.
     pub(super) fn administer(&mut self, fault: u32, node: usize, admin: Admin) {
-        self.orders.push(Order::Administer { fault, node, admin });
+        self.outbox.push(Order::Administer { fault, node, admin });
     }
 
     /// Starts a node, with its existing files.
     pub(super) fn start_node(&mut self, node: usize) {
         self.nodes[node].begin(self.now_ns);
         self.fire(STARTS, node);
-        self.orders.push(self.nodes[node].start_order(node, self.task.plan));
+        self.outbox.push(self.nodes[node].start_order(node, self.task.plan));
     }
 
     /// Schedules the entries of the plan that wait for this event.

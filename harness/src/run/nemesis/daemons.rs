@@ -19,6 +19,7 @@ use crate::run::phases::setup::{RETRY_NS, failure};
 use crate::run::schedule::ScheduleEntry;
 use crate::testbed::machines::control::DaemonOrder;
 
+/// The kill or the pause of one daemon.
 #[derive(Debug)]
 pub(super) struct DaemonFault {
     id: u32,
@@ -28,16 +29,17 @@ pub(super) struct DaemonFault {
     /// The order that lets the daemon run again.
     undo: DaemonOrder,
     state: State,
+    /// Whether the fault has been asked to end. That may happen before the signal is confirmed.
     is_healed: bool,
     evidence: DaemonEvidence,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
+    /// The signal has been ordered, and is not confirmed yet.
     Signalled,
-    Hit {
-        since_ns: u64,
-    },
+    /// The daemon has been dead or stopped since this time.
+    Hit { since_ns: u64 },
     /// The daemon runs again, and the fault only waits until its node is ready.
     Restarted,
 }
@@ -100,6 +102,7 @@ impl DaemonFault {
         };
         cx.administer(fault.id, node, Admin::Daemon(daemon.to_owned(), order));
 
+        // The op is named `pause-process` or `kill-process`, and keeps the plan's name for the fault in `fault`.
         let mut op = ops::at_node(fault, cx.name(node));
         op.fault = Some(std::mem::replace(&mut op.f, f.to_owned()));
         op.process = Some(daemon.to_owned());
@@ -126,7 +129,8 @@ impl DaemonFault {
 
     pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         match self.state {
-            // This repeats a check that has failed, also after the heal has dropped its timer.
+            // Run the readiness check, or repeat one that has failed. Both the retry timer and the final heal lead
+            // here.
             State::Restarted => cx.administer(self.id, self.node, Admin::CheckReady),
             State::Hit { .. } if !self.is_healed => self.order_undo(cx),
             State::Signalled | State::Hit { .. } => {}
@@ -175,6 +179,7 @@ impl DaemonFault {
         cx.administer(self.id, self.node, Admin::Daemon(self.daemon.clone(), self.undo));
     }
 
+    /// Handles a daemon that runs again. After a kill, the fault goes on until the node's `ready` command passes.
     fn on_undone(&mut self, hit_ns: u64, cx: &mut Context<'_>) -> FaultStatus {
         self.evidence.lasted_us = Some(cx.us_since(hit_ns));
         if self.undo == DaemonOrder::Start {

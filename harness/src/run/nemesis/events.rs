@@ -1,4 +1,7 @@
 //! Passes the executor's results to the faults that ordered them.
+//!
+//! The conductor calls these methods with a fault's id. The result goes to the matching handler of that fault's family,
+//! and any other combination is ignored.
 
 use super::context::Context;
 use super::ops::Effect;
@@ -9,7 +12,7 @@ use crate::run::order::{Event, Outcome};
 impl Nemesis {
     /// Handles an event of the fault with this id.
     pub fn on_event(&mut self, id: u32, event: &Event, cx: &mut Context<'_>) {
-        // What happened to a node counts even if its fault has just ended.
+        // Update the node first: damage to its files, or a failed disk call, counts even if the fault has just ended.
         match event {
             Event::Damaged { node, synced, .. } => cx.nodes[*node].synced.clone_from(synced),
             Event::Impaired { node, .. } => machines::impair(id, *node, cx),
@@ -26,6 +29,7 @@ impl Nemesis {
 
 fn on_event(fault: &mut RunningFault, event: &Event, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
     match (fault, event) {
+        // `Inspected` reports how many bytes the node wrote while it was stopped (`restless`).
         (RunningFault::Pause(pause), Event::Stopped(signal)) => pause.on_stopped(signal, cx),
         (RunningFault::Pause(pause), Event::Inspected { restless, .. }) => pause.on_inspected(*restless, cx),
         (RunningFault::Pause(pause), Event::Continued(signal)) => pause.on_continued(signal, cx),
@@ -33,14 +37,17 @@ fn on_event(fault: &mut RunningFault, event: &Event, others: &RunningFaults, cx:
         (RunningFault::Stutter(stutter), Event::Stopped(signal)) => stutter.on_stopped(signal, cx),
         (RunningFault::Stutter(stutter), Event::Continued(signal)) => stutter.on_continued(signal, cx),
 
-        (RunningFault::Links(links), Event::Bitten { bites, .. }) => links.on_counted(bites, cx),
-        (RunningFault::Flap(flap), Event::Bitten { bites, .. }) => flap.on_counted(bites, cx),
+        // The executor has counted the fault's hits (`bites`) on each link.
+        (RunningFault::Links(links), Event::Bitten { bites, .. }) => links.on_hits_counted(bites, cx),
+        (RunningFault::Flap(flap), Event::Bitten { bites, .. }) => flap.on_hits_counted(bites, cx),
 
+        // The write or disk call that triggers the crash has come, or the wait for it is over (`Forgotten`).
         (RunningFault::Reboot(reboot), Event::Wrote(_)) => reboot.on_triggered(cx),
         (RunningFault::Reboot(reboot), Event::Caught { evidence, .. }) => reboot.on_caught(evidence, cx),
         (RunningFault::Reboot(reboot), Event::Forgotten(_)) => reboot.on_disarmed(cx),
         (RunningFault::Reboot(reboot), Event::Damaged { node, files, .. }) => reboot.on_damaged(*node, files, cx),
 
+        // A disk fault has made its first call fail (`Impaired`), or a disk or clock fault has ended (`Restored`).
         (RunningFault::Machine(machine_fault), Event::Impaired { .. }) => machine_fault.on_failed_call(cx),
         (RunningFault::Machine(machine_fault), Event::Restored { evidence, has_bitten, .. }) => {
             machine_fault.on_restored(Effect::observed_if(*has_bitten), evidence, cx)

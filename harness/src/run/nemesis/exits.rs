@@ -41,11 +41,11 @@ impl Nemesis {
         // The power may have failed since the kill. That comes first, because the kill's fault may restart the node at
         // once.
         for reboot in self.running.reboots() {
-            reboot.damage_if_powerless(exit.node, cx);
+            reboot.damage_if_power_was_cut(exit.node, cx);
         }
 
         for exit_order in [ExitOrder::Crashes, ExitOrder::Pauses, ExitOrder::Actions] {
-            self.announce_exit(exit_order, exit, cx);
+            self.pass_exit_to(exit_order, exit, cx);
         }
     }
 
@@ -53,22 +53,23 @@ impl Nemesis {
     pub fn after_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) {
         self.rollout.on_node_exit(exit.node, cx);
         self.end_shutdown_of(exit.node, cx);
-        self.announce_exit(ExitOrder::Daemons, exit, cx);
+        self.pass_exit_to(ExitOrder::Daemons, exit, cx);
 
         let is_member = cx.cluster().is_member(exit.node);
         if is_member && let Some(id) = exit.daemon_killed_by {
             let note = format!("{} exited while one of its daemons was killed, and was restarted", cx.name(exit.node));
             cx.notify(Notice::NoteOnce(note));
-            self.restart_stopped(id, exit.node, cx);
+            self.restart_exited_node(id, exit.node, cx);
         }
 
-        self.announce_exit(ExitOrder::Others, exit, cx);
-        if exit.is_voluntary(cx) {
+        self.pass_exit_to(ExitOrder::Others, exit, cx);
+        if exit.is_unforced(cx) {
             self.on_stop_after_disk_fault(exit, cx);
         }
     }
 
-    fn announce_exit(&mut self, exit_order: ExitOrder, exit: &NodeExit<'_>, cx: &mut Context<'_>) {
+    /// Passes the exit to the faults that handle it at this point of the order.
+    fn pass_exit_to(&mut self, exit_order: ExitOrder, exit: &NodeExit<'_>, cx: &mut Context<'_>) {
         self.running.update_each(|fault| fault.exit_order() == exit_order, cx, &mut |fault, _, cx| {
             fault.on_node_exit(exit, cx)
         });
@@ -77,7 +78,7 @@ impl Nemesis {
 
 impl NodeExit<'_> {
     /// Whether a member has exited although none of its processes was killed.
-    pub(super) fn is_voluntary(&self, cx: &Context<'_>) -> bool {
+    pub(super) fn is_unforced(&self, cx: &Context<'_>) -> bool {
         self.killed_by.is_none() && self.daemon_killed_by.is_none() && cx.cluster().is_member(self.node)
     }
 }

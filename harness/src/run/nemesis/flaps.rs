@@ -1,8 +1,8 @@
 //! `flap`: links are cut and restored in turns.
 //!
 //! ```text
-//! Cut --timer or healed--> Counting --counted--> Whole --timer--> Cut
-//! Whole --healed--> ended
+//! Cut --timer or healed--> Counting --counted--> Restored --timer--> Cut
+//! Restored --healed--> ended
 //! ```
 //!
 //! The timer does not wait for a count, so the next cut may come first. The exit of a node changes nothing.
@@ -20,6 +20,7 @@ use crate::run::order::{Order, Places};
 use crate::run::schedule::ScheduleEntry;
 use crate::testbed::proxy::FaultImpact;
 
+/// A running flap.
 #[derive(Debug)]
 pub(super) struct Flap {
     id: u32,
@@ -27,11 +28,12 @@ pub(super) struct Flap {
     kind: Kind,
     links: Places,
     state: State,
+    /// Whether the fault has been asked to end. It does once the last cut has been counted.
     is_healed: bool,
     /// When the links were cut, since the run began.
     cut_at_us: Vec<u64>,
     /// When the links were restored, since the run began.
-    whole_at_us: Vec<u64>,
+    restored_at_us: Vec<u64>,
     /// The blocked frames on each link so far.
     blocked: BTreeMap<(usize, usize), u64>,
 }
@@ -55,7 +57,7 @@ impl Flap {
             state: State::Restored,
             is_healed: false,
             cut_at_us: Vec::new(),
-            whole_at_us: Vec::new(),
+            restored_at_us: Vec::new(),
             blocked: BTreeMap::new(),
         };
         flap.toggle(cx);
@@ -80,7 +82,7 @@ impl Flap {
     }
 
     /// Handles the executor's count of what one cut has blocked.
-    pub fn on_counted(&mut self, impacts: &[FaultImpact], cx: &mut Context<'_>) -> FaultStatus {
+    pub fn on_hits_counted(&mut self, impacts: &[FaultImpact], cx: &mut Context<'_>) -> FaultStatus {
         for impact in impacts.iter().filter(|impact| impact.frames > 0) {
             *self.blocked.entry((impact.from, impact.to)).or_default() += impact.frames;
         }
@@ -101,21 +103,22 @@ impl Flap {
             self.cut(cx);
             down_us
         };
-        cx.schedule_in(length_us.saturating_mul(1_000), ScheduleEntry::Turn(self.id));
+        cx.schedule_in(length_us.saturating_mul(1_000), ScheduleEntry::fault_timer(self.id));
     }
 
     fn cut(&mut self, cx: &mut Context<'_>) {
         self.state = State::Cut;
         self.cut_at_us.push(cx.now_ns / 1_000);
-        cx.orders.push(Order::Disturb { fault: self.id, kind: self.kind.clone(), links: self.links.clone() });
+        cx.outbox.push(Order::begin_link_fault(self.id, self.kind.clone(), self.links.clone()));
     }
 
     fn restore(&mut self, cx: &mut Context<'_>) {
         self.state = State::Counting;
-        self.whole_at_us.push(cx.now_ns / 1_000);
-        cx.orders.push(Order::Calm { fault: self.id, links: self.links.clone() });
+        self.restored_at_us.push(cx.now_ns / 1_000);
+        cx.outbox.push(Order::heal_link_fault(self.id, self.links.clone()));
     }
 
+    /// Completes the op, with the blocked frames and the times of all changes as its evidence.
     fn conclude(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         assert_eq!(self.state, State::Restored, "a flap leaves its links restored");
         let blocked = self
@@ -126,7 +129,7 @@ impl Flap {
         let mut evidence = LinkEvidence::default();
         evidence.blocked = Some(blocked.collect());
         evidence.cut_at_us = Some(std::mem::take(&mut self.cut_at_us));
-        evidence.whole_at_us = Some(std::mem::take(&mut self.whole_at_us));
+        evidence.whole_at_us = Some(std::mem::take(&mut self.restored_at_us));
         self.op.conclude(Effect::observed_if(!self.blocked.is_empty()), evidence, cx)
     }
 }

@@ -22,10 +22,12 @@ use crate::run::order::{Order, Places};
 use crate::run::schedule::position;
 use crate::testbed::proxy::FaultImpact;
 
+/// A running fault of links, such as a partition or a delay.
 #[derive(Debug)]
 pub(super) struct LinkFault {
     id: u32,
     op: OpenOp,
+    /// The affected links, as pairs of node positions.
     links: Places,
     effect: LinkEffect,
 }
@@ -39,7 +41,9 @@ enum LinkEffect {
     HalfOpens,
     /// Drops connections without telling the sender. That is an effect even on an idle connection.
     DropsConnections,
+    /// Blocks all frames.
     Cuts,
+    /// Delays or reorders frames.
     Delays,
     /// Loses, duplicates or otherwise affects single frames.
     AffectsFrames,
@@ -50,9 +54,9 @@ impl LinkFault {
         let (op, links) = invoke(fault, cx)?;
         let effect = LinkEffect::of(&fault.fault);
 
-        cx.orders.push(match effect {
+        cx.outbox.push(match effect {
             LinkEffect::Resets => Order::Reset { fault: fault.id, links: links.clone() },
-            _ => Order::Disturb { fault: fault.id, kind: fault.fault.clone(), links: links.clone() },
+            _ => Order::begin_link_fault(fault.id, fault.fault.clone(), links.clone()),
         });
         Ok(Self { id: fault.id, op, links, effect })
     }
@@ -68,11 +72,11 @@ impl LinkFault {
     }
 
     pub fn restore_links(&self, cx: &mut Context<'_>) {
-        cx.orders.push(Order::Calm { fault: self.id, links: self.links.clone() });
+        cx.outbox.push(Order::heal_link_fault(self.id, self.links.clone()));
     }
 
     /// Handles the executor's count of the effects on each link.
-    pub fn on_counted(&mut self, impacts: &[FaultImpact], cx: &mut Context<'_>) -> FaultStatus {
+    pub fn on_hits_counted(&mut self, impacts: &[FaultImpact], cx: &mut Context<'_>) -> FaultStatus {
         let frames = per_link(impacts, |impact| (impact.frames > 0).then_some(impact.frames), cx);
         let closed = per_link(impacts, |impact| (impact.connections > 0).then_some(impact.connections), cx);
         // A real node may take longer to connect again than a cut lasts, and then sends nothing that it could block.
@@ -86,6 +90,7 @@ impl LinkFault {
             }
         };
 
+        // The evidence lists `closed` connections, `blocked` frames, other hits (`bites`), and delays (`residence`).
         let mut evidence = LinkEvidence::default();
         match self.effect {
             LinkEffect::Resets => evidence.closed = Some(closed),
@@ -125,14 +130,14 @@ impl LinkEffect {
 /// Records the beginning of any fault of the network. Returns its op and its links.
 pub(super) fn invoke(fault: &Fault, cx: &mut Context<'_>) -> Result<(OpenOp, Places), NotApplied> {
     let links = links_of(fault, cx)?;
-    let named = links.iter().map(|(from, to)| (cx.name(*from).to_owned(), cx.name(*to).to_owned())).collect();
+    let link_names = links.iter().map(|(from, to)| (cx.name(*from).to_owned(), cx.name(*to).to_owned())).collect();
 
     let mut op = ops::of(fault);
     op.settings = ops::settings(&fault.fault);
     op.ports = fault.on.as_ref().map(|aim| aim.ports.clone()).unwrap_or_default();
     match LinkEffect::of(&fault.fault) {
-        LinkEffect::Cuts => op.cut = Some(named),
-        _ => op.links = Some(named),
+        LinkEffect::Cuts => op.cut = Some(link_names),
+        _ => op.links = Some(link_names),
     }
     Ok((OpenOp::invoke(op, cx), links))
 }
@@ -154,13 +159,14 @@ fn links_of(fault: &Fault, cx: &Context<'_>) -> Result<Places, NotApplied> {
         kind => link_positions(kind.links(), &|name| cluster.resolve_name(name)),
     };
 
+    // An aim with two roles, such as `db/dcs`, keeps only the links between them.
     if let Some(aim) = &fault.on
         && let Some(peer) = &aim.peer
     {
-        let one = cluster.role_named(&aim.role);
-        let other = cluster.role_named(peer);
+        let role = cluster.role_named(&aim.role);
+        let peer_role = cluster.role_named(peer);
         links.retain(|(from, to)| {
-            [(one, other), (other, one)].contains(&(cx.layout.role_of(*from), cx.layout.role_of(*to)))
+            [(role, peer_role), (peer_role, role)].contains(&(cx.layout.role_of(*from), cx.layout.role_of(*to)))
         });
     }
     Ok(links.into_iter().collect())
@@ -181,6 +187,7 @@ fn per_link<T>(impacts: &[FaultImpact], measure: fn(&FaultImpact) -> Option<T>, 
     measured
 }
 
+/// The median and the 99th percentile of the delays on a link, if it has delayed any frame.
 fn delays(impact: &FaultImpact) -> Option<Delays> {
     if impact.residence.frames == 0 {
         return None;

@@ -39,21 +39,23 @@ pub(super) struct MachineFault {
 /// The calls that a fault affects.
 #[derive(Debug)]
 enum Scope {
+    /// All calls of the kind that the fault affects, or the clock.
     Any,
+    /// Only reads.
     Reads,
     /// One call fails, and that ends the fault.
     OneError,
     /// One call stalls. `calls` counts the matching calls so far.
-    OneStall {
-        at: IoPoint,
-        calls: u64,
-    },
+    OneStall { at: IoPoint, calls: u64 },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
+    /// The fault is in force, and no call has failed yet.
     Applied,
+    /// The fault has made a call fail.
     Failed,
+    /// The node has exited by itself since then.
     Stopped,
 }
 
@@ -76,10 +78,11 @@ impl Nemesis {
     pub(super) fn on_stop_after_disk_fault(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) {
         let &NodeExit { node, how, .. } = exit;
         let Some(cause) = cx.nodes[node].impaired_by else { return };
-        let kind = cx.planned(cause).map(|fault| &fault.fault);
+        let kind = cx.fault_by_id(cause).map(|fault| &fault.fault);
         let fault = format!("{} #{cause}", kind.map_or("fault", name_of));
 
-        if cx.nodes[node].has_to_recover() {
+        // A system that claims to recover must not exit again once the error is over. Any other stop only earns a note.
+        if cx.nodes[node].must_survive_disk_error() {
             let what = format!("exited ({how}) when it was restarted after {fault}");
             return cx.notify(Notice::Explain { node, what });
         }
@@ -90,15 +93,16 @@ impl Nemesis {
             cx.notify(Notice::NoteOnce(note));
         }
 
-        // A node may take a moment to give up. But it gets one more start for each error, not an endless loop of them.
-        let is_first = cx.nodes[node].stopped_after.replace(cause) != Some(cause);
-        let is_due = match cx.nodes[node].restored_ns {
+        // The node may stop only after its fault has ended, and is then restarted here. That happens once for each
+        // error, or until the heal is over if the system claims to recover.
+        let is_first_stop = cx.nodes[node].stopped_after_fault.replace(cause) != Some(cause);
+        let may_restart_now = match cx.nodes[node].disk_restored_ns {
             Some(_) => !cx.phases.has_heal_begun() || matches!(cx.phases.current(), Phase::Healing { .. }),
-            None => is_first && !cx.phases.has_heal_begun(),
+            None => is_first_stop && !cx.phases.has_heal_begun(),
         };
         let is_error = kind.is_some_and(|kind| !kind.damages());
-        if is_error && is_due && cx.allows_restarts() && !self.restarts_after_error(node) {
-            self.restart_stopped(cause, node, cx);
+        if is_error && may_restart_now && cx.allows_restarts() && !self.restarts_after_error(node) {
+            self.restart_exited_node(cause, node, cx);
         }
     }
 
@@ -114,7 +118,7 @@ impl Nemesis {
     pub fn note_untested_durability(&mut self, cx: &mut Context<'_>) {
         for node in 0..cx.nodes.len() {
             if cx.nodes[node].is_up()
-                && let Some(fault) = cx.nodes[node].failed_write.and_then(|id| cx.planned(id))
+                && let Some(fault) = cx.nodes[node].write_failed_by.and_then(|id| cx.fault_by_id(id))
             {
                 let name = cx.name(node);
                 let fault = format!("{} #{}", name_of(&fault.fault), fault.id);
@@ -138,7 +142,7 @@ impl MachineFault {
 
         let mut op = ops::at_node(fault, cx.name(node));
         op.settings = ops::settings(&fault.fault);
-        cx.orders.push(Order::Degrade { fault: fault.id, node, kind: fault.fault.clone() });
+        cx.outbox.push(Order::Degrade { fault: fault.id, node, kind: fault.fault.clone() });
         Ok(Self { id: fault.id, op: OpenOp::invoke(op, cx), node, scope, state: State::Applied })
     }
 
@@ -152,12 +156,13 @@ impl MachineFault {
     }
 
     /// Whether the fault is for a single call, which has failed.
-    pub fn is_ending(&self) -> bool {
+    pub fn has_failed_its_call(&self) -> bool {
         matches!(self.scope, Scope::OneError) && self.state != State::Applied
     }
 
     pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
-        // Programs read their files while they start, and some take long until then.
+        // A read error lasts until a starting node has met it, since some programs take long before they read their
+        // files.
         let node = &cx.nodes[self.node];
         let is_starting = node.stage == Stage::Starting && cx.now_ns - node.started_ns < START_WAIT_NS;
         let awaits_read = matches!(self.scope, Scope::Reads) && self.state == State::Applied && is_starting;
@@ -165,7 +170,7 @@ impl MachineFault {
         if awaits_read && !cx.phases.has_heal_begun() {
             cx.schedule_in(POLL_NS, ScheduleEntry::Lift(self.id));
         } else {
-            cx.orders.push(Order::Restore { fault: self.id, node: self.node });
+            cx.outbox.push(Order::Restore { fault: self.id, node: self.node });
         }
         FaultStatus::Running
     }
@@ -177,7 +182,7 @@ impl MachineFault {
         }
 
         // After a short write, the program gets a moment to try the rest.
-        if self.is_ending() {
+        if self.has_failed_its_call() {
             cx.schedule_in(POLL_NS, ScheduleEntry::Lift(self.id));
         }
         FaultStatus::Running
@@ -185,31 +190,33 @@ impl MachineFault {
 
     /// Handles the end of the fault, with the evidence of the disk or the clock.
     pub fn on_restored(&mut self, effect: Effect, evidence: &Value, cx: &mut Context<'_>) -> FaultStatus {
-        let ended = self.op.conclude(effect, evidence, cx);
+        let status = self.op.conclude(effect, evidence, cx);
         cx.nodes[self.node].recover(RecoveryStep::FaultEnded(self.id.into()), cx.task.header);
         if self.state == State::Applied || !cx.allows_restarts() {
-            return ended;
+            return status;
         }
 
         let claims_recovery = cx.recovers_from.contains(&self.op.fields.f);
         let node = &mut cx.nodes[self.node];
         if claims_recovery && node.impaired_by == Some(self.id) {
-            node.restored_ns = Some(cx.now_ns);
+            node.disk_restored_ns = Some(cx.now_ns);
         }
 
+        // Restart a node that the error has stopped. One that stayed up has to accept writes again, if the system
+        // claims so.
         if self.state == State::Stopped && node.stage == Stage::Down {
-            Reboot::of_stopped(self.id, self.node, cx).follow()
+            Reboot::restarting(self.id, self.node, cx).into_follow_up()
         } else if claims_recovery && node.is_up() {
             FaultStatus::FollowedBy(Box::new(RunningFault::WriteCheck(WriteCheck::new(self.id, self.node, cx))))
         } else {
-            ended
+            status
         }
     }
 
     pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
         let node = &cx.nodes[self.node];
-        let may_stop = self.state == State::Failed && node.impaired_by.is_some() && !node.has_to_recover();
-        if exit.node == self.node && exit.is_voluntary(cx) && may_stop {
+        let may_stop = self.state == State::Failed && node.impaired_by.is_some() && !node.must_survive_disk_error();
+        if exit.node == self.node && exit.is_unforced(cx) && may_stop {
             self.state = State::Stopped;
         }
         FaultStatus::Running
@@ -218,13 +225,13 @@ impl MachineFault {
 
 /// Records that the fault with this id has made a call of a node fail, or has damaged one of its files.
 pub(super) fn impair(id: u32, node: usize, cx: &mut Context<'_>) {
-    let name = cx.planned(id).map_or("", |fault| name_of(&fault.fault));
+    let name = cx.fault_by_id(id).map_or("", |fault| name_of(&fault.fault));
     cx.nodes[node].disk_excuse.begin(id.into(), name);
     cx.nodes[node].was_impaired = true;
     cx.nodes[node].impaired_by = Some(id);
-    cx.nodes[node].restored_ns = None;
-    if cx.planned(id).is_some_and(|fault| matches!(fault.fault, Kind::DiskFull { .. } | Kind::FsyncError { .. })) {
-        cx.nodes[node].failed_write = Some(id);
+    cx.nodes[node].disk_restored_ns = None;
+    if cx.fault_by_id(id).is_some_and(|fault| matches!(fault.fault, Kind::DiskFull { .. } | Kind::FsyncError { .. })) {
+        cx.nodes[node].write_failed_by = Some(id);
     }
 
     cx.notify(Notice::Disruption);

@@ -1,7 +1,7 @@
 //! Membership changes: a node leaves, joins, or is replaced, by the commands of the description.
 //!
 //! ```text
-//! leave:    Remove -> Kill -> Erase                    with a length: then Rest until healed, and a join
+//! leave:    Remove -> Kill -> Erase                    with a length: then StayOut until healed, and a join
 //! join:     Add -> Start -> Promote -> AwaitReady      a node that exits is started again
 //! replace:  Kill -> Erase -> Remove, then a join
 //! ```
@@ -27,7 +27,7 @@ use crate::run::order::Outcome;
 use crate::run::phases::setup::{self, RETRY_NS};
 use crate::run::schedule::{ScheduleEntry, position};
 use failure::SameExits;
-use steps::{JOIN, LEAVE, LOSS, Step};
+use steps::{JOIN, LEAVE, REPLACE_LOST, Step};
 
 /// The pause before a joining node that has exited is started again, in ns.
 const RESTART_NS: u64 = 500_000_000;
@@ -40,15 +40,17 @@ pub(super) struct MembershipChange {
     /// The op of a `leave` or a `join`, until its first step invokes it.
     pending_op: Option<Box<FaultOp>>,
     /// The op of a `replace`, which encloses those of its parts.
-    enclosing: Option<OpenOp>,
+    replace_op: Option<OpenOp>,
     /// The op of the `leave` or the `join` that is under way.
     current_op: Option<OpenOp>,
     /// The remaining steps, of which the first is under way.
     steps: VecDeque<Step>,
+    /// Whether the fault has been asked to end, so that a node that has left may join again.
     is_healed: bool,
+    /// Whether the executor is erasing the node's files.
     is_erasing: bool,
     /// The time of the next check, in ns.
-    timer_ns: u64,
+    next_poll_ns: u64,
 
     /// The command that is running.
     attempt: Option<Attempt>,
@@ -61,6 +63,7 @@ pub(super) struct MembershipChange {
 
     /// The earliest time for the next start of the node, in ns.
     restart_ns: u64,
+    /// The joining node's latest exits, to notice a crash loop.
     exits: Option<SameExits>,
 }
 
@@ -76,17 +79,17 @@ impl MembershipChange {
     pub fn begin(fault: &Fault, others: &RunningFaults, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
         let (node, steps) = match &fault.fault {
             Kind::Join { node } => (position(cx.task.plan, node), JOIN.to_vec()),
-            Kind::Replace { node } => (cx.resolve(node, fault)?, [LOSS, JOIN].concat()),
+            Kind::Replace { node } => (cx.resolve(node, fault)?, [REPLACE_LOST, JOIN].concat()),
             Kind::Leave { node } if fault.for_us.is_none() => (cx.resolve(node, fault)?, LEAVE.to_vec()),
-            Kind::Leave { node } => (cx.resolve(node, fault)?, [LEAVE, &[Step::Rest], JOIN].concat()),
+            Kind::Leave { node } => (cx.resolve(node, fault)?, [LEAVE, &[Step::StayOut], JOIN].concat()),
             _ => unreachable!("it changes the members"),
         };
-        check(&fault.fault, node, others, cx).map_err(NotApplied)?;
+        check_possible(&fault.fault, node, others, cx).map_err(NotApplied)?;
 
         let mut change = Self { id: fault.id, node, steps: steps.into(), ..Self::default() };
         let op = ops::at_node(fault, cx.name(node));
         match fault.fault {
-            Kind::Replace { .. } => change.enclosing = Some(OpenOp::invoke(op, cx)),
+            Kind::Replace { .. } => change.replace_op = Some(OpenOp::invoke(op, cx)),
             _ => change.pending_op = Some(Box::new(op)),
         }
         Ok(change)
@@ -94,19 +97,19 @@ impl MembershipChange {
 
     /// Whether the change does more than keep its node out.
     pub fn is_under_way(&self) -> bool {
-        self.is_healed || self.steps.front() != Some(&Step::Rest)
+        self.is_healed || self.steps.front() != Some(&Step::StayOut)
     }
 
     /// Lets a node that has left join again.
     pub fn heal(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
         self.is_healed = true;
-        // The heal has dropped the timer.
-        self.timer_ns = 0;
+        // The final heal clears the schedule, so `advance` must set a new timer.
+        self.next_poll_ns = 0;
         self.advance(others, cx)
     }
 
     pub fn on_timer(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
-        if self.timer_ns <= cx.now_ns { self.advance(others, cx) } else { FaultStatus::Running }
+        if self.next_poll_ns <= cx.now_ns { self.advance(others, cx) } else { FaultStatus::Running }
     }
 
     /// Handles the end of a command. Its success ends the step.
@@ -162,21 +165,21 @@ impl MembershipChange {
     /// Takes steps until one has to wait, or none is left.
     pub fn advance(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
         while let Some(&step) = self.steps.front()
-            && self.work_on(step, others, cx)
+            && self.try_step(step, others, cx)
         {
             self.steps.pop_front();
         }
 
         if self.steps.is_empty() {
-            if let Some(op) = &mut self.enclosing {
+            if let Some(op) = &mut self.replace_op {
                 op.complete(Effect::Observed, (), cx);
             }
             return FaultStatus::Ended;
         }
 
-        if self.timer_ns <= cx.now_ns {
-            self.timer_ns = cx.now_ns + POLL_NS;
-            cx.schedule.push(self.timer_ns, ScheduleEntry::Turn(self.id));
+        if self.next_poll_ns <= cx.now_ns {
+            self.next_poll_ns = cx.now_ns + POLL_NS;
+            cx.schedule.push(self.next_poll_ns, ScheduleEntry::fault_timer(self.id));
         }
         FaultStatus::Running
     }
@@ -196,7 +199,7 @@ impl Attempt {
 }
 
 /// Checks that the cluster can take a change of this node.
-fn check(kind: &Kind, node: usize, others: &RunningFaults, cx: &Context<'_>) -> Result<(), String> {
+fn check_possible(kind: &Kind, node: usize, others: &RunningFaults, cx: &Context<'_>) -> Result<(), String> {
     let name = cx.name(node);
     let is_member = cx.cluster().is_member(node);
     let members = cx.cluster().members_of_same_role(node).len();

@@ -64,18 +64,20 @@ const START_WAIT_NS: u64 = 5_000_000_000;
 /// The faults of a run.
 #[derive(Debug, Default)]
 pub(super) struct Nemesis {
+    /// The faults that have begun and not ended.
     running: RunningFaults,
     /// How many faults of the plan were impossible, by name and reason.
     skipped: BTreeMap<(&'static str, String), u64>,
     /// The changes of members and versions that are due and wait, in their order, by their positions in the plan.
-    queued: Vec<usize>,
+    queued_changes: Vec<usize>,
+    /// The progress of upgrades and downgrades.
     rollout: Rollout,
     /// The call that each `call` fault has hit, once the fault is over.
-    hits: BTreeMap<u32, Option<CallHit>>,
+    call_hits: BTreeMap<u32, Option<CallHit>>,
     /// How many actions have run while a call was held.
-    actions_for_calls: usize,
+    held_call_actions: usize,
     /// The partition around the nodes that the heal has left out. It is not a running fault, so that nothing heals it.
-    left_out: Option<LinkFault>,
+    left_out_partition: Option<LinkFault>,
 }
 
 /// Why a fault is impossible at the moment.
@@ -85,12 +87,12 @@ pub(super) struct NotApplied(pub String);
 impl Nemesis {
     /// Begins a fault, or records in the history that it is impossible.
     fn inject(&mut self, fault: &Fault, cx: &mut Context<'_>) {
-        let begun = if cx.is_quiet {
+        let result = if cx.are_faults_paused {
             Err(NotApplied("a test has asked for a pause of the faults".to_owned()))
         } else {
             self.try_to_inject(fault, cx)
         };
-        let Err(NotApplied(reason)) = begun else { return };
+        let Err(NotApplied(reason)) = result else { return };
 
         let mut op = ops::of(fault);
         if let Some(Ok(node)) = fault.fault.target().map(|name| cx.resolve(name, fault)) {
@@ -107,8 +109,8 @@ impl Nemesis {
         if fault.fault.changes_version() {
             self.rollout.change_version(fault, &mut self.running, cx)?;
         } else {
-            let begun = self.begin(fault, cx)?;
-            self.running.add(fault.id, begun, cx);
+            let result = self.begin(fault, cx)?;
+            self.running.add(fault.id, result, cx);
         }
 
         // A disruption leads to more requests, which would shift the moment that an armed fault waits for.
@@ -177,7 +179,7 @@ impl Nemesis {
         }
 
         let planned = counted(cx.task.plan.faults.len() + repeated, "planned fault", "planned faults");
-        let each = Vec::from_iter(self.skipped.iter().map(|((name, why), count)| format!("{count} {name} ({why})")));
-        cx.note(format!("{} of {planned} did not happen: {}", self.skipped_faults(), each.join(", ")));
+        let counts = Vec::from_iter(self.skipped.iter().map(|((name, why), count)| format!("{count} {name} ({why})")));
+        cx.note(format!("{} of {planned} did not happen: {}", self.skipped_faults(), counts.join(", ")));
     }
 }

@@ -14,13 +14,16 @@ use crate::run::recorder::Type;
 /// An op whose `invoke` is in the history.
 #[derive(Debug)]
 pub(super) struct OpenOp {
+    /// The fields that the `invoke` and the completion share.
     pub fields: Box<FaultOp>,
-    is_recorded: bool,
+    /// Whether the completion has been recorded.
+    is_complete: bool,
 }
 
 /// What became of a fault that was applied.
 #[derive(Debug)]
 pub(super) enum Effect {
+    /// The evidence shows an effect.
     Observed,
     /// The evidence shows no effect.
     Unseen,
@@ -31,13 +34,13 @@ pub(super) enum Effect {
 impl OpenOp {
     pub fn invoke(op: FaultOp, cx: &mut Context<'_>) -> Self {
         record(Type::Invoke, &op, (), cx);
-        Self { fields: Box::new(op), is_recorded: false }
+        Self { fields: Box::new(op), is_complete: false }
     }
 
     /// Records the completion.
     pub fn complete(&mut self, effect: Effect, evidence: impl Serialize, cx: &mut Context<'_>) {
-        assert!(!self.is_recorded, "an op completes once: {:?}", self.fields);
-        self.is_recorded = true;
+        assert!(!self.is_complete, "an op completes once: {:?}", self.fields);
+        self.is_complete = true;
 
         let (kind, reason) = match &effect {
             Effect::Observed => (Type::Ok, None),
@@ -47,7 +50,7 @@ impl OpenOp {
         cx.recorder.fault(kind, &self.fields, to_value(evidence), reason);
     }
 
-    /// Records the completion of a fault that ends with it. The system may lose data as it recovers.
+    /// Records the completion, and ends the fault. The conductor is told that the system may lose data as it recovers.
     pub fn conclude(&mut self, effect: Effect, evidence: impl Serialize, cx: &mut Context<'_>) -> FaultStatus {
         self.complete(effect, evidence, cx);
         cx.notify(Notice::Disruption);

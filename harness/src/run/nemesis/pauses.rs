@@ -19,28 +19,30 @@ use super::{NodeExit, NotApplied};
 use crate::host::text::counted;
 use crate::run::order::{Order, Signalled};
 
+/// A running pause.
 #[derive(Debug)]
 pub(super) struct Pause {
     id: u32,
     op: OpenOp,
     node: usize,
     state: State,
+    /// Whether the fault has been asked to end. That may happen before the node has stopped.
     is_healed: bool,
+    /// Whether the node has exited during the pause.
     has_exited: bool,
 }
 
 #[derive(Debug)]
 enum State {
+    /// SIGSTOP has been ordered.
     Stopping,
     Stopped {
         since_ns: u64,
         /// The evidence for the inspection; `None` if the node did not stop, which is recorded at once.
         evidence: Option<PauseEvidence>,
     },
-    Continuing {
-        since_ns: u64,
-        resume: OpenOp,
-    },
+    /// SIGCONT has been ordered, and the `resume` op is open.
+    Continuing { since_ns: u64, resume: OpenOp },
 }
 
 impl Pause {
@@ -56,7 +58,7 @@ impl Pause {
 
     pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         if !self.is_healed && matches!(self.state, State::Stopped { .. }) {
-            cx.orders.push(Order::Inspect { fault: self.id });
+            cx.outbox.push(Order::Inspect { fault: self.id });
         }
         self.is_healed = true;
         FaultStatus::Running
@@ -68,6 +70,7 @@ impl Pause {
         let mut evidence = PauseEvidence::default();
         evidence.after_us = Some(signal.after_ns / 1_000);
 
+        // The pause misses if the kernel did not confirm the stop, or if the node only relays to a service elsewhere.
         if signal.seen && signal.relay.is_none() {
             self.state = State::Stopped { since_ns: cx.now_ns, evidence: Some(evidence) };
         } else {
@@ -77,7 +80,7 @@ impl Pause {
         }
 
         if self.is_healed {
-            cx.orders.push(Order::Inspect { fault: self.id });
+            cx.outbox.push(Order::Inspect { fault: self.id });
         }
         FaultStatus::Running
     }
@@ -120,7 +123,7 @@ impl Pause {
         if exit.node == self.node && !self.has_exited {
             self.has_exited = true;
             cx.nodes[self.node].paused_by = None;
-            cx.orders.push(Order::Inspect { fault: self.id });
+            cx.outbox.push(Order::Inspect { fault: self.id });
         }
         FaultStatus::Running
     }
@@ -131,7 +134,7 @@ impl Pause {
         let mut resume = *self.op.fields.clone();
         resume.f = "resume".to_owned();
         self.state = State::Continuing { since_ns, resume: OpenOp::invoke(resume, cx) };
-        cx.orders.push(Order::Continue { fault: self.id, node: self.node });
+        cx.outbox.push(Order::Continue { fault: self.id, node: self.node });
     }
 }
 
@@ -143,7 +146,7 @@ pub(super) fn stop_target(fault: &Fault, cx: &mut Context<'_>) -> Result<usize, 
     }
 
     cx.nodes[node].paused_by = Some(fault.id);
-    cx.orders.push(Order::Stop { fault: fault.id, node });
+    cx.outbox.push(Order::Stop { fault: fault.id, node });
     Ok(node)
 }
 

@@ -1,4 +1,7 @@
 //! Read-only queries about the running faults, for the rest of a run and for other faults.
+//!
+//! The conductor uses them to decide when a scene, the heal or a script may go on. All read only `running`, except
+//! where they name another field.
 
 use temblor_checkers::faults::CallHit;
 
@@ -27,7 +30,7 @@ impl Nemesis {
     /// Whether a fault that has begun has hit its call, or has done its work.
     pub fn has_hit(&self, id: u32) -> bool {
         match self.running.get(id) {
-            Some(RunningFault::Reboot(reboot)) => reboot.is_recorded(),
+            Some(RunningFault::Reboot(reboot)) => reboot.is_op_complete(),
             Some(RunningFault::Machine(machine_fault)) => !machine_fault.is_armed(),
             _ => self.is_in_force(id),
         }
@@ -49,10 +52,10 @@ impl Nemesis {
     }
 
     /// Whether a crash or an error has hit, and is not over yet.
-    pub fn is_handling_a_fault(&self) -> bool {
+    pub fn is_crash_or_error_pending(&self) -> bool {
         self.running.iter().any(|fault| match fault {
             RunningFault::Reboot(reboot) => reboot.victims().next().is_some(),
-            RunningFault::Machine(machine_fault) => machine_fault.is_ending(),
+            RunningFault::Machine(machine_fault) => machine_fault.has_failed_its_call(),
             _ => false,
         })
     }
@@ -63,12 +66,12 @@ impl Nemesis {
     }
 
     /// Whether the command of an action is running.
-    pub fn is_acting(&self) -> bool {
+    pub fn is_running_action(&self) -> bool {
         self.running.iter().any(|fault| matches!(fault, RunningFault::Action(_)))
     }
 
     /// Whether a membership change is under way.
-    pub fn is_changing(&self) -> bool {
+    pub fn is_changing_members(&self) -> bool {
         self.running.changes().any(MembershipChange::is_under_way)
     }
 
@@ -89,12 +92,12 @@ impl Nemesis {
 
     /// The positions in the plan of the changes that wait for an earlier one.
     pub fn queued_changes(&self) -> &[usize] {
-        &self.queued
+        &self.queued_changes
     }
 
     /// The call that a `call` fault has hit, if any. The outer `None` means that no such fault has ended under this id.
     pub fn hit_of(&self, id: u32) -> Option<&Option<CallHit>> {
-        self.hits.get(&id)
+        self.call_hits.get(&id)
     }
 }
 
@@ -132,7 +135,7 @@ impl RunningFaults {
     }
 
     /// Whether a fault acts on the processes of a running node, so that an operator would not restart it now.
-    pub fn is_busy_with(&self, node: usize, cx: &Context<'_>) -> bool {
+    pub fn is_acting_on(&self, node: usize, cx: &Context<'_>) -> bool {
         cx.nodes[node].paused_by.is_some() || self.is_shutting_down(node) || self.daemon_faults(node).next().is_some()
     }
 }

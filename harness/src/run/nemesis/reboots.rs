@@ -39,11 +39,15 @@ pub(super) struct Reboot {
     id: u32,
     /// `None` once the op has completed, and for a restart that follows another fault.
     op: Option<OpenOp>,
+    /// The kind of fault, such as a kill or a power failure.
     kind: Kind,
+    /// The remaining steps.
     steps: VecDeque<RebootStep>,
+    /// What holds up the next step, if anything.
     wait: Option<Wait>,
     /// Whether the nodes that are still down restart when the fault is healed.
-    returns: bool,
+    restarts_at_heal: bool,
+    /// Whether the fault has been asked to end.
     is_healed: bool,
 
     /// The nodes that are being killed, or whose files are being damaged.
@@ -53,36 +57,33 @@ pub(super) struct Reboot {
     /// The restarted nodes that are not ready yet.
     starting: BTreeSet<usize>,
     /// The nodes that lose their power while another fault has them down.
-    were_down: BTreeSet<usize>,
+    already_down: BTreeSet<usize>,
 
+    /// How often the fault has killed a node.
     kills: u64,
+    /// How often the fault has started a node.
     starts: u64,
     /// How many of the starts ended before the node was ready.
-    before_ready: u64,
+    failed_starts: u64,
     /// What happened to each damaged file.
     damage: Vec<Value>,
-    evidence: Evidence,
+    /// The evidence so far, for the op's completion.
+    evidence: RebootEvidence,
 }
 
 /// What holds up the next step.
 #[derive(Clone, Copy, Debug)]
 enum Wait {
     /// A write of the node, or a certain call to its disk.
-    Trigger {
-        since_ns: u64,
-    },
+    Trigger { since_ns: u64 },
     /// The end of the node's daemons after SIGTERM.
-    Shutdown {
-        node: usize,
-        since_ns: u64,
-    },
-    Timer {
-        until_ns: u64,
-    },
+    Shutdown { node: usize, since_ns: u64 },
+    /// A pause between two steps.
+    Timer { until_ns: u64 },
 }
 
 #[derive(Debug, Default, Serialize)]
-struct Evidence {
+struct RebootEvidence {
     /// The disk's description of the call that triggered the fault.
     #[serde(flatten)]
     trigger: Map<String, Value>,
@@ -98,17 +99,19 @@ impl Reboot {
             (Some(name), Kind::PowerFailure { .. }) => Some(cx.resolve(name, fault)?),
             (Some(_), _) => Some(cx.running_target(fault)?),
         };
-        Self::begin_at(victim, fault, others, cx)
+        Self::begin_with_victim(victim, fault, others, cx)
     }
 
     /// Begins a fault whose single node is known, if it has one.
-    pub fn begin_at(
+    pub fn begin_with_victim(
         victim: Option<usize>,
         fault: &Fault,
         others: &RunningFaults,
         cx: &mut Context<'_>,
     ) -> Result<Self, NotApplied> {
         let kind = &fault.fault;
+
+        // A shutdown sends SIGTERM before the kill, and so does the upgrade of a real system.
         let is_graceful = matches!(kind, Kind::Shutdown { .. }) || kind.changes_version() && cx.task.is_real;
         if is_graceful
             && let Some(node) = victim
@@ -117,21 +120,23 @@ impl Reboot {
             return Err(NotApplied(format!("{} is shutting down", cx.name(node))));
         }
 
+        // Find the nodes to hit. Only a power failure can hit nodes that are all down.
         let mut nodes = nodes_of(fault, cx)?;
-        nodes.retain(|node| !cx.nodes[*node].is_vacant);
-        if cx.layout.has_suite && (nodes.is_empty() || victim.is_some_and(|node| cx.nodes[node].is_vacant)) {
+        nodes.retain(|node| !cx.nodes[*node].lacks_server);
+        if cx.layout.has_suite && (nodes.is_empty() || victim.is_some_and(|node| cx.nodes[node].lacks_server)) {
             return Err(NotApplied("no server runs there".to_owned()));
         }
         let first_up = nodes.iter().copied().find(|node| cx.nodes[*node].is_up());
         let target = victim.or(first_up).map(|node| cx.name(node));
-        let is_of_power = matches!(kind, Kind::PowerFailure { .. });
-        if target.is_none() && !is_of_power {
+        let is_power_failure = matches!(kind, Kind::PowerFailure { .. });
+        if target.is_none() && !is_power_failure {
             return Err(NotApplied("every node is down".to_owned()));
         }
 
+        // Plan the steps. Without a running node, no write could trigger the kill.
         let names = Vec::from_iter(nodes.iter().map(|node| cx.name(*node).to_owned()));
         let mut reboot = Self::new(fault.id, kind.clone());
-        reboot.returns = fault.for_us.is_some() || cx.allows_restarts() || !matches!(kind, Kind::Kill { .. });
+        reboot.restarts_at_heal = fault.for_us.is_some() || cx.allows_restarts() || !matches!(kind, Kind::Kill { .. });
         reboot.steps = steps(kind, target.unwrap_or_default(), &names);
         if first_up.is_none() {
             reboot.steps.retain(|step| !matches!(step, RebootStep::AwaitWrite(..)));
@@ -139,11 +144,12 @@ impl Reboot {
 
         let mut op = ops::of(fault);
         op.node = victim.map(|node| cx.name(node).to_owned());
-        if is_of_power {
+        if is_power_failure {
             op.nodes = names;
         }
         reboot.op = Some(OpenOp::invoke(op, cx));
 
+        // The first step may have to wait for the daemons to end, or for a disk call.
         match victim {
             Some(node) if is_graceful => {
                 reboot.wait = Some(Wait::Shutdown { node, since_ns: cx.now_ns });
@@ -151,7 +157,7 @@ impl Reboot {
             }
             Some(node) if kind.needs_disk() => {
                 reboot.wait = Some(Wait::Trigger { since_ns: cx.now_ns });
-                cx.orders.push(Order::AwaitIo { fault: fault.id, node, kind: kind.clone() });
+                cx.outbox.push(Order::AwaitIo { fault: fault.id, node, kind: kind.clone() });
             }
             _ => {}
         }
@@ -159,20 +165,20 @@ impl Reboot {
     }
 
     /// The restart of a node that has stopped because of the fault with this id.
-    pub fn of_stopped(id: u32, node: usize, cx: &Context<'_>) -> Self {
+    pub fn restarting(id: u32, node: usize, cx: &Context<'_>) -> Self {
         let kind = Kind::Kill { node: cx.name(node).to_owned() };
         Self { is_healed: true, down: BTreeSet::from([node]), ..Self::new(id, kind) }
     }
 
     /// The kill and the restart of a running node, after the fault with this id.
-    pub fn of_running(id: u32, node: usize, cx: &Context<'_>) -> Self {
+    pub fn killing_and_restarting(id: u32, node: usize, cx: &Context<'_>) -> Self {
         let name = cx.name(node).to_owned();
         let steps = VecDeque::from([RebootStep::Kill(name.clone())]);
         Self { is_healed: true, steps, ..Self::new(id, Kind::Kill { node: name }) }
     }
 
     /// Lets this reboot take the place of a fault that has ended.
-    pub fn follow(self) -> FaultStatus {
+    pub fn into_follow_up(self) -> FaultStatus {
         FaultStatus::FollowedBy(Box::new(RunningFault::Reboot(self)))
     }
 
@@ -183,17 +189,17 @@ impl Reboot {
             kind,
             steps: VecDeque::new(),
             wait: None,
-            returns: true,
+            restarts_at_heal: true,
             is_healed: false,
             dying: BTreeSet::new(),
             down: BTreeSet::new(),
             starting: BTreeSet::new(),
-            were_down: BTreeSet::new(),
+            already_down: BTreeSet::new(),
             kills: 0,
             starts: 0,
-            before_ready: 0,
+            failed_starts: 0,
             damage: Vec::new(),
-            evidence: Evidence::default(),
+            evidence: RebootEvidence::default(),
         }
     }
 
@@ -208,7 +214,7 @@ impl Reboot {
     }
 
     /// Whether the fault's op has completed.
-    pub fn is_recorded(&self) -> bool {
+    pub fn is_op_complete(&self) -> bool {
         self.op.is_none()
     }
 
@@ -243,23 +249,23 @@ impl Reboot {
 
     /// Does all that is possible now.
     pub fn advance(&mut self, cx: &mut Context<'_>) -> FaultStatus {
-        let is_done = self.take_steps(cx) && self.dying.is_empty();
-        if is_done && self.kind.leaves_down() {
+        let are_steps_done = self.take_steps(cx) && self.dying.is_empty();
+        if are_steps_done && self.kind.leaves_down() {
             self.complete(cx);
-            // A closed loop has no other node to go on with.
-            self.is_healed |= cx.task.plan.surroundings.closed_loop && self.returns;
+            // A closed-loop plan can't go on without its node, so that is restarted at once.
+            self.is_healed |= cx.task.plan.surroundings.closed_loop && self.restarts_at_heal;
         }
-        if is_done && self.is_healed {
+        if are_steps_done && self.is_healed {
             self.restart_all(cx);
         }
 
         self.stop_awaiting_faulty(cx);
-        if !is_done || !self.starting.is_empty() {
+        if !are_steps_done || !self.starting.is_empty() {
             return FaultStatus::Running;
         }
 
         self.complete(cx);
-        let awaits_heal = self.returns && self.kind.leaves_down() && !self.is_healed;
+        let awaits_heal = self.restarts_at_heal && self.kind.leaves_down() && !self.is_healed;
         if awaits_heal { FaultStatus::Running } else { FaultStatus::Ended }
     }
 
@@ -275,6 +281,7 @@ impl Reboot {
             match step {
                 // Several kills in a row happen at once.
                 RebootStep::Kill(name) => self.kill(position(cx.task.plan, &name), cx),
+                // Any other step waits until the killed nodes are dead.
                 step if !self.dying.is_empty() => {
                     self.steps.push_front(step);
                     return false;
@@ -287,13 +294,15 @@ impl Reboot {
                 }
                 RebootStep::Wait(wait_us) => {
                     self.wait = Some(Wait::Timer { until_ns: cx.now_ns + wait_us * 1_000 });
-                    cx.schedule_in(wait_us * 1_000, ScheduleEntry::Turn(self.id));
+                    cx.schedule_in(wait_us * 1_000, ScheduleEntry::fault_timer(self.id));
                 }
+
+                // The next step follows at the node's next write, or when the timer fires.
                 RebootStep::AwaitWrite(name, wait_us, write) => {
                     self.wait = Some(Wait::Trigger { since_ns: cx.now_ns });
-                    cx.schedule_in(wait_us * 1_000, ScheduleEntry::Turn(self.id));
+                    cx.schedule_in(wait_us * 1_000, ScheduleEntry::fault_timer(self.id));
                     let node = position(cx.task.plan, &name);
-                    cx.orders.push(Order::AwaitWrite { fault: self.id, node, write, wait_us });
+                    cx.outbox.push(Order::AwaitWrite { fault: self.id, node, write, wait_us });
                 }
             }
         }
@@ -304,7 +313,7 @@ impl Reboot {
     fn awaits_ready_node(&self, cx: &Context<'_>) -> bool {
         matches!(self.kind, Kind::RollingRestart { .. })
             && !cx.task.plan.scenes.is_empty()
-            && self.starting.iter().any(|node| !cx.cluster().stays_faulty(*node))
+            && self.starting.iter().any(|node| !cx.cluster().is_left_out(*node))
     }
 
     /// Completes the op, unless that has happened.
@@ -320,7 +329,7 @@ impl Reboot {
         }
         if !self.kind.leaves_down() {
             self.evidence.crash.starts = Some(self.starts);
-            self.evidence.crash.before_ready = Some(self.before_ready);
+            self.evidence.crash.before_ready = Some(self.failed_starts);
         }
         if self.cuts_power() {
             self.evidence.crash.files = Some(std::mem::take(&mut self.damage));
@@ -335,7 +344,7 @@ impl Reboot {
             return self.starts > 0;
         }
 
-        let has_hit = self.kills > 0 || !self.were_down.is_empty();
+        let has_hit = self.kills > 0 || !self.already_down.is_empty();
         let lacks_damage = class_of(&self.kind) == "disk" && self.damage.is_empty();
         has_hit && !lacks_damage && self.evidence.crash.reason.is_none()
     }

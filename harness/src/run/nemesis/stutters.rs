@@ -20,14 +20,18 @@ use super::{NodeExit, NotApplied};
 use crate::run::order::{Order, Signalled};
 use crate::run::schedule::ScheduleEntry;
 
+/// A running stutter.
 #[derive(Debug)]
 pub(super) struct Stutter {
     id: u32,
     op: OpenOp,
     node: usize,
+    /// The planned length of each stop.
     stopped_us: u64,
+    /// The planned time between two stops.
     running_us: u64,
     state: State,
+    /// Whether the fault has been asked to end. It does once the node runs.
     is_healed: bool,
     /// How often the node was seen stopped.
     stops: u64,
@@ -80,11 +84,11 @@ impl Stutter {
         match self.state {
             State::Running => {
                 self.state = State::Stopping;
-                cx.orders.push(Order::Stop { fault: self.id, node: self.node });
+                cx.outbox.push(Order::Stop { fault: self.id, node: self.node });
             }
             State::Stopped { since_ns } => {
                 self.state = State::Continuing { since_ns };
-                cx.orders.push(Order::Continue { fault: self.id, node: self.node });
+                cx.outbox.push(Order::Continue { fault: self.id, node: self.node });
             }
             State::Stopping | State::Continuing { .. } => {}
         }
@@ -105,6 +109,7 @@ impl Stutter {
 
     /// Handles the result of SIGCONT.
     pub fn on_continued(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> FaultStatus {
+        // `restless` is the node's output during the stop, in bytes.
         self.bytes_written += signal.restless;
         if signal.seen
             && let State::Continuing { since_ns } = self.state
@@ -125,7 +130,7 @@ impl Stutter {
         if self.is_healed {
             return self.heal(cx);
         }
-        cx.schedule_in(length_us * 1_000, ScheduleEntry::Turn(self.id));
+        cx.schedule_in(length_us * 1_000, ScheduleEntry::fault_timer(self.id));
         FaultStatus::Running
     }
 

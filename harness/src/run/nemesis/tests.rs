@@ -42,7 +42,7 @@ struct Rig {
     members: MemberView,
     recorder: Recorder,
     history: SharedBuffer,
-    orders: Outbox,
+    outbox: Outbox,
     schedule: Schedule,
     notices: Vec<Notice>,
 }
@@ -91,7 +91,7 @@ impl Rig {
             members: MemberView::default(),
             recorder,
             history,
-            orders: Outbox::default(),
+            outbox: Outbox::default(),
             schedule: Schedule::default(),
             notices: Vec::new(),
         }
@@ -111,7 +111,7 @@ impl Rig {
         let mut cx = Context {
             now_ns: self.now_ns,
             plan_origin_ns: 0,
-            is_quiet: false,
+            are_faults_paused: false,
             task: Task { plan: &self.plan, header: &self.header, bound_ms: 1_000, init_timeout_us: 0, is_real: true },
             layout: &self.layout,
             recovers_from: &["disk-full".to_owned()],
@@ -122,7 +122,7 @@ impl Rig {
             nodes: &mut self.nodes,
             members: &mut self.members,
             recorder: &mut self.recorder,
-            orders: &mut self.orders,
+            outbox: &mut self.outbox,
             schedule: &mut self.schedule,
             triggers: &mut Triggers::default(),
             command_timers: &mut CommandTimers::default(),
@@ -225,6 +225,6 @@ impl Rig {
 
     /// The orders since the last look at them.
     fn orders(&mut self) -> Vec<Order> {
-        std::mem::take(&mut self.orders).iter().cloned().collect()
+        std::mem::take(&mut self.outbox).orders().cloned().collect()
     }
 }

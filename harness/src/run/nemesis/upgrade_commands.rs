@@ -1,4 +1,5 @@
-//! The commands for the whole cluster before the first node changes its version, and after the last one.
+//! Runs the description's `[upgrade]` commands, which come before the first node changes its version, and after the
+//! last one.
 //!
 //! ```text
 //! waiting --a member is ready--> running --it succeeds--> done
@@ -6,6 +7,9 @@
 //! ```
 //!
 //! The command fails when its time is over. That time only counts while no fault is running.
+//!
+//! The current command is `Rollout::command`. The conductor calls `on_upgrade_timer` at each poll, and
+//! `on_upgrade_result` when an attempt ends.
 
 use serde_json::json;
 use temblor_workloads::plan::Fault;
@@ -27,10 +31,13 @@ use crate::testbed::machines::control::CommandId;
 /// A command that has not succeeded yet.
 #[derive(Debug)]
 pub(super) struct UpgradeCommand {
+    /// The command's key in `[upgrade]`.
     key: &'static str,
     /// Any node of the role that the command is for.
     role_node: usize,
+    /// The attempt that is running.
     attempt: Option<Attempt>,
+    /// The number of attempts so far.
     attempts: usize,
     /// How the last attempt failed.
     failure: Option<String>,
@@ -49,6 +56,7 @@ impl Nemesis {
             return self.rollout.stop(stop_reason.unwrap_or_else(|| "the run has ended early".to_owned()), cx);
         }
 
+        // The time limit counts only while no fault is running. Until it is up, the heal waits for the command.
         let limit_ns = cx.layout.upgrade.limit.map_or(cx.task.ready_ns(), |us| us.saturating_mul(1_000));
         if !self.running.is_empty() {
             command.fault_free_since_ns = cx.now_ns;
@@ -58,9 +66,10 @@ impl Nemesis {
             cx.notify(Notice::ProlongHeal(command.fault_free_since_ns.saturating_add(limit_ns)));
         }
 
+        // Cancel an attempt that takes too long, or begin the next one once no node is changing its version.
         if let Some(attempt) = &mut command.attempt {
             if attempt.expire(cx.now_ns, limit_ns) {
-                order(attempt.member, Admin::Cancel, cx);
+                order_command(attempt.member, Admin::Cancel, cx);
             }
         } else if cx.now_ns >= command.retry_ns && !self.running.reboots().any(Reboot::changes_version) {
             command.run_on_next_member(cx);
@@ -83,26 +92,27 @@ impl Rollout {
     /// Begins the command that has to come before this change, if there is one. Returns whether it did.
     pub fn prepare_for(&mut self, fault: &Fault, cx: &mut Context<'_>) -> bool {
         let Ok(node) = self.next_node(fault, cx) else { return false };
-        let [before, _] = keys(fault);
+        let [before, _] = command_keys(fault);
         self.prepared.replace(before) != Some(before) && self.begin_command(before, node, cx)
     }
 
     /// Begins the last command, if this fault has changed the last node. The command waits for that node.
     pub fn finish_after(&mut self, fault: &Fault, node: usize, cx: &mut Context<'_>) {
-        let all = cx.task.plan.faults.iter().chain(cx.scripts.planned());
+        let all = cx.task.plan.faults.iter().chain(cx.scripts.accepted_faults());
         let changes = Vec::from_iter(all.filter(|other| other.fault.changes_version()));
-        let named = changes.iter().filter_map(|change| cx.target(change).ok());
-        let mut members = named.flat_map(|named| cx.cluster().members_of_same_role(named));
+        let named_nodes = changes.iter().filter_map(|change| cx.target(change).ok());
+        let mut members = named_nodes.flat_map(|node| cx.cluster().members_of_same_role(node));
         let is_complete = members.all(|member| cx.nodes[member].is_upgraded == is_upgrade(fault));
 
         // Finishing an upgrade rules out a downgrade, unless a command allows it again.
         let [_, [before_downgrade, _]] = Upgrade::KEYS;
         let mut later = changes.iter().skip_while(|change| change.id != fault.id);
-        let goes_back = is_upgrade(fault) && !cx.layout.refuses_downgrades && later.any(|change| !is_upgrade(change));
-        let has_to_stay_open = goes_back && cx.layout.upgrade.command(before_downgrade).is_none();
+        let downgrades_later =
+            is_upgrade(fault) && !cx.layout.refuses_downgrades && later.any(|change| !is_upgrade(change));
+        let must_allow_downgrade = downgrades_later && cx.layout.upgrade.command(before_downgrade).is_none();
 
-        if is_complete && !has_to_stay_open {
-            let [_, finish] = keys(fault);
+        if is_complete && !must_allow_downgrade {
+            let [_, finish] = command_keys(fault);
             self.begin_command(finish, node, cx);
         }
     }
@@ -138,6 +148,7 @@ impl Rollout {
         true
     }
 
+    /// Records a success in the history, or schedules the next attempt.
     fn on_command_result(&mut self, outcome: &Outcome, cx: &mut Context<'_>) {
         let Some(command) = &mut self.command else { return };
         let Some(attempt) = command.attempt.take() else { return };
@@ -155,20 +166,21 @@ impl Rollout {
     /// Makes the run inconclusive, because it must not pass with half an upgrade.
     fn fail_command(&mut self, when: &str, cx: &mut Context<'_>) {
         let Some(UpgradeCommand { key, failure, attempts, .. }) = &self.command else { return };
-        let last = match (failure, attempts) {
+        let last_attempt = match (failure, attempts) {
             (Some(failure), _) => format!("it ended with {failure}"),
             (None, 0) => "no node could run it".to_owned(),
             (None, _) => "it was still running".to_owned(),
         };
 
-        let reason = format!("upgrade.{key} did not succeed {when}; {last}");
+        let reason = format!("upgrade.{key} did not succeed {when}; {last_attempt}");
         cx.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));
         self.stop(format!("upgrade.{key} has failed"), cx);
     }
 
+    /// Cancels the command, and stops the rollout for good.
     fn stop(&mut self, reason: String, cx: &mut Context<'_>) {
         if let Some(attempt) = self.attempt() {
-            order(attempt.member, Admin::Cancel, cx);
+            order_command(attempt.member, Admin::Cancel, cx);
         }
         self.command = None;
         self.failure = Some(reason);
@@ -186,16 +198,16 @@ impl UpgradeCommand {
         let member = candidates[self.attempts % candidates.len()];
         self.attempt = Some(Attempt::new(member, cx.now_ns));
         self.attempts += 1;
-        order(member, Admin::Upgrade(self.key), cx);
+        order_command(member, Admin::Upgrade(self.key), cx);
     }
 }
 
 /// The keys of the commands before and after the changes in this fault's direction.
-fn keys(fault: &Fault) -> [&'static str; 2] {
+fn command_keys(fault: &Fault) -> [&'static str; 2] {
     let [up, down] = Upgrade::KEYS;
     if is_upgrade(fault) { up } else { down }
 }
 
-fn order(node: usize, admin: Admin, cx: &mut Context<'_>) {
-    cx.orders.push(Command::OnMachine { job: CommandId::Upgrade, node, admin });
+fn order_command(node: usize, admin: Admin, cx: &mut Context<'_>) {
+    cx.outbox.push(Command::OnMachine { job: CommandId::Upgrade, node, admin });
 }

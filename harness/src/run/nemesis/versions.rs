@@ -30,7 +30,7 @@ pub(super) struct Rollout {
     /// The nodes whose version has changed.
     changed: BTreeSet<usize>,
     /// The changes that still waited at the heal, by their positions in the plan.
-    late: BTreeSet<usize>,
+    late_changes: BTreeSet<usize>,
 }
 
 impl Nemesis {
@@ -38,25 +38,25 @@ impl Nemesis {
     /// restarts are slow.
     pub fn keep_version_changes(&mut self, cx: &mut Context<'_>) {
         let faults = &cx.task.plan.faults;
-        self.rollout.late = cx.schedule.take_faults(|at| faults[at].fault.changes_version());
+        self.rollout.late_changes = cx.schedule.take_faults(|at| faults[at].fault.changes_version());
 
         if self.has_late_version_changes() {
-            let changes = counted(self.rollout.late.len(), "version change", "version changes");
+            let changes = counted(self.rollout.late_changes.len(), "version change", "version changes");
             cx.note(format!("{changes} had to wait until the main phase was over; try a longer --time-limit"));
         }
     }
 
     pub fn has_late_version_changes(&self) -> bool {
-        !self.rollout.late.is_empty()
+        !self.rollout.late_changes.is_empty()
     }
 
     /// Adds a note if a plan with upgrades, and without a downgrade, has left nodes with the old version.
     pub fn note_versions(&mut self, cx: &mut Context<'_>) {
         let faults = &cx.task.plan.faults;
-        let planned = faults.iter().filter(|fault| is_upgrade(fault)).count();
-        let goes_back = faults.iter().any(|fault| matches!(fault.fault, Kind::Downgrade { .. }));
+        let planned_upgrades = faults.iter().filter(|fault| is_upgrade(fault)).count();
+        let has_downgrade = faults.iter().any(|fault| matches!(fault.fault, Kind::Downgrade { .. }));
         let upgraded = Vec::from_iter((0..cx.nodes.len()).filter(|node| cx.nodes[*node].is_upgraded));
-        if goes_back || upgraded.len() >= planned {
+        if has_downgrade || upgraded.len() >= planned_upgrades {
             return;
         }
 
@@ -78,7 +78,7 @@ impl Rollout {
         cx: &mut Context<'_>,
     ) -> Result<(), NotApplied> {
         let node = self.next_node(fault, cx)?;
-        let reboot = Reboot::begin_at(Some(node), fault, running, cx)?;
+        let reboot = Reboot::begin_with_victim(Some(node), fault, running, cx)?;
         cx.nodes[node].is_upgraded = is_upgrade(fault);
         self.changed.insert(node);
 
@@ -95,12 +95,12 @@ impl Rollout {
         let Ok(node) = self.next_node(fault, cx) else { return false };
         cx.nodes[node].stage != Stage::Ready
             || !cx.cluster().is_reachable_member(node)
-            || running.is_busy_with(node, cx)
+            || running.is_acting_on(node, cx)
     }
 
     /// The position in the plan of a late change that can begin now, when all faults are over.
     pub fn next_late_change(&mut self, running: &RunningFaults, cx: &mut Context<'_>) -> Option<usize> {
-        let at = self.late.pop_first()?;
+        let at = self.late_changes.pop_first()?;
         let fault = &cx.task.plan.faults[at];
 
         // A node that blocks its change now is away for good.
@@ -108,7 +108,7 @@ impl Rollout {
             return None;
         }
         if self.prepare_for(fault, cx) {
-            self.late.insert(at);
+            self.late_changes.insert(at);
             return None;
         }
         Some(at)
@@ -135,6 +135,8 @@ impl Rollout {
 
         let named = cx.target(fault)?;
         let mut members = cx.cluster().members_of_same_role(named);
+
+        // Go through the members in rotation, beginning with the named one.
         members.sort_by_key(|node| *node < named);
         members.into_iter().find(|node| cx.nodes[*node].is_upgraded != is_upgrade(fault)).ok_or_else(|| {
             NotApplied(format!("every member has the {} version", if is_upgrade(fault) { "new" } else { "old" }))

@@ -1,4 +1,7 @@
 //! Connects the nemesis to the conductor: lends it a [`Context`], and applies its [`Notice`]s.
+//!
+//! The conductor and the nemesis can't borrow each other. So every call goes through `with_nemesis`, which lends the
+//! fields listed in `lend_to_nemesis`, and afterwards carries out what the nemesis has asked for.
 
 use temblor_workloads::plan::Fault;
 
@@ -33,10 +36,11 @@ impl Conductor<'_> {
 
     /// Begins a fault under load, or records in the history that it is impossible.
     pub(in crate::run) fn inject(&mut self, fault: &Fault) {
+        // Restart the user's tests, so that the fault meets load, and record the fault for those who wait for it.
         self.resume_load();
-        self.count_fault_in_loop(&fault.fault);
+        self.count_fault_in_closed_loop(&fault.fault);
         if !fault.fault.links().is_empty() {
-            self.connections.disturbed_ns = self.now_ns;
+            self.connections.link_fault_ns = self.now_ns;
         }
         self.with_nemesis(|nemesis, cx| nemesis.inject(fault, cx));
     }
@@ -73,8 +77,8 @@ impl Conductor<'_> {
     fn lend_to_nemesis(&mut self) -> (&mut Nemesis, Context<'_>) {
         let cx = Context {
             now_ns: self.now_ns,
-            plan_origin_ns: self.due_ns(0),
-            is_quiet: self.is_quiet(),
+            plan_origin_ns: self.run_time_ns(0),
+            are_faults_paused: self.are_faults_paused(),
             task: self.task,
             layout: &self.layout,
             recovers_from: &self.guarantees.recovers_from,
@@ -83,9 +87,9 @@ impl Conductor<'_> {
             clients: self.requests.clients(),
             scripts: &self.scripts,
             nodes: &mut self.nodes,
-            members: &mut self.view,
+            members: &mut self.member_view,
             recorder: &mut self.recorder,
-            orders: &mut self.orders,
+            outbox: &mut self.outbox,
             schedule: &mut self.schedule,
             triggers: &mut self.triggers,
             command_timers: &mut self.command_timers,

@@ -24,7 +24,7 @@ pub(super) struct WriteCheck {
     id: u32,
     node: usize,
     /// The number of the last request before the error ended.
-    since: u64,
+    last_request_before: u64,
 }
 
 impl Nemesis {
@@ -37,7 +37,7 @@ impl Nemesis {
 
 impl WriteCheck {
     pub fn new(id: u32, node: usize, cx: &Context<'_>) -> Self {
-        Self { id, node, since: cx.clients.latest() }
+        Self { id, node, last_request_before: cx.clients.latest_msg_id() }
     }
 
     pub fn start_timer(&self, cx: &mut Context<'_>) -> FaultStatus {
@@ -47,34 +47,36 @@ impl WriteCheck {
         FaultStatus::Running
     }
 
-    /// Ends the check, with a restart if the node needs one.
+    /// Decides the check once its timer is due: ends it, waits longer, or restarts the node.
     pub fn heal(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
         let cluster = cx.cluster();
         let state = &cx.nodes[self.node];
-        let takes_writes = state.last_served_write > self.since && state.last_failed_write <= self.since;
+        let takes_writes =
+            state.last_served_write > self.last_request_before && state.last_failed_write <= self.last_request_before;
         if takes_writes || !cluster.is_reachable_member(self.node) {
             return FaultStatus::Ended;
         }
 
         let mut peers = cluster.members_of_same_role(self.node);
         peers.retain(|peer| *peer != self.node);
-        let allowed = self.faulty_max(cx);
+        let faulty_max = self.faulty_max(cx);
 
         // If too many peers are never coming back, the model never allows the restart.
-        let gone = peers.iter().filter(|&&peer| {
-            cluster.stays_faulty(peer) || cx.nodes[peer].stage == Stage::Down && !others.keeps_down(peer)
+        let lost_peers = peers.iter().filter(|&&peer| {
+            cluster.is_left_out(peer) || cx.nodes[peer].stage == Stage::Down && !others.keeps_down(peer)
         });
-        if gone.count() >= allowed {
+        if lost_peers.count() >= faulty_max {
             return FaultStatus::Ended;
         }
 
-        let away =
+        // Wait until the model allows one more node to be down, and no other fault acts on this one.
+        let unavailable_peers =
             peers.iter().filter(|&&peer| !cluster.is_reachable_member(peer) || cx.nodes[peer].stage != Stage::Ready);
-        if away.count() >= allowed || others.is_busy_with(self.node, cx) {
+        if unavailable_peers.count() >= faulty_max || others.is_acting_on(self.node, cx) {
             cx.schedule_in(POLL_NS, ScheduleEntry::Lift(self.id));
             return FaultStatus::Running;
         }
-        Reboot::of_running(self.id, self.node, cx).follow()
+        Reboot::killing_and_restarting(self.id, self.node, cx).into_follow_up()
     }
 
     pub fn on_node_exit(&self, exit: &NodeExit<'_>) -> FaultStatus {

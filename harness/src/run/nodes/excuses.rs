@@ -1,5 +1,9 @@
 //! Decides which exits and crashes a disk fault excuses, and lists them for the report. A memory error may still be a
 //! violation.
+//!
+//! A node may stop when its disk fails, but a system that claims to be memory-safe must not dereference null even then.
+//! These methods are called for forbidden log lines and for exits. They fill the conductor's `excused_exits`, and
+//! update the node's `dereference` and `has_memory_error`.
 
 use serde_json::{Value, json};
 use temblor_checkers::faults::{FILES_INTACT, RecoveryStep};
@@ -12,7 +16,7 @@ use crate::store::excused_exits::ObservedExit;
 use crate::systems::daemons::{ForbiddenMatch, MemoryReport};
 
 /// The most excused exits and crashes that a run lists. A daemon under a restart policy may exit for ever.
-const STOPS_MAX: usize = 1_000;
+const EXITS_MAX: usize = 1_000;
 
 /// A program that exits within this time after it has logged a dereference of null has died of it, in ns.
 pub(super) const FATAL_WITHIN_NS: u64 = 3_000_000_000;
@@ -27,13 +31,13 @@ pub(in crate::run) struct Dereference {
 
 impl Conductor<'_> {
     /// Checks a log line for a memory error. Returns whether it shows one that even an I/O error does not excuse.
-    pub(super) fn check_memory_error(&mut self, node: usize, hit: &ForbiddenMatch) -> bool {
+    pub(super) fn check_memory_error(&mut self, node: usize, found: &ForbiddenMatch) -> bool {
         let state = &mut self.nodes[node];
-        match hit.memory {
+        match found.memory {
             Some(MemoryReport::Error) => return self.note_memory_error(node),
             Some(MemoryReport::ErrorIfFatal) if state.impaired_by.is_some() => {
-                let process = hit.process.clone();
-                let line = hit.lines[0].clone();
+                let process = found.process.clone();
+                let line = found.lines[0].clone();
                 state.dereference = Some(Dereference { process, line, at_ns: self.now_ns });
             }
             Some(MemoryReport::BusError) => state.dereference = None,
@@ -51,14 +55,21 @@ impl Conductor<'_> {
 
     /// Handles the exit of a daemon or an adapter that nobody killed. Adds a memory error that caused it to the op's
     /// value.
-    pub(super) fn note_unforced_exit(&mut self, node: usize, daemon: Option<&str>, status: &str, value: &mut Value) {
+    pub(super) fn note_memory_error_at_exit(
+        &mut self,
+        node: usize,
+        daemon: Option<&str>,
+        status: &str,
+        value: &mut Value,
+    ) {
+        // A dereference that this program logged just before it failed is the cause of the exit.
         let is_cause = |logged: &mut Dereference| {
             logged.process == daemon.unwrap_or(ForbiddenMatch::ADAPTER) && self.now_ns - logged.at_ns <= FATAL_WITHIN_NS
         };
         let logged =
             self.nodes[node].dereference.take_if(is_cause).filter(|_| !ProcessStatus::parse(status).is_success());
         let is_violation = (logged.is_some() || is_segmentation_fault(status)) && self.note_memory_error(node);
-        match (logged, self.disk_excuse(node)) {
+        match (logged, self.excusing_disk_fault(node)) {
             (Some(logged), _) if is_violation => value["memory_error"] = logged.line.into(),
             (Some(logged), Some(fault)) => self.list_crash(node, fault, &[logged.line]),
             _ => {}
@@ -71,7 +82,7 @@ impl Conductor<'_> {
             self.note_memory_error(node);
         }
         if crash_signal(status).is_some()
-            && let Some(fault) = self.disk_excuse(node)
+            && let Some(fault) = self.excusing_disk_fault(node)
         {
             self.list_excused_exit(node, fault, Some(daemon), status);
         }
@@ -85,43 +96,45 @@ impl Conductor<'_> {
     }
 
     /// The name of the disk fault that currently excuses an exit of this node, if any.
-    pub(in crate::run) fn disk_excuse(&self, node: usize) -> Option<&'static str> {
+    pub(in crate::run) fn excusing_disk_fault(&self, node: usize) -> Option<&'static str> {
         let state = &self.nodes[node];
-        if state.has_to_recover() {
+        if state.must_survive_disk_error() {
             return None;
         }
         let cause = state.impaired_by?;
-        Some(self.planned(cause).map_or("a fault of its disk", |fault| name_of(&fault.fault)))
+        Some(self.fault_by_id(cause).map_or("a fault of its disk", |fault| name_of(&fault.fault)))
     }
 
     /// Lists the exit of a node or of one of its daemons, which this fault excuses.
     pub(super) fn list_excused_exit(&mut self, node: usize, fault: &'static str, daemon: Option<&str>, status: &str) {
         // The crash in the node's log belongs to this exit.
-        let logged = self.nodes[node].logged_crash.take().filter(|at| self.excused_exits[*at].status.is_none());
+        let logged = self.nodes[node].excused_crash_index.take().filter(|at| self.excused_exits[*at].status.is_none());
         let crash_lines = logged.map(|at| std::mem::take(&mut self.excused_exits[at].crash_lines)).unwrap_or_default();
         if !self.nodes[node].has_memory_error {
-            let stop = self.excused_exit_now(node, fault, daemon);
-            self.list_excused(ObservedExit { status: Some(status.to_owned()), crash_lines, ..stop });
+            let exit = self.excused_exit_now(node, fault, daemon);
+            self.list_excused(ObservedExit { status: Some(status.to_owned()), crash_lines, ..exit });
         }
     }
 
     /// Lists the first crash in the log of a node's incarnation, which this fault excuses.
     pub(super) fn list_crash(&mut self, node: usize, fault: &'static str, lines: &[String]) {
-        if self.nodes[node].logged_crash.is_none() {
-            let stop = self.excused_exit_now(node, fault, None);
-            self.nodes[node].logged_crash = self.list_excused(ObservedExit { crash_lines: lines.to_vec(), ..stop });
+        if self.nodes[node].excused_crash_index.is_none() {
+            let exit = self.excused_exit_now(node, fault, None);
+            self.nodes[node].excused_crash_index =
+                self.list_excused(ObservedExit { crash_lines: lines.to_vec(), ..exit });
         }
     }
 
     /// The excused exits and crashes. A crash that has been merged into its exit is left out.
-    pub(in crate::run) fn excused_stops(&self) -> Vec<ObservedExit> {
+    pub(in crate::run) fn listed_excused_exits(&self) -> Vec<ObservedExit> {
         self.excused_exits
             .iter()
-            .filter(|stop| stop.status.is_some() || !stop.crash_lines.is_empty())
+            .filter(|exit| exit.status.is_some() || !exit.crash_lines.is_empty())
             .cloned()
             .collect()
     }
 
+    /// A record of an excused exit at this moment, without a status or crash lines yet.
     fn excused_exit_now(&self, node: usize, fault: &'static str, daemon: Option<&str>) -> ObservedExit {
         let state = &self.nodes[node];
         let restarted_ns = daemon.and_then(|daemon| state.daemons.get(daemon)).map_or(0, |state| state.started_ns);
@@ -136,9 +149,9 @@ impl Conductor<'_> {
     }
 
     /// Lists an excused exit or crash. Returns its position in the list, unless that is full.
-    fn list_excused(&mut self, stop: ObservedExit) -> Option<usize> {
-        let position = Some(self.excused_exits.len()).filter(|count| *count < STOPS_MAX)?;
-        self.excused_exits.push(stop);
+    fn list_excused(&mut self, exit: ObservedExit) -> Option<usize> {
+        let position = Some(self.excused_exits.len()).filter(|count| *count < EXITS_MAX)?;
+        self.excused_exits.push(exit);
         Some(position)
     }
 }

@@ -1,5 +1,7 @@
-//! Reports about the messages of one group, such as a topic. The checker compares them; the conductor only has to wait
-//! for them.
+//! Handles a node's reports about the messages of one group, such as a topic.
+//!
+//! The checker compares the reports. The conductor only records them, and updates `obligations`, so that the drain
+//! waits for each subscriber's deliveries.
 
 use serde_json::Value;
 use temblor_checkers::messaging::Subscriptions;
@@ -10,13 +12,15 @@ use crate::run::conductor::Conductor;
 
 impl Conductor<'_> {
     /// Handles a broadcast, a delivery, a snapshot, a hash or a session that names this group.
-    pub(super) fn report_in_group(&mut self, node: usize, kind: &str, value: &Value, group: &str) {
+    pub(super) fn handle_group_report(&mut self, node: usize, kind: &str, value: &Value, group: &str) {
         self.recorder.node(self.name(node), kind, value);
+
+        // A script may report an event long after it happened, so nothing waits for those.
         if value["script"] == true {
             return;
         }
 
-        let awaited = match (kind, value["message"].as_u64(), value["index"].as_u64()) {
+        let owed_message = match (kind, value["message"].as_u64(), value["index"].as_u64()) {
             ("broadcast", Some(message), _) => {
                 self.await_broadcast(node, message);
                 message
@@ -34,9 +38,10 @@ impl Conductor<'_> {
             _ => return,
         };
 
+        // Nodes that don't subscribe to the group owe nothing, so count them as having delivered the message.
         for other in 0..self.nodes.len() {
             if !self.guarantees.messaging.is_subscribed(self.name(other), group) {
-                self.obligations.delivered(other, awaited);
+                self.obligations.delivered(other, owed_message);
             }
         }
     }

@@ -1,4 +1,7 @@
-//! How a node starts, misbehaves and exits.
+//! Starts nodes, and handles their misbehaviour and their exits.
+//!
+//! The conductor calls these methods for the executor's events. Each updates the node's state, records the event in the
+//! history, and informs the parts of the run that it affects.
 
 use serde_json::json;
 use temblor_checkers::header::Crashes;
@@ -15,9 +18,10 @@ impl Conductor<'_> {
     pub(in crate::run) fn start_node(&mut self, node: usize) {
         self.nodes[node].begin(self.now_ns);
         self.fire_event(STARTS, node);
-        self.orders.push(self.nodes[node].start_order(node, self.task.plan));
+        self.outbox.push(self.nodes[node].start_order(node, self.task.plan));
     }
 
+    /// Handles a node whose process could not be started. That ends the run, unless a fault was restarting the node.
     pub(in crate::run) fn handle_failed_start(&mut self, node: usize, why: &str) {
         self.nodes[node].stage = Stage::Down;
         if !self.with_nemesis(|nemesis, cx| nemesis.on_failed_start(node, why, cx)) {
@@ -31,9 +35,9 @@ impl Conductor<'_> {
     pub(in crate::run) fn report_misbehaviour(&mut self, node: usize, what: String) {
         if !std::mem::replace(&mut self.nodes[node].has_misbehaved, true) {
             if self.is_scripted() {
-                self.orders.push(Command::News(format!("{} {what}", self.name(node))));
+                self.outbox.push(Command::ShowProgress(format!("{} {what}", self.name(node))));
             }
-            self.orders.push(Order::Explain { node, what });
+            self.outbox.push(Order::Explain { node, what });
         }
     }
 
@@ -52,15 +56,17 @@ impl Conductor<'_> {
         self.recorder.node(self.name(node), f, &value);
         self.report_misbehaviour(node, what);
         self.nodes[node].is_killed_for_misbehaving = true;
-        self.orders.push(Order::Kill(node));
+        self.outbox.push(Order::Kill(node));
     }
 
     /// Handles the exit of a node, whether or not it was killed.
     pub(in crate::run) fn handle_exit(&mut self, node: usize, status: &str, why: Option<String>) {
         self.note_possible_data_loss();
-        let is_unstarted = self.is_unstarted(node);
+        let is_failed_start = self.is_exit_a_failed_start(node);
         self.nodes[node].unready_ns = self.unready_ns(node);
         self.nodes[node].stage = Stage::Down;
+
+        // Find the fault that has killed the node, or else one of its daemons.
         let killed_by = self.nodes[node].killed_by.take();
         let daemon_killed_by = match killed_by {
             Some(_) => None,
@@ -68,23 +74,27 @@ impl Conductor<'_> {
         };
 
         let mut value = json!({ "status": status });
-        let daemon = self.nodes[node].ended_daemon.take();
-        let how = daemon.as_ref().map_or(status.to_owned(), |daemon| format!("{daemon}: {status}"));
+        let daemon = self.nodes[node].exited_daemon.take();
+        let described_status = daemon.as_ref().map_or(status.to_owned(), |daemon| format!("{daemon}: {status}"));
+
+        // An exit that no fault explains is misbehaviour.
         if killed_by.is_none()
             && self.nodes[node].impaired_by.is_none()
             && self.cluster().is_member(node)
             && daemon_killed_by.is_none()
         {
             let why = why.map_or(String::new(), |why| format!(": {why}"));
-            self.report_misbehaviour(node, format!("exited by itself ({how}){why}"));
-            self.drop_fatal_error(node, daemon.as_deref());
+            self.report_misbehaviour(node, format!("exited by itself ({described_status}){why}"));
+            self.drop_error_behind_exit(node, daemon.as_deref());
             self.cut_short_for_exit(node);
         }
-        self.note_crash_in_join(node, status, &how);
+
+        // Look for signs of a crash, and list the exit if a fault excuses it.
+        self.note_crash_in_join(node, status, &described_status);
         if killed_by.is_none() {
             self.note_crash(node, daemon.as_deref(), status);
-            self.note_unforced_exit(node, daemon.as_deref(), status, &mut value);
-            if let Some(fault) = self.disk_excuse(node).or(daemon_killed_by.map(|_| "kill-process")) {
+            self.note_memory_error_at_exit(node, daemon.as_deref(), status, &mut value);
+            if let Some(fault) = self.excusing_disk_fault(node).or(daemon_killed_by.map(|_| "kill-process")) {
                 self.list_excused_exit(node, fault, daemon.as_deref(), status);
             }
         }
@@ -93,6 +103,7 @@ impl Conductor<'_> {
         }
         self.recorder.node(self.name(node), "exit", &value);
 
+        // Update what the node owes, and end its open requests.
         self.obligations.exited(node);
         if self.task.is_real {
             self.obligations.excuse_unacknowledged(node);
@@ -103,14 +114,15 @@ impl Conductor<'_> {
         self.fail_unread(node);
         self.abandon_requests(Some(node), ("crashed", "the node exited before it answered"));
 
-        let exit = NodeExit { node, status, how: &how, killed_by, daemon_killed_by };
+        // The ops of faults and tests must reach the history in this order.
+        let exit = NodeExit { node, status, how: &described_status, killed_by, daemon_killed_by };
         self.with_nemesis(|nemesis, cx| nemesis.on_node_exit(&exit, cx));
         self.end_executions(Some(node), "its own machine ended");
         self.with_nemesis(|nemesis, cx| nemesis.after_node_exit(&exit, cx));
 
         self.retry_steps_of(node);
-        if is_unstarted {
-            self.record_failed_start(node, &format!("exited during the start ({how})"));
+        if is_failed_start {
+            self.record_failed_start(node, &format!("exited during the start ({described_status})"));
         }
     }
 }

@@ -1,4 +1,7 @@
 //! Collects the programming errors in a run's logs, apart from those that a failure of the run already shows.
+//!
+//! Each node's latest error stays in its `last_logged_error`, because an exit may follow whose witness quotes it.
+//! Earlier ones move to the conductor's `logged_errors`, which `run.json` lists.
 
 use super::excuses::FATAL_WITHIN_NS;
 use crate::run::conductor::Conductor;
@@ -6,6 +9,7 @@ use crate::store::logged_errors::{LoggedError, LoggedErrors};
 use crate::systems::daemons::ForbiddenMatch;
 
 impl Conductor<'_> {
+    /// Records an error from a node's logs.
     pub(in crate::run) fn handle_logged_error(&mut self, now_ns: u64, node: usize, error: LoggedError) {
         self.set_time(now_ns);
         // The latest error is held back, because its program may be dying of it.
@@ -15,7 +19,7 @@ impl Conductor<'_> {
     }
 
     /// Drops the error that a program logged right before an exit that is a violation. The witness quotes it.
-    pub(super) fn drop_fatal_error(&mut self, node: usize, daemon: Option<&str>) {
+    pub(super) fn drop_error_behind_exit(&mut self, node: usize, daemon: Option<&str>) {
         let now_ns = self.now_ns;
         self.nodes[node].last_logged_error.take_if(|(error, logged_ns)| {
             error.process == daemon.unwrap_or(ForbiddenMatch::ADAPTER)
@@ -23,6 +27,7 @@ impl Conductor<'_> {
         });
     }
 
+    /// All errors, including those that are still held back.
     pub(in crate::run) fn all_logged_errors(&self) -> LoggedErrors {
         let mut all = self.logged_errors.clone();
         for (error, _) in self.nodes.iter().filter_map(|node| node.last_logged_error.as_ref()) {

@@ -8,25 +8,30 @@ use temblor_checkers::table::find;
 
 use crate::run::node_output::Indication;
 
+/// The kinds of events, such as `deliver` or `leader`, that nodes have offered and have reported.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Offers {
+    /// The kinds that some node has offered.
     offered: BTreeSet<String>,
-    made: BTreeSet<String>,
+    /// The offered kinds that some node has reported.
+    reported: BTreeSet<String>,
     /// For each node that has answered `init`: whether it has offered to report deliveries.
-    delivering: BTreeMap<usize, bool>,
+    offers_deliveries_by_node: BTreeMap<usize, bool>,
 }
 
 impl Offers {
+    /// Records the kinds of events that a node has offered in its reply to `init`.
     pub fn add(&mut self, node: usize, reports: Vec<String>) {
-        *self.delivering.entry(node).or_default() |= reports.iter().any(|report| report == "deliver");
+        *self.offers_deliveries_by_node.entry(node).or_default() |= reports.iter().any(|report| report == "deliver");
         self.offered.extend(reports);
     }
 
     /// Whether a node has offered to report deliveries; `None` if it has never been ready.
-    pub fn has_deliveries(&self, node: usize) -> Option<bool> {
-        self.delivering.get(&node).copied()
+    pub fn offers_deliveries(&self, node: usize) -> Option<bool> {
+        self.offers_deliveries_by_node.get(&node).copied()
     }
 
+    /// Records that a node has reported an event. Broadcasts are not tracked.
     pub fn record_report(&mut self, indication: &Indication) {
         let f = match indication {
             Indication::Broadcast(_) => return,
@@ -34,12 +39,12 @@ impl Offers {
             Indication::Leader(_) => "leader",
             Indication::Other(f, _) => f,
         };
-        self.made.extend(self.offered.take(f));
+        self.reported.extend(self.offered.take(f));
     }
 
     /// The kinds of events that a promise needs, and that nodes have offered but never reported.
     pub fn unreported(&self, header: &Header) -> BTreeSet<&'static str> {
         let needed = header.promises.keys().filter_map(|name| find(name)?.report());
-        needed.filter(|f| self.offered.contains(*f) && !self.made.contains(*f)).collect()
+        needed.filter(|f| self.offered.contains(*f) && !self.reported.contains(*f)).collect()
     }
 }

@@ -3,8 +3,10 @@
 //! The node's supervisor restarts them. This file records that in the history, and looks for crash loops: it keeps the
 //! drain open until it is clear whether a daemon keeps exiting.
 //!
-//! The conductor calls `daemon_exited` and `daemon_restarted` as those happen, `watches_restarts` whenever the drain
-//! could end, and `note_restarts` at the end.
+//! The conductor calls `handle_daemon_exit` and `handle_daemon_restart` as those happen, `awaits_stable_daemons`
+//! whenever the drain could end, and `note_restarts` at the end.
+//!
+//! The state is in each node's `daemons`.
 
 use serde_json::json;
 use temblor_checkers::faults::RecoveryStep;
@@ -41,6 +43,7 @@ pub(in crate::run) struct DaemonState {
     /// The latest failed assertion or dereference of null in this incarnation, with its time in ns. It is a crash if
     /// the daemon did not catch it.
     pub exception: Option<(String, u64)>,
+    /// How often the daemon has exited.
     exits: u64,
     /// The status and the error of the last exit.
     last_exit: String,
@@ -50,9 +53,10 @@ pub(in crate::run) struct DaemonState {
     pub(super) started_ns: u64,
     /// The length of the last completed incarnation, in ns.
     uptime_ns: u64,
+    /// Whether the daemon has exited, and has not been restarted yet.
     is_down: bool,
     /// Whether the daemon has exited after the cluster had started.
-    is_watched: bool,
+    has_exited_since_start: bool,
 }
 
 impl DaemonState {
@@ -71,7 +75,7 @@ impl DaemonState {
         // Python and Node.js exit with 1 right after the trace of an exception that nobody caught.
         let is_fatal = ProcessStatus::parse(&exit.status) == ProcessStatus::Code(1)
             && now_ns.saturating_sub(logged_ns) <= FATAL_WITHIN_NS;
-        if is_fatal && exit.final_exceptions.iter().any(|last| last.starts_with(&line)) {
+        if is_fatal && exit.final_exceptions.iter().any(|exception| exception.starts_with(&line)) {
             self.crash.get_or_insert(line);
         }
     }
@@ -79,7 +83,7 @@ impl DaemonState {
 
 impl Conductor<'_> {
     /// Records the exit of a daemon, with the crash that caused it if there is one.
-    pub(in crate::run) fn daemon_exited(&mut self, now_ns: u64, node: usize, exit: DaemonExit) {
+    pub(in crate::run) fn handle_daemon_exit(&mut self, now_ns: u64, node: usize, exit: DaemonExit) {
         self.set_time(now_ns);
         self.nodes[node].daemons.entry(exit.daemon.clone()).or_default().blame_exception(&exit, now_ns);
         let DaemonExit { daemon, status, error, steps_down, .. } = exit;
@@ -87,20 +91,22 @@ impl Conductor<'_> {
         self.note_crash(node, Some(&daemon), &status);
 
         let name = self.name(node);
-        let booted_ns = self.nodes[node].started_ns;
+        let node_started_ns = self.nodes[node].started_ns;
         let is_scripted = self.is_scripted();
         let state = self.nodes[node].daemons.entry(daemon.clone()).or_default();
-        state.uptime_ns = now_ns.saturating_sub(state.started_ns.max(booted_ns));
+        state.uptime_ns = now_ns.saturating_sub(state.started_ns.max(node_started_ns));
         state.exits += 1;
         state.exited_ns = now_ns;
         state.is_down = true;
-        state.is_watched = !self.phases.is_starting();
+        state.has_exited_since_start = !self.phases.is_starting();
         state.last_exit = error.as_ref().map_or(status.clone(), |error| format!("{status}: {error}"));
 
         // The first exit is shown at once if the cluster is still starting, or is run for the user's script.
-        if state.exits == 1 && (is_scripted || !state.is_watched) {
-            self.orders
-                .push(Command::News(format!("{daemon} on {name} exited and is being restarted ({})", state.last_exit)));
+        if state.exits == 1 && (is_scripted || !state.has_exited_since_start) {
+            self.outbox.push(Command::ShowProgress(format!(
+                "{daemon} on {name} exited and is being restarted ({})",
+                state.last_exit
+            )));
         }
 
         let mut value = json!({ "process": daemon, "status": status, "steps_down": steps_down });
@@ -109,14 +115,14 @@ impl Conductor<'_> {
         }
         if let Some(crash) = state.crash.take() {
             value["crash"] = crash.into();
-            self.drop_fatal_error(node, Some(&daemon));
+            self.drop_error_behind_exit(node, Some(&daemon));
             // Withdraw the earlier note, which says that the logged crash is no violation.
             self.report.notes.retain(|note| !note.starts_with(&format!("the log of {daemon} shows a crash on ")));
         }
 
         // Add a memory error that caused the exit, and list the exit as excused if a disk fault explains it.
-        self.note_unforced_exit(node, Some(&daemon), &status, &mut value);
-        if let Some(fault) = self.disk_excuse(node) {
+        self.note_memory_error_at_exit(node, Some(&daemon), &status, &mut value);
+        if let Some(fault) = self.excusing_disk_fault(node) {
             self.list_excused_exit(node, fault, Some(&daemon), &status);
         }
         self.recorder.node(name, "process-exit", &value);
@@ -127,7 +133,7 @@ impl Conductor<'_> {
     }
 
     /// Records that a daemon has been started again.
-    pub(in crate::run) fn daemon_restarted(&mut self, now_ns: u64, node: usize, daemon: String) {
+    pub(in crate::run) fn handle_daemon_restart(&mut self, now_ns: u64, node: usize, daemon: String) {
         self.set_time(now_ns);
         let mut value = json!({ "process": daemon });
 
@@ -141,7 +147,7 @@ impl Conductor<'_> {
 
         self.note_possible_data_loss();
         // No disk fault has failed a write of the new incarnation yet.
-        self.nodes[node].failed_write = None;
+        self.nodes[node].write_failed_by = None;
         let state = self.nodes[node].daemons.entry(daemon).or_default();
         // `crash` and `exception` are kept, because a log line of the new incarnation may have been read already.
         state.started_ns = now_ns;
@@ -149,25 +155,25 @@ impl Conductor<'_> {
     }
 
     /// Whether the drain has to go on: until each restarted daemon has stayed up for a while and all nodes are ready.
-    pub(in crate::run) fn watches_restarts(&mut self) -> bool {
-        let healed_ns = self.phases.drain_begun_ns();
-        let settle_ns = self.task.bound_ms * 1_000_000;
-        let watched = Vec::from_iter(
-            self.exited_daemons()
-                .filter(|(node, _, state)| self.must_stay_up(*node) && (state.is_watched || state.is_down)),
-        );
-        let Some((node, daemon, last)) = watched.iter().max_by_key(|(.., state)| state.started_ns) else {
+    pub(in crate::run) fn awaits_stable_daemons(&mut self) -> bool {
+        let drain_begun_ns = self.phases.drain_begun_ns();
+        let settle_ns = self.task.settle_ns();
+        let restarted =
+            Vec::from_iter(self.exited_daemons().filter(|(node, _, state)| {
+                self.must_stay_up(*node) && (state.has_exited_since_start || state.is_down)
+            }));
+        let Some((node, daemon, last_restarted)) = restarted.iter().max_by_key(|(.., state)| state.started_ns) else {
             return false;
         };
 
         // The run is already decided if a user's test failed before any fault, which points to a broken set-up, or if a
         // daemon exited after the time to settle.
         if self.user_tests.has_failed_before_faults()
-            || watched.iter().any(|(.., state)| state.exited_ns > healed_ns + settle_ns)
+            || restarted.iter().any(|(.., state)| state.exited_ns > drain_begun_ns + settle_ns)
         {
             return false;
         }
-        if watched
+        if restarted
             .iter()
             .any(|(.., state)| state.is_down || self.now_ns < state.started_ns + self.required_uptime_ns(state))
         {
@@ -176,7 +182,8 @@ impl Conductor<'_> {
 
         // All daemons have stayed up. The nodes now get their start-up time to pass their readiness checks.
         let has_time = self.now_ns
-            < (last.started_ns + self.required_uptime_ns(last)).max(healed_ns + settle_ns) + self.task.ready_ns();
+            < (last_restarted.started_ns + self.required_uptime_ns(last_restarted)).max(drain_begun_ns + settle_ns)
+                + self.task.ready_ns();
         let reason = format!("not all nodes got ready after {daemon} on {} was restarted", self.name(*node));
         // This call also starts the readiness checks that are due.
         let is_ready = self.are_all_ready();
@@ -198,15 +205,16 @@ impl Conductor<'_> {
             return WATCH_NS;
         }
 
-        // The lives in a crash loop may be longer than the time to settle, so the last one is doubled, within limits.
-        let settle_ns = self.task.bound_ms * 1_000_000;
+        // The incarnations in a crash loop may be longer than the time to settle, so the last one is doubled, within
+        // limits.
+        let settle_ns = self.task.settle_ns();
         (2 * daemon.uptime_ns).clamp(settle_ns, 3 * settle_ns).max(WATCH_NS)
     }
 
     /// Records how busy the host was during the drain, if it may be why a daemon exited after the time to settle.
-    pub(in crate::run) fn record_lag_behind_exits(&mut self, lag: Lateness) {
+    pub(in crate::run) fn record_lag_if_daemons_exited(&mut self, lag: Lateness) {
         if self.exited_daemons().any(|(.., state)| state.exited_ns > self.phases.drain_begun_ns()) {
-            self.record_lag(lag, self.phases.drain_begun_ns(), self.task.bound_ms * 1_000_000);
+            self.record_lag_if_excusing(lag, self.phases.drain_begun_ns(), self.task.settle_ns());
         }
     }
 
@@ -220,8 +228,8 @@ impl Conductor<'_> {
         self.exited_daemons().map(|(.., state)| state.exits).sum()
     }
 
-    /// Adds a note for each daemon that has exited, and for each node that is still starting (`is_awaited`) and fails
-    /// its readiness check.
+    /// Adds a note for each daemon that has exited, and for each node that is still starting and
+    /// fails its readiness check.
     pub(in crate::run) fn note_restarts(&mut self) {
         let mut notes = Vec::from_iter(self.exited_daemons().map(|(node, daemon, state)| {
             let times = counted(state.exits, "time", "times");
@@ -232,8 +240,8 @@ impl Conductor<'_> {
             )
         }));
 
-        for node in self.unready() {
-            if self.nodes[node].is_awaited()
+        for node in self.unready_nodes() {
+            if self.nodes[node].awaits_init_reply()
                 && let Some(failure) = &self.nodes[node].failed_check
             {
                 notes.push(format!("{} is not ready: {failure}", self.name(node)));

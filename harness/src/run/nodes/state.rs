@@ -44,7 +44,7 @@ pub struct ClusterNode {
     /// the node has recovered.
     pub impaired_by: Option<u32>,
     /// The fault that has made a write or a sync of this incarnation fail.
-    pub(in crate::run) failed_write: Option<u32>,
+    pub(in crate::run) write_failed_by: Option<u32>,
     /// How far the node has recovered from disk faults.
     pub(in crate::run) disk_excuse: DiskExcuse,
     /// Whether a disk fault has ever impaired the node.
@@ -52,29 +52,31 @@ pub struct ClusterNode {
     /// Whether this incarnation has had a memory error that is a violation.
     pub(in crate::run) has_memory_error: bool,
     /// The index of the crash in this incarnation's log, in the conductor's list of excused exits and crashes.
-    pub(in crate::run) logged_crash: Option<usize>,
+    pub(in crate::run) excused_crash_index: Option<usize>,
     /// The latest log line about a bad dereference since a disk error. It is a memory error if its program now exits.
     pub(in crate::run) dereference: Option<super::excuses::Dereference>,
     /// The latest programming error in the node's logs, with the time in ns.
     pub(in crate::run) last_logged_error: Option<(LoggedError, u64)>,
     /// The last disk fault after which the node stopped.
-    pub stopped_after: Option<u32>,
+    pub stopped_after_fault: Option<u32>,
     /// When the last error of the node's disk ended, in ns, if the system claims to recover from that.
-    pub restored_ns: Option<u64>,
+    pub disk_restored_ns: Option<u64>,
     /// The number of the latest write that the node served.
     pub last_served_write: u64,
     /// The number of the latest write that the node failed to serve.
     pub last_failed_write: u64,
     /// The daemon whose end is ending this incarnation.
-    pub ended_daemon: Option<String>,
+    pub exited_daemon: Option<String>,
     /// Whether the history has a crash of one of the node's programs, in any incarnation.
     pub has_crashed: bool,
     /// Whether this is a node of a suite, and has no server that listens.
-    pub(in crate::run) is_vacant: bool,
+    pub(in crate::run) lacks_server: bool,
     /// The latest error in the node's logs, if it is not ready.
     pub error: Option<String>,
-    /// The forbidden lines of this incarnation that are recorded, by whether they were excused.
-    pub(in crate::run) forbidden_lines: [super::crashes::RecordedLines; 2],
+    /// The recorded forbidden lines of this incarnation, except for the excused ones.
+    pub(in crate::run) forbidden_lines: super::crashes::RecordedLines,
+    /// The recorded forbidden lines that this incarnation logged while it was allowed to exit.
+    pub(in crate::run) excused_forbidden_lines: super::crashes::RecordedLines,
     /// The crashes since the node last began to join the cluster. Each is identified by the node's incarnation, and the
     /// time of the last exit of one of its daemons before, in ns.
     pub(in crate::run) crashes_in_join: BTreeSet<(u32, u64)>,
@@ -93,7 +95,7 @@ pub struct ClusterNode {
     /// When the node last served a request that had timed out, in ns.
     pub served_late_ns: Option<u64>,
     /// The client and `msg_id` of each request that was still in its input when it exited.
-    pub(in crate::run) unread: Vec<(u32, u64)>,
+    pub(in crate::run) unread_requests: Vec<(u32, u64)>,
     /// The number of the newest request, of any client, when the node last replied.
     pub latest_request_at_reply: u64,
     /// The types of replies that the node sent in the wrong form.
@@ -145,11 +147,12 @@ impl ClusterNode {
         self.refusal = None;
         self.error = None;
         self.forbidden_lines = Default::default();
+        self.excused_forbidden_lines = Default::default();
         self.failed_check = None;
-        self.logged_crash = None;
+        self.excused_crash_index = None;
         self.has_memory_error = false;
         self.dereference = None;
-        self.failed_write = None;
+        self.write_failed_by = None;
 
         self.disk_excuse.advance(RecoveryStep::Started);
         for daemon in self.daemons.values_mut() {
@@ -171,18 +174,18 @@ impl ClusterNode {
         // (`settle_us`): otherwise the checker does not follow the requests, and would not see it.
         if header.settle_us.is_some() && self.disk_excuse.advance(step) {
             self.impaired_by = None;
-            self.restored_ns = None;
+            self.disk_restored_ns = None;
             self.dereference = None;
         }
     }
 
     /// Whether this incarnation began after an error of the disk from which the system claims to recover.
-    pub fn has_to_recover(&self) -> bool {
-        self.restored_ns.is_some_and(|restored_ns| self.started_ns >= restored_ns)
+    pub fn must_survive_disk_error(&self) -> bool {
+        self.disk_restored_ns.is_some_and(|disk_restored_ns| self.started_ns >= disk_restored_ns)
     }
 
     /// Whether the node's answer to `init` is missing.
-    pub fn is_awaited(&self) -> bool {
+    pub fn awaits_init_reply(&self) -> bool {
         self.stage == Stage::Starting && self.refusal.is_none()
     }
 

@@ -1,4 +1,6 @@
 //! Read-only queries about the cluster: which nodes are members, which lead, and which can be reached.
+//!
+//! Both the conductor and the nemesis build a [`ClusterView`] from the parts of the run that they hold.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +15,7 @@ pub(in crate::run) struct ClusterView<'a> {
     pub task: &'a Task<'a>,
     pub layout: &'a Layout,
     pub nodes: &'a [ClusterNode],
+    /// The latest claim to lead each role, as `(term, node)`.
     pub leaders: &'a BTreeMap<usize, (u64, usize)>,
     pub phases: &'a Phases,
 }
@@ -51,11 +54,11 @@ impl ClusterView<'_> {
 
     /// Whether a node is a running member, and not cut off for good.
     pub fn is_reachable_member(&self, node: usize) -> bool {
-        self.nodes[node].is_up() && !self.stays_faulty(node) && self.is_member(node)
+        self.nodes[node].is_up() && !self.is_left_out(node) && self.is_member(node)
     }
 
     /// Whether the heal has left a node out, and it has not returned.
-    pub fn stays_faulty(&self, node: usize) -> bool {
+    pub fn is_left_out(&self, node: usize) -> bool {
         self.phases.leaves_faulty_out() && self.task.plan.faulty.contains(&self.task.plan.nodes[node])
     }
 

@@ -2,6 +2,8 @@
 //!
 //! The user can then tell a node that hangs after its restart from a run that was merely long. Each `LagAfter*` phase
 //! counts as the phase before it.
+//!
+//! `handle_interrupt` calls `awaited`. It only reads the current phase, and how long each node has been starting.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,8 +21,8 @@ pub(crate) struct Awaited {
 }
 
 impl Conductor<'_> {
-    /// The longest that a node has been starting without getting ready since, in ns. A fault may have restarted it
-    /// meanwhile.
+    /// How long a node has been trying to get ready, in ns; 0 if it is ready. If faults have restarted it meanwhile,
+    /// this is its longest attempt.
     pub(in crate::run) fn unready_ns(&self, node: usize) -> u64 {
         let state = &self.nodes[node];
         match state.stage {
@@ -59,7 +61,8 @@ impl Conductor<'_> {
 
     /// Whether a node was restarted, and has been unready for longer than faults or a slow start can explain.
     fn is_restart_overdue(&self, node: usize, waited_ns: u64) -> bool {
-        let settle_ns = self.task.bound_ms * 1_000_000;
+        // Allow the time to settle, or five times as long as the cluster's first start took.
+        let settle_ns = self.task.settle_ns();
         let first_start_ns = self.report.main_phase_ns;
         let allowed_ns = settle_ns.max(5 * first_start_ns);
 
@@ -67,7 +70,7 @@ impl Conductor<'_> {
         // must also have been over for the allowed time.
         let is_undisturbed = self.nemesis.is_undisturbed()
             && (self.nodes.len() == 1
-                || self.now_ns.saturating_sub(self.due_ns(self.task.plan.length_us)) > allowed_ns);
+                || self.now_ns.saturating_sub(self.run_time_ns(self.task.plan.length_us)) > allowed_ns);
         is_undisturbed && self.nodes[node].incarnation > 1 && waited_ns > allowed_ns
     }
 }

@@ -6,6 +6,8 @@
 //! The final writes, the user's final tests and the comparison of the replicas are optional, and live in other files.
 //! Control returns here in this order: `end_final_reads`, `enter_final_writes`, `conclude_run` after the writes,
 //! `end_checks` after the tests and the comparison, and then `record_drained`.
+//!
+//! These methods read the `obligations` and each node's missed requests, and build the [`DrainResult`].
 
 use serde_json::{Map, Value, json};
 use temblor_workloads::plan::Plan;
@@ -25,7 +27,7 @@ use crate::store::record::facts::Blame;
 #[derive(Debug)]
 pub(in crate::run) struct DrainResult {
     /// Whether nothing is owed.
-    met: bool,
+    nothing_owed: bool,
     /// The type of the `drained` line.
     pub(super) kind: Type,
     /// The value of the `drained` line so far.
@@ -33,12 +35,12 @@ pub(in crate::run) struct DrainResult {
 }
 
 impl Conductor<'_> {
-    /// Ends the final reads and begins the next step. `met` means that no obligation is left, and `read_lag` is
-    /// the lag during those reads.
-    pub(in crate::run) fn end_final_reads(&mut self, met: bool, read_lag: Lateness) {
-        let mut drain_result = self.conclude_reads(met, read_lag);
-        if !self.phases.readiness.unready.is_empty() {
-            drain_result.value["unready"] = json!(self.phases.readiness.unready);
+    /// Ends the final reads and begins the next step. `nothing_owed` means that no obligation is left, and `read_lag`
+    /// is the lag during those reads.
+    pub(in crate::run) fn end_final_reads(&mut self, nothing_owed: bool, read_lag: Lateness) {
+        let mut drain_result = self.conclude_reads(nothing_owed, read_lag);
+        if !self.phases.readiness.unready_nodes.is_empty() {
+            drain_result.value["unready"] = json!(self.phases.readiness.unready_nodes);
         }
         // Publishers only send messages, so the checker must expect no deliveries from them.
         let publishers = Vec::from_iter(self.publishers().into_iter().map(|node| self.name(node)));
@@ -59,20 +61,20 @@ impl Conductor<'_> {
     }
 
     /// Times out the open requests, and decides whether the system is to blame for what is missing.
-    fn conclude_reads(&mut self, met: bool, read_lag: Lateness) -> DrainResult {
+    fn conclude_reads(&mut self, nothing_owed: bool, read_lag: Lateness) -> DrainResult {
         // Use the lag of the drain, unless that of the heal excuses a restarted node that is still not ready.
         let restart_lag = if self.awaits_restart() { self.phases.restart_lag } else { None };
         let lag = restart_lag.unwrap_or(self.report.lateness);
         let overloaded = (0..self.nodes.len()).find(|node| self.has_backlog(*node) && self.owes_replies(*node));
         // Lag excuses a missed time limit if the harness lost a tenth of that time, or a node a third.
-        let is_late = restart_lag.is_some()
+        let is_excused_by_lag = restart_lag.is_some()
             || overloaded.is_some()
-            || lag.excuses(self.task.bound_ms * 1_000_000)
+            || lag.excuses(self.task.settle_ns())
             || read_lag.excuses(TIMEOUT_NS);
 
         // Lag may explain why a node is silent, but it doesn't show that the node works.
         let mut maybe_silent = Vec::new();
-        if is_late {
+        if is_excused_by_lag {
             maybe_silent = self.possibly_silent_nodes();
         } else {
             self.report_silence();
@@ -89,9 +91,9 @@ impl Conductor<'_> {
 
         let unmet = self.obligations.unmet();
         // `ok` means that the run can be judged, not that it passed.
-        let (kind, mut value) = if met && maybe_silent.is_empty() {
+        let (kind, mut value) = if nothing_owed && maybe_silent.is_empty() {
             (Type::Ok, json!({}))
-        } else if !is_late {
+        } else if !is_excused_by_lag {
             (Type::Ok, json!({ "unmet": unmet }))
         } else {
             let late_us = lag.worst_us().max(read_lag.worst_us());
@@ -109,7 +111,7 @@ impl Conductor<'_> {
         if !maybe_silent.is_empty() {
             value["maybe_silent"] = maybe_silent.into_iter().map(|node| self.name(node)).collect();
         }
-        DrainResult { met, kind, value }
+        DrainResult { nothing_owed, kind, value }
     }
 
     /// Whether a node has recently served a request that had timed out. Such a node is overloaded, not silent.
@@ -120,7 +122,7 @@ impl Conductor<'_> {
     /// Whether a node has requests that timed out without a reply, or are still open.
     fn owes_replies(&self, node: usize) -> bool {
         // Requests are numbered, so "since 0" means any open request.
-        !self.nodes[node].missed_requests.is_empty() || self.requests.clients().is_asked_since(node, 0)
+        !self.nodes[node].missed_requests.is_empty() || self.requests.clients().has_open_request_since(node, 0)
     }
 
     /// The nodes with missed requests that neither a backlog nor a disk fault explains.
@@ -150,7 +152,7 @@ impl Conductor<'_> {
 
     /// Ends the run after its last check, unless it needs another drain.
     pub(super) fn end_checks(&mut self, drain_result: DrainResult) {
-        if self.obligations.take_unexpected_delivery() && !self.obligations.met() {
+        if self.obligations.take_unexpected_delivery() && !self.obligations.are_met() {
             // A message has reached its first node since the drain, and may be on its way to the others.
             self.start_measuring_lag();
             // `false`: this drain is not a repetition for a busy host.
@@ -163,7 +165,7 @@ impl Conductor<'_> {
     }
 
     /// Ends the run, with notes about everything that is still open.
-    pub(in crate::run) fn record_drained(&mut self, DrainResult { met, kind, mut value }: DrainResult) {
+    pub(in crate::run) fn record_drained(&mut self, DrainResult { nothing_owed, kind, mut value }: DrainResult) {
         self.abandon_requests(None, ("timeout", "no answer by the end of the drain"));
         // End the user's tests that are still running on any node (`None`), with this excuse.
         self.end_executions(None, "the run ended");
@@ -175,14 +177,14 @@ impl Conductor<'_> {
         self.with_nemesis(|nemesis, cx| nemesis.note_skipped_faults(repeated, cx));
         self.note_forced_scenes();
         self.with_nemesis(Nemesis::note_versions);
-        self.note_faulty();
+        self.note_faulty_nodes();
         self.user_tests.background.note_unsuccessful(&self.layout, &mut self.report.notes);
         self.report.notes.extend(self.reached.notes(&self.task.plan.requested));
 
         // A daemon that never got ready makes the run inconclusive, but only if the others met the obligations without
         // it. If they did not, that is the worse finding, which this must not hide.
         if let Some(reason) = self.phases.unready_daemon.take()
-            && met
+            && nothing_owed
         {
             self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));
         }
@@ -195,7 +197,7 @@ impl Conductor<'_> {
     /// Adds to the value of `drained` what the checker cannot see in the rest of the history.
     fn add_open_issues(&mut self, value: &mut Value) {
         let mut errors = Map::new();
-        for node in self.unready() {
+        for node in self.unready_nodes() {
             if let Some(error) = &self.nodes[node].error {
                 errors.insert(self.name(node).to_owned(), error.clone().into());
             }
@@ -224,11 +226,11 @@ impl Conductor<'_> {
     /// Reports the running nodes that have left requests unanswered beyond the bound, in the history and to the user.
     fn report_silence(&mut self) {
         for node in 0..self.nodes.len() {
-            let open = self.missed_requests(node);
-            if open > 0 {
-                let value = json!({ "reason": "requests had no reply at the end of the run", "requests": open });
+            let missed = self.missed_requests(node);
+            if missed > 0 {
+                let value = json!({ "reason": "requests had no reply at the end of the run", "requests": missed });
                 self.recorder.node(self.name(node), "silent", &value);
-                self.report_misbehaviour(node, format!("left {} unanswered", counted(open, "request", "requests")));
+                self.report_misbehaviour(node, format!("left {} unanswered", counted(missed, "request", "requests")));
             }
         }
     }
@@ -236,8 +238,8 @@ impl Conductor<'_> {
     /// How many requests a node should have answered, and has not.
     fn missed_requests(&self, node: usize) -> usize {
         // A node whose first reply to `init` is still awaited has been judged for that already.
-        let is_known = self.nodes[node].incarnation > 1 || !self.nodes[node].is_awaited();
-        if !is_known || self.is_restarting(node) || !self.cluster().is_reachable_member(node) {
+        let is_expected_to_reply = self.nodes[node].incarnation > 1 || !self.nodes[node].awaits_init_reply();
+        if !is_expected_to_reply || self.is_restarting(node) || !self.cluster().is_reachable_member(node) {
             return 0;
         }
 
@@ -254,11 +256,11 @@ impl Conductor<'_> {
     /// - under faults, if a real system got the request before the heal.
     pub(in crate::run) fn is_missed(&self, pending: &Pending) -> bool {
         let Plan { maelstrom, settle_us, faults, .. } = self.task.plan;
-        // `recovery.since` is the number of the last request before the heal.
-        let is_real_before_heal =
-            self.task.is_real && (!self.phases.has_heal_begun || pending.msg_id <= self.phases.recovery.since);
-        let may_lose = *maelstrom || (settle_us.is_some() || is_real_before_heal) && !faults.is_empty();
+        let is_real_before_heal = self.task.is_real
+            && (!self.phases.has_heal_begun || pending.msg_id <= self.phases.recovery.last_request_before_heal);
+        let may_lose_requests = *maelstrom || (settle_us.is_some() || is_real_before_heal) && !faults.is_empty();
 
-        !may_lose || pending.msg_id > self.nodes[pending.node].latest_request_at_reply
+        // A request that may be lost counts only if the node has not replied to anything since it was sent.
+        !may_lose_requests || pending.msg_id > self.nodes[pending.node].latest_request_at_reply
     }
 }

@@ -1,7 +1,11 @@
 //! Evaluates the conditions that a scene waits for, and heals the faults that a scene ends.
 //!
 //! The plan's clock stops before a scene until one of the conditions in its `until` list holds, so that the plan keeps
-//! its order on a system of any speed. Meanwhile the conductor polls `holds`, and `probe_for` sends probes.
+//! its order on a system of any speed. Meanwhile the conductor polls `is_condition_met`, and `probe_awaited_nodes`
+//! sends probes.
+//!
+//! These methods only read the state of the run, except for `phases.scenes.faults`, which tracks the faults that scenes
+//! have healed.
 
 use std::collections::BTreeSet;
 
@@ -14,6 +18,7 @@ use crate::run::schedule::ScheduleEntry;
 /// How far the faults of the plan have got, by their ids.
 #[derive(Debug, Default)]
 pub(in crate::run) struct FaultProgress {
+    /// The faults that have begun.
     pub begun: BTreeSet<u32>,
     /// The faults that a scene has healed, and that must not begin any more.
     pub healed: BTreeSet<u32>,
@@ -21,9 +26,9 @@ pub(in crate::run) struct FaultProgress {
 
 impl Conductor<'_> {
     /// Whether a condition holds, in a wait that began after the request with this number.
-    pub(in crate::run) fn holds(&self, condition: &Condition, since: u64) -> bool {
+    pub(in crate::run) fn is_condition_met(&self, condition: &Condition, after_request: u64) -> bool {
         match condition {
-            Condition::Served(names) => names.iter().any(|name| self.has_served_write_since(name, since)),
+            Condition::Served(names) => names.iter().any(|name| self.has_served_write_since(name, after_request)),
             Condition::Answered(names) => names.iter().all(|name| self.has_answered_scene(name)),
             // The fault is over, or has taken effect. One that waits for a disk call must have met that call.
             Condition::Fault(id) => {
@@ -50,15 +55,20 @@ impl Conductor<'_> {
         }
     }
 
-    /// Whether the named node has served a write that was sent after request number `since`.
-    fn has_served_write_since(&self, name: &str, since: u64) -> bool {
-        self.phases.recovery.writes.get(&self.addressee(name)).is_some_and(|last| *last > since)
+    /// Whether the named node has served a write that was sent after request number `after_request`.
+    fn has_served_write_since(&self, name: &str, after_request: u64) -> bool {
+        self.phases
+            .recovery
+            .last_write_by_node
+            .get(&self.resolve_request_target(name))
+            .is_some_and(|last| *last > after_request)
     }
 
     /// Whether the named node has no queued operation, and no open request from the current scene.
     fn has_answered_scene(&self, name: &str) -> bool {
         let is_queued = self.requests.waiting().oldest().any(|(_, node)| self.name(node) == name);
-        !is_queued && !self.is_busy_since(self.addressee(name), self.phases.scenes.first_request)
+        !is_queued
+            && !self.is_busy_since(self.resolve_request_target(name), self.phases.scenes.last_request_before_scene)
     }
 
     /// Whether the next scene waits for a fault that is aimed at a disk call or an event, and that fault has hit. No
@@ -68,21 +78,21 @@ impl Conductor<'_> {
         next_scene.until.iter().flatten().any(|condition| {
             let Condition::Fault(id) = condition else { return false };
             let is_aimed =
-                self.planned(*id).is_some_and(|fault| fault.fault.needs_disk() || fault.when.event().is_some());
+                self.fault_by_id(*id).is_some_and(|fault| fault.fault.needs_disk() || fault.when.event().is_some());
             // A fault's condition ignores the request number.
-            is_aimed && self.holds(condition, 0)
+            is_aimed && self.is_condition_met(condition, 0)
         })
     }
 
     /// Sends a write to each node that one of these conditions waits for.
-    pub(super) fn probe_for(&mut self, until: &[Condition]) {
+    pub(super) fn probe_awaited_nodes(&mut self, until: &[Condition]) {
         let mut nodes = BTreeSet::new();
         for condition in until {
             match condition {
-                Condition::Served(names) => nodes.extend(names.iter().map(|name| self.addressee(name))),
+                Condition::Served(names) => nodes.extend(names.iter().map(|name| self.resolve_request_target(name))),
                 // A client may connect only when it gets a request.
                 Condition::Connected { node, .. } if !self.task.plan.operations.is_empty() => {
-                    nodes.insert(self.addressee(node));
+                    nodes.insert(self.resolve_request_target(node));
                 }
                 _ => {}
             }
@@ -90,7 +100,7 @@ impl Conductor<'_> {
 
         for node in nodes {
             if self.nodes[node].stage == Stage::Ready {
-                self.probe(node);
+                self.send_probe(node);
             }
         }
         // The next round of probes writes different values.

@@ -4,6 +4,9 @@
 //! or until what is missing has had another `settle`. The conductor does not see those events, so it asks the executor.
 //!
 //! During the main phase, the conductor only records the fault-free periods that are longer than `settle`.
+//!
+//! The [`Demand`] lives in `Phase::Demanding`. After `begin_demand`, each poll calls `request_preview`, which has the
+//! executor judge the history so far. The result arrives at `handle_owed`, and `end_demand` follows the last one.
 
 use serde_json::json;
 use temblor_checkers::logs::{DEMAND, FAULT_FREE, Owed};
@@ -27,15 +30,17 @@ const PAUSE_FACTOR: u64 = 10;
 /// The state of a demand.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::run) struct Demand {
-    began_ns: u64,
+    /// When the demand began, in ns.
+    begun_ns: u64,
     /// When the latest preview was requested, in ns.
-    asked_ns: u64,
+    preview_requested_ns: u64,
     /// When the next preview is due, in ns.
     pub(super) poll_ns: u64,
     /// Whether the drain's obligations were met and, once the demand is over, its own.
-    met: bool,
+    nothing_owed: bool,
     /// Whether the drain repeated an earlier one.
     is_extra_time: bool,
+    /// The lag during the drain before the demand.
     drain_lag: Lateness,
 }
 
@@ -45,55 +50,58 @@ impl Conductor<'_> {
         (self.demands_deliveries() || self.demands_leaders()) && !self.phases.is_interrupted && !self.phases.ends_early
     }
 
-    /// Whether the promises owe deliveries that come from logs.
+    /// Whether the promises require deliveries, and those are read from logs.
     pub(super) fn demands_deliveries(&self) -> bool {
         let header = self.task.header;
-        let has_sessions = self.guarantees.messaging.subscriptions == Subscriptions::FromNow;
+        let subscribes_from_now = self.guarantees.messaging.subscriptions == Subscriptions::FromNow;
         let forbids_gaps = header.fifo_gaps.unwrap_or_default() == FifoGaps::Forbidden;
-        self.watches("deliver")
+        self.logs_event("deliver")
             && (["validity", "agreement", "uniform-agreement"].iter().any(|property| judges(header, property))
-                || has_sessions && forbids_gaps && judges(header, "fifo-order"))
+                || subscribes_from_now && forbids_gaps && judges(header, "fifo-order"))
     }
 
-    /// Whether the promises owe a leader, and the drain's obligations can't show who leads.
+    /// Whether the promises require a leader, and only the logs can show who leads.
     pub(super) fn demands_leaders(&self) -> bool {
-        self.watches("leader")
+        self.logs_event("leader")
             && (self.layout.has_event_logs || self.has_only_tests())
             && ["eventual-leadership", "one-leader-in-the-end", "all-follow-the-leader"]
                 .iter()
                 .any(|property| judges(self.task.header, property))
     }
 
-    fn watches(&self, key: &str) -> bool {
+    /// Whether the description has a log pattern for this kind of event, such as `deliver`.
+    fn logs_event(&self, key: &str) -> bool {
         self.guarantees.watches_logs && self.guarantees.logs.contains_key(key)
     }
 
-    /// Begins the demand after a drain, and has fresh messages sent where temblor can do so.
-    pub(super) fn begin_demand(&mut self, met: bool, is_extra_time: bool, lag: Lateness) {
-        // The lag of the host's other processes only stands in for nodes that are starting.
-        let drain_lag = if self.has_restarting_faults() { lag } else { lag.of_settled_nodes() };
+    /// Begins the demand after a drain, and publishes fresh messages: by probes through the adapters, and by the
+    /// daemons' `probe` commands.
+    pub(super) fn begin_demand(&mut self, nothing_owed: bool, is_extra_time: bool, lag: Lateness) {
+        // The waits of the host's other processes count only if nodes may have been restarting, since start-up scripts
+        // exit before they can be measured.
+        let drain_lag = if self.has_restarting_faults() { lag } else { lag.without_host_wait() };
         self.start_measuring_lag();
         self.recorder.nemesis(Type::Info, DEMAND, &json!({}));
         if self.demands_deliveries() {
             let nodes = Vec::from_iter((0..self.nodes.len()).filter(|node| self.cluster().is_reachable_member(*node)));
             // A further message could repair a loss that the final reads have to show.
-            if self.workload.asks == Ask::Broadcast && !self.judges_contents() {
+            if self.workload.asks == Ask::Broadcast && !self.checks_full_reads() {
                 self.phases.probe_rounds += 1;
                 for &node in &nodes {
                     if self.may_probe(node) {
-                        self.probe(node);
+                        self.send_probe(node);
                     }
                 }
             }
-            self.orders.push(Command::Probe(nodes));
+            self.outbox.push(Command::Probe(nodes));
         }
 
         let now_ns = self.now_ns;
         self.phases.current = Phase::Demanding(Demand {
-            began_ns: now_ns,
-            asked_ns: now_ns,
+            begun_ns: now_ns,
+            preview_requested_ns: now_ns,
             poll_ns: now_ns,
-            met,
+            nothing_owed,
             is_extra_time,
             drain_lag,
         });
@@ -101,44 +109,47 @@ impl Conductor<'_> {
 
     /// Asks the executor what is still owed. `handle_owed` gets its answer.
     pub(super) fn request_preview(&mut self, demand: Demand) {
-        self.orders.push(Command::Preview);
-        self.phases.current = Phase::Demanding(Demand { asked_ns: self.now_ns, poll_ns: u64::MAX, ..demand });
+        self.outbox.push(Command::JudgePreview);
+        self.phases.current =
+            Phase::Demanding(Demand { preview_requested_ns: self.now_ns, poll_ns: u64::MAX, ..demand });
     }
 
-    /// Ends the demand if there is nothing to wait for. Without an answer, it takes the time to settle.
+    /// Handles the result of a preview: ends the demand, or schedules the next preview. `owed` is `None` if the history
+    /// could not be judged; the demand then lasts for the time to settle.
     pub(in crate::run) fn handle_owed(&mut self, now_ns: u64, owed: Option<Owed>) {
         self.set_time(now_ns);
-        let settle_ns = self.task.bound_ms * 1_000_000;
-        let is_answered = self.requests.clients().awaited().next().is_none();
+        let settle_ns = self.task.settle_ns();
+        let are_all_answered = self.requests.clients().open_except_watchers().next().is_none();
         let Phase::Demanding(demand) = &mut self.phases.current else { return };
 
+        // Find the time until which the missing events, or the open requests, may still arrive.
         let mut until_ns = owed.map_or(0, |owed| owed.until_ns);
-        if owed.is_none() || !is_answered {
-            until_ns = until_ns.max(demand.began_ns + settle_ns);
+        if owed.is_none() || !are_all_answered {
+            until_ns = until_ns.max(demand.begun_ns + settle_ns);
         }
         // Nothing shows when a daemon that was restarted without its node is ready, so it gets a node's start-up time.
         if owed.is_some_and(|owed| owed.lacks_leader) {
             until_ns = until_ns.max(self.phases.daemons_ready_ns + settle_ns);
         }
 
-        // The preview shows the time at which it was requested, and lines may have come since.
-        if demand.asked_ns < until_ns {
-            let pause_ns = PAUSE_MIN_NS.max(PAUSE_FACTOR * (self.now_ns - demand.asked_ns));
+        // A preview that was requested before that time can't be the last, because lines may have been logged since.
+        if demand.preview_requested_ns < until_ns {
+            let pause_ns = PAUSE_MIN_NS.max(PAUSE_FACTOR * (self.now_ns - demand.preview_requested_ns));
             demand.poll_ns = until_ns.min(self.now_ns + pause_ns);
             return;
         }
 
-        let is_met = owed.is_some_and(|owed| !owed.lacks_delivery && !owed.lacks_leader);
-        let next = Phase::LagAfterDemand(Demand { met: demand.met && is_met, ..*demand });
-        self.recorder.nemesis(Type::Info, DEMAND, &json!({ "ended": true, "met": is_met }));
+        let is_demand_met = owed.is_some_and(|owed| !owed.lacks_delivery && !owed.lacks_leader);
+        let next = Phase::LagAfterDemand(Demand { nothing_owed: demand.nothing_owed && is_demand_met, ..*demand });
+        self.recorder.nemesis(Type::Info, DEMAND, &json!({ "ended": true, "met": is_demand_met }));
         self.await_lag_report(next);
     }
 
     /// Goes on as after any drain. The drain and the demand each give the system its time to settle, so their lags
     /// don't add up.
     pub(super) fn end_demand(&mut self, demand: Demand, lag: Lateness) {
-        let worst = demand.drain_lag.max(lag.of_settled_nodes());
-        self.repeat_or_end_drain(worst, demand.met, demand.is_extra_time);
+        let worst_lag = demand.drain_lag.max(lag.without_host_wait());
+        self.repeat_or_end_drain(worst_lag, demand.nothing_owed, demand.is_extra_time);
     }
 
     /// Tracks the current fault-free period, and records it once it has ended, if it was longer than the time to
@@ -202,7 +213,7 @@ mod tests {
             while conductor.wake(now_ns) || conductor.look(now_ns) {}
             let mut commands = conductor.commands();
             while let Some(command) = commands.pop() {
-                if matches!(command, Command::Preview) {
+                if matches!(command, Command::JudgePreview) {
                     demands += 1;
                     conductor.apply(now_ns, Input::Owed(Some(owed)));
                 } else if matches!(command.into_order(), Some(Order::Weigh)) {

@@ -1,9 +1,12 @@
 //! Runs the drain, between the heal and the final reads. Without it, a slow delivery would look like a lost one.
 //!
-//! The drain ends once all obligations have stayed met for a short time, or when the time to settle (`task.bound_ms`)
-//! is up. The executor then measures the host's lag, because a drain on an overloaded host may have to be repeated.
+//! The drain ends once all obligations have stayed met for a short time, or when the time to settle (the bound) is up.
+//! The executor then measures the host's lag, because a drain on an overloaded host may have to be repeated.
 //!
 //! The conductor calls `begin_drain` when the heal ends, and then `poll_drain` at each `poll_ns`.
+//!
+//! The [`Drain`] lives in `Phase::Draining`. Its polls read `obligations` (deliveries and leaders) and
+//! `phases.recovery` (the requests that the system must serve again).
 
 use serde_json::{Value, json};
 use temblor_workloads::faults::class_of;
@@ -29,12 +32,13 @@ pub(in crate::run) struct Drain {
     /// Whether this drain repeats an earlier one, during which the host was busy.
     is_extra_time: bool,
     /// The time since which nothing is owed, if so.
-    met_since: Option<u64>,
+    nothing_owed_since_ns: Option<u64>,
+    /// When to read the nodes that report nothing by themselves.
     reads: ReadSchedule,
     /// The lowest number of unmet obligations so far.
-    unmet: usize,
-    /// Until when open reads of logs may outlast the bound because `unmet` has fallen, in ns.
-    polls_ns: u64,
+    fewest_unmet: usize,
+    /// Until when open reads of logs may outlast the bound because `fewest_unmet` has fallen, in ns.
+    read_deadline_ns: u64,
     /// The time of the next call of `poll_drain`, in ns.
     pub(super) poll_ns: u64,
 }
@@ -44,10 +48,10 @@ impl Drain {
         Self {
             begun_ns: now_ns,
             is_extra_time,
-            met_since: None,
+            nothing_owed_since_ns: None,
             reads: ReadSchedule::begin(now_ns),
-            unmet: usize::MAX,
-            polls_ns: 0,
+            fewest_unmet: usize::MAX,
+            read_deadline_ns: 0,
             poll_ns: now_ns,
         }
     }
@@ -60,17 +64,16 @@ impl Conductor<'_> {
         let kind = self.abandon_unfinished_heal();
 
         // Nodes that only publish owe no deliveries, and readiness checks from before the heal no longer count.
-        // `asked_ns` will be the time of the first check after it.
         self.excuse_publishers();
         self.reset_readiness_checks();
         // Without adapters, only the demand sees who leads.
         if self.makes_demand() && self.has_only_tests() {
             self.obligations.waive_leader();
         }
-        self.phases.readiness.asked_ns = None;
+        self.phases.readiness.first_check_ns = None;
 
         // The nodes that the plan leaves faulty owe nothing either. The heal's history entry names them.
-        let mut value = self.forget_faulty();
+        let mut value = self.stop_awaiting_faulty_nodes();
         self.add_heal_caveats(&mut value);
         self.recorder.nemesis(kind, "heal", &value);
         self.user_tests.note_heal_complete(self.now_ns);
@@ -108,7 +111,7 @@ impl Conductor<'_> {
         if self.task.is_real && !unsupported.is_empty() {
             value["unsupported"] = json!(unsupported);
         }
-        if self.needs_an_effect() && !self.recorder.has_effect {
+        if self.needs_an_effect() && !self.recorder.has_any_fault_hit {
             value["planned_faults"] = json!(self.task.plan.faults.len());
         }
         // The user's own test commands are the only load, so temblor has sent no requests.
@@ -133,29 +136,29 @@ impl Conductor<'_> {
     /// Ends the drain if nothing has been owed for a while or the bound has passed, or else schedules the next check.
     pub(super) fn poll_drain(&mut self, mut drain: Drain) {
         let now_ns = self.now_ns;
-        let bound_ns = self.task.bound_ms * 1_000_000;
+        let bound_ns = self.task.settle_ns();
         let stable_ns = self.required_stable_ns(bound_ns);
 
-        let is_answered = self.requests.clients().awaited().next().is_none();
+        let are_all_answered = self.requests.clients().open_except_watchers().next().is_none();
         // In extra time (a drain that is repeated for a busy host), track how long replicas stay behind.
-        self.update_extra_time(is_answered);
+        self.update_extra_time(are_all_answered);
         // Recovered means that the writes and reads owed after the heal were served, and restarted nodes are ready.
-        let is_met = is_answered && self.obligations.met() && self.has_recovered();
-        drain.met_since = if is_met { drain.met_since.or(Some(now_ns)) } else { None };
+        let is_nothing_owed = are_all_answered && self.obligations.are_met() && self.has_recovered();
+        drain.nothing_owed_since_ns = if is_nothing_owed { drain.nothing_owed_since_ns.or(Some(now_ns)) } else { None };
         self.extend_drain(&mut drain, bound_ns);
 
         let is_cluster_down =
             self.task.is_real && self.nemesis.is_idle() && self.nodes.iter().all(|node| node.stage == Stage::Down);
-        let waited_ns = self.drain_elapsed_ns(&drain, is_answered);
-        let has_time = waited_ns < bound_ns || (!is_answered && now_ns < drain.polls_ns);
+        let waited_ns = self.drain_elapsed_ns(&drain, are_all_answered);
+        let is_within_bound = waited_ns < bound_ns || (!are_all_answered && now_ns < drain.read_deadline_ns);
 
-        // If a read has lacked what its node had shown before, the drain takes the whole bound (unless it is already in
-        // extra time): stopping as soon as the replies agree would let a flaky replica pass.
-        // Unlike `has_time`, `has_time_to_settle` counts from the start of the drain, without extensions.
+        // A replica that has lost data between two reads is flaky, and would pass if the drain stopped as soon as the
+        // replies agree. So the drain then takes the whole bound, without extensions, unless it is already in extra
+        // time.
         let is_over = if self.obligations.has_read_regressed && self.phases.recovery.extra_time.is_none() {
-            !self.has_time_to_settle()
+            !self.has_settle_time_left()
         } else {
-            drain.met_since.is_some_and(|since| now_ns - since >= stable_ns) || !has_time
+            drain.nothing_owed_since_ns.is_some_and(|since| now_ns - since >= stable_ns) || !is_within_bound
         };
 
         // No request would show that a node without clients hangs, so its `ready` command runs from half time on.
@@ -165,19 +168,19 @@ impl Conductor<'_> {
 
         // A daemon that keeps restarting, or a `ready` command that has not passed yet, holds the drain open. With all
         // nodes down, there is nothing to wait for.
-        if (is_over && !self.watches_restarts() && !self.awaits_readiness()) || is_cluster_down {
-            let met = drain.met_since.is_some();
+        if (is_over && !self.awaits_stable_daemons() && !self.awaits_readiness()) || is_cluster_down {
+            let nothing_owed = drain.nothing_owed_since_ns.is_some();
             if self.makes_demand() && !is_cluster_down {
-                self.await_lag_report(Phase::LagBeforeDemand { met, is_extra_time: drain.is_extra_time });
+                self.await_lag_report(Phase::LagBeforeDemand { nothing_owed, is_extra_time: drain.is_extra_time });
             } else {
-                self.await_lag_report(Phase::LagAfterDrain { met, is_extra_time: drain.is_extra_time });
+                self.await_lag_report(Phase::LagAfterDrain { nothing_owed, is_extra_time: drain.is_extra_time });
             }
             return;
         }
 
         // Nodes that report nothing are read now and then, to see whether they have what they owe.
-        if self.may_read_in_drain() && !self.obligations.met() && is_answered && drain.reads.is_due(now_ns) {
-            self.read_contents();
+        if self.may_send_in_drain() && !self.obligations.are_met() && are_all_answered && drain.reads.is_due(now_ns) {
+            self.send_full_reads();
         }
         self.retry_owed_requests(now_ns - drain.begun_ns);
 
@@ -192,7 +195,7 @@ impl Conductor<'_> {
             return 0;
         }
         // No reply shows when the system has settled, as when its deliveries are only in its log files.
-        if self.settles_unseen() || self.makes_demand() {
+        if self.is_settling_unobservable() || self.makes_demand() {
             return bound_ns;
         }
         // The user's tests are the only load, and no final test depends on the whole time having passed.
@@ -201,9 +204,10 @@ impl Conductor<'_> {
         }
 
         // Some workloads, such as queues, also hide when the nodes of a real system agree. So does a counter, until
-        // every node has returned exactly the sum of the acknowledged adds (`is_exact`, always true without a counter).
-        let is_unseen = self.workload.settles_unseen && !self.tracks_log_polls();
-        if self.task.is_real && (is_unseen || !self.obligations.is_exact()) {
+        // every node has returned exactly the sum of the acknowledged adds (`is_counter_exact`, always true without a
+        // counter).
+        let hides_settling = self.workload.settles_unseen && !self.tracks_log_polls();
+        if self.task.is_real && (hides_settling || !self.obligations.is_counter_exact()) {
             return bound_ns;
         }
 
@@ -214,7 +218,7 @@ impl Conductor<'_> {
             // The plan asks for only a short wait, rather than a tenth of the bound.
             None if self.task.plan.surroundings.short_drain => STABLE_NS.min(default_ns),
             None => default_ns,
-            Some(_) if self.obligations.is_exact() => STABLE_NS.min(bound_ns),
+            Some(_) if self.obligations.is_counter_exact() => STABLE_NS.min(bound_ns),
             Some(_) => bound_ns,
         }
     }
@@ -225,26 +229,27 @@ impl Conductor<'_> {
         if self.obligations.take_unexpected_delivery() {
             self.phases.restart_settling(self.now_ns);
         }
-        // `written_ns` is the time of the latest progress: the restart above, a served write, or a smaller backlog.
-        drain.begun_ns = drain.begun_ns.max(self.phases.recovery.written_ns);
+        // `settle_restart_ns` is the time of the latest progress: the restart above, a served write, or a smaller
+        // backlog.
+        drain.begun_ns = drain.begun_ns.max(self.phases.recovery.settle_restart_ns);
 
         // Long logs take time to read, so each step of progress gives the open reads another bound. That does not help
         // a slow replica, whose reads return without the data. Once all is read, the bound restarts for the next write.
-        if self.task.is_real && self.tracks_log_polls() && self.obligations.unmet() < drain.unmet {
-            drain.polls_ns = self.now_ns + bound_ns;
-            drain.unmet = self.obligations.unmet();
-            if drain.unmet == 0 {
+        if self.task.is_real && self.tracks_log_polls() && self.obligations.unmet() < drain.fewest_unmet {
+            drain.read_deadline_ns = self.now_ns + bound_ns;
+            drain.fewest_unmet = self.obligations.unmet();
+            if drain.fewest_unmet == 0 {
                 drain.begun_ns = self.now_ns;
             }
         }
     }
 
-    /// The time that counts against the bound so far. `is_answered` means that no request is open.
-    fn drain_elapsed_ns(&self, drain: &Drain, is_answered: bool) -> u64 {
+    /// The time that counts against the bound so far. `are_all_answered` means that no request is open.
+    fn drain_elapsed_ns(&self, drain: &Drain, are_all_answered: bool) -> u64 {
         // Nothing shows when a daemon that was restarted without its node is ready. It gets a node's start-up time,
         // until `daemons_ready_ns`, before the bound counts.
         let elapsed_ns = self.now_ns.saturating_sub(drain.begun_ns.max(self.phases.daemons_ready_ns));
-        if is_answered {
+        if are_all_answered {
             return elapsed_ns;
         }
 

@@ -6,6 +6,9 @@
 //!
 //! The wait before a scene calls `begin_key_check`, and then polls `advance_key_check` until it passes or fails.
 //! `final_writes.rs` sends the writes. Only real systems are checked.
+//!
+//! The progress is in `phases.scenes.key_check`. Requests are numbered in the order of sending, so a number also marks
+//! a point in time.
 
 use std::collections::BTreeSet;
 
@@ -30,36 +33,38 @@ const KEYS_TO_SPARE_ONE: usize = 3;
 #[derive(Debug, Default)]
 pub(in crate::run) struct EpisodeKeys {
     /// The number of the last request before the episode.
-    pub begun_after: u64,
+    pub last_request_before_episode: u64,
     /// The number of the last request before the latest disruption.
-    disrupted_after: u64,
+    last_request_before_disruption: u64,
     /// Each node and key for which a read was served since that disruption.
-    served: BTreeSet<(usize, u64)>,
+    served_reads: BTreeSet<(usize, u64)>,
     /// The keys that are being checked.
     keys: BTreeSet<u64>,
+    /// When the missing reads are retried.
     next_read_ns: u64,
+    /// When the current half of the check, the reads or the writes, runs out of time.
     deadline_ns: u64,
 }
 
 impl EpisodeKeys {
     /// Forgets the reads up to the request with this number, because the system may have lost data since.
     pub fn forget_reads(&mut self, latest: u64) {
-        self.disrupted_after = latest;
-        self.served.clear();
+        self.last_request_before_disruption = latest;
+        self.served_reads.clear();
     }
 
     /// Records a request that succeeded.
     pub fn note_served(&mut self, pending: Pending) {
         if let Asked::Read(key) = pending.asked
-            && pending.msg_id > self.disrupted_after
+            && pending.msg_id > self.last_request_before_disruption
         {
-            self.served.insert((pending.node, key));
+            self.served_reads.insert((pending.node, key));
         }
     }
 
     /// Whether any node has served this key since the latest disruption.
     fn was_read(&self, key: u64) -> bool {
-        self.served.iter().any(|(_, served)| *served == key)
+        self.served_reads.iter().any(|(_, served)| *served == key)
     }
 }
 
@@ -75,11 +80,11 @@ impl Conductor<'_> {
             return false;
         }
 
-        // Check this episode's keys, and the lowest of all the plan's keys (`extent.keys`) as a sample of earlier
+        // Check this episode's keys, and the lowest of all the plan's keys as a sample of earlier
         // episodes. The others keep their old values, which a later fault may lose.
-        let mut keys = self.keys_written_since(self.phases.scenes.keys.begun_after);
+        let mut keys = self.keys_written_since(self.phases.scenes.key_check.last_request_before_episode);
         keys.extend(self.phases.plan_values.keys.first());
-        self.phases.scenes.keys.keys = keys;
+        self.phases.scenes.key_check.keys = keys;
         self.set_key_deadline();
         true
     }
@@ -93,7 +98,7 @@ impl Conductor<'_> {
 
         if self.poll_episode_writes() {
             CheckState::Passed
-        } else if self.now_ns >= self.phases.scenes.keys.deadline_ns {
+        } else if self.now_ns >= self.phases.scenes.key_check.deadline_ns {
             CheckState::Failed
         } else {
             CheckState::Pending
@@ -109,16 +114,16 @@ impl Conductor<'_> {
             return CheckState::Pending;
         }
 
-        if self.now_ns >= self.phases.scenes.keys.deadline_ns {
+        if self.now_ns >= self.phases.scenes.key_check.deadline_ns {
             return self.give_up_episode_reads(&missing);
         }
 
-        if self.now_ns >= self.phases.scenes.keys.next_read_ns {
-            self.phases.scenes.keys.next_read_ns = self.now_ns + RETRY_NS;
+        if self.now_ns >= self.phases.scenes.key_check.next_read_ns {
+            self.phases.scenes.key_check.next_read_ns = self.now_ns + RETRY_NS;
             // Skip nodes that still have an open request from this scene, so that retries don't pile up.
-            missing.retain(|(node, _)| !self.is_busy_since(*node, self.phases.scenes.first_request));
+            missing.retain(|(node, _)| !self.is_busy_since(*node, self.phases.scenes.last_request_before_scene));
             for (node, key) in missing {
-                self.read(node, Asked::Read(key));
+                self.send_read(node, Asked::Read(key));
             }
         }
         CheckState::Pending
@@ -126,7 +131,7 @@ impl Conductor<'_> {
 
     /// Ends the check with these `(node, key)` reads missing. It fails only if no node at all has served some key.
     fn give_up_episode_reads(&mut self, missing: &[(usize, u64)]) -> CheckState {
-        if missing.iter().any(|(_, key)| !self.phases.scenes.keys.was_read(*key)) {
+        if missing.iter().any(|(_, key)| !self.phases.scenes.key_check.was_read(*key)) {
             return CheckState::Failed;
         }
 
@@ -144,7 +149,7 @@ impl Conductor<'_> {
     /// The keys of the check, except for an old one and a deleted one. Those stay as they are, to expose a later fault
     /// that loses an old write or a delete.
     fn keys_to_write(&self) -> BTreeSet<u64> {
-        let mut keys = self.phases.scenes.keys.keys.clone();
+        let mut keys = self.phases.scenes.key_check.keys.clone();
         if keys.len() < KEYS_TO_SPARE_ONE {
             return keys;
         }
@@ -158,18 +163,18 @@ impl Conductor<'_> {
 
     /// The nodes and keys that still need a read. Unless all nodes serve reads, any one of them is enough for a key.
     fn missing_episode_reads(&self) -> Vec<(usize, u64)> {
-        let episode = &self.phases.scenes.keys;
+        let check = &self.phases.scenes.key_check;
         let needs_every_node = self.is_every_node_read();
 
         // The workload may itself require reads of a key before it is overwritten, to expose a lost write.
-        let unread = self.missing_evidence_reads();
+        let required_reads = self.missing_evidence_reads();
 
         let mut missing = Vec::new();
         for node in (0..self.nodes.len()).filter(|node| self.cluster().takes_requests(*node)) {
-            for &key in &episode.keys {
+            for &key in &check.keys {
                 let is_served =
-                    if needs_every_node { episode.served.contains(&(node, key)) } else { episode.was_read(key) };
-                if !is_served || unread.contains(&Asked::Read(key)) {
+                    if needs_every_node { check.served_reads.contains(&(node, key)) } else { check.was_read(key) };
+                if !is_served || required_reads.contains(&Asked::Read(key)) {
                     missing.push((node, key));
                 }
             }
@@ -178,6 +183,6 @@ impl Conductor<'_> {
     }
 
     fn set_key_deadline(&mut self) {
-        self.phases.scenes.keys.deadline_ns = self.now_ns + WAIT_NS.min(self.task.bound_ms * 1_000_000);
+        self.phases.scenes.key_check.deadline_ns = self.now_ns + WAIT_NS.min(self.task.settle_ns());
     }
 }

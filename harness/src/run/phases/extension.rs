@@ -7,6 +7,8 @@
 //!
 //! The entry points are `cover_long_test` and `repeat_ineffective_faults`. Each call extends the phase by a few
 //! milliseconds, after which the conductor calls them again. Once both return false, the heal begins.
+//!
+//! Their state is `phases.extension`. To cover a test means to inject faults for as long as it runs.
 
 use std::collections::BTreeMap;
 
@@ -37,27 +39,27 @@ const PAUSE_MAX_NS: u64 = 1_000_000_000;
 #[derive(Debug, Default)]
 pub(in crate::run) struct Extension {
     /// The deadline for repeating ineffective faults, in ns, once that has begun.
-    pub until_ns: Option<u64>,
+    pub repeat_deadline_ns: Option<u64>,
     /// The position in the plan of each repeated fault, by the id of its repetition.
     pub repeated: BTreeMap<u32, usize>,
     /// How often each requested name was repeated.
-    tries: BTreeMap<String, u32>,
+    repetitions: BTreeMap<String, u32>,
     /// When the next fault that covers a long test is due, in ns.
-    cover_ns: Option<u64>,
+    next_cover_ns: Option<u64>,
     /// The number of faults that have covered a long test.
-    covering: usize,
+    cover_count: usize,
 }
 
 impl Extension {
     /// Whether the main phase has been extended, for either reason.
     pub fn has_begun(&self) -> bool {
-        self.until_ns.is_some() || self.cover_ns.is_some()
+        self.repeat_deadline_ns.is_some() || self.next_cover_ns.is_some()
     }
 }
 
 impl<'a> Conductor<'a> {
     /// The fault of the plan or of a script that has this id, or that was repeated under it.
-    pub(in crate::run) fn planned(&self, id: u32) -> Option<&Fault> {
+    pub(in crate::run) fn fault_by_id(&self, id: u32) -> Option<&Fault> {
         fault_ids::find(id, self.task.plan, &self.phases, &self.scripts)
     }
 
@@ -70,9 +72,9 @@ impl<'a> Conductor<'a> {
         }
 
         // Covering ends when the test or the supply of faults does. Pending readiness checks are then cancelled.
-        let count = self.phases.extension.covering;
+        let count = self.phases.extension.cover_count;
         let repeatable = Vec::from_iter((0..plan.faults.len()).filter(|at| is_repeatable(&plan.faults[*at])));
-        if repeatable.is_empty() || count == COVERING_MAX || !self.has_uncovered_load() {
+        if repeatable.is_empty() || count == COVERING_MAX || !self.has_long_load_test() {
             self.reset_readiness_checks();
             if count > 0 {
                 let faults = counted(count, "more fault", "more faults");
@@ -82,7 +84,7 @@ impl<'a> Conductor<'a> {
         }
 
         // The first call ends the faults that the plan has left active.
-        if self.phases.extension.cover_ns.is_none() {
+        if self.phases.extension.next_cover_ns.is_none() {
             self.with_nemesis(Nemesis::heal_all);
         }
         self.repeat_after_pause(repeatable[count % repeatable.len()]);
@@ -95,7 +97,7 @@ impl<'a> Conductor<'a> {
         // Covering applies to plans with scenes, whose only load is the user's tests that run during the faults.
         let has_load_tests = self.tracks_test_traffic();
         let applies = has_load_tests && self.has_only_tests() && !self.task.plan.scenes.is_empty();
-        let is_repeating_ineffective_faults = self.phases.extension.until_ns.is_some();
+        let is_repeating_ineffective_faults = self.phases.extension.repeat_deadline_ns.is_some();
 
         // Covering stops if the plan was interrupted or cut short. It also yields to a membership change that is under
         // way, and to the user's scripts that request their own faults.
@@ -109,21 +111,23 @@ impl<'a> Conductor<'a> {
     /// Covers a long test with the plan's fault at index `at`, once the system has been ready for a random pause.
     fn repeat_after_pause(&mut self, at: usize) {
         let plan = self.task.plan;
-        let count = self.phases.extension.covering;
+        let count = self.phases.extension.cover_count;
         // `are_all_ready` also starts the nodes' readiness checks. Their successes count until they are reset.
         let is_ready = self.is_between_faults() && self.are_all_ready();
 
-        match self.phases.extension.cover_ns {
+        match self.phases.extension.next_cover_ns {
             Some(due_ns) if is_ready && self.now_ns < due_ns => {}
             Some(_) if is_ready => {
                 self.reset_readiness_checks();
-                self.phases.extension.covering += 1;
+                self.phases.extension.cover_count += 1;
                 // This pause applies only if the fault is over by the next call. Otherwise the last arm replaces it.
-                self.phases.extension.cover_ns = Some(self.now_ns + PAUSE_MAX_NS);
-                self.repeat(at, plan.faults[at].for_us.unwrap_or(plan.length_us / 4).max(DURATION_MIN_US));
+                self.phases.extension.next_cover_ns = Some(self.now_ns + PAUSE_MAX_NS);
+                self.repeat_fault(at, plan.faults[at].for_us.unwrap_or(plan.length_us / 4).max(DURATION_MIN_US));
             }
             // The pause starts over for as long as the system is not ready.
-            _ => self.phases.extension.cover_ns = Some(self.now_ns + mix(plan.seed, &[count as u64]) % PAUSE_MAX_NS),
+            _ => {
+                self.phases.extension.next_cover_ns = Some(self.now_ns + mix(plan.seed, &[count as u64]) % PAUSE_MAX_NS)
+            }
         }
     }
 
@@ -133,7 +137,7 @@ impl<'a> Conductor<'a> {
     }
 
     /// Injects the fault at this position of the plan once more.
-    fn repeat(&mut self, at: usize, for_us: u64) {
+    fn repeat_fault(&mut self, at: usize, for_us: u64) {
         // Take the nth id that the plan does not use. The 0th is reserved for the partition that cuts off the nodes
         // that stay faulty after the heal.
         let id = fault_ids::unused(self.task.plan, 1 + self.phases.extension.repeated.len());
@@ -145,21 +149,21 @@ impl<'a> Conductor<'a> {
     /// Extends the main phase of a real system to repeat requested faults that have had no effect, if the plan allows
     /// that. Returns whether the phase was extended.
     pub(super) fn repeat_ineffective_faults(&mut self) -> bool {
-        let Some(bound_us) = self.task.plan.surroundings.overtime_us else { return false };
+        let Some(overtime_us) = self.task.plan.surroundings.overtime_us else { return false };
         if !self.task.is_real {
             return false;
         }
 
         // An active repetition may finish even if no other is needed.
-        let is_busy = self.phases.extension.until_ns.is_some() && !self.nemesis.is_idle();
-        let missing = self.missing_effect();
-        let is_done = !is_busy && missing.is_none();
+        let is_repetition_running = self.phases.extension.repeat_deadline_ns.is_some() && !self.nemesis.is_idle();
+        let ineffective = self.find_ineffective_fault();
+        let is_done = !is_repetition_running && ineffective.is_none();
         if is_done
             || self.phases.scenes.is_cut_short
             || self.nemesis.has_membership_change()
-            || self.phases.extension.until_ns.is_some_and(|until_ns| self.now_ns >= until_ns)
+            || self.phases.extension.repeat_deadline_ns.is_some_and(|until_ns| self.now_ns >= until_ns)
         {
-            let count = self.phases.extension.repeated.len() - self.phases.extension.covering;
+            let count = self.phases.extension.repeated.len() - self.phases.extension.cover_count;
             if count > 0 {
                 let faults = counted(count, "more fault", "more faults");
                 self.report
@@ -169,25 +173,25 @@ impl<'a> Conductor<'a> {
             return false;
         }
 
-        if self.phases.extension.until_ns.is_none() {
-            self.phases.extension.until_ns = Some(self.now_ns + bound_us * 1_000);
+        if self.phases.extension.repeat_deadline_ns.is_none() {
+            self.phases.extension.repeat_deadline_ns = Some(self.now_ns + overtime_us * 1_000);
             self.with_nemesis(Nemesis::heal_all);
         }
 
         if self.is_between_faults()
-            && let Some((name, at)) = missing
+            && let Some((name, at)) = ineffective
         {
-            let tries = self.phases.extension.tries.entry(name.clone()).or_default();
-            let for_us = ((bound_us / FIRST_DURATION_DIVISOR) << *tries).max(DURATION_MIN_US);
+            let tries = self.phases.extension.repetitions.entry(name.clone()).or_default();
+            let for_us = ((overtime_us / FIRST_DURATION_DIVISOR) << *tries).max(DURATION_MIN_US);
             *tries += 1;
-            self.repeat(at, for_us);
+            self.repeat_fault(at, for_us);
         }
 
         // Send a probe to each ready node that has no open request, so that the fault has something to hit. Requests
         // are numbered, so "since 0" means any. Each round of probes writes new values.
         for node in 0..self.nodes.len() {
             if !self.is_busy_since(node, 0) && self.nodes[node].stage == Stage::Ready {
-                self.probe(node);
+                self.send_probe(node);
             }
         }
         self.phases.probe_rounds += 1;
@@ -196,15 +200,16 @@ impl<'a> Conductor<'a> {
     }
 
     /// Finds a requested fault name that has had no effect, and the index of a planned fault to repeat for it.
-    fn missing_effect(&self) -> Option<(&'a String, usize)> {
+    fn find_ineffective_fault(&self) -> Option<(&'a String, usize)> {
         let plan = self.task.plan;
 
-        // `effective` is an optional set of the ids of faults that had an effect. An active fault may still have one.
-        let ids = self.recorder.effective.iter().flatten().copied().chain(self.nemesis.running_ids());
-        let effective_or_active = Vec::from_iter(ids.filter_map(|id| self.planned(id)));
+        // A fault that is still active may yet have an effect, so it needs no repetition.
+        let ids = self.recorder.effective_faults.iter().flatten().copied().chain(self.nemesis.running_ids());
+        let effective_or_active = Vec::from_iter(ids.filter_map(|id| self.fault_by_id(id)));
 
         for name in &plan.requested {
-            let is_exhausted = self.phases.extension.tries.get(name).is_some_and(|tries| *tries >= REPETITIONS_MAX);
+            let is_exhausted =
+                self.phases.extension.repetitions.get(name).is_some_and(|tries| *tries >= REPETITIONS_MAX);
             if is_exhausted || effective_or_active.iter().any(|fault| fault.is_meant_by(name)) {
                 continue;
             }

@@ -5,6 +5,8 @@
 //!
 //! `begin_extra_time` is called when the drain is repeated, `update_extra_time` at each of its polls, and
 //! `record_extra_time` after the final reads.
+//!
+//! Their state is `phases.recovery.extra_time`, which is `None` in a run without extra time.
 
 use serde_json::Value;
 
@@ -51,21 +53,21 @@ impl Conductor<'_> {
         }
     }
 
-    /// Checks which obligations are still unmet, if the drain is in extra time. `is_answered` means that no request is
-    /// open.
-    pub(super) fn update_extra_time(&mut self, is_answered: bool) {
+    /// Checks which obligations are still unmet, if the drain is in extra time. `are_all_answered` means that no
+    /// request is open.
+    pub(super) fn update_extra_time(&mut self, are_all_answered: bool) {
         let Some(mut extra_time) = self.phases.recovery.extra_time.take() else { return };
         extra_time.polls += 1;
 
         // Until another round of reads has had its time, an obligation may only seem unmet because of old replies.
-        let round_ns = if is_answered { ROUND_NS } else { READ_TIMEOUT_NS };
-        let has_fresh_reads = extra_time.polls >= POLLS_MIN
-            && self.now_ns - extra_time.since_ns >= round_ns.min(self.task.bound_ms * 1_000_000);
+        let round_ns = if are_all_answered { ROUND_NS } else { READ_TIMEOUT_NS };
+        let has_fresh_reads =
+            extra_time.polls >= POLLS_MIN && self.now_ns - extra_time.since_ns >= round_ns.min(self.task.settle_ns());
 
-        for (obligation, exists) in
+        for (obligation, is_unmet) in
             [(&mut extra_time.behind, self.lacks_data()), (&mut extra_time.unread, self.owes_read())]
         {
-            obligation.persists &= exists;
+            obligation.persists &= is_unmet;
             if obligation.persists && has_fresh_reads {
                 obligation.confirmed_ns = Some(self.now_ns);
             }
@@ -83,13 +85,13 @@ impl Conductor<'_> {
             if !obligation.persists
                 && let Some(ns) = obligation.confirmed_ns
             {
-                value[key] = ((ns - self.phases.readiness.drain_ns) / 1_000).into();
+                value[key] = ((ns - self.phases.readiness.drain_begun_ns) / 1_000).into();
             }
         }
     }
 
     /// Whether a node, or a long-running client such as a watcher, has yet to show data that it must have.
     fn lacks_data(&self) -> bool {
-        !self.obligations.met() || !self.are_tasks_served()
+        !self.obligations.are_met() || !self.are_tasks_served()
     }
 }

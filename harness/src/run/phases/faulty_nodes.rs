@@ -7,8 +7,8 @@
 //! healed, given time to settle, and read a second time. The final writes wait until then, because they would repair a
 //! damaged copy.
 //!
-//! The conductor calls `leave_faulty_nodes_out` as the heal begins, `forget_faulty` as it ends, `decide_return` after
-//! the final reads, `bring_back_faulty_nodes` if they return, and `note_faulty` at the end.
+//! The conductor calls `leave_faulty_nodes_out` as the heal begins, `stop_awaiting_faulty_nodes` as it ends,
+//! `decide_return` after the final reads, `bring_back_faulty_nodes` if they return, and `note_faulty_nodes` at the end.
 
 use serde_json::{Value, json};
 use temblor_checkers::header::Crashes;
@@ -28,6 +28,7 @@ pub(in crate::run) struct FaultyNodes {
     absence: Absence,
 }
 
+/// Whether the faulty nodes return.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Absence {
     /// The other nodes have not been read yet.
@@ -58,7 +59,7 @@ impl Conductor<'_> {
     }
 
     /// Stops waiting for the faulty nodes. Returns the value for the history.
-    pub(super) fn forget_faulty(&mut self) -> Value {
+    pub(super) fn stop_awaiting_faulty_nodes(&mut self) -> Value {
         let absent = self.absent_nodes();
         for node in absent.iter().copied() {
             if self.task.plan.surroundings.faulty_return {
@@ -76,12 +77,12 @@ impl Conductor<'_> {
     pub(super) fn decide_return(&mut self, drain_result: &DrainResult) {
         if !self.absent_nodes().is_empty() {
             self.phases.faulty.absence =
-                self.obstacle_to_return(drain_result).map_or(Absence::ReturnDue, Absence::Permanent);
+                self.reason_to_stay_out(drain_result).map_or(Absence::ReturnDue, Absence::Permanent);
         }
     }
 
     /// Why the faulty nodes must stay out, if they must. `drain_result` is the result of the others' final reads.
-    fn obstacle_to_return(&self, drain_result: &DrainResult) -> Option<&'static str> {
+    fn reason_to_stay_out(&self, drain_result: &DrainResult) -> Option<&'static str> {
         if !self.task.plan.surroundings.faulty_return {
             return Some("the plan has `faulty` without `faulty_return`");
         }
@@ -97,18 +98,19 @@ impl Conductor<'_> {
         }
 
         // `owes_write`: the system has yet to serve a write after the heal.
-        let are_ready = self.nemesis.is_idle() && self.unready().is_empty() && self.phases.unready_daemon.is_none();
+        let are_ready =
+            self.nemesis.is_idle() && self.unready_nodes().is_empty() && self.phases.unready_daemon.is_none();
         if !are_ready || self.phases.recovery.owes_write {
             return Some("the other nodes did not recover");
         }
         if self.lacks_logged_leader() {
             return Some("the other nodes showed no leader");
         }
-        self.absent_nodes().into_iter().find_map(|node| self.obstacle_at(node))
+        self.absent_nodes().into_iter().find_map(|node| self.reason_against_return_of(node))
     }
 
     /// Why a faulty node would not count as correct after its return.
-    fn obstacle_at(&self, node: usize) -> Option<&'static str> {
+    fn reason_against_return_of(&self, node: usize) -> Option<&'static str> {
         let state = &self.nodes[node];
         if self.task.header.crashes == Crashes::Stop && (!state.is_up() || state.incarnation > 1) {
             return Some("the model allows no restart");
@@ -132,15 +134,15 @@ impl Conductor<'_> {
         if !judges(self.task.header, "eventual-leadership") || !self.guarantees.logs.contains_key("leader") {
             return false;
         }
-        // `leaders` has the latest claim to lead each group of nodes, as its rank and its node.
+        // `leaders` has the latest claim to lead each group of nodes, as its term and its node.
         self.leaders.is_empty() || self.leaders.values().any(|(_, leader)| !self.cluster().is_reachable_member(*leader))
     }
 
     /// Whether the faulty nodes are going to return.
     pub(in crate::run) fn will_faulty_nodes_return(&self) -> bool {
-        // While a return is due, the comparison of the replicas is closed only if they did not agree. The final writes
-        // give up if no node serves some key.
-        let has_failed = self.phases.replicas.is_closed || self.phases.final_writes.has_given_up;
+        // While a return is due, the comparison of the replicas is finished only if they did not agree. The final
+        // writes give up if no node serves some key.
+        let has_failed = self.phases.replicas.is_finished || self.phases.final_writes.has_given_up;
         self.phases.faulty.absence == Absence::ReturnDue && !has_failed
     }
 
@@ -159,7 +161,7 @@ impl Conductor<'_> {
         self.phases.faulty.absence = Absence::Returned;
 
         // The second pass makes its own final reads, and its test writes use new values.
-        self.phases.finals = FinalReads::default();
+        self.phases.final_reads = FinalReads::default();
         self.phases.probe_rounds += 1;
 
         self.with_nemesis(Nemesis::bring_back_faulty);
@@ -173,7 +175,7 @@ impl Conductor<'_> {
     }
 
     /// Adds a note on what became of the faulty nodes, if the system is a real one.
-    pub(super) fn note_faulty(&mut self) {
+    pub(super) fn note_faulty_nodes(&mut self) {
         if !self.task.is_real {
             return;
         }
@@ -190,6 +192,6 @@ impl Conductor<'_> {
 
     /// The faulty nodes that are currently left out.
     fn absent_nodes(&self) -> Vec<usize> {
-        (0..self.nodes.len()).filter(|node| self.cluster().stays_faulty(*node)).collect()
+        (0..self.nodes.len()).filter(|node| self.cluster().is_left_out(*node)).collect()
     }
 }

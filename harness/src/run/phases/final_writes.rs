@@ -8,6 +8,8 @@
 //!
 //! The conductor calls `begin_final_writes` and then `poll_final_writes` until that returns true. Replies arrive at
 //! `record_final_write_outcome`. Logs are Kafka-style (`Finals::Series`), and `Ask::Acquire` marks the lock workload.
+//!
+//! Their progress is in `phases.final_writes`.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -36,16 +38,16 @@ pub(in crate::run) struct FinalWrites {
     /// The keys that have not been tried yet.
     waiting: VecDeque<u64>,
     /// The keys that are being tried.
-    in_progress: Vec<Attempts>,
+    in_progress: Vec<KeyAttempts>,
     /// The node that served last. In many systems only one does.
-    server: usize,
+    last_server: usize,
     /// The value of the latest write.
-    number: u64,
+    last_value: u64,
 }
 
 /// The attempts for one key.
 #[derive(Debug, Default)]
-struct Attempts {
+struct KeyAttempts {
     key: u64,
     /// The client whose request is open.
     client: Option<u32>,
@@ -63,32 +65,33 @@ impl Conductor<'_> {
     /// Begins the final writes, if the system has keys, must recover, and has served since the heal. Returns whether it
     /// did.
     pub(super) fn begin_final_writes(&mut self) -> bool {
-        // `asks` is the workload's main kind of request, and `key_read` its final read of a key, if it has one. A run
-        // that `ends_early` stops once no reply or delivery is outstanding.
-        let has_keys = self.workload.asks.is_keyed() || self.key_read().is_some();
-        if !self.must_recover() || !has_keys || !self.phases.recovery.is_served || self.phases.ends_early {
+        // A run that `ends_early` stops once no reply or delivery is outstanding, and so has no final writes.
+        let has_keys = self.workload.asks.is_keyed() || self.key_read_builder().is_some();
+        if !self.must_recover() || !has_keys || !self.phases.recovery.has_served || self.phases.ends_early {
             return false;
         }
 
-        // A workload of logs reads each key by a series of polls. `answered` has the keys whose final poll got a reply.
-        let is_series = matches!(self.workload.finals, Finals::Series(_));
-        let unpolled = self.keys().into_iter().filter(|key| is_series && !self.phases.finals.answered.contains(key));
+        // In a workload of logs, the keys whose final poll got no reply are polled again before any write.
+        let has_logs = matches!(self.workload.finals, Finals::Series(_));
+        let unpolled = self
+            .used_keys()
+            .into_iter()
+            .filter(|key| has_logs && !self.phases.final_reads.answered_parts.contains(key));
 
         // New values must also exceed those in the plan's transactions, which count their own.
-        let number = self.task.plan.bodies.values().map(largest).fold(self.last_probe_number(), u64::max);
-        self.phases.final_writes = FinalWrites { waiting: unpolled.collect(), number, ..FinalWrites::default() };
+        let last_value = self.task.plan.bodies.values().map(largest_integer).fold(self.highest_used_value(), u64::max);
+        self.phases.final_writes = FinalWrites { waiting: unpolled.collect(), last_value, ..FinalWrites::default() };
         true
     }
 
     /// Begins to write these registers again in the middle of a plan, since a key may be stuck only until a restart.
     pub(super) fn begin_episode_writes(&mut self, keys: BTreeSet<u64>) {
         // Begin at the node that served the last write: time is short, and the others may let each write time out.
-        // `writes` maps each node to the sequence number of its latest successful write.
-        let last_writer = self.phases.recovery.writes.iter().max_by_key(|(_, request)| **request);
+        let last_writer = self.phases.recovery.last_write_by_node.iter().max_by_key(|(_, request)| **request);
         self.phases.final_writes = FinalWrites {
             waiting: keys.into_iter().collect(),
-            server: last_writer.map_or(0, |(node, _)| *node),
-            number: self.last_probe_number(),
+            last_server: last_writer.map_or(0, |(node, _)| *node),
+            last_value: self.highest_used_value(),
             is_writing: true,
             ..FinalWrites::default()
         };
@@ -98,9 +101,9 @@ impl Conductor<'_> {
     pub(super) fn poll_episode_writes(&mut self) -> bool {
         self.poll_final_writes();
 
-        // Later probes must not write the same values. So count the values used beyond the plan's highest
-        // (`last_number`) as rounds of probes, which take one value per node.
-        let used = self.phases.final_writes.number - self.phases.plan_values.last_number;
+        // Later probes must not write the same values. So count the values used beyond the plan's highest as rounds of
+        // probes, which take one value per node.
+        let used = self.phases.final_writes.last_value - self.phases.plan_values.highest_value;
         self.phases.probe_rounds = self.phases.probe_rounds.max(used.div_ceil(self.nodes.len() as u64));
 
         let is_done = self.phases.final_writes.waiting.is_empty() && self.phases.final_writes.in_progress.is_empty();
@@ -110,10 +113,10 @@ impl Conductor<'_> {
         is_done
     }
 
-    /// An upper bound on the values written so far. Probes count on from the plan's highest value (`last_number`), and
+    /// An upper bound on the values written so far. Probes count on from the plan's highest value, and
     /// each of their rounds uses one value per node.
-    fn last_probe_number(&self) -> u64 {
-        self.phases.plan_values.last_number + 1 + (self.phases.probe_rounds + 1) * self.nodes.len() as u64
+    fn highest_used_value(&self) -> u64 {
+        self.phases.plan_values.highest_value + 1 + (self.phases.probe_rounds + 1) * self.nodes.len() as u64
     }
 
     /// Whether the final writes may replace stored values. Those to logs and locks don't.
@@ -123,13 +126,14 @@ impl Conductor<'_> {
 
     /// Sends the requests that are due, be they polls of logs or writes. Returns whether the phase is over.
     pub(super) fn poll_final_writes(&mut self) -> bool {
-        // If nothing more can be sent, wait for the open requests. `awaited` omits watchers, which always have one.
+        // If nothing more can be sent, wait for the open requests.
         if self.phases.final_writes.has_given_up
             || !(0..self.nodes.len()).any(|node| self.cluster().takes_requests(node))
         {
-            return self.requests.clients().awaited().next().is_none();
+            return self.requests.clients().open_except_watchers().next().is_none();
         }
 
+        // The writes begin when the polls are done, and the phase is over when the writes are.
         if self.are_final_writes_idle() {
             if self.phases.final_writes.is_writing {
                 return true;
@@ -137,18 +141,20 @@ impl Conductor<'_> {
             self.begin_writes();
         }
 
+        // Begin with further keys while there is room.
         while self.phases.final_writes.in_progress.len() < AT_ONCE
             && let Some(key) = self.phases.final_writes.waiting.pop_front()
         {
             let lease_over_ns = self.now_ns.max(self.phases.final_writes.begun_ns + self.lease_ns());
-            self.phases.final_writes.in_progress.push(Attempts {
+            self.phases.final_writes.in_progress.push(KeyAttempts {
                 key,
                 lease_over_ns,
                 round_ns: self.now_ns,
-                ..Attempts::default()
+                ..KeyAttempts::default()
             });
         }
 
+        // Send a request for each key that has none open, and whose pause is over.
         let idle = self.phases.final_writes.in_progress.iter().filter(|attempts| attempts.client.is_none());
         let due = Vec::from_iter(idle.filter(|attempts| attempts.due_ns <= self.now_ns).map(|attempts| attempts.key));
         for key in due {
@@ -160,7 +166,7 @@ impl Conductor<'_> {
     /// Whether the polls, or the writes after them, are all done.
     pub(super) fn are_final_writes_idle(&self) -> bool {
         let FinalWrites { waiting, in_progress, .. } = &self.phases.final_writes;
-        waiting.is_empty() && in_progress.is_empty() && self.requests.clients().awaited().next().is_none()
+        waiting.is_empty() && in_progress.is_empty() && self.requests.clients().open_except_watchers().next().is_none()
     }
 
     /// Records the completion of a request, if it is one of the final writes or their polls.
@@ -171,7 +177,7 @@ impl Conductor<'_> {
             return;
         };
         if matches!(outcome, Outcome::Done(_)) {
-            self.phases.final_writes.server = node;
+            self.phases.final_writes.last_server = node;
             self.phases.final_writes.in_progress.remove(at);
             return;
         }
@@ -186,9 +192,11 @@ impl Conductor<'_> {
         }
     }
 
+    /// Queues the keys to write, and records in the history that the writes begin.
     fn begin_writes(&mut self) {
         // A key that can't be read is a finding already.
-        let keys = Vec::from_iter(self.keys().into_iter().filter(|key| !self.phases.recovery.unread.contains(key)));
+        let keys =
+            Vec::from_iter(self.used_keys().into_iter().filter(|key| !self.phases.recovery.unread_keys.contains(key)));
         let count = keys.len().min(KEYS_MAX);
         if count < keys.len() {
             self.report.notes.push(format!("{count} of {} keys were written again after the heal", keys.len()));
@@ -199,11 +207,12 @@ impl Conductor<'_> {
         self.phases.final_writes.is_writing = true;
     }
 
-    /// Asks the next node for a key. If all have failed, ends the round, and schedules the next one after `pause_ns`.
+    /// Asks the next node for a key. If all have failed, ends the round, and schedules the next one after
+    /// `retry_pause_ns`.
     fn try_key(&mut self, key: u64) {
         let now_ns = self.now_ns;
-        let settle_ns = self.task.bound_ms * 1_000_000;
-        let pause_ns = self.pause_ns();
+        let settle_ns = self.task.settle_ns();
+        let pause_ns = self.retry_pause_ns();
         let nodes = self.nodes_from_last_server();
         let at = self
             .phases
@@ -232,10 +241,11 @@ impl Conductor<'_> {
     /// The nodes that take requests, in rotation from the one that served last.
     fn nodes_from_last_server(&self) -> Vec<usize> {
         let count = self.nodes.len();
-        let first = self.phases.final_writes.server;
+        let first = self.phases.final_writes.last_server;
         (first..first + count).map(|node| node % count).filter(|node| self.cluster().takes_requests(*node)).collect()
     }
 
+    /// Sends the first poll of a log or, once the polls are over, a write of a fresh value.
     fn send_poll_or_write(&mut self, client: u32, node: usize, key: u64) {
         let request = match self.workload.finals {
             Finals::Series(first_poll) if !self.phases.final_writes.is_writing => {
@@ -244,9 +254,9 @@ impl Conductor<'_> {
                 first_poll(key)
             }
             _ => {
-                self.phases.final_writes.number += 1;
+                self.phases.final_writes.last_value += 1;
                 let plan = self.task.plan;
-                let turn = Turn::probe(client, node, self.workload.asks, self.phases.final_writes.number, key);
+                let turn = Turn::probe(client, node, self.workload.asks, self.phases.final_writes.last_value, key);
                 self.workload_clients().request(plan, turn)
             }
         };
@@ -260,10 +270,10 @@ impl Conductor<'_> {
 }
 
 /// The largest integer in a request's JSON body. Those beyond 32 bits are ignored, to leave room for higher values.
-fn largest(body: &Value) -> u64 {
+fn largest_integer(body: &Value) -> u64 {
     match body {
-        Value::Array(items) => items.iter().map(largest).max().unwrap_or(0),
-        Value::Object(fields) => fields.values().map(largest).max().unwrap_or(0),
+        Value::Array(items) => items.iter().map(largest_integer).max().unwrap_or(0),
+        Value::Object(fields) => fields.values().map(largest_integer).max().unwrap_or(0),
         number => number.as_u64().filter(|number| *number <= u32::MAX.into()).unwrap_or(0),
     }
 }

@@ -6,6 +6,8 @@
 //!
 //! `begin_with_faults` begins the run. After each event, `advance_start` starts the nodes and set-up steps that are
 //! due, and calls `record_first_start_progress`. `give_up_first_start` is called after the heal.
+//!
+//! Their state is `phases.first_start`.
 
 use serde_json::json;
 
@@ -40,13 +42,13 @@ impl Conductor<'_> {
     /// Records the progress of the start.
     pub(super) fn record_first_start_progress(&mut self) {
         if self.phases.is_in_first_start() && self.has_started() {
-            self.phases.first_start = FirstStart::Unproven(self.requests.clients().latest());
+            self.phases.first_start = FirstStart::Unproven(self.requests.clients().latest_msg_id());
             self.flush_disks();
         }
 
         // A plan without operations has no write to wait for.
-        if let FirstStart::Unproven(since) = self.phases.first_start
-            && (self.phases.recovery.last_write > since || self.task.plan.operations.is_empty())
+        if let FirstStart::Unproven(last_request) = self.phases.first_start
+            && (self.phases.recovery.last_write > last_request || self.task.plan.operations.is_empty())
         {
             self.phases.first_start = FirstStart::Over;
             self.recorder.nemesis(Type::Info, "first-start", &json!({ "complete": true }));
@@ -57,7 +59,7 @@ impl Conductor<'_> {
     /// which is long past in production.
     pub(super) fn flush_disks(&mut self) {
         if self.task.header.disk.is_some() {
-            self.orders.push(Order::WriteBack);
+            self.outbox.push(Order::WriteBack);
         }
     }
 
@@ -65,8 +67,8 @@ impl Conductor<'_> {
     /// nothing.
     pub(super) fn give_up_first_start(&mut self) {
         if self.phases.is_in_first_start() {
-            // Name the pending set-up step, if any. The 1 says that it was given its time limit once.
-            let step = self.failed_step(1).map(|(node, what)| format!(": {} {what}", self.name(node)));
+            // Name the pending set-up step, if any. It has had its time limit once.
+            let step = self.describe_failed_step(1).map(|(node, what)| format!(": {} {what}", self.name(node)));
             let reason = format!("the first start was not complete after its faults{}", step.unwrap_or_default());
             self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));
         }

@@ -1,4 +1,7 @@
 //! Runs the heal: ends all faults after the main phase, and waits for the restarted nodes.
+//!
+//! `begin_heal` enters `Phase::Healing`, which lasts until the nemesis is idle or its time is up. If a restarted node
+//! is still not ready then, the executor reports the host's lag to `extend_or_end_heal`. The drain follows.
 
 use temblor_workloads::plan::Fault;
 
@@ -23,21 +26,23 @@ impl Conductor<'_> {
         self.leave_faulty_nodes_out();
         self.stop_tests_at_heal();
         self.stop_background();
+
+        // Take the last periodic sample of the host's lag.
         self.sample_lag();
         self.with_nemesis(Nemesis::heal_all);
 
         // Nodes that have to start get their start-up time, which a busy host may extend.
-        let mut span_ns = HEAL_TIMEOUT_NS;
+        let mut limit_ns = HEAL_TIMEOUT_NS;
         if (self.must_recover() && self.has_restarting_faults()) || self.phases.is_in_first_start() {
             self.start_measuring_lag();
-            span_ns = self.task.ready_ns();
+            limit_ns = self.task.ready_ns();
         }
         if self.nemesis.has_membership_change() {
             // The cluster has to recover before it can remove a node, and again before it can add one, which then has
             // to start.
-            span_ns = 2 * (self.task.ready_ns() + self.task.bound_ms * 1_000_000);
+            limit_ns = 2 * (self.task.ready_ns() + self.task.settle_ns());
         }
-        self.phases.current = Phase::Healing { until_ns: self.now_ns + span_ns, is_extra_time: false };
+        self.phases.current = Phase::Healing { until_ns: self.now_ns + limit_ns, is_extra_time: false };
     }
 
     /// Whether a fault of the plan or of a script may lead to the restart of a node.
@@ -49,7 +54,7 @@ impl Conductor<'_> {
     /// Gives a restarted node more time, once, if lag explains why it is not ready. Otherwise begins the drain.
     pub(super) fn extend_or_end_heal(&mut self, lag: Lateness, was_extended: bool) {
         // The second time, only the lag of the harness and the nodes counts, not that of the host's other processes.
-        let lag = if was_extended { lag.of_settled_nodes() } else { lag };
+        let lag = if was_extended { lag.without_host_wait() } else { lag };
         let is_excused = lag.excuses(self.task.ready_ns());
         if is_excused && !was_extended {
             self.start_measuring_lag();

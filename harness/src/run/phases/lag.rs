@@ -4,8 +4,10 @@
 //! the lag is sampled periodically until the heal. Enough lag becomes a `late` line in the history, so that the checker
 //! does not blame the system for that time.
 //!
-//! Reports arrive later, as events. The conductor offers each to `record_sample` first, and otherwise gives it to the
-//! phase that `await_lag_report` has entered.
+//! Reports arrive later, as events. The conductor offers each to `record_lag_sample` first, and otherwise gives it to
+//! the phase that `await_lag_report` has entered.
+//!
+//! The state of the sampling is `phases.lag_samples`.
 
 use serde_json::json;
 
@@ -30,7 +32,7 @@ pub(in crate::run) struct LagSamples {
     /// Whether the executor's next report is a sample.
     is_awaited: bool,
     /// The time limit of a test that hung, if the awaited sample was taken for that test, in ns.
-    limit_ns: Option<u64>,
+    test_limit_ns: Option<u64>,
     /// The run's longest wait for a CPU, in ns. It excuses nothing, but explains why a plan's timing was missed.
     delay_ns: Option<u64>,
 }
@@ -47,9 +49,9 @@ impl LagSamples {
 
 impl Conductor<'_> {
     /// Begins the periodic sampling, if the run needs it.
-    pub(super) fn begin_samples(&mut self) {
+    pub(super) fn begin_lag_samples(&mut self) {
         self.phases.lag_samples.reported_ns = self.now_ns;
-        self.phases.lag_samples.next_ns = self.sample_ns().map(|span_ns| self.now_ns + span_ns);
+        self.phases.lag_samples.next_ns = self.sample_interval_ns().map(|span_ns| self.now_ns + span_ns);
         if self.phases.lag_samples.next_ns.is_some() {
             self.start_measuring_lag();
         }
@@ -58,8 +60,11 @@ impl Conductor<'_> {
     /// Requests a sample if one is due, and the last one at the heal.
     pub(in crate::run) fn sample_lag(&mut self) {
         if self.phases.lag_samples.next_ns.is_some_and(|next_ns| next_ns <= self.now_ns || self.phases.has_heal_begun) {
-            self.phases.lag_samples.next_ns =
-                if self.phases.has_heal_begun { None } else { self.sample_ns().map(|span_ns| self.now_ns + span_ns) };
+            self.phases.lag_samples.next_ns = if self.phases.has_heal_begun {
+                None
+            } else {
+                self.sample_interval_ns().map(|span_ns| self.now_ns + span_ns)
+            };
             self.phases.lag_samples.is_awaited = true;
             self.request_lag_report();
             self.start_measuring_lag();
@@ -67,10 +72,10 @@ impl Conductor<'_> {
     }
 
     /// Requests an extra sample for a test that has exceeded this time limit after the heal.
-    pub(in crate::run) fn sample_since_heal(&mut self, limit_ns: u64) {
+    pub(in crate::run) fn sample_lag_for_overdue_test(&mut self, limit_ns: u64) {
         if !self.phases.lag_samples.is_awaited {
             self.phases.lag_samples.is_awaited = true;
-            self.phases.lag_samples.limit_ns = Some(limit_ns);
+            self.phases.lag_samples.test_limit_ns = Some(limit_ns);
             // The measurement that is under way continues.
             self.request_lag_report();
         }
@@ -78,12 +83,12 @@ impl Conductor<'_> {
 
     /// Begins a new measurement of the lag, for a phase with a time limit.
     pub(in crate::run) fn start_measuring_lag(&mut self) {
-        self.orders.push(Order::Watch);
+        self.outbox.push(Order::Watch);
     }
 
     /// Requests the lag since the measurement began.
     fn request_lag_report(&mut self) {
-        self.orders.push(Order::Weigh);
+        self.outbox.push(Order::Weigh);
     }
 
     /// Requests the result of the measurement, and enters the phase that waits for it.
@@ -93,24 +98,24 @@ impl Conductor<'_> {
     }
 
     /// Records a lag report as a sample, if one is awaited. Returns false if the report is for the current phase.
-    pub(super) fn record_sample(&mut self, lag: Lateness) -> bool {
+    pub(super) fn record_lag_sample(&mut self, lag: Lateness) -> bool {
         if !self.phases.lag_samples.is_awaited {
             return false;
         }
-        let Some(span_ns) = self.sample_ns() else { return false };
+        let Some(span_ns) = self.sample_interval_ns() else { return false };
 
-        let span_ns = self.phases.lag_samples.limit_ns.take().unwrap_or(span_ns);
-        self.record_lag(lag, self.phases.lag_samples.reported_ns, span_ns);
+        let span_ns = self.phases.lag_samples.test_limit_ns.take().unwrap_or(span_ns);
+        self.record_lag_if_excusing(lag, self.phases.lag_samples.reported_ns, span_ns);
         self.phases.lag_samples.reported_ns = self.now_ns;
         self.phases.lag_samples.is_awaited = false;
         true
     }
 
-    /// Records the lag since a time, if it excuses a system that was silent for `span_ns`.
-    pub(in crate::run) fn record_lag(&mut self, lag: Lateness, since_ns: u64, span_ns: u64) {
+    /// Records the lag since `since_ns` as a `late` line, if it excuses a system that was silent for `span_ns`.
+    pub(in crate::run) fn record_lag_if_excusing(&mut self, lag: Lateness, since_ns: u64, span_ns: u64) {
         // Drop the host-wide lag, which only stands in for the short-lived processes of starting nodes. The rest is an
         // excuse if the harness lagged for a tenth of the span, or a node for a third.
-        let lag = lag.of_settled_nodes();
+        let lag = lag.without_host_wait();
         if lag.excuses(span_ns) {
             let value = json!({ "late_us": lag.worst_us(), "during_us": (self.now_ns - since_ns) / 1_000 });
             self.recorder.nemesis(Type::Info, "late", &value);
@@ -118,15 +123,17 @@ impl Conductor<'_> {
     }
 
     /// The sampling interval, if the run needs samples: the shortest time within which it requires something.
-    fn sample_ns(&self) -> Option<u64> {
+    fn sample_interval_ns(&self) -> Option<u64> {
         let overlap_ns = self.guarantees.leader_overlap_ns().max(OVERLAP_SAMPLE_MIN_NS);
         let for_leaders = judges(self.task.header, "one-leader-at-a-time").then_some(overlap_ns);
-        for_leaders.into_iter().chain(self.service_sample_ns()).min()
+        for_leaders.into_iter().chain(self.service_sample_interval_ns()).min()
     }
 
-    /// A quarter of the time within which the system promises to serve, or else a fixed interval for the user's tests,
-    /// or the time to settle if stretches without faults or the order between consumers are judged.
-    fn service_sample_ns(&self) -> Option<u64> {
+    /// The sampling interval for promises about service, if the run has any. The first case that applies decides:
+    /// 1. a quarter of the time within which the system promises to serve;
+    /// 2. a fixed interval if the user's tests run;
+    /// 3. the time to settle, if the checker judges fault-free periods or the order between consumers.
+    fn service_sample_interval_ns(&self) -> Option<u64> {
         if let Some(within_us) = self.guarantees.serves_within_us {
             // 1,000 ns per us, divided by 4.
             return Some(within_us.saturating_mul(250));

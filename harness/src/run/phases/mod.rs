@@ -11,8 +11,8 @@
 //! phase. Enough lag earns extra time.
 //!
 //! After `begin_run`, the executor triggers `advance_phase` whenever the time of `look_ns` has come, and
-//! `handle_lag_report` with each result. `task.bound_ms` is the time to settle. `must_recover()` means that the system
-//! has to serve again within it, as every real system does.
+//! `handle_lag_report` with each result. Both work on `phases.current`. `must_recover()` means that the system
+//! has to serve again within the time to settle, as every real system does.
 
 pub(crate) mod awaited;
 pub(super) mod closing;
@@ -92,7 +92,7 @@ pub(super) enum Phase {
     /// The drain.
     Draining(Drain),
     /// A demand is next. Awaits the lag report, and holds what the drain has shown, as `LagAfterDrain` does.
-    LagBeforeDemand { met: bool, is_extra_time: bool },
+    LagBeforeDemand { nothing_owed: bool, is_extra_time: bool },
     /// The demand, at the end of a drain.
     Demanding(Demand),
     /// The demand is over. Awaits the lag report.
@@ -100,7 +100,7 @@ pub(super) enum Phase {
     /// The drain is over. Awaits the lag report.
     LagAfterDrain {
         /// Whether nothing is owed.
-        met: bool,
+        nothing_owed: bool,
         /// Whether the drain repeated an earlier one, during which the host was busy.
         is_extra_time: bool,
     },
@@ -153,7 +153,7 @@ impl Conductor<'_> {
     pub(super) fn begin_run(&mut self, now_ns: u64) {
         self.set_time(now_ns);
         self.exempt_non_serving_nodes();
-        self.vacate_nodes();
+        self.mark_suite_nodes_serverless();
         if self.task.plan.surroundings.from_first_start && self.task.is_real {
             self.begin_with_faults()
         } else {
@@ -170,7 +170,7 @@ impl Conductor<'_> {
 
     /// When the current phase must next be polled, in ns. Entries and events until then come first.
     pub fn look_ns(&self) -> u64 {
-        let (done, until_ns) = match &self.phases.current {
+        let (is_condition_met, until_ns) = match &self.phases.current {
             Phase::Main(until_ns) => return *until_ns,
             Phase::Waiting(wait) => return wait.poll_ns,
             Phase::Draining(drain) => return drain.poll_ns,
@@ -182,20 +182,20 @@ impl Conductor<'_> {
                 return *poll_ns;
             }
             Phase::Starting(until_ns) => {
-                (!self.is_setting_up() && self.nodes.iter().all(|node| !node.is_awaited()), *until_ns)
+                (!self.is_setting_up() && self.nodes.iter().all(|node| !node.awaits_init_reply()), *until_ns)
             }
             Phase::Healing { until_ns, .. } => {
                 (self.nemesis.is_idle() && !self.awaits_first_start() && !self.awaits_returned_node(), *until_ns)
             }
 
             // Logs that are being read again, and the pause before a refused read is retried, hold the phase open.
-            Phase::Reading(until_ns, _) if !self.phases.finals.rereading.is_empty() => return *until_ns,
-            Phase::Reading(until_ns, _) if self.phases.finals.repeat_ns.is_some() => return *until_ns,
+            Phase::Reading(until_ns, _) if !self.phases.final_reads.rereading_nodes.is_empty() => return *until_ns,
+            Phase::Reading(until_ns, _) if self.phases.final_reads.repeat_ns.is_some() => return *until_ns,
             // This system may still owe a write, so wait for all open requests, not only for reads.
             Phase::Reading(until_ns, _) if self.must_recover() => {
                 (self.requests.clients().unanswered(None).is_empty(), *until_ns)
             }
-            Phase::Reading(until_ns, _) => (!self.requests.clients().are_reading(), *until_ns),
+            Phase::Reading(until_ns, _) => (!self.requests.clients().has_open_read(), *until_ns),
             Phase::LagAfterStart
             | Phase::LagAfterHeal { .. }
             | Phase::LagBeforeDemand { .. }
@@ -209,8 +209,8 @@ impl Conductor<'_> {
         };
 
         // A phase whose condition holds ends early, but only after the entries that are already due.
-        let is_idle = self.schedule.next_ns().is_none_or(|next_ns| next_ns > self.now_ns);
-        if done && is_idle { self.now_ns.min(until_ns) } else { until_ns }
+        let is_nothing_due = self.schedule.next_ns().is_none_or(|next_ns| next_ns > self.now_ns);
+        if is_condition_met && is_nothing_due { self.now_ns.min(until_ns) } else { until_ns }
     }
 
     /// Continues with the next phase if this one is over. Returns whether anything has changed.
@@ -245,12 +245,12 @@ impl Conductor<'_> {
             Phase::Draining(drain) => self.poll_drain(drain),
             Phase::Demanding(demand) => self.request_preview(demand),
             // These calls send the next reads or schedule retries, and return whether there were any.
-            Phase::Reading(_, met) if self.read_next_finals() || self.repeat_refused_reads() => {
-                let until_ns = self.phases.finals.repeat_ns.unwrap_or(self.now_ns + self.longest_timeout_ns());
-                self.phases.current = Phase::Reading(until_ns, met);
+            Phase::Reading(_, nothing_owed) if self.read_next_finals() || self.repeat_refused_reads() => {
+                let until_ns = self.phases.final_reads.repeat_ns.unwrap_or(self.now_ns + self.longest_timeout_ns());
+                self.phases.current = Phase::Reading(until_ns, nothing_owed);
             }
-            Phase::Reading(_, met) => {
-                self.await_lag_report(Phase::LagAfterReads(met));
+            Phase::Reading(_, nothing_owed) => {
+                self.await_lag_report(Phase::LagAfterReads(nothing_owed));
             }
 
             // Nodes that were left out of the heal return before the writes, which could repair their copies.
@@ -311,9 +311,9 @@ impl Conductor<'_> {
     /// Whether the heal must wait for a first start that faults have delayed. It need not if a scene has already waited
     /// in vain, or if a node is down in a closed-loop plan (back-to-back operations, immediate restarts).
     fn awaits_first_start(&self) -> bool {
-        let has_ended =
+        let is_node_down =
             self.task.plan.surroundings.closed_loop && self.nodes.iter().any(|node| node.stage == Stage::Down);
-        self.phases.is_in_first_start() && !self.phases.scenes.is_cut_short && !has_ended
+        self.phases.is_in_first_start() && !self.phases.scenes.is_cut_short && !is_node_down
     }
 
     /// Handles an interrupt. The first one heals the run, so that the history can be judged; the next one ends it at
@@ -362,38 +362,42 @@ impl Conductor<'_> {
 
     /// Handles the executor's lag report, which is either a periodic sample or ends a `LagAfter*` phase.
     pub(super) fn handle_lag_report(&mut self, lag: Lateness) {
-        if self.record_sample(lag) {
+        if self.record_lag_sample(lag) {
             return;
         }
 
         match self.phases.current {
             Phase::LagAfterStart => self.extend_or_fail_start(lag),
             Phase::LagAfterHeal { is_extra_time } => self.extend_or_end_heal(lag, is_extra_time),
-            Phase::LagBeforeDemand { met, is_extra_time } => self.begin_demand(met, is_extra_time, lag),
+            Phase::LagBeforeDemand { nothing_owed, is_extra_time } => {
+                self.begin_demand(nothing_owed, is_extra_time, lag)
+            }
             Phase::LagAfterDemand(demand) => self.end_demand(demand, lag),
-            Phase::LagAfterDrain { met, is_extra_time } => self.repeat_or_end_drain(lag, met, is_extra_time),
-            Phase::LagAfterReads(met) => {
+            Phase::LagAfterDrain { nothing_owed, is_extra_time } => {
+                self.repeat_or_end_drain(lag, nothing_owed, is_extra_time)
+            }
+            Phase::LagAfterReads(nothing_owed) => {
                 // New obligations during the final reads need another drain: a node that had no CPU for seconds takes
                 // up its requests only now. `true` marks the drain as a repeated one.
-                let is_still_met = met && self.obligations.met();
-                if met && !is_still_met && self.grant_extra_time() {
+                let is_still_met = nothing_owed && self.obligations.are_met();
+                if nothing_owed && !is_still_met && self.grant_extra_time() {
                     self.phases.current = Phase::Draining(Drain::begin(self.now_ns, true));
                     return;
                 }
                 // Go on to the final writes or tests. The lag of the host's other processes no longer counts.
-                self.end_final_reads(is_still_met, lag.of_settled_nodes());
+                self.end_final_reads(is_still_met, lag.without_host_wait());
             }
             _ => self.end_final_check(lag),
         }
     }
 
-    /// Repeats the drain if lag explains why obligations are not `met`. Otherwise begins the final reads.
-    fn repeat_or_end_drain(&mut self, lag: Lateness, met: bool, was_repeated: bool) {
+    /// Repeats the drain if lag explains why obligations are unmet. Otherwise begins the final reads.
+    fn repeat_or_end_drain(&mut self, lag: Lateness, nothing_owed: bool, was_repeated: bool) {
         // Lag may also explain why a daemon exited during the drain.
-        self.record_lag_behind_exits(lag);
+        self.record_lag_if_daemons_exited(lag);
 
-        let lag = if was_repeated { lag.of_settled_nodes() } else { lag };
-        if !met && lag.excuses(self.task.bound_ms * 1_000_000) && self.grant_extra_time() {
+        let lag = if was_repeated { lag.without_host_wait() } else { lag };
+        if !nothing_owed && lag.excuses(self.task.settle_ns()) && self.grant_extra_time() {
             // Track which data and reads the nodes still owe beyond their time to settle.
             self.begin_extra_time();
             self.phases.current = Phase::Draining(Drain::begin(self.now_ns, true));
@@ -403,7 +407,7 @@ impl Conductor<'_> {
         self.report.lateness = lag;
         self.start_measuring_lag();
         self.send_final_reads();
-        self.phases.current = Phase::Reading(self.now_ns + self.longest_timeout_ns(), met);
+        self.phases.current = Phase::Reading(self.now_ns + self.longest_timeout_ns(), nothing_owed);
     }
 
     /// Moves on from the final writes, the final tests or a comparison. Lag matters only if they ran out of time.
@@ -411,13 +415,13 @@ impl Conductor<'_> {
         match std::mem::replace(&mut self.phases.current, Phase::Over) {
             Phase::LagAfterWrites(drain_result) => {
                 if self.phases.final_writes.has_given_up {
-                    self.record_lag(lag, self.phases.final_writes.begun_ns, self.task.bound_ms * 1_000_000);
+                    self.record_lag_if_excusing(lag, self.phases.final_writes.begun_ns, self.task.settle_ns());
                 }
                 self.conclude_run(drain_result);
             }
             Phase::LagAfterTests(since_ns, drain_result) => {
                 if let Some(limit_us) = self.user_tests.missed_limit_us() {
-                    self.record_lag(lag, since_ns, limit_us * 1_000);
+                    self.record_lag_if_excusing(lag, since_ns, limit_us * 1_000);
                 }
                 self.compare_at_end(drain_result);
             }
@@ -428,12 +432,12 @@ impl Conductor<'_> {
 
     /// Grants extra time for a busy host, and measures the lag anew. Returns false if the run has used it all up.
     pub(super) fn grant_extra_time(&mut self) -> bool {
-        let is_left = self.phases.extra_times_left > 0;
-        if is_left {
+        let has_extra_time = self.phases.extra_times_left > 0;
+        if has_extra_time {
             self.phases.extra_times_left -= 1;
             self.start_measuring_lag();
         }
-        is_left
+        has_extra_time
     }
 
     /// Schedules the plan, and starts its clock, the lag samples and the background load. Served disks are flushed
@@ -446,10 +450,10 @@ impl Conductor<'_> {
         // The executor must report the frames that entries of the plan wait for.
         let anchors: Vec<_> = self.schedule.frame_anchors().cloned().collect();
         if !anchors.is_empty() {
-            self.orders.push(Order::LookOut(anchors));
+            self.outbox.push(Order::LookOut(anchors));
         }
 
-        self.begin_samples();
+        self.begin_lag_samples();
         // Enter `Phase::Main`, from time 0 of the plan until its first scene or its end.
         self.play_from(0);
         self.advance_background();

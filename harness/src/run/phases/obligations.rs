@@ -23,7 +23,7 @@ pub struct Obligations {
     /// The correct nodes, which owe every message.
     correct: NodeSet,
     /// The nodes that owe no messages, but may be the leader that the run waits for.
-    candidates: NodeSet,
+    leader_candidates: NodeSet,
     /// The nodes that owe nothing now, but will again. A message stays open until they have it too.
     suspended: NodeSet,
     /// The messages that some node lacks, by their numbers.
@@ -38,6 +38,7 @@ pub struct Obligations {
     owes_leader: bool,
     /// For each role that elects: the latest `(node, term)` to lead; `None` once that has ended.
     leaders: BTreeMap<usize, Option<(usize, u64)>>,
+    /// The acknowledged adds and the latest reads, if the workload has a counter.
     counter: Counter,
     /// The progress of consensus, if every node must decide on a value. A broadcast or an acknowledgement then counts
     /// as a proposal, and a delivery as a decision.
@@ -58,14 +59,18 @@ pub struct Obligations {
 /// A decision on one of the proposed values.
 #[derive(Debug, Default)]
 struct Decision {
+    /// The nodes that have proposed a value.
     proposed_by: NodeSet,
+    /// The nodes that have decided.
     decided: NodeSet,
 }
 
 /// A message that some node still lacks.
 #[derive(Debug, Default)]
 struct OpenMessage {
+    /// The nodes that have delivered the message.
     delivered: NodeSet,
+    /// The nodes that have acknowledged its broadcast to a client.
     acknowledged_by: NodeSet,
     /// The nodes that broadcast the message. They still owe it after a restart.
     broadcast_by: NodeSet,
@@ -141,7 +146,7 @@ impl Obligations {
     /// Records that `node` delivers nothing. The others still owe what it acknowledges.
     pub(crate) fn mark_send_only(&mut self, node: usize) {
         self.correct.remove(node);
-        self.candidates.insert(node);
+        self.leader_candidates.insert(node);
     }
 
     /// Whether a message that nobody owed has been delivered since the last call. All nodes owe it now.
@@ -161,7 +166,7 @@ impl Obligations {
         }
     }
 
-    /// Every node has to show its messages again: one that was restarted may have to catch up on what it once had.
+    /// Makes every node owe all delivered messages again, because a restarted node may have lost what it once had.
     pub fn reopen(&mut self) {
         for open in self.open.values_mut() {
             open.is_owed |= !std::mem::take(&mut open.delivered).is_empty();
@@ -179,7 +184,7 @@ impl Obligations {
             return;
         }
         let open = self.open.entry(message).or_default();
-        if std::mem::take(&mut open.is_in_doubt) && open.owed(&self.correct) == 0 {
+        if std::mem::take(&mut open.is_in_doubt) && open.missing_deliveries(&self.correct) == 0 {
             self.has_unexpected_delivery = true;
         }
 
@@ -189,8 +194,10 @@ impl Obligations {
         }
     }
 
-    /// Records a read of all that `node` has. It owes again what it had shown before, and lacks now.
+    /// Records a read that returned all of a node's `messages`. The node owes again any message that it had shown
+    /// before, and lacks now.
     pub(crate) fn record_full_read(&mut self, node: usize, messages: &BTreeSet<u64>) {
+        // Reopen the closed messages that the read lacks.
         for message in std::mem::take(&mut self.closed).into_numbers() {
             if messages.contains(&message) {
                 self.closed.insert(message);
@@ -220,16 +227,17 @@ impl Obligations {
         self.has_positions
     }
 
-    /// Records a snapshot through a position. Returns whether it has a message that the node lacked.
+    /// Records that a node has installed a snapshot up to this position in the total order, which delivers the messages
+    /// in it. Returns whether any was new to the node.
     pub fn installed_through(&mut self, node: usize, through: u64) -> bool {
         let included = self.open.iter().filter(|(_, open)| open.position.is_some_and(|position| position <= through));
-        let new =
+        let newly_delivered =
             Vec::from_iter(included.filter(|(_, open)| !open.delivered.contains(node)).map(|(message, _)| *message));
 
-        for &message in &new {
+        for &message in &newly_delivered {
             self.delivered(node, message);
         }
-        !new.is_empty()
+        !newly_delivered.is_empty()
     }
 
     /// Records that `node` has the state at an index. Returns whether that is its highest so far.
@@ -241,7 +249,8 @@ impl Obligations {
         is_ahead
     }
 
-    /// Every node must reach this index. That replaces the delivery of its message, which a snapshot may skip.
+    /// Makes every node owe this log index. The entry's message is then no longer owed by itself, because a snapshot
+    /// may skip its delivery.
     pub fn owe_index(&mut self, index: u64, message: Option<u64>) {
         self.owed_index = self.owed_index.max(Some(index));
         if let Some(message) = message {
@@ -252,7 +261,7 @@ impl Obligations {
     /// Exempts a node that has crashed, has left or serves no clients. It owes nothing more, and no longer leads.
     pub fn exempt(&mut self, node: usize) {
         self.correct.remove(node);
-        self.candidates.remove(node);
+        self.leader_candidates.remove(node);
         self.exited(node);
         self.excuse_unacknowledged(node);
         self.suspended.remove(node);
@@ -272,7 +281,7 @@ impl Obligations {
             self.correct.remove(node);
             self.suspended.insert(node);
         }
-        self.candidates.remove(node);
+        self.leader_candidates.remove(node);
         self.exited(node);
     }
 
@@ -307,29 +316,36 @@ impl Obligations {
     /// The number of open obligations: one for each missing delivery, for a promised leader that is missing, and for
     /// each node whose counter, decision or log index is behind.
     pub fn unmet(&self) -> usize {
-        let deliveries: usize = self.open.values().map(|open| open.owed(&self.correct)).sum();
-        deliveries + usize::from(self.lacks_leader()) + self.lagging_counters() + self.undecided() + self.behind()
+        let deliveries: usize = self.open.values().map(|open| open.missing_deliveries(&self.correct)).sum();
+        deliveries
+            + usize::from(self.lacks_leader())
+            + self.lagging_counters()
+            + self.undecided_nodes()
+            + self.nodes_behind_index()
     }
 
     /// Whether no obligation is left.
-    pub fn met(&self) -> bool {
-        let is_settled =
-            !self.lacks_leader() && self.lagging_counters() == 0 && self.undecided() == 0 && self.behind() == 0;
-        is_settled && self.open.values().all(|open| open.owed(&self.correct) == 0)
+    pub fn are_met(&self) -> bool {
+        let is_settled = !self.lacks_leader()
+            && self.lagging_counters() == 0
+            && self.undecided_nodes() == 0
+            && self.nodes_behind_index() == 0;
+        is_settled && self.open.values().all(|open| open.missing_deliveries(&self.correct) == 0)
     }
 
     /// The number of nodes that must decide, since a running node proposed a value, and have not.
-    fn undecided(&self) -> usize {
+    fn undecided_nodes(&self) -> usize {
         let owed = self.decision.iter().filter(|decision| decision.proposed_by.intersects(&self.correct));
         owed.map(|decision| self.correct.count_not_in(&decision.decided)).sum()
     }
 
     /// The number of nodes that have not reached the owed index.
-    fn behind(&self) -> usize {
+    fn nodes_behind_index(&self) -> usize {
         let Some(owed) = &self.owed_index else { return 0 };
         self.correct.iter().filter(|node| self.indexes.get(node) < Some(owed)).count()
     }
 
+    /// Marks a message as delivered everywhere, and keeps only its number.
     fn close(&mut self, message: u64) {
         self.open.remove(&message);
         self.closed.insert(message);
@@ -339,7 +355,7 @@ impl Obligations {
 impl OpenMessage {
     /// How many nodes in `correct` must still deliver the message: none if only crashed nodes know it, and no node
     /// delivered it.
-    fn owed(&self, correct: &NodeSet) -> usize {
+    fn missing_deliveries(&self, correct: &NodeSet) -> usize {
         if !self.is_owed
             && self.delivered.is_empty()
             && !self.acknowledged_by.intersects(correct)

@@ -7,7 +7,7 @@
 //! Requests are numbered in the order of sending, so a number also marks a point in time.
 //!
 //! The conductor calls `begin_recovery` after the heal, and then `retry_owed_requests` until `has_recovered` holds or
-//! the time to settle is up. Each successful reply reaches `Recovery::served`.
+//! the time to settle is up. Each successful reply reaches `Recovery::record_success`, in `phases.recovery`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,28 +36,29 @@ const UNWRITTEN_MAX: u64 = 20;
 #[derive(Debug, Default)]
 pub(in crate::run) struct Recovery {
     /// The number of the last request before the heal.
-    pub since: u64,
+    pub last_request_before_heal: u64,
+    /// Whether the system has yet to serve a write.
     pub owes_write: bool,
     /// The nodes that have served a read.
-    readers: BTreeSet<usize>,
+    nodes_read: BTreeSet<usize>,
     /// Whether each node has to serve a read of a key, because each did before the heal.
     owes_every_node: bool,
     /// The keys that nobody has read yet.
-    pub unread: BTreeSet<u64>,
+    pub unread_keys: BTreeSet<u64>,
     /// The unread key at which the next batch begins, so that keys which are gone don't hide the others.
     next_key: u64,
     /// Whether any request has succeeded since the heal.
-    pub is_served: bool,
+    pub has_served: bool,
     /// Whether clients had to ask again.
-    is_repeated: bool,
+    has_retried: bool,
     /// The number of the latest write that succeeded, also before the heal.
     pub last_write: u64,
     /// The number of the latest write that succeeded at each node.
-    pub writes: BTreeMap<usize, u64>,
+    pub last_write_by_node: BTreeMap<usize, u64>,
     /// When the next round of attempts is due, in ns.
     next_ns: u64,
     /// When a further write succeeded or a backlog shrank, in ns. The time to settle begins again then.
-    pub written_ns: u64,
+    pub settle_restart_ns: u64,
     /// What was still owed when the drain was first extended because the host was busy.
     pub extra_time: Option<ExtraTime>,
 }
@@ -66,7 +67,7 @@ pub(in crate::run) struct Recovery {
 #[derive(Debug)]
 pub(in crate::run) struct PlanValues {
     /// The highest value that the plan writes or broadcasts. Probes use higher ones.
-    pub last_number: u64,
+    pub highest_value: u64,
     pub keys: BTreeSet<u64>,
 }
 
@@ -75,9 +76,9 @@ impl PlanValues {
     pub fn from_plan(plan: &Plan, workload: &Workload) -> Self {
         let numbers = plan.operations.iter().map(|operation| operation.number);
         // A rule reacts to a delivery by broadcasting a further message, whose number is `rule.broadcast`.
-        let last_number = numbers.chain(plan.rules.iter().map(|rule| rule.broadcast)).max().unwrap_or(0);
+        let highest_value = numbers.chain(plan.rules.iter().map(|rule| rule.broadcast)).max().unwrap_or(0);
         Self {
-            last_number,
+            highest_value,
             keys: plan.operations.iter().flat_map(|operation| workload.keys(plan, operation)).collect(),
         }
     }
@@ -85,22 +86,22 @@ impl PlanValues {
 
 impl Recovery {
     /// Records a request that succeeded.
-    pub fn served(&mut self, now_ns: u64, pending: Pending) {
-        if pending.msg_id <= self.since {
+    pub fn record_success(&mut self, now_ns: u64, pending: Pending) {
+        if pending.msg_id <= self.last_request_before_heal {
             return;
         }
         let effect = pending.asked.request_type().effect;
         // A watcher's request (`Stream`) is always open, and does not count as service.
-        self.is_served |= effect != Effect::Stream;
+        self.has_served |= effect != Effect::Stream;
 
         if let Some(key) = pending.asked.key_read() {
-            // A system that serves need not wait for the next round to get the next keys.
-            if self.unread.remove(&key) && self.unread.len() >= READS_AT_ONCE && !self.owes_write {
+            // While the system serves, the next batch of keys is read at once, without the usual pause.
+            if self.unread_keys.remove(&key) && self.unread_keys.len() >= READS_AT_ONCE && !self.owes_write {
                 self.next_ns = now_ns;
             }
-            self.readers.insert(pending.node);
+            self.nodes_read.insert(pending.node);
         } else if pending.asked.is_read() {
-            self.readers.insert(pending.node);
+            self.nodes_read.insert(pending.node);
         } else if effect != Effect::Other {
             // `Other` is excluded because such a request may succeed without changing anything.
             self.record_write(now_ns, pending);
@@ -109,12 +110,12 @@ impl Recovery {
 
     fn record_write(&mut self, now_ns: u64, pending: Pending) {
         self.last_write = self.last_write.max(pending.msg_id);
-        let last_at_node = self.writes.entry(pending.node).or_default();
+        let last_at_node = self.last_write_by_node.entry(pending.node).or_default();
         *last_at_node = pending.msg_id.max(*last_at_node);
 
         // If the owed write needed retries, it gets the whole time to settle from now.
-        if self.owes_write && self.is_repeated {
-            self.written_ns = now_ns;
+        if self.owes_write && self.has_retried {
+            self.settle_restart_ns = now_ns;
         }
         self.owes_write = false;
     }
@@ -130,7 +131,7 @@ impl Conductor<'_> {
     /// Decides what the system owes, at the beginning of the drain.
     pub(super) fn begin_recovery(&mut self) {
         // The time to settle counts from here.
-        self.phases.readiness.drain_ns = self.now_ns;
+        self.phases.readiness.drain_begun_ns = self.now_ns;
         let plan = self.task.plan;
         if plan.operations.is_empty() {
             return;
@@ -148,25 +149,24 @@ impl Conductor<'_> {
 
         // If the checks rely on reads of a node's whole contents, or on polls of a Kafka-style log, every node must
         // show all its data again.
-        if self.judges_contents() || self.task.is_real && self.tracks_log_polls() {
+        if self.checks_full_reads() || self.task.is_real && self.tracks_log_polls() {
             self.obligations.reopen();
         }
 
+        // A write is owed after faults, or if none of the latest requests was a successful write.
         let are_writes_in_doubt = !plan.faults.is_empty()
-            || self.phases.recovery.last_write + UNWRITTEN_MAX < self.requests.clients().latest();
+            || self.phases.recovery.last_write + UNWRITTEN_MAX < self.requests.clients().latest_msg_id();
         let did_all_serve_reads = if is_second_heal {
             self.phases.recovery.owes_every_node
         } else {
-            self.serving().iter().all(|node| self.phases.recovery.readers.contains(node))
+            self.serving_nodes().iter().all(|node| self.phases.recovery.nodes_read.contains(node))
         };
-        // `self.key_read()` is a function that builds the read of a key, if the workload ends by reading each key.
-        // `may_read_in_drain` covers writes too: some workloads allow no extra request, which could help a node to
-        // catch up. A run that `ends_early` stops as soon as nothing is outstanding, and has no minimum pause.
+        // Some workloads allow no extra request in the drain, because it could help a node to catch up.
         self.phases.recovery = Recovery {
-            since: self.requests.clients().latest(),
-            owes_write: self.is_probed_at_heal() || are_writes_in_doubt && self.may_read_in_drain(),
-            owes_every_node: self.task.is_real && self.key_read().is_some() && did_all_serve_reads,
-            unread: if self.key_read().is_some() { self.keys() } else { BTreeSet::new() },
+            last_request_before_heal: self.requests.clients().latest_msg_id(),
+            owes_write: self.is_probed_at_heal() || are_writes_in_doubt && self.may_send_in_drain(),
+            owes_every_node: self.task.is_real && self.key_read_builder().is_some() && did_all_serve_reads,
+            unread_keys: if self.key_read_builder().is_some() { self.used_keys() } else { BTreeSet::new() },
             next_ns: self.now_ns + if self.phases.ends_early { 0 } else { PAUSE_NS },
             ..Recovery::default()
         };
@@ -179,12 +179,13 @@ impl Conductor<'_> {
 
     /// Whether a key or a node has yet to be read.
     pub(super) fn owes_read(&self) -> bool {
-        !self.phases.recovery.unread.is_empty() || self.phases.recovery.owes_every_node && !self.is_every_node_read()
+        !self.phases.recovery.unread_keys.is_empty()
+            || self.phases.recovery.owes_every_node && !self.is_every_node_read()
     }
 
     pub(super) fn is_every_node_read(&self) -> bool {
         (0..self.nodes.len())
-            .all(|node| self.phases.recovery.readers.contains(&node) || !self.cluster().takes_requests(node))
+            .all(|node| self.phases.recovery.nodes_read.contains(&node) || !self.cluster().takes_requests(node))
     }
 
     /// Whether a restarted node still has to get ready.
@@ -201,8 +202,8 @@ impl Conductor<'_> {
     /// "taken".
     pub(super) fn is_probed_at_heal(&self) -> bool {
         // `temblor test --rate 0` gives a `strict` plan without operations. A probe alone must not earn it an OK.
-        let is_idle = self.task.plan.surroundings.strict && self.task.plan.operations.is_empty();
-        self.task.header.ok == Acknowledges::Delivered && !is_idle
+        let has_no_load = self.task.plan.surroundings.strict && self.task.plan.operations.is_empty();
+        self.task.header.ok == Acknowledges::Delivered && !has_no_load
     }
 
     /// Asks again for what is owed, if it is time. The drain began `waited_ns` ago.
@@ -210,61 +211,65 @@ impl Conductor<'_> {
         if self.now_ns < self.phases.recovery.next_ns || self.has_recovered() {
             return;
         }
-        let bound_ns = self.task.bound_ms * 1_000_000;
-        self.phases.recovery.is_repeated = true;
+        let bound_ns = self.task.settle_ns();
+        self.phases.recovery.has_retried = true;
         self.phases.probe_rounds += 1;
-        self.phases.recovery.next_ns = self.now_ns + self.pause_ns();
+        self.phases.recovery.next_ns = self.now_ns + self.retry_pause_ns();
 
         // A write can hide nothing once all data has been shown. If some node serves no reads, the write goes out after
         // half the time to settle.
-        let hides_nothing = self.obligations.met() || (!self.is_every_node_read() && waited_ns > bound_ns / 2);
+        let hides_nothing = self.obligations.are_met() || (!self.is_every_node_read() && waited_ns > bound_ns / 2);
 
         // The batch of keys wraps around. It goes to each node that has no open request from after the heal.
-        let Recovery { unread, next_key, .. } = &self.phases.recovery;
-        let keys =
-            Vec::from_iter(unread.range(next_key..).chain(unread.range(..next_key)).copied().take(READS_AT_ONCE));
-        let has_more = unread.len() > READS_AT_ONCE;
+        let Recovery { unread_keys, next_key, .. } = &self.phases.recovery;
+        let keys = Vec::from_iter(
+            unread_keys.range(next_key..).chain(unread_keys.range(..next_key)).copied().take(READS_AT_ONCE),
+        );
+        let has_more_batches = unread_keys.len() > READS_AT_ONCE;
         for node in 0..self.nodes.len() {
-            if self.requests.clients().is_asked_since(node, self.phases.recovery.since) {
+            if self.requests.clients().has_open_request_since(node, self.phases.recovery.last_request_before_heal) {
                 continue;
             }
-            if has_more && self.cluster().takes_requests(node) {
+            if has_more_batches && self.cluster().takes_requests(node) {
                 self.phases.recovery.next_key = keys[READS_AT_ONCE - 1].wrapping_add(1);
             }
             self.send_owed_reads(node, &keys);
             if self.phases.recovery.owes_write && (hides_nothing || self.is_probed_at_heal() && self.may_probe(node)) {
-                self.probe(node);
+                self.send_probe(node);
             }
         }
     }
 
     /// Reads these keys at a node. If there are none but the node itself owes a read, reads the last key.
     fn send_owed_reads(&mut self, node: usize, keys: &[u64]) {
-        let Some(read) = self.key_read() else { return };
+        let Some(read) = self.key_read_builder() else { return };
         for &key in keys {
-            self.read(node, read(key));
+            self.send_read(node, read(key));
         }
 
         let recovery = &self.phases.recovery;
         if keys.is_empty()
             && recovery.owes_every_node
-            && !recovery.readers.contains(&node)
-            && let Some(&key) = self.keys().last()
+            && !recovery.nodes_read.contains(&node)
+            && let Some(&key) = self.used_keys().last()
         {
-            self.read(node, read(key));
+            self.send_read(node, read(key));
         }
     }
 
     /// The pause between two rounds of attempts, in ns.
-    pub(in crate::run) fn pause_ns(&self) -> u64 {
-        (self.task.bound_ms * 1_000_000 / ROUNDS_MAX).max(if self.phases.ends_early { 0 } else { PAUSE_NS })
+    pub(in crate::run) fn retry_pause_ns(&self) -> u64 {
+        (self.task.settle_ns() / ROUNDS_MAX).max(if self.phases.ends_early { 0 } else { PAUSE_NS })
     }
 
     /// Whether a node has an open request after the one with this number. Renewals of leases don't count: their holders
     /// keep retrying, so at a node that hangs, one is always open.
     pub(super) fn is_busy_since(&self, node: usize, since: u64) -> bool {
-        let mut open =
-            self.requests.clients().awaited().filter(|pending| !matches!(pending.asked, Asked::Renew { .. }));
+        let mut open = self
+            .requests
+            .clients()
+            .open_except_watchers()
+            .filter(|pending| !matches!(pending.asked, Asked::Renew { .. }));
         open.any(|pending| pending.node == node && pending.msg_id > since)
     }
 
@@ -274,24 +279,26 @@ impl Conductor<'_> {
     }
 
     /// Sends a node one more request that changes something, and that is not in the plan.
-    pub(in crate::run) fn probe(&mut self, node: usize) {
-        self.probe_key(node, self.probed_key());
+    pub(in crate::run) fn send_probe(&mut self, node: usize) {
+        self.send_probe_for_key(node, self.probed_key());
     }
 
     /// Sends a node a probe for the first key of the plan, so that it can conflict with an open request.
     pub(in crate::run) fn send_conflicting_write(&mut self, node: usize) {
-        self.probe_key(node, self.phases.plan_values.keys.first().copied().unwrap_or(0));
+        self.send_probe_for_key(node, self.phases.plan_values.keys.first().copied().unwrap_or(0));
         self.phases.probe_rounds += 1;
     }
 
-    fn probe_key(&mut self, node: usize, key: u64) {
+    fn send_probe_for_key(&mut self, node: usize, key: u64) {
         if !self.cluster().takes_requests(node) {
             return;
         }
 
         // Each node and round has a value of its own.
-        let number =
-            self.phases.plan_values.last_number + 1 + node as u64 + self.phases.probe_rounds * self.nodes.len() as u64;
+        let number = self.phases.plan_values.highest_value
+            + 1
+            + node as u64
+            + self.phases.probe_rounds * self.nodes.len() as u64;
         let client = self.take_client(node);
 
         // `asks` is the workload's kind of write. Routing may divert it from a key that must be read first, to keep a
@@ -315,7 +322,7 @@ impl Conductor<'_> {
             return last.saturating_add(1 + self.phases.probe_rounds);
         }
 
-        if self.key_read().is_none() {
+        if self.key_read_builder().is_none() {
             return last;
         }
         let follows_scene_probes = self.phases.has_heal_begun && !self.task.plan.scenes.is_empty();

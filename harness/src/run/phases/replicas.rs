@@ -14,6 +14,8 @@
 //!
 //! At the end, control leaves through `enter_final_writes`, `conclude_run` (the user's final tests, then
 //! `compare_at_end` again) or `end_checks` (which ends the run, unless the system has to settle once more).
+//!
+//! The state of the comparisons is `phases.replicas`, and the user's commands are in `layout.replicas`.
 
 mod answers;
 mod exact;
@@ -55,7 +57,9 @@ pub(in crate::run) struct Replicas {
     latest: BTreeMap<String, Arc<Parts>>,
     /// The rounds of the current occasion.
     comparison: Comparison,
+    /// The occasion of the current comparison.
     occasion: Occasion,
+    /// When the current comparison began.
     begun_ns: u64,
     /// The commands that have not answered yet, by their ids: the node, and the end of its time in ns.
     running_commands: BTreeMap<u32, (usize, u64)>,
@@ -63,21 +67,23 @@ pub(in crate::run) struct Replicas {
     command_count: u32,
     /// The round that is under way.
     round: Option<RoundEnd>,
+    /// When the next round is due.
     next_round_ns: u64,
     /// The end of the extra time that a busy host has got, in ns.
-    extra_until_ns: Option<u64>,
+    extra_time_until_ns: Option<u64>,
     /// Since when two nodes have had different states at the same position before a scene, in ns.
     diverged_since_ns: Option<u64>,
     /// Whether the user has been shown why the start takes long.
-    is_obstacle_shown: bool,
+    is_slow_start_shown: bool,
     /// Whether the round before the heal is the second one.
-    is_repeated: bool,
+    is_second_round: bool,
     /// Whether the final writes wait for the current comparison.
     pub is_before_final_writes: bool,
     /// Whether the comparisons at the end are over. A violation closes them even before the final writes.
-    pub is_closed: bool,
+    pub is_finished: bool,
     /// Whether the copies never agreed before any load.
-    pub has_mistake: bool,
+    pub has_never_agreed: bool,
+    /// The statistics for `run.json`.
     pub facts: CopyFacts,
 }
 
@@ -85,7 +91,7 @@ impl Replicas {
     /// Whether the latest round has to be confirmed. While the last writes arrive, even two reads of one node can
     /// differ.
     fn needs_second_round(&self) -> bool {
-        self.occasion == Occasion::Faults && !self.is_repeated && self.comparison.has_difference()
+        self.occasion == Occasion::Faults && !self.is_second_round && self.comparison.has_difference()
     }
 }
 
@@ -106,7 +112,7 @@ impl Conductor<'_> {
     /// Whether a comparison at the end is still of use. A test that failed before any fault points to a broken set-up.
     fn compares_at_end(&self) -> bool {
         self.compares_replicas()
-            && !self.phases.replicas.is_closed
+            && !self.phases.replicas.is_finished
             && !self.phases.is_interrupted
             && !self.user_tests.has_failed_before_faults()
     }
@@ -145,6 +151,7 @@ impl Conductor<'_> {
         }
     }
 
+    /// Goes on with the final writes if they have waited for this comparison, or else ends the run.
     fn leave_final_comparison(&mut self, drain_result: DrainResult) {
         if std::mem::take(&mut self.phases.replicas.is_before_final_writes) {
             self.enter_final_writes(drain_result)
@@ -162,8 +169,8 @@ impl Conductor<'_> {
         self.poll_replicas(Some(drain_result));
     }
 
-    /// Asks once while a fault is still in force, and then heals. A command that never shows a difference may be
-    /// reading from the leader.
+    /// Compares the copies while a fault is still in force, and then heals. If the user's command shows no difference
+    /// even then, it may be reading from the leader instead of the node's own copy.
     pub(super) fn compare_and_heal(&mut self) {
         // Background requests that have only just begun get time to run. `Phase::Main` lasts until the given time.
         if let Some(until_ns) = self.user_tests.background.awaited_until_ns(self.now_ns)
@@ -192,7 +199,7 @@ impl Conductor<'_> {
             if !self.phases.replicas.needs_second_round() || self.phases.is_plan_abandoned() {
                 return self.begin_heal();
             }
-            self.phases.replicas.is_repeated = true;
+            self.phases.replicas.is_second_round = true;
             self.begin_round();
         }
         self.phases.current = Phase::Main(self.now_ns + POLL_NS);
@@ -202,13 +209,14 @@ impl Conductor<'_> {
         self.phases.replicas.occasion == Occasion::Faults && self.phases.replicas.round.is_some()
     }
 
+    /// Resets the state for a new comparison. Its first round is due at once.
     fn begin_comparison(&mut self, occasion: Occasion) {
         let replicas = &mut self.phases.replicas;
         replicas.comparison = Comparison::default();
         replicas.occasion = occasion;
         replicas.begun_ns = self.now_ns;
         replicas.next_round_ns = self.now_ns;
-        replicas.extra_until_ns = None;
+        replicas.extra_time_until_ns = None;
         replicas.diverged_since_ns = None;
         replicas.round = None;
         replicas.running_commands.clear();
@@ -224,14 +232,15 @@ impl Conductor<'_> {
             self.begin_round();
         }
         if self.end_round() {
-            let Replicas { comparison, extra_until_ns, .. } = &self.phases.replicas;
+            let Replicas { comparison, extra_time_until_ns, .. } = &self.phases.replicas;
             if comparison.is_decided() {
+                // `obstacle` is the reason why the replicas don't agree, if there is one.
                 let has_agreed = comparison.obstacle().is_none();
-                let has_extra_time = extra_until_ns.is_some_and(|until_ns| self.now_ns < until_ns);
+                let has_extra_time = extra_time_until_ns.is_some_and(|until_ns| self.now_ns < until_ns);
 
                 match drain_result {
                     Some(drain_result) if self.may_postpone_verdict() => return self.postpone_verdict(drain_result),
-                    // `end_checks` brings the faulty nodes back. `is_closed` stays unset, so they are compared too.
+                    // `end_checks` brings the faulty nodes back. `is_finished` stays unset, so they are compared too.
                     Some(drain_result) if has_agreed && self.will_faulty_nodes_return() => {
                         return self.end_checks(drain_result);
                     }
@@ -241,7 +250,7 @@ impl Conductor<'_> {
                     _ => {}
                 }
             }
-            self.show_obstacle();
+            self.show_slow_start();
         }
         self.phases.current = Phase::Comparing(self.now_ns + POLL_NS, drain_result);
     }
@@ -251,13 +260,13 @@ impl Conductor<'_> {
         // `within_us` is the time that replicas have to agree, and `lag` is how long processes waited for a CPU.
         let within_ns = self.layout.replicas.within_us * 1_000;
         // Count only the waits of temblor and the nodes, not those of the host's other processes.
-        let lag = lag.of_settled_nodes();
-        let is_late = lag.excuses(within_ns);
-        if is_late && self.phases.replicas.extra_until_ns.is_none() && self.grant_extra_time() {
-            self.phases.replicas.extra_until_ns = Some(self.now_ns + within_ns);
+        let lag = lag.without_host_wait();
+        let is_excused_by_lag = lag.excuses(within_ns);
+        if is_excused_by_lag && self.phases.replicas.extra_time_until_ns.is_none() && self.grant_extra_time() {
+            self.phases.replicas.extra_time_until_ns = Some(self.now_ns + within_ns);
             return self.poll_replicas(drain_result);
         }
-        self.end_comparison(drain_result, is_late.then(|| lag.worst_us()));
+        self.end_comparison(drain_result, is_excused_by_lag.then(|| lag.worst_us()));
     }
 
     /// Records the end of the first or the final comparison, and moves on. `late_us` is the host's lag, if that excuses
@@ -277,7 +286,7 @@ impl Conductor<'_> {
 
         match (drain_result, late_us) {
             (Some(drain_result), _) => {
-                self.phases.replicas.is_closed = true;
+                self.phases.replicas.is_finished = true;
                 return self.leave_final_comparison(drain_result);
             }
             (None, _) if has_agreed => return self.begin_tests(),
@@ -285,7 +294,7 @@ impl Conductor<'_> {
                 let reason = "the replicas did not agree before any load, but the host was so busy that this may not be their fault";
                 self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason, "late_us": late_us }));
             }
-            (None, None) => self.phases.replicas.has_mistake = true,
+            (None, None) => self.phases.replicas.has_never_agreed = true,
         }
 
         // Replicas that differ before any load end the run. `drained` marks that end in the history.
@@ -294,22 +303,22 @@ impl Conductor<'_> {
     }
 
     /// Shows the user once why the start takes long.
-    fn show_obstacle(&mut self) {
+    fn show_slow_start(&mut self) {
         let replicas = &mut self.phases.replicas;
         if replicas.occasion != Occasion::Start
-            || replicas.is_obstacle_shown
+            || replicas.is_slow_start_shown
             || self.now_ns - replicas.begun_ns < SHOW_FAILURE_AFTER_NS
         {
             return;
         }
-        replicas.is_obstacle_shown = true;
+        replicas.is_slow_start_shown = true;
         if let Some(why) = replicas.comparison.obstacle() {
-            self.orders.push(Command::News(format!("the replicas don't agree yet: {why}")));
+            self.outbox.push(Command::ShowProgress(format!("the replicas don't agree yet: {why}")));
         }
     }
 
     /// Whether a node can be asked for its copy now: it is a reachable member, ready, and not paused.
-    fn has_copy(&self, node: usize) -> bool {
+    fn can_print_copy(&self, node: usize) -> bool {
         self.cluster().is_reachable_member(node)
             && self.nodes[node].stage == Stage::Ready
             && self.nodes[node].paused_by.is_none()
@@ -325,7 +334,7 @@ impl Conductor<'_> {
         // A group is the nodes that run the same command, which may take `limit_us`.
         let groups = self.layout.replicas.groups.iter();
         let nodes = groups.flat_map(|group| group.nodes.iter().map(|node| (*node, group.limit_us * 1_000)));
-        for (node, limit_ns) in Vec::from_iter(nodes.filter(|(node, _)| self.has_copy(*node))) {
+        for (node, limit_ns) in Vec::from_iter(nodes.filter(|(node, _)| self.can_print_copy(*node))) {
             let replicas = &mut self.phases.replicas;
             replicas.command_count += 1;
             replicas.running_commands.insert(replicas.command_count, (node, self.now_ns + limit_ns.min(longest_ns)));
@@ -345,6 +354,7 @@ impl Conductor<'_> {
         self.record_copy(node, answer);
     }
 
+    /// Parses what the command has printed on a node.
     fn parse_answer(&self, node: usize, output: &str) -> Result<Parts, String> {
         let layout = &self.layout.replicas;
         let group = layout.groups.iter().find(|group| group.nodes.contains(&node)).expect("the node was asked");
@@ -361,8 +371,8 @@ impl Conductor<'_> {
     /// Records the lines of an answer that have changed.
     fn record_copy(&mut self, node: usize, answer: Result<Parts, String>) {
         let name = self.name(node);
-        let has_disk_fault = self.disk_excuse(node).is_some();
-        let is_available = self.has_copy(node);
+        let has_disk_fault = self.excusing_disk_fault(node).is_some();
+        let is_available = self.can_print_copy(node);
         let Replicas { latest, round: Some(round), .. } = &mut self.phases.replicas else { return };
         if has_disk_fault {
             // The checker allows such a node to stop working.
@@ -415,6 +425,7 @@ impl Conductor<'_> {
             }
         }
 
+        // The pause until the next round grows with the length of the comparison.
         let longest_ns = round.within_us * 1_000 / LIMIT_PER_PAUSE;
         let pause_ns = (self.now_ns - replicas.begun_ns) / ELAPSED_PER_PAUSE;
         replicas.next_round_ns = self.now_ns + pause_ns.max(PAUSE_MIN_NS).min(longest_ns);

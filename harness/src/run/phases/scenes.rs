@@ -9,6 +9,9 @@
 //!
 //! When `Phase::Main` runs out, the conductor takes a [`SceneWait`] from `next_scene`, and calls `poll_scene` for as
 //! long as the phase is `Waiting`. That ends in `begin_scene` or `cut_short`.
+//!
+//! The progress through the scenes is `phases.scenes`. Requests are numbered in the order of sending, so a number also
+//! marks a point in time.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -41,11 +44,11 @@ pub(in crate::run) struct Scenes {
     /// Which of the plan's faults have begun, and which a scene has healed.
     pub faults: FaultProgress,
     /// The check that the keys of an episode can still be read and written.
-    pub keys: EpisodeKeys,
+    pub key_check: EpisodeKeys,
     /// The number of the last request before the current scene, whose own requests have higher numbers.
-    pub first_request: u64,
+    pub last_request_before_scene: u64,
     /// The number of scenes that were forced: they began although the system did not work.
-    forced: usize,
+    forced_count: usize,
     /// Whether the latest wait for a working system ended by forcing its scene.
     was_forced: bool,
     /// Whether the remaining scenes are skipped.
@@ -65,9 +68,10 @@ pub(in crate::run) struct SceneWait {
     pub poll_ns: u64,
     /// The time of the next round of probes, in ns.
     probe_ns: u64,
+    /// When the wait began.
     begun_ns: u64,
     /// The number of the last request before all nodes were ready.
-    since: u64,
+    last_request_before_ready: u64,
     /// Whether all nodes have been ready since the wait began.
     was_ready: bool,
     /// The check that is under way, once all other waiting is over.
@@ -92,7 +96,7 @@ impl Conductor<'_> {
     }
 
     /// The time of the run, in ns, for a time of the plan in the current scene.
-    pub(in crate::run) fn due_ns(&self, at_us: u64) -> u64 {
+    pub(in crate::run) fn run_time_ns(&self, at_us: u64) -> u64 {
         self.report.main_phase_ns + self.phases.scenes.waited_ns + at_us * 1_000
     }
 
@@ -113,7 +117,7 @@ impl Conductor<'_> {
 
         // A plan may begin before the cluster is up. During this first start, nodes get their start-up time on top of
         // the wait.
-        let start_ns = if self.phases.is_in_first_start()
+        let startup_ns = if self.phases.is_in_first_start()
             && scene.until.as_ref().is_none_or(|until| until.contains(&Condition::Ready))
         {
             self.task.ready_ns()
@@ -122,25 +126,25 @@ impl Conductor<'_> {
         };
 
         Some(SceneWait {
-            until_ns: self.now_ns + start_ns + scene.wait_us * 1_000,
+            until_ns: self.now_ns + startup_ns + scene.wait_us * 1_000,
             poll_ns: self.now_ns,
             probe_ns: self.now_ns,
             begun_ns: self.now_ns,
-            since: self.requests.clients().latest(),
+            last_request_before_ready: self.requests.clients().latest_msg_id(),
             was_ready: true,
             check: None,
         })
     }
 
-    /// When the present scene begins in the plan, and for how long it has lasted, in us.
-    pub(in crate::run) fn present_scene(&self) -> Option<(u64, u64)> {
+    /// The current scene's start time in the plan, and how long it has lasted, both in us. `None` outside the scenes.
+    pub(in crate::run) fn current_scene_times(&self) -> Option<(u64, u64)> {
         if self.phases.has_heal_begun {
             return None;
         }
 
         let current = self.phases.scenes.begun.checked_sub(1)?;
         let at_us = self.task.plan.scenes.get(current)?.at_us;
-        Some((at_us, self.now_ns.saturating_sub(self.due_ns(at_us)) / 1_000))
+        Some((at_us, self.now_ns.saturating_sub(self.run_time_ns(at_us)) / 1_000))
     }
 
     /// Leaves out the rest of a real system's scenes, because they could show nothing more.
@@ -186,10 +190,10 @@ impl Conductor<'_> {
             return self.poll_conditions(wait, until);
         }
 
-        // The wait does not run out while a user's script pauses the faults (`is_quiet`), or the user's tests have yet
+        // The wait does not run out while a user's script pauses the faults, or the user's tests have yet
         // to use the system.
         let awaits_test_traffic = !plan.faults.is_empty() && self.awaits_test_traffic(wait.begun_ns);
-        if self.is_quiet() || awaits_test_traffic {
+        if self.are_faults_paused() || awaits_test_traffic {
             wait.until_ns = wait.until_ns.max(self.now_ns + plan.scenes[self.phases.scenes.begun].wait_us * 1_000);
         }
 
@@ -199,17 +203,17 @@ impl Conductor<'_> {
             && self.nodes.iter().all(|node| node.stage != Stage::Starting)
             && !self.phases.is_in_first_start();
         if !is_ready {
-            wait.since = self.requests.clients().latest();
+            wait.last_request_before_ready = self.requests.clients().latest_msg_id();
             wait.was_ready = false;
         }
-        let works = is_ready && !awaits_test_traffic && self.has_worked_since(wait.since);
+        let is_working = is_ready && !awaits_test_traffic && self.has_worked_since(wait.last_request_before_ready);
         let is_expired = self.now_ns >= wait.until_ns;
         // Passed readiness checks count until they are reset, and must not outlive this wait or a disturbance.
-        if works || !is_ready || is_expired {
+        if is_working || !is_ready || is_expired {
             self.reset_readiness_checks();
         }
 
-        if works {
+        if is_working {
             self.phases.scenes.was_forced = false;
             return self.end_wait(wait);
         }
@@ -222,7 +226,7 @@ impl Conductor<'_> {
 
         if is_ready && self.now_ns >= wait.probe_ns {
             wait.probe_ns = self.now_ns + PROBE_NS;
-            self.probe_nodes_idle_since(wait.since);
+            self.probe_nodes_idle_since(wait.last_request_before_ready);
         }
         wait.poll_ns = self.now_ns + POLL_NS;
         self.phases.current = Phase::Waiting(wait);
@@ -235,10 +239,10 @@ impl Conductor<'_> {
 
         // A queued change counts too, because it begins a moment after the one before it.
         let has_queued_change = self.nemesis.queued_changes().iter().any(|at| plan.faults[*at].fault.changes_members());
-        !self.is_quiet()
+        !self.are_faults_paused()
             && !self.nemesis.is_rebooting()
-            && !self.nemesis.is_acting()
-            && !self.nemesis.is_changing()
+            && !self.nemesis.is_running_action()
+            && !self.nemesis.is_changing_members()
             && !has_queued_change
             && self.triggers.are_over(self.now_ns)
     }
@@ -256,7 +260,7 @@ impl Conductor<'_> {
     fn probe_nodes_idle_since(&mut self, since: u64) {
         for node in 0..self.nodes.len() {
             if !self.is_busy_since(node, since) {
-                self.probe(node);
+                self.send_probe(node);
             }
         }
         self.phases.probe_rounds += 1;
@@ -269,11 +273,11 @@ impl Conductor<'_> {
 
             // A wait counts against the system only if it allowed the full time to recover, and was not the first. A
             // handwritten plan may wait for less, or be about a system that never serves.
-            let is_fair = scene.wait_us / 1_000 >= self.task.bound_ms && self.phases.scenes.begun > 0;
+            let allowed_full_recovery = scene.wait_us / 1_000 >= self.task.bound_ms && self.phases.scenes.begun > 0;
             // Nodes that got ready during the wait had only a part of it, which is excused unless the previous wait ran
             // out too. `is_undisturbed` means that no fault is running, except crashes whose nodes have restarted.
-            let had_enough_time =
-                (is_fair && (wait.was_ready || self.phases.scenes.was_forced)) || self.phases.is_in_first_start();
+            let had_enough_time = (allowed_full_recovery && (wait.was_ready || self.phases.scenes.was_forced))
+                || self.phases.is_in_first_start();
             if is_cluster_down || (had_enough_time && self.nemesis.is_undisturbed()) {
                 return self.cut_short("the system was unavailable although no fault was active");
             }
@@ -283,7 +287,7 @@ impl Conductor<'_> {
         }
 
         self.phases.scenes.was_forced = true;
-        self.phases.scenes.forced += 1;
+        self.phases.scenes.forced_count += 1;
         self.end_wait(wait);
     }
 
@@ -292,7 +296,7 @@ impl Conductor<'_> {
         let scene = &self.task.plan.scenes[self.phases.scenes.begun];
         let is_expired = self.now_ns >= wait.until_ns;
 
-        let is_met = until.iter().any(|condition| self.holds(condition, wait.since));
+        let is_met = until.iter().any(|condition| self.is_condition_met(condition, wait.last_request_before_ready));
         if is_met || self.awaits_only_removed_faults(until) {
             // This scene ends (`lifts`) a fault once the user's tests have run under it. Report a test that hung.
             if until.contains(&Condition::Tested)
@@ -330,7 +334,7 @@ impl Conductor<'_> {
 
         if self.now_ns >= wait.probe_ns {
             wait.probe_ns = self.now_ns + (scene.wait_us * 1_000 / PROBES_MAX).max(POLL_NS);
-            self.probe_for(until);
+            self.probe_awaited_nodes(until);
         }
         wait.poll_ns = (self.now_ns + POLL_NS).min(wait.until_ns);
         self.phases.current = Phase::Waiting(wait);
@@ -339,7 +343,9 @@ impl Conductor<'_> {
     /// Whether all conditions name faults that the plan lacks. Any fault can be removed from a plan.
     fn awaits_only_removed_faults(&self, until: &[Condition]) -> bool {
         !until.is_empty()
-            && until.iter().all(|condition| matches!(condition, Condition::Fault(id) if self.planned(*id).is_none()))
+            && until
+                .iter()
+                .all(|condition| matches!(condition, Condition::Fault(id) if self.fault_by_id(*id).is_none()))
     }
 
     /// Begins the next scene, or first the checks that it asks for.
@@ -399,7 +405,7 @@ impl Conductor<'_> {
 
     /// Records a moment at which the system may lose data, so that earlier reads don't count for the episode.
     pub(in crate::run) fn forget_episode_reads(&mut self) {
-        self.phases.scenes.keys.forget_reads(self.requests.clients().latest());
+        self.phases.scenes.key_check.forget_reads(self.requests.clients().latest_msg_id());
     }
 
     /// Records whether a real system has served a request.
@@ -409,12 +415,12 @@ impl Conductor<'_> {
         }
 
         if is_served {
-            self.phases.scenes.keys.note_served(pending);
+            self.phases.scenes.key_check.note_served(pending);
         }
 
         // For coverage, remember whether each node has served all its requests in this scene. `resolve_name` undoes the
         // swap with the leader, so that the node counts under its name in the plan.
-        if pending.msg_id > self.phases.scenes.first_request {
+        if pending.msg_id > self.phases.scenes.last_request_before_scene {
             let key = (self.phases.scenes.begun, self.cluster().resolve_name(self.name(pending.node)));
             *self.coverage.served.entry(key).or_insert(true) &= is_served;
         }
@@ -426,6 +432,7 @@ impl Conductor<'_> {
         let plan = self.task.plan;
         let scene = &plan.scenes[self.phases.scenes.begun];
 
+        // The scene may want one name to mean the leader. That name and the actual leader's then change places.
         if let Some(node) = scene.leader.as_ref().map(|name| position(plan, name)) {
             let role = self.layout.role_of(node);
             if let Some(leader) = self.cluster().leader_of(role) {
@@ -433,14 +440,15 @@ impl Conductor<'_> {
             }
         }
 
+        // A scene that requires a full recovery begins a new episode.
         if scene.check == Some(SceneCheck::Recovered) {
-            self.phases.scenes.keys.begun_after = self.requests.clients().latest();
+            self.phases.scenes.key_check.last_request_before_episode = self.requests.clients().latest_msg_id();
         }
         self.phases.scenes.begun += 1;
-        self.phases.scenes.first_request = self.requests.clients().latest();
+        self.phases.scenes.last_request_before_scene = self.requests.clients().latest_msg_id();
 
         // All later times of the plan shift by the length of the wait.
-        self.phases.scenes.waited_ns += self.now_ns.saturating_sub(self.due_ns(scene.at_us));
+        self.phases.scenes.waited_ns += self.now_ns.saturating_sub(self.run_time_ns(scene.at_us));
         self.schedule.begin_scene(self.now_ns);
         self.heal_or_drop(&scene.lifts);
         self.play_from(scene.at_us);
@@ -448,7 +456,7 @@ impl Conductor<'_> {
 
     /// Adds a note about the scenes that did not begin with a working system.
     pub(super) fn note_forced_scenes(&mut self) {
-        let Scenes { begun, forced, .. } = self.phases.scenes;
+        let Scenes { begun, forced_count: forced, .. } = self.phases.scenes;
         if forced > 0 {
             self.report.notes.push(format!(
                 "the plan continued before the system had recovered, in {forced} of {}",

@@ -5,6 +5,8 @@
 //! explains the delay, the nodes first get extra time.
 //!
 //! The conductor calls `end_start`. If that requests a lag report, the report arrives at `extend_or_fail_start`.
+//!
+//! These methods read each node's `stage`, and record a failure in the history and in `phases.has_failed_start`.
 
 use serde_json::json;
 
@@ -24,29 +26,29 @@ const GRACE_NS: u64 = 5_000_000_000;
 
 impl Conductor<'_> {
     /// Records a failure of a starting node's `ready` command, and shows it to the user if the first start is slow.
-    pub(in crate::run) fn check_failed(&mut self, now_ns: u64, node: usize, how: String) {
+    pub(in crate::run) fn handle_failed_check(&mut self, now_ns: u64, node: usize, failure: String) {
         self.set_time(now_ns);
         let name = self.name(node);
         let state = &mut self.nodes[node];
         let is_slow = state.incarnation == 1 && now_ns.saturating_sub(state.started_ns) >= SHOW_FAILURE_AFTER_NS;
 
         // The failure is shown once, and again when ports open: they may show that the check has the wrong one.
-        let has_new_ports = lists_open_ports(&how) && !state.failed_check.as_deref().is_some_and(lists_open_ports);
-        let is_news = !state.is_failed_check_shown || has_new_ports;
-        if is_slow && is_news {
+        let has_new_ports = lists_open_ports(&failure) && !state.failed_check.as_deref().is_some_and(lists_open_ports);
+        let is_worth_showing = !state.is_failed_check_shown || has_new_ports;
+        if is_slow && is_worth_showing {
             state.is_failed_check_shown = true;
-            self.orders.push(Command::News(format!("{name} is not ready yet: {how}")));
+            self.outbox.push(Command::ShowProgress(format!("{name} is not ready yet: {failure}")));
         }
-        state.failed_check = Some(how);
+        state.failed_check = Some(failure);
     }
 
     /// Records that a `ready` command has used up its retries. While the cluster first starts, that fails the run,
     /// unless a daemon of the node has exited and may succeed after its restart, or there was recent progress.
-    pub(in crate::run) fn became_unhealthy(&mut self, now_ns: u64, node: usize, how: String) {
-        let what = format!("is unhealthy: {how}");
-        self.check_failed(now_ns, node, how);
+    pub(in crate::run) fn handle_unhealthy_node(&mut self, now_ns: u64, node: usize, failure: String) {
+        let what = format!("is unhealthy: {failure}");
+        self.handle_failed_check(now_ns, node, failure);
 
-        let may_still_start = self.last_exit_ns(node) > 0 || now_ns < self.phases.startup.progress_ns + GRACE_NS;
+        let may_still_start = self.last_exit_ns(node) > 0 || now_ns < self.phases.startup.last_progress_ns + GRACE_NS;
         if matches!(self.phases.current, Phase::Starting(_)) && !may_still_start {
             self.report_misbehaviour(node, "is unhealthy".to_owned());
             self.record_failed_start(node, &what);
@@ -78,23 +80,23 @@ impl Conductor<'_> {
     /// Ends the run, because these nodes were not ready in time.
     fn fail_start(&mut self, nodes: &[usize]) {
         // For the message: a real system has had its time limit twice if it got extra time.
-        let spans = if self.task.is_real && self.phases.extra_times_left < EXTRA_TIMES_MAX { 2 } else { 1 };
+        let limits_granted = if self.task.is_real && self.phases.extra_times_left < EXTRA_TIMES_MAX { 2 } else { 1 };
 
         // A pending set-up step is reported instead of the nodes, which often just wait for it.
-        if let Some((node, what)) = self.failed_step(spans) {
+        if let Some((node, what)) = self.describe_failed_step(limits_granted) {
             return self.record_failed_start(node, &what);
         }
 
-        let within = seconds(spans * self.task.init_timeout_us);
-        let mut first = None;
+        let within = seconds(limits_granted * self.task.init_timeout_us);
+        let mut first_failure = None;
         for node in nodes.iter().copied() {
-            let late = match &self.nodes[node].failed_check {
-                Some(how) => format!("was not ready within {within} s: {how}"),
+            let timeout_reason = match &self.nodes[node].failed_check {
+                Some(failure) => format!("was not ready within {within} s: {failure}"),
                 None => format!("did not answer init within {within} s"),
             };
-            let reason = self.nodes[node].refusal.clone().unwrap_or(late);
+            let reason = self.nodes[node].refusal.clone().unwrap_or(timeout_reason);
             if self.task.is_real {
-                first.get_or_insert((node, reason.clone()));
+                first_failure.get_or_insert((node, reason.clone()));
             } else {
                 // `requests` counts the unanswered requests, here only `init`.
                 self.recorder.node(self.name(node), "silent", &json!({ "reason": reason, "requests": 1 }));
@@ -102,15 +104,16 @@ impl Conductor<'_> {
             self.report_misbehaviour(node, reason);
         }
 
-        match first {
+        // A real system's run ends here. Any other goes on to the heal, and is judged with its silent nodes.
+        match first_failure {
             Some((node, reason)) => self.record_failed_start(node, &reason),
             None => self.begin_heal(),
         }
     }
 
     /// Records that the run proves nothing, because the host was too busy for these nodes to start.
-    fn blame_busy_host(&mut self, missing: &[usize], lag: Lateness) {
-        let names: Vec<&str> = missing.iter().map(|node| self.name(*node)).collect();
+    fn blame_busy_host(&mut self, unready: &[usize], lag: Lateness) {
+        let names: Vec<&str> = unready.iter().map(|node| self.name(*node)).collect();
         let names = names.join(", ");
         let within = seconds(self.task.init_timeout_us);
         let reason = format!(
@@ -125,12 +128,12 @@ impl Conductor<'_> {
 
     /// Decides whether the nodes that are not ready yet get more time.
     pub(super) fn extend_or_fail_start(&mut self, lag: Lateness) {
-        let missing: Vec<usize> = self.starting_nodes().collect();
+        let unready: Vec<usize> = self.starting_nodes().collect();
         let span_ns = self.task.init_timeout_us.saturating_mul(1_000);
 
         // The lag includes the waits of all processes on the host, because start-up scripts exit before they can be
         // measured. After the last extra time those are over, so only the waits of the nodes and the harness count.
-        let lag = if self.phases.extra_times_left == 0 { lag.of_settled_nodes() } else { lag };
+        let lag = if self.phases.extra_times_left == 0 { lag.without_host_wait() } else { lag };
 
         // A real system gets extra time only once, since it is not blamed for never starting.
         if lag.excuses(span_ns) && (!self.task.is_real || self.phases.extra_times_left == EXTRA_TIMES_MAX) {
@@ -138,29 +141,30 @@ impl Conductor<'_> {
                 return self.prolong_start();
             }
             // The host is still busy, but no extra time is left.
-            self.blame_busy_host(&missing, lag);
+            self.blame_busy_host(&unready, lag);
             self.begin_heal();
         } else {
-            self.fail_start(&missing);
+            self.fail_start(&unready);
         }
     }
 
     /// Whether the exit of this node shows a mistake in the set-up rather than a bug.
-    pub(in crate::run) fn is_unstarted(&self, node: usize) -> bool {
+    pub(in crate::run) fn is_exit_a_failed_start(&self, node: usize) -> bool {
         // A real node may count as ready, because its adapter is, before its server has failed.
         let is_early = self.nodes[node].stage == Stage::Starting || self.task.is_real;
 
         // A plan can begin before the cluster is up. An exit then still blames the set-up if no fault can explain it:
         // none has taken effect or killed this node, and the only running ones are crashes that wait for their moment.
-        let is_untouched = self.phases.is_in_first_start()
-            && !self.recorder.has_effect
+        let is_unexplained_by_faults = self.phases.is_in_first_start()
+            && !self.recorder.has_any_fault_hit
             && self.nemesis.has_only_crashes()
             && self.nodes[node].killed_by.is_none();
         // The user's tests before the faults are running, and none has passed yet.
-        let is_untested = matches!(self.phases.current, Phase::Preparing { .. }) && !self.user_tests.has_any_passed();
+        let is_before_first_pass =
+            matches!(self.phases.current, Phase::Preparing { .. }) && !self.user_tests.has_any_passed();
 
-        // An expelled node was ended by the harness, for misbehaving.
-        (self.phases.is_starting() || is_untouched || is_untested)
+        // An exit that the harness has caused says nothing about the set-up.
+        (self.phases.is_starting() || is_unexplained_by_faults || is_before_first_pass)
             && is_early
             && !self.nodes[node].is_killed_for_misbehaving
     }
@@ -183,7 +187,7 @@ impl Conductor<'_> {
         self.phases.has_failed_start = true;
 
         if self.is_scripted() {
-            self.orders.push(Command::News(format!("the cluster failed to start: {} {what}", self.name(node))));
+            self.outbox.push(Command::ShowProgress(format!("the cluster failed to start: {} {what}", self.name(node))));
             return self.begin_main_phase();
         }
 
@@ -193,7 +197,7 @@ impl Conductor<'_> {
     }
 
     /// Records that the set-up is wrong, before any node has got `init`.
-    pub(in crate::run) fn launch_failed(&mut self, now_ns: u64, reason: &str) {
+    pub(in crate::run) fn handle_failed_launch(&mut self, now_ns: u64, reason: &str) {
         self.set_time(now_ns);
         self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason, "unstarted": true }));
         self.phases.has_failed_start = true;

@@ -40,6 +40,7 @@ pub(in crate::run) struct Phases {
     pub(super) startup: Startup,
     /// The progress of the cluster's first start, if the plan has faults during it.
     pub(super) first_start: FirstStart,
+    /// The progress through the plan's scenes.
     pub(super) scenes: Scenes,
     /// The checks of whether the nodes are ready, and the time at which the drain began.
     pub(super) readiness: Readiness,
@@ -53,9 +54,11 @@ pub(in crate::run) struct Phases {
     pub(super) probe_rounds: u64,
     /// The reads and writes that the system still has to serve after the heal.
     pub(super) recovery: Recovery,
+    /// Whether the nodes that the heal leaves out will return.
     pub(super) faulty: FaultyNodes,
-    pub(super) finals: FinalReads,
-    /// The final writes.
+    /// The progress of the final reads.
+    pub(super) final_reads: FinalReads,
+    /// The progress of the final writes.
     pub(super) final_writes: FinalWrites,
     /// The comparisons of the replicas' copies of the data.
     pub(super) replicas: Replicas,
@@ -91,7 +94,7 @@ impl Phases {
             probe_rounds: 0,
             recovery: Recovery::default(),
             faulty: FaultyNodes::default(),
-            finals: FinalReads::default(),
+            final_reads: FinalReads::default(),
             final_writes: FinalWrites::default(),
             replicas: Replicas::default(),
             restart_lag: None,
@@ -174,18 +177,17 @@ impl Phases {
 
     /// Whether the system can still be given time to settle before it is read.
     pub fn is_before_final_reads(&self) -> bool {
-        self.is_before_drain() || matches!(self.current, Phase::Draining(_)) && !self.finals.have_begun()
+        self.is_before_drain() || matches!(self.current, Phase::Draining(_)) && !self.final_reads.have_begun()
     }
 
     /// Whether the request with this number was sent after the heal was complete.
     pub fn is_sent_in_drain(&self, msg_id: u64) -> bool {
-        // `since` is the number of the last request before that.
-        !self.is_before_drain() && msg_id > self.recovery.since
+        !self.is_before_drain() && msg_id > self.recovery.last_request_before_heal
     }
 
     /// Records that a node's adapter has read the replicated log again, or cannot.
     pub fn note_reread(&mut self, node: usize) {
-        self.finals.rereading.remove(&node);
+        self.final_reads.rereading_nodes.remove(&node);
     }
 
     pub fn is_interrupted(&self) -> bool {
@@ -204,7 +206,7 @@ impl Phases {
 
     /// Whether the replicas never agreed before any load, which points to a mistake in the setup.
     pub fn has_never_agreed(&self) -> bool {
-        self.replicas.has_mistake
+        self.replicas.has_never_agreed
     }
 
     /// The statistics of the replica comparisons.
@@ -234,7 +236,7 @@ impl Phases {
     }
 
     pub fn drain_begun_ns(&self) -> u64 {
-        self.readiness.drain_ns
+        self.readiness.drain_begun_ns
     }
 
     /// The number of the latest write that succeeded.
@@ -242,29 +244,32 @@ impl Phases {
         self.recovery.last_write
     }
 
+    /// Records that a request has succeeded, which may show that the system has recovered.
     pub fn note_success(&mut self, now_ns: u64, request: Pending) {
-        self.recovery.served(now_ns, request);
+        self.recovery.record_success(now_ns, request);
     }
 
     /// Records that a node has answered from its data, also with an error such as "no such key".
     pub fn note_answer(&mut self, node: usize, asked: Asked) {
-        self.finals.answer(node, asked);
+        self.final_reads.answer(node, asked);
     }
 
-    /// Lets the time to settle, which counts from `written_ns`, begin again because the system has made progress.
+    /// Restarts the time to settle, because the system has made progress.
     pub fn restart_settling(&mut self, now_ns: u64) {
-        self.recovery.written_ns = now_ns;
+        self.recovery.settle_restart_ns = now_ns;
     }
 
     /// Makes probes write or broadcast only values above this one.
     pub fn number_probes_from(&mut self, number: u64) {
-        self.plan_values.last_number = self.plan_values.last_number.max(number);
+        self.plan_values.highest_value = self.plan_values.highest_value.max(number);
     }
 
+    /// Gives daemons that were restarted without their node until this time to get ready.
     pub fn await_daemons_until(&mut self, ready_ns: u64) {
         self.daemons_ready_ns = ready_ns;
     }
 
+    /// Records why a node never got ready after the restart of a daemon. The first reason is kept.
     pub fn note_unready_daemon(&mut self, reason: String) {
         self.unready_daemon.get_or_insert(reason);
     }

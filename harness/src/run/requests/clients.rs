@@ -23,10 +23,13 @@ pub struct Pending {
 /// All clients of a run.
 #[derive(Debug, Default)]
 pub struct Clients {
+    /// The number of clients so far. They are numbered from 1.
     client_count: u32,
     /// Free clients, each with the node of its last request.
     free: Vec<(u32, usize)>,
-    requests: u64,
+    /// The number of requests so far.
+    request_count: u64,
+    /// The open request of each client.
     pending: BTreeMap<u32, Pending>,
     /// The clients whose open request is not overdue, each with its node. Only they count towards the plan's limit.
     busy: BTreeMap<u32, usize>,
@@ -34,17 +37,18 @@ pub struct Clients {
     busy_at: BTreeMap<usize, usize>,
     /// The number of clients that are backing off.
     backing_off: usize,
-    /// For clients that number their own requests: the last request's number on the wire, and in the run.
-    counted: BTreeMap<u32, (u64, u64)>,
+    /// In a strict plan, each client numbers its own requests. This has its last request's id on the wire, and that
+    /// request's number in the run.
+    wire_ids: BTreeMap<u32, (u64, u64)>,
 }
 
 impl Clients {
-    /// Takes a free client, or a new one. With `only_node`, it must be one that sends requests to that node. `best` is
-    /// preferred.
-    pub fn take(&mut self, only_node: Option<usize>, best: Option<u32>) -> u32 {
+    /// Takes a free client, or a new one. With `only_node`, it must be one that sends requests to that node.
+    /// `preferred` is preferred.
+    pub fn take(&mut self, only_node: Option<usize>, preferred: Option<u32>) -> u32 {
         let fits = |(_, node): &(u32, usize)| only_node.is_none_or(|only_node| only_node == *node);
-        let is_best = |free: &(u32, usize)| fits(free) && Some(free.0) == best;
-        if let Some(at) = self.free.iter().rposition(is_best).or_else(|| self.free.iter().rposition(fits)) {
+        let is_preferred = |free: &(u32, usize)| fits(free) && Some(free.0) == preferred;
+        if let Some(at) = self.free.iter().rposition(is_preferred).or_else(|| self.free.iter().rposition(fits)) {
             return self.free.remove(at).0;
         }
         self.create()
@@ -53,9 +57,9 @@ impl Clients {
     /// Takes the client of this node that has been free for longest, or a new one until the node has its share.
     pub fn take_in_turn(&mut self, node: usize, share: usize) -> u32 {
         let fits = |free: &(u32, usize)| free.1 == node;
-        let has = self.free.iter().filter(|free| fits(free)).count() + self.asked(node);
+        let node_clients = self.free.iter().filter(|free| fits(free)).count() + self.open_count_at(node);
         match self.free.iter().position(fits) {
-            Some(at) if has >= share => self.free.remove(at).0,
+            Some(at) if node_clients >= share => self.free.remove(at).0,
             _ => self.create(),
         }
     }
@@ -66,36 +70,37 @@ impl Clients {
         self.client_count
     }
 
-    /// Gives a request the next of its client's own numbers, which begin at 1.
-    pub fn count(&mut self, client: u32, msg_id: u64) -> u64 {
-        let last = self.counted.entry(client).or_default();
+    /// Returns the id on the wire for the request with the number `msg_id`. Each client counts these from 1.
+    pub fn next_wire_id(&mut self, client: u32, msg_id: u64) -> u64 {
+        let last = self.wire_ids.entry(client).or_default();
         *last = (last.0 + 1, msg_id);
         last.0
     }
 
-    /// The number in the run of the request that a reply names; `None` if its client has sent another one since.
-    pub fn replied_to(&self, client: u32, in_reply_to: u64) -> Option<u64> {
-        match self.counted.get(&client) {
+    /// Translates a reply's `in_reply_to` into the request's number in the run; `None` if the client has sent another
+    /// request since.
+    pub fn run_id_of_reply(&self, client: u32, in_reply_to: u64) -> Option<u64> {
+        match self.wire_ids.get(&client) {
             Some((on_wire, msg_id)) => (*on_wire == in_reply_to).then_some(*msg_id),
             None => Some(in_reply_to),
         }
     }
 
     /// Records the request of a taken client to `node`.
-    pub fn ask(&mut self, client: u32, node: usize, asked: Asked) -> Pending {
+    pub fn open_request(&mut self, client: u32, node: usize, asked: Asked) -> Pending {
         // The number 1 belongs to `init`.
-        self.requests += 1;
-        let pending = Pending { node, asked, msg_id: self.requests + 1 };
+        self.request_count += 1;
+        let pending = Pending { node, asked, msg_id: self.request_count + 1 };
         self.pending.insert(client, pending);
-        self.exempt(client);
+        self.exempt_from_limit(client);
         self.busy.insert(client, node);
         *self.busy_at.entry(node).or_default() += 1;
         pending
     }
 
     /// The number of the latest request of all clients.
-    pub fn latest(&self) -> u64 {
-        self.requests + 1
+    pub fn latest_msg_id(&self) -> u64 {
+        self.request_count + 1
     }
 
     /// The request of `client` with this number, if it is still open.
@@ -109,7 +114,7 @@ impl Clients {
     }
 
     /// Ends the client's request with a known result, which makes the client free again.
-    pub fn settle(&mut self, client: u32) {
+    pub fn release(&mut self, client: u32) {
         if let Some(pending) = self.close(client) {
             self.free.push((client, pending.node));
         }
@@ -126,7 +131,7 @@ impl Clients {
     }
 
     /// Ends the client's request with a known result, but keeps the client for its next request.
-    pub fn keep(&mut self, client: u32) {
+    pub fn keep_for_next(&mut self, client: u32) {
         self.close(client);
     }
 
@@ -136,19 +141,19 @@ impl Clients {
     }
 
     fn close(&mut self, client: u32) -> Option<Pending> {
-        self.exempt(client);
+        self.exempt_from_limit(client);
         self.pending.remove(&client)
     }
 
     /// Lets another client step in if this request is still open. It stays open.
     pub fn mark_overdue(&mut self, client: u32, msg_id: u64) {
         if self.open(client, msg_id).is_some() {
-            self.exempt(client);
+            self.exempt_from_limit(client);
         }
     }
 
     /// Exempts the client's open request from the plan's limit on clients.
-    pub fn exempt(&mut self, client: u32) {
+    pub fn exempt_from_limit(&mut self, client: u32) {
         if let Some(node) = self.busy.remove(&client) {
             *self.busy_at.entry(node).or_default() -= 1;
         }
@@ -165,23 +170,23 @@ impl Clients {
     }
 
     /// The number of open requests to this node.
-    pub fn asked(&self, node: usize) -> usize {
+    pub fn open_count_at(&self, node: usize) -> usize {
         self.pending.values().filter(|pending| pending.node == node).count()
     }
 
     /// Whether a node's content is being read.
-    pub fn are_reading(&self) -> bool {
+    pub fn has_open_read(&self) -> bool {
         self.pending.values().any(|pending| pending.asked.is_read())
     }
 
     /// The open requests, except for those of watchers, which always have one.
-    pub fn awaited(&self) -> impl Iterator<Item = &Pending> {
+    pub fn open_except_watchers(&self) -> impl Iterator<Item = &Pending> {
         self.pending.values().filter(|pending| pending.asked.request_type().effect != Effect::Stream)
     }
 
     /// Whether a node has an open request that is newer than the one with this number.
-    pub fn is_asked_since(&self, node: usize, since: u64) -> bool {
-        self.awaited().any(|pending| pending.node == node && pending.msg_id > since)
+    pub fn has_open_request_since(&self, node: usize, since: u64) -> bool {
+        self.open_except_watchers().any(|pending| pending.node == node && pending.msg_id > since)
     }
 
     /// All open requests, to one node or to all.
@@ -201,8 +206,8 @@ mod tests {
         let mut clients = Clients::default();
         let (first, second) = (clients.take(None, None), clients.take(None, None));
         assert_ne!(first, second);
-        clients.ask(first, 0, Broadcast(10));
-        clients.settle(first);
+        clients.open_request(first, 0, Broadcast(10));
+        clients.release(first);
         assert_eq!(clients.take(None, None), first);
     }
 
@@ -210,8 +215,8 @@ mod tests {
     fn a_client_that_keeps_to_its_node_is_not_used_for_another() {
         let mut clients = Clients::default();
         let first = clients.take(Some(0), None);
-        clients.ask(first, 0, Broadcast(10));
-        clients.settle(first);
+        clients.open_request(first, 0, Broadcast(10));
+        clients.release(first);
         let second = clients.take(Some(1), None);
         assert_ne!(second, first);
         assert_eq!(clients.take(Some(0), None), first);
@@ -221,7 +226,7 @@ mod tests {
     fn a_client_without_a_known_result_is_never_used_again() {
         let mut clients = Clients::default();
         let first = clients.take(None, None);
-        clients.ask(first, 0, Broadcast(10));
+        clients.open_request(first, 0, Broadcast(10));
         clients.abandon(first);
         assert_ne!(clients.take(None, None), first);
     }
@@ -230,10 +235,10 @@ mod tests {
     fn a_late_reply_matches_nothing() {
         let mut clients = Clients::default();
         let client = clients.take(None, None);
-        let old = clients.ask(client, 0, Broadcast(10));
-        clients.settle(client);
+        let old = clients.open_request(client, 0, Broadcast(10));
+        clients.release(client);
         assert_eq!(clients.take(None, None), client);
-        clients.ask(client, 0, Broadcast(11));
+        clients.open_request(client, 0, Broadcast(11));
         assert_eq!(clients.open(client, old.msg_id), None);
     }
 }

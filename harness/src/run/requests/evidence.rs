@@ -1,5 +1,10 @@
-//! Reports requests and disruptions to the workload's [`Evidence`], and sends the reads that it asks for. Those reads
-//! keep a later write from hiding a lost one.
+//! Keeps a later write from hiding a lost one.
+//!
+//! After a fault, a key must be read before it is overwritten. The workload's [`Evidence`], in `requests.evidence`,
+//! tracks which keys those are. Until they have been read, it diverts their writes to substitute keys.
+//!
+//! The conductor reports each request and each possible loss of data to it, has it `route` each operation, and sends
+//! the reads that it asks for.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +19,7 @@ use crate::run::conductor::{Conductor, Task};
 use crate::run::nodes::state::Stage;
 use crate::run::recorder::Type;
 
-/// The evidence of a run, if its plan keeps it or a search may ask for it.
+/// Creates the tracker, if the plan asks for one or the system is a real one, which a search may test.
 pub(in crate::run) fn of(task: &Task<'_>, workload: &'static Workload) -> Option<Evidence> {
     if task.plan.surroundings.keeps_evidence || task.is_real { Evidence::new(task.plan, workload) } else { None }
 }
@@ -29,14 +34,15 @@ impl Conductor<'_> {
     }
 
     /// Records that a node has not served a request in time, or at all.
-    pub(super) fn note_outage(&mut self, Pending { node, asked, .. }: Pending) {
-        // A watcher's request waits for changes.
+    pub(super) fn track_outage(&mut self, Pending { node, asked, .. }: Pending) {
+        // A watcher's request waits for changes, so its delay is no outage.
         let is_stream = asked.request_type().effect == Effect::Stream;
         if !is_stream && let Some(evidence) = self.evidence_until_drain() {
             evidence.outage(node);
         }
     }
 
+    /// The tracker, while faults can still cause a loss of data.
     fn evidence_until_drain(&mut self) -> Option<&mut Evidence> {
         // The final writes try node after node, so refusals are normal then, and their keys have just been read.
         if !self.phases.is_before_drain() || self.phases.is_writing_keys() {
@@ -53,14 +59,14 @@ impl Conductor<'_> {
         }
     }
 
-    pub(super) fn note_sent(&mut self, Pending { node, asked, msg_id }: Pending) {
+    pub(super) fn track_sent_request(&mut self, Pending { node, asked, msg_id }: Pending) {
         if let Some(evidence) = &mut self.requests.evidence {
             evidence.sent(self.task.plan, msg_id, node, asked);
         }
     }
 
     /// Records the end of a request, with the code of its error if it has one.
-    pub(super) fn note_end(&mut self, pending: Pending, kind: Type, code: Option<&str>) {
+    pub(super) fn track_ended_request(&mut self, pending: Pending, kind: Type, code: Option<&str>) {
         let end = match code {
             None => RequestEnd::Served,
             Some(NO_SUCH_KEY) if pending.asked.is_read() => RequestEnd::Served,
@@ -73,9 +79,10 @@ impl Conductor<'_> {
             evidence.ended(pending.msg_id, end);
         }
 
+        // The check between two episodes and the search's coverage also track served requests.
         self.note_service(pending, end == RequestEnd::Served);
         if matches!(end, RequestEnd::Unavailable | RequestEnd::Unknown) {
-            self.note_outage(pending);
+            self.track_outage(pending);
         }
     }
 
@@ -83,12 +90,13 @@ impl Conductor<'_> {
     pub(in crate::run) fn send_evidence_reads(&mut self) {
         let Some(evidence) = &mut self.requests.evidence else { return };
         for (node, asked) in evidence.take_reads() {
-            // A node that starts gets them once it is ready, and the final reads follow the heal.
+            // Skip nodes that are starting, which get the reads once they are ready. After the heal, the final reads
+            // take over.
             if self.is_in_main_phase() && self.nodes[node].stage == Stage::Ready && self.cluster().takes_requests(node)
             {
                 let client = self.take_client(node);
                 self.send_request_as(client, node, asked);
-                self.requests.clients.exempt(client);
+                self.requests.clients.exempt_from_limit(client);
             }
         }
     }
@@ -99,7 +107,7 @@ impl Conductor<'_> {
             return;
         }
         for asked in self.missing_evidence_reads() {
-            self.serving().into_iter().for_each(|node| self.read_soon(node, asked));
+            self.serving_nodes().into_iter().for_each(|node| self.schedule_read(node, asked));
         }
     }
 
@@ -125,7 +133,8 @@ impl Conductor<'_> {
 
     /// Whether the loss of an acknowledged write could have gone unnoticed, because nobody read it after a fault.
     pub(in crate::run) fn has_unread_writes(&self) -> bool {
-        let promises_nothing = matches!(self.workload.finals, Finals::Content(_)) && !self.judges_contents();
+        // A workload that ends with full reads misses nothing if no property is checked on them.
+        let promises_nothing = matches!(self.workload.finals, Finals::Content(_)) && !self.checks_full_reads();
         !promises_nothing && self.requests.evidence.as_ref().is_some_and(|evidence| !evidence.is_complete())
     }
 }

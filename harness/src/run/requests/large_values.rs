@@ -22,16 +22,18 @@ const DAMAGED: &str = "damaged-delivery";
 pub(crate) fn wire_body(asked: Asked, plan: &Plan, msg_id: u64) -> String {
     if let Some(number) = asked.message() {
         let Some(size) = plan.sizes.get(&number) else { return asked.body(msg_id) };
-        return json!({ "type": "broadcast", "msg_id": msg_id, "message": padded(number, *size) }).to_string();
+        return json!({ "type": "broadcast", "msg_id": msg_id, "message": payload_of(number, *size) }).to_string();
     }
 
+    // The request's type lists the fields that may be large (`large`), finds further values (`sent`), and gives the
+    // size of each (`size`).
     let mut body = asked.message_in(plan, msg_id);
     let request_type = asked.request_type();
     let pad = |value: &mut Value| {
         if let Some((number, size)) =
             value.as_u64().and_then(|number| Some((number, (request_type.size)(plan, number)?)))
         {
-            *value = padded(number, size).into();
+            *value = payload_of(number, size).into();
         }
     };
     request_type.large.iter().for_each(|name| pad(&mut body[*name]));
@@ -45,7 +47,7 @@ pub(super) fn restore(asked: Asked, result: &mut Value, plan: &Plan) {
     if !plan.sizes.is_empty() || matches!(asked, Asked::Body(_)) {
         (request_type.returned)(result)
             .into_iter()
-            .for_each(|value| restore_one(value, |number| (request_type.size)(plan, number)));
+            .for_each(|value| restore_value(value, |number| (request_type.size)(plan, number)));
     }
 }
 
@@ -62,10 +64,11 @@ pub(crate) fn indication(raw: &RawValue, body: &Body<'_>, plan: &Plan) -> Result
         return Err(format!("deliver has only the number of message {number}, but it needs the whole payload"));
     }
 
+    // Turn the payload back into its number. If a text remains, it describes damage.
     let mut value: Value = serde_json::from_str(raw.get()).map_err(|error| format!("no body: {error}"))?;
     let Some(payload) = value["message"].as_str() else { return node_output::indication(raw, body) };
     let number = number_in(payload).filter(|number| plan.sizes.contains_key(number));
-    restore_one(&mut value["message"], |number| plan.sizes.get(&number).copied());
+    restore_value(&mut value["message"], |number| plan.sizes.get(&number).copied());
     if is_delivery && let Some(damage) = value["message"].as_str() {
         let mut damaged = json!({ "damage": node_output::excerpt(damage.as_bytes()) });
         if let Some(number) = number {
@@ -74,6 +77,7 @@ pub(crate) fn indication(raw: &RawValue, body: &Body<'_>, plan: &Plan) -> Result
         return Ok(Indication::Other(DAMAGED.to_owned(), damaged));
     }
 
+    // Parse the restored body like any other.
     let restored = serde_json::value::to_raw_value(&value).map_err(|error| error.to_string())?;
     node_output::indication(&restored, &serde_json::from_str(restored.get()).map_err(|error| error.to_string())?)
 }
@@ -98,7 +102,9 @@ fn number_in(text: &str) -> Option<u64> {
     text.split(':').next()?.parse().ok()
 }
 
-fn restore_one(value: &mut Value, size_of: impl Fn(u64) -> Option<u32>) {
+/// Replaces a returned payload with its number or, if it is not the one that was sent, with a description of the
+/// damage. `size_of` gives the size of each large value.
+fn restore_value(value: &mut Value, size_of: impl Fn(u64) -> Option<u32>) {
     let text = match &*value {
         Value::String(text) => text,
         Value::Number(number) => &number.to_string(),
@@ -112,15 +118,15 @@ fn restore_one(value: &mut Value, size_of: impl Fn(u64) -> Option<u32>) {
         return;
     };
 
-    let sent = padded(number, size);
+    let sent = payload_of(number, size);
     if *text == sent {
         return *value = number.into();
     }
-    let same = text.bytes().zip(sent.bytes()).take_while(|(got, sent)| got == sent).count();
-    *value = match (same == text.len(), same == sent.len()) {
-        (true, _) => format!("{number} cut to {same} of {} bytes", sent.len()).into(),
-        (false, true) => format!("{number} with {} extra bytes", text.len() - same).into(),
-        (false, false) => format!("{number} damaged at byte {same}").into(),
+    let matching_bytes = text.bytes().zip(sent.bytes()).take_while(|(got, sent)| got == sent).count();
+    *value = match (matching_bytes == text.len(), matching_bytes == sent.len()) {
+        (true, _) => format!("{number} cut to {matching_bytes} of {} bytes", sent.len()).into(),
+        (false, true) => format!("{number} with {} extra bytes", text.len() - matching_bytes).into(),
+        (false, false) => format!("{number} damaged at byte {matching_bytes}").into(),
     };
 }
 
@@ -129,12 +135,14 @@ fn restore_one(value: &mut Value, size_of: impl Fn(u64) -> Option<u32>) {
 fn letters(bits: u64) -> u64 {
     const EACH: u64 = 0x0101_0101_0101_0101;
     let positions = bits & (31 * EACH);
+
+    // Adding 6 sets bit 5 in exactly the bytes from 26 to 31, which become digits.
     let are_digits = ((positions + 6 * EACH) >> 5) & EACH;
     positions + u64::from(b'a') * EACH - are_digits * u64::from(b'a' + 26 - b'2')
 }
 
-/// The text of a number: at least the number and a colon.
-fn padded(number: u64, size: u32) -> String {
+/// The payload that stands for a number: the number, a colon, and pseudo-random letters up to `size` bytes.
+fn payload_of(number: u64, size: u32) -> String {
     let mut text = format!("{number}:").into_bytes();
     let size = text.len().max(size as usize);
     let begin = text.len();
@@ -150,7 +158,7 @@ fn padded(number: u64, size: u32) -> String {
 mod tests {
     use serde_json::{Value, json};
 
-    use super::{Asked, Indication, NodeOutput, Plan, indication, padded, recorded_bytes, restore, wire_body};
+    use super::{Asked, Indication, NodeOutput, Plan, indication, payload_of, recorded_bytes, restore, wire_body};
     use crate::run::envelope;
 
     #[test]
@@ -197,7 +205,7 @@ mod tests {
             (json!(text[..65_536]), json!("17 cut to 65536 of 70000 bytes")),
             (json!(17), json!("17 cut to 2 of 70000 bytes")),
             (json!(format!("{}-", &text[..69_999])), json!("17 damaged at byte 69999")),
-            (json!(padded(18, 12)), json!("18 with 3 extra bytes")),
+            (json!(payload_of(18, 12)), json!("18 with 3 extra bytes")),
             (json!("other"), json!("other")),
             (json!("ab".repeat(600)), json!("1200 bytes that begin with abababababababababab")),
         ] {

@@ -3,6 +3,8 @@
 //! Such a reply acknowledges its write from the moment it arrives. The history already says `info` by then, so it is
 //! recorded as a `late-reply`, which [`crate::store::late_replies`] turns into the request's completion once the run is
 //! over.
+//!
+//! `handle_reply` calls `handle_late_reply`, which records the reply and adds the write to the `obligations`.
 
 use serde_json::{Value, json};
 
@@ -24,6 +26,7 @@ pub(in crate::run) struct TimedOut {
 }
 
 impl Conductor<'_> {
+    /// Records a successful reply to a request that has timed out, if it can still count as an acknowledgement.
     pub(super) fn handle_late_reply(&mut self, TimedOut { client, pending, op }: TimedOut, reply: Reply) {
         let Reply::Told(kind, body) = reply else { return };
         let Pending { node, asked, .. } = pending;
@@ -33,6 +36,8 @@ impl Conductor<'_> {
         }
         let Some(value) = self.completed_value(pending, &kind, body) else { return };
         self.recorder.late_reply(&json!({ "timeout": op, "process": client, "f": asked.f(), "value": value }));
+
+        // All nodes now owe what the reply has acknowledged, and get the whole time to settle for it.
         match asked {
             Asked::Broadcast(element) | Asked::Add(element) => self.obligations.acknowledged(node, element),
             Asked::Send { message, .. } if self.tracks_log_polls() => self.obligations.acknowledged(node, message),
@@ -44,8 +49,10 @@ impl Conductor<'_> {
         }
     }
 
+    /// Whether a late reply to this request counts. Only writes do, and only if the final reads can still show them.
     fn can_acknowledge_late(&self, pending: Pending) -> bool {
-        // Otherwise a system that answers every request late would get more time to settle, for ever.
+        // Requests sent in the drain don't count. Otherwise a system that answers every request late would get more
+        // time to settle for ever.
         let is_in_time = self.phases.is_before_final_reads() && !self.phases.is_sent_in_drain(pending.msg_id);
         match pending.asked {
             // A description's own requests have their own time-outs, and their own checker.
@@ -67,6 +74,8 @@ impl Conductor<'_> {
     fn completed_value(&self, Pending { node, asked, .. }: Pending, kind: &str, mut body: Value) -> Option<Value> {
         let request_type = asked.request_type();
         let mut value = json!({ "node": self.name(node) });
+
+        // Repeat the request's arguments, and then add the reply's result.
         match asked.message() {
             Some(message) => value["message"] = message.into(),
             None => value.as_object_mut()?.extend(asked.value_in(self.task.plan).as_object()?.clone()),

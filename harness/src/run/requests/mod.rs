@@ -6,6 +6,9 @@
 //!
 //! The conductor calls `send_operation` when an operation is due. `send_request_as` queues the request, which usually
 //! ends in `handle_reply` or `handle_timeout`. The `layout` may set a role and a time-out for each type of request.
+//!
+//! Their state is the conductor's `requests`. Each completion also updates its node's record of missed requests, and
+//! tells `phases` whether the system serves.
 
 pub(super) mod clients;
 mod closed_loop;
@@ -54,19 +57,22 @@ const NO_SUCH_KEY: &str = "code 20";
 /// The errors that a node gives because of its data.
 const DATA_ERRORS: [&str; 3] = [NO_SUCH_KEY, "code 21", "code 22"];
 
-/// How many different errors are counted, and how much of each, in characters.
-const ERRORS_MAX: usize = 1_000;
-const ERROR_MAX: usize = 200;
+/// How many different errors are counted.
+const ERROR_KINDS_MAX: usize = 1_000;
+/// How much of an error's text is kept.
+const ERROR_CHARS_MAX: usize = 200;
 
 /// The clients of a run and their requests. Only this folder changes the fields.
 pub(super) struct Requests {
+    /// The clients and their open requests.
     clients: Clients,
-    /// What the clients know and do next. Absent only while they are being called.
+    /// The workload's logic for its clients, which chooses their requests. `None` only while it is being called.
     workload_clients: Option<Box<dyn workloads::clients::Clients>>,
     /// Operations that are due and wait for a free client.
     waiting: Waiting,
+    /// The progress of a plan whose operations follow each other without waiting for the clock.
     closed_loop: ClosedLoop,
-    /// Which keys still have to be read after a fault. `note_sent`, `note_end` and `note_outage` keep it up to date.
+    /// Which keys must be read after a fault before they may be overwritten; see `evidence.rs`.
     evidence: Option<Evidence>,
     /// The errors of a real system, by their texts without digits.
     errors: BTreeMap<String, ErrorCount>,
@@ -88,7 +94,7 @@ struct ErrorCount {
 #[derive(Default)]
 struct Completions {
     ended: u64,
-    refused: u64,
+    unsupported: u64,
     last_refusal: String,
 }
 
@@ -146,7 +152,7 @@ impl Requests {
 
     /// The types of request that a node has refused as not supported.
     pub fn unsupported_types(&self) -> Vec<&'static str> {
-        self.completions.iter().filter(|(_, counts)| counts.refused > 0).map(|(name, _)| *name).collect()
+        self.completions.iter().filter(|(_, counts)| counts.unsupported > 0).map(|(name, _)| *name).collect()
     }
 }
 
@@ -163,15 +169,15 @@ impl Conductor<'_> {
         self.take_client_for(node, None)
     }
 
-    /// Reserves a client for this node: `best` if that one is free, or the next in rotation under a strict plan.
-    fn take_client_for(&mut self, node: usize, best: Option<u32>) -> u32 {
+    /// Reserves a client for this node: `preferred` if that one is free, or the next in rotation under a strict plan.
+    fn take_client_for(&mut self, node: usize, preferred: Option<u32>) -> u32 {
         let plan = self.task.plan;
         match plan.clients_max {
             Some(limit) if plan.surroundings.strict => {
                 self.requests.clients.take_in_turn(node, (limit as usize).div_ceil(plan.nodes.len()))
             }
             // In a Maelstrom test, the client is tied to this node.
-            _ => self.requests.clients.take(plan.maelstrom.then_some(node), best),
+            _ => self.requests.clients.take(plan.maelstrom.then_some(node), preferred),
         }
     }
 
@@ -179,7 +185,7 @@ impl Conductor<'_> {
     pub(super) fn send_operation(&mut self, at: usize) {
         let plan = self.task.plan;
         let operation = &plan.operations[at];
-        let node = self.addressee(&operation.node);
+        let node = self.resolve_request_target(&operation.node);
 
         // Some operations start a long-running task, such as a watcher, which sends its own requests.
         if let Some(task) = self.workload_clients().spawn(operation, node) {
@@ -193,8 +199,8 @@ impl Conductor<'_> {
         let rerouted = is_rerouted.then(|| Operation { ask: route.ask, key: route.key, ..operation.clone() });
         let operation = rerouted.as_ref().unwrap_or(operation);
 
-        let best = self.workload_clients().preferred(operation);
-        let client = self.take_client_for(node, best);
+        let preferred = self.workload_clients().preferred(operation);
+        let client = self.take_client_for(node, preferred);
         let asked = self.workload_clients().request(plan, Turn::planned(client, node, operation));
         self.send_request_as(client, node, route.apply(asked));
         self.send_evidence_reads();
@@ -204,14 +210,14 @@ impl Conductor<'_> {
     pub(super) fn send_request_as(&mut self, client: u32, node: usize, asked: Asked) {
         let node = self.node_for_request(node, asked);
         let timeout_ns = self.timeout_ns(asked);
-        let pending = self.requests.clients.ask(client, node, asked);
+        let pending = self.requests.clients.open_request(client, node, asked);
         let request = recorder::ClientOp { client, node: self.name(node), asked };
-        self.recorder.client_in(self.task.plan, Type::Invoke, request, None);
+        self.recorder.client_op_in_plan(self.task.plan, Type::Invoke, request, None);
         if !self.nodes[node].is_up() {
             return self.fail_unsent(client, "the node is down");
         }
 
-        self.note_sent(pending);
+        self.track_sent_request(pending);
         let msg_id = pending.msg_id;
         self.schedule.push(self.now_ns + timeout_ns, ScheduleEntry::Timeout(client, msg_id));
         // An overdue request stays open, but no longer counts towards the limit on clients.
@@ -220,9 +226,12 @@ impl Conductor<'_> {
         }
 
         // Under a strict plan, each client numbers its own requests on the wire.
-        let msg_id =
-            if self.task.plan.surroundings.strict { self.requests.clients.count(client, msg_id) } else { msg_id };
-        self.orders.push(Order::Ask { node, request: OutgoingRequest { client, msg_id, asked } });
+        let msg_id = if self.task.plan.surroundings.strict {
+            self.requests.clients.next_wire_id(client, msg_id)
+        } else {
+            msg_id
+        };
+        self.outbox.push(Order::Ask { node, request: OutgoingRequest { client, msg_id, asked } });
     }
 
     /// The node that gets a request that was meant for this one, if only some roles take it.
@@ -231,11 +240,11 @@ impl Conductor<'_> {
             return self.sender_for(node);
         }
 
-        // Requests for another role are spread over its current members, by the `latest` request number of the run.
+        // Requests for another role are spread over its current members, by the number of the run's latest request.
         let role = self.layout.requests.get(asked.f()).and_then(|request| request.role);
         let Some(role) = role.filter(|role| *role != self.layout.role_of(node)) else { return node };
         let members = self.cluster().members_of_same_role(self.layout.roles[role].nodes[0]);
-        members.get(self.requests.clients.latest() as usize % members.len().max(1)).copied().unwrap_or(node)
+        members.get(self.requests.clients.latest_msg_id() as usize % members.len().max(1)).copied().unwrap_or(node)
     }
 
     fn timeout_ns(&self, asked: Asked) -> u64 {
@@ -256,9 +265,8 @@ impl Conductor<'_> {
             reply => (None, reply),
         };
 
-        // `replied_to` maps the id on the wire to the request's number in the run. A reply to a request that is no
-        // longer open is a duplicate, or late.
-        let Some(in_reply_to) = self.requests.clients.replied_to(client, in_reply_to) else { return };
+        // A reply to a request that is no longer open is a duplicate, or late.
+        let Some(in_reply_to) = self.requests.clients.run_id_of_reply(client, in_reply_to) else { return };
         let Some(pending) = self.requests.clients.open(client, in_reply_to) else {
             self.nodes[node].missed_requests.remove(&in_reply_to);
             if let Some(request) = self.nodes[node].timed_out.remove(&in_reply_to) {
@@ -267,10 +275,10 @@ impl Conductor<'_> {
             return;
         };
 
-        // A reply in time shows that the node is not silent, as of the run's `latest` request.
+        // A reply in time shows that the node is not silent, as of the run's latest request.
         let node = &mut self.nodes[pending.node];
         node.missed_requests.clear();
-        node.latest_request_at_reply = self.requests.clients.latest();
+        node.latest_request_at_reply = self.requests.clients.latest_msg_id();
         self.recorder.set_server(server);
 
         let request_type = pending.asked.request_type();
@@ -292,7 +300,7 @@ impl Conductor<'_> {
     /// Handles an error reply, which is a `fail` only if its code rules out any effect.
     fn complete_with_error(&mut self, client: u32, pending: Pending, code: i64, text: String) {
         // If the plan has large values, the text may quote one.
-        let text = if self.task.plan.sizes.is_empty() { text } else { text.chars().take(ERROR_MAX).collect() };
+        let text = if self.task.plan.sizes.is_empty() { text } else { text.chars().take(ERROR_CHARS_MAX).collect() };
         let (kind, outcome) =
             if is_definite(code) { (Type::Fail, Outcome::Refused) } else { (Type::Info, Outcome::Unknown) };
         self.complete(client, pending, kind, Some((&format!("code {code}"), &text)));
@@ -309,9 +317,9 @@ impl Conductor<'_> {
 
     /// Ends the open requests that a node had not read when it exited.
     pub(super) fn fail_unread(&mut self, node: usize) {
-        for (client, msg_id) in std::mem::take(&mut self.nodes[node].unread) {
+        for (client, msg_id) in std::mem::take(&mut self.nodes[node].unread_requests) {
             let clients = &self.requests.clients;
-            let pending = clients.replied_to(client, msg_id).and_then(|msg_id| clients.open(client, msg_id));
+            let pending = clients.run_id_of_reply(client, msg_id).and_then(|msg_id| clients.open(client, msg_id));
             if pending.is_some_and(|pending| pending.node == node) {
                 self.fail_unsent(client, "the node exited before it read the request");
             }
@@ -335,7 +343,7 @@ impl Conductor<'_> {
     pub(super) fn mark_overdue(&mut self, client: u32, msg_id: u64) {
         if let Some(pending) = self.requests.clients.open(client, msg_id) {
             self.requests.clients.mark_overdue(client, msg_id);
-            self.note_outage(pending);
+            self.track_outage(pending);
         }
     }
 
@@ -391,9 +399,9 @@ impl Conductor<'_> {
         }
 
         self.count_completion(pending, None);
-        self.note_end(pending, Type::Ok, None);
+        self.track_ended_request(pending, Type::Ok, None);
         let request = recorder::ClientOp { client, node: self.name(pending.node), asked: pending.asked };
-        self.recorder.returned_in(self.task.plan, request, request_type.result, value);
+        self.recorder.result_in_plan(self.task.plan, request, request_type.result, value);
         self.after_request(client, pending, Outcome::Done(value));
     }
 
@@ -414,11 +422,13 @@ impl Conductor<'_> {
         }
 
         // The checker does not notice what an adapter lacks, so the user has to learn of it here.
-        for (f, Completions { ended, refused, last_refusal }) in &self.requests.completions {
-            if ended == refused {
-                self.report.notes.push(format!("the nodes refused every {f} ({refused} in all): {last_refusal}"));
-            } else if self.task.is_real && *refused > 0 {
-                self.report.notes.push(format!("the nodes refused {refused} of {ended} {f} requests: {last_refusal}"));
+        for (f, Completions { ended, unsupported, last_refusal }) in &self.requests.completions {
+            if ended == unsupported {
+                self.report.notes.push(format!("the nodes refused every {f} ({unsupported} in all): {last_refusal}"));
+            } else if self.task.is_real && *unsupported > 0 {
+                self.report
+                    .notes
+                    .push(format!("the nodes refused {unsupported} of {ended} {f} requests: {last_refusal}"));
             }
         }
 
@@ -441,23 +451,24 @@ impl Conductor<'_> {
 
     /// Counts and records the completion of a request without a value. `error` is a code and a text.
     fn complete(&mut self, client: u32, pending: Pending, kind: Type, error: Option<(&str, &str)>) {
+        // Count a real system's errors, to report the most frequent one. Texts that differ only in digits count as one.
         if let Some((code, text)) = error
             && self.task.is_real
-            && self.requests.errors.len() < ERRORS_MAX
+            && self.requests.errors.len() < ERROR_KINDS_MAX
         {
-            let text: String = if text.is_empty() { code } else { text }.chars().take(ERROR_MAX).collect();
+            let text: String = if text.is_empty() { code } else { text }.chars().take(ERROR_CHARS_MAX).collect();
             let kind = text.chars().filter(|c| !c.is_ascii_digit()).collect();
             self.requests.errors.entry(kind).or_insert(ErrorCount { count: 0, first_text: text }).count += 1;
         }
         self.count_completion(pending, error);
-        self.note_end(pending, kind, error.map(|(code, _)| code));
+        self.track_ended_request(pending, kind, error.map(|(code, _)| code));
 
         // A read that finds no such key has been served too.
         if error.is_none_or(|(code, _)| code == NO_SUCH_KEY && pending.asked.is_read()) {
             self.phases.note_success(self.now_ns, pending);
         }
         let request = recorder::ClientOp { client, node: self.name(pending.node), asked: pending.asked };
-        self.recorder.client_in(self.task.plan, kind, request, error);
+        self.recorder.client_op_in_plan(self.task.plan, kind, request, error);
     }
 
     /// Counts a request that ended, by its name and by its node.
@@ -491,8 +502,8 @@ impl Conductor<'_> {
         let counts = self.requests.completions.entry(asked.f()).or_default();
         counts.ended += 1;
         if let Some((NOT_SUPPORTED, text)) = error {
-            counts.refused += 1;
-            counts.last_refusal = text.chars().take(ERROR_MAX).collect();
+            counts.unsupported += 1;
+            counts.last_refusal = text.chars().take(ERROR_CHARS_MAX).collect();
         }
     }
 }

@@ -1,4 +1,8 @@
 //! Asks the workload what a client does after each request, and runs long-running clients (tasks), such as watchers.
+//!
+//! The conductor calls `after_request` at each completion. The workload's reaction has facts for the `obligations`, the
+//! client's next step, and perhaps a task to wake. Pauses become entries of the `schedule`, which come back to
+//! `resume_client` and `wake_task`.
 
 use temblor_workloads::plan::Ask;
 use temblor_workloads::workloads::clients::{Clients, Completion, Fact, Next, Outcome, RunState, Step};
@@ -33,6 +37,9 @@ impl Conductor<'_> {
     pub(super) fn after_request(&mut self, client: u32, pending: Pending, outcome: Outcome<'_>) {
         let completion = Completion::new(client, pending.node, pending.asked, outcome);
         let reaction = self.with_workload_clients(|clients, run| clients.completed(&completion, run));
+
+        // The final writes and reads retry what has failed, and a broadcast with an unknown outcome may still be
+        // delivered.
         self.record_final_write_outcome(client, pending.node, outcome);
         if matches!(outcome, Outcome::Refused) {
             self.note_refusal(pending.node, pending.asked);
@@ -44,17 +51,18 @@ impl Conductor<'_> {
             self.obligations.mark_in_doubt(message);
         }
 
-        // Nobody reads what is written after the final reads.
-        let are_followed =
+        // Pass the workload's facts on to the obligations. Those from the final writes are skipped, since nothing reads
+        // them, and so are those about logs whose polls are not tracked.
+        let counts_facts =
             !self.phases.is_writing_keys() && (self.workload.asks != Ask::Send || self.tracks_log_polls());
-        if are_followed && matches!(outcome, Outcome::Done(_)) && self.is_settling_read(pending.asked) {
-            let held = reaction
+        if counts_facts && matches!(outcome, Outcome::Done(_)) && self.is_settling_read(pending.asked) {
+            let elements = reaction
                 .facts
                 .iter()
                 .filter_map(|fact| if let Fact::Holds(element) = fact { Some(*element) } else { None });
-            self.obligations.record_full_read(pending.node, &held.collect());
+            self.obligations.record_full_read(pending.node, &elements.collect());
         }
-        for fact in reaction.facts.into_iter().filter(|_| are_followed) {
+        for fact in reaction.facts.into_iter().filter(|_| counts_facts) {
             match fact {
                 Fact::Acknowledged(element) => self.obligations.acknowledged(pending.node, element),
                 Fact::Holds(element) => self.obligations.delivered(pending.node, element),
@@ -64,17 +72,18 @@ impl Conductor<'_> {
             }
         }
 
+        // Let the client go on, pause, or become free. After an unknown outcome it is never used again.
         match reaction.next {
             Next::Send(asked) => {
                 self.prolong_reading();
-                self.requests.clients.keep(client);
+                self.requests.clients.keep_for_next(client);
                 self.send_request_as(client, pending.node, asked);
             }
             Next::Pause(pause_ns) => {
-                self.requests.clients.keep(client);
+                self.requests.clients.keep_for_next(client);
                 self.schedule.push(self.now_ns + pause_ns, ScheduleEntry::Release(client));
             }
-            _ if outcome.is_known() => self.requests.clients.settle(client),
+            _ if outcome.is_known() => self.requests.clients.release(client),
             _ => self.requests.clients.abandon(client),
         }
 
@@ -103,6 +112,7 @@ impl Conductor<'_> {
 
     /// Takes the next step of a task.
     pub(in crate::run) fn wake_task(&mut self, task: u64) {
+        // Tasks pause during the final reads and writes. After those they end, unless faulty nodes will return.
         let step = match self.phases.current() {
             Phase::Reading(..) | Phase::LagAfterReads(_) | Phase::FinalWrites(..) => Step::Pause(CLOSING_NS),
             phase if phase.is_after_workload() && self.will_faulty_nodes_return() => Step::Pause(CLOSING_NS),
@@ -114,7 +124,7 @@ impl Conductor<'_> {
                 let client = self.take_client(node);
                 self.workload_clients().assign(task, client);
                 self.send_request_as(client, node, asked);
-                self.requests.clients.exempt(client);
+                self.requests.clients.exempt_from_limit(client);
             }
             Step::Pause(pause_ns) => self.schedule.push(self.now_ns + pause_ns, ScheduleEntry::Watch(task)),
             _ => {}
@@ -123,8 +133,8 @@ impl Conductor<'_> {
 
     /// Whether the tasks have got all that they wait for after the heal.
     pub(in crate::run) fn are_tasks_served(&self) -> bool {
-        let is_reached = |node| self.cluster().takes_requests(node);
-        let run = RunState::new(self.task.plan, self.phases.has_heal_begun(), &is_reached);
+        let takes_requests = |node| self.cluster().takes_requests(node);
+        let run = RunState::new(self.task.plan, self.phases.has_heal_begun(), &takes_requests);
         self.requests.workload_clients.as_ref().is_none_or(|clients| clients.are_served(&run))
     }
 }

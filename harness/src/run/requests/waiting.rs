@@ -1,6 +1,9 @@
 //! Operations that are due and wait for a free client.
 //!
 //! Each node has a queue of its own, so the backlog of a slow node is not searched for each request to another.
+//!
+//! The conductor calls `dispatch_queued_operations` after each event and timer. It moves operations from
+//! `requests.waiting` to `requests.clients`, within the plan's limit on clients.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,23 +15,24 @@ use crate::run::conductor::Conductor;
 pub(in crate::run) struct Waiting {
     /// For each node: the operations as `(sequence number, arrival in ns, position in the plan)`.
     queues: BTreeMap<usize, VecDeque<(u64, u64, usize)>>,
-    arrivals: u64,
+    /// The sequence number of the latest operation.
+    last_sequence: u64,
     /// How many operations were not sent, because they had waited too long.
-    pub shed: usize,
+    pub dropped_count: usize,
 }
 
 impl Waiting {
     pub(in crate::run) fn push(&mut self, now_ns: u64, node: usize, operation: usize) {
-        self.arrivals += 1;
-        self.queues.entry(node).or_default().push_back((self.arrivals, now_ns, operation));
+        self.last_sequence += 1;
+        self.queues.entry(node).or_default().push_back((self.last_sequence, now_ns, operation));
     }
 
-    /// The nodes for which operations wait, each with the arrival of its oldest one.
+    /// The nodes for which operations wait, as `(sequence number of the oldest operation, node)`.
     pub(in crate::run) fn oldest(&self) -> impl Iterator<Item = (u64, usize)> {
         self.queues.iter().filter_map(|(node, queue)| Some((queue.front()?.0, *node)))
     }
 
-    /// Takes the oldest operation for this node, with the time at which it came.
+    /// Takes the oldest operation for this node. Returns when it became due, in ns, and its position in the plan.
     pub(in crate::run) fn pop(&mut self, node: usize) -> Option<(u64, usize)> {
         let queue = self.queues.get_mut(&node)?;
         let (_, since_ns, operation) = queue.pop_front()?;
@@ -56,15 +60,16 @@ impl Conductor<'_> {
     pub(in crate::run) fn dispatch_queued_operations(&mut self) {
         let plan = self.task.plan;
         while let Some((since_ns, at)) = self.next_sendable_operation() {
-            let is_late =
+            let has_waited_too_long =
                 plan.surroundings.queued_max_us.is_some_and(|limit_us| (self.now_ns - since_ns) / 1_000 > limit_us);
-            // An operation outside the steady rate begins something, such as a watcher, so it is never dropped.
-            match is_late && plan.operations[at].ask.parts() > 0 {
-                true => self.requests.waiting.shed += 1,
+            // An operation that has no share (`parts`) in the workload's steady mix begins something, such as a
+            // watcher, and is never dropped.
+            match has_waited_too_long && plan.operations[at].ask.parts() > 0 {
+                true => self.requests.waiting.dropped_count += 1,
                 false => self.send_operation(at),
             }
         }
-        self.advance_loop();
+        self.advance_closed_loop();
     }
 
     /// Takes the operation that has waited longest, and for which a client is free. No node has more than its share of
@@ -76,9 +81,11 @@ impl Conductor<'_> {
         }
 
         let serving = || (0..self.nodes.len()).filter(|node| self.cluster().serves(*node)).count().max(1);
-        let per_node = plan.clients_max.map(|limit| (limit as usize).div_ceil(serving()));
+        let clients_per_node = plan.clients_max.map(|limit| (limit as usize).div_ceil(serving()));
         let has_room = |node: usize| {
-            per_node.is_none_or(|per_node| self.requests.clients.busy_at(self.addressee(&plan.nodes[node])) < per_node)
+            clients_per_node.is_none_or(|clients_per_node| {
+                self.requests.clients.busy_at(self.resolve_request_target(&plan.nodes[node])) < clients_per_node
+            })
         };
         let (_, node) = self.requests.waiting.oldest().filter(|(_, node)| has_room(*node)).min()?;
         self.requests.waiting.pop(node)
@@ -87,24 +94,24 @@ impl Conductor<'_> {
     /// Drops the operations that still wait for a client. Returns a note about them, with the nodes that kept the
     /// clients busy.
     pub(in crate::run) fn drop_queued_operations(&mut self) -> Option<String> {
-        let waited = self.requests.waiting.shed + self.requests.waiting.len();
+        let unsent = self.requests.waiting.dropped_count + self.requests.waiting.len();
         self.requests.waiting.clear();
-        self.requests.waiting.shed = waited;
+        self.requests.waiting.dropped_count = unsent;
 
-        let open = (0..self.nodes.len()).map(|node| (self.requests.clients.asked(node), self.name(node)));
+        let open = (0..self.nodes.len()).map(|node| (self.requests.clients.open_count_at(node), self.name(node)));
         let open: Vec<String> =
             open.filter(|(open, _)| *open > 0).map(|(open, name)| format!("{open} from {name}")).collect();
         let missing = match open.is_empty() {
             true => String::new(),
             false => format!("; replies still missing at the end: {}", open.join(", ")),
         };
-        let requests = counted(waited, "request", "requests");
+        let requests = counted(unsent, "request", "requests");
         let why = "because each client waits for a reply (--concurrency adds clients)";
 
-        // A few requests are often still waiting when the time is up, and scenes keep the system from serving for much
-        // of the time.
+        // A few requests are often still waiting when the time is up, so only more than a tenth earns a note. In plans
+        // that drop late operations, whose scenes often keep the system from serving, it takes more than half.
         let divisor = if self.task.plan.surroundings.queued_max_us.is_some() { 2 } else { 10 };
-        let is_worth_a_note = waited > self.task.plan.operations.len() / divisor;
+        let is_worth_a_note = unsent > self.task.plan.operations.len() / divisor;
         is_worth_a_note.then(|| format!("temblor did not send {requests} of the plan, {why}{missing}"))
     }
 }

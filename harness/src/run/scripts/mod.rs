@@ -7,6 +7,8 @@
 //!
 //! The conductor passes each line to `handle_script_line`, and polls the pending replies with `advance_scripts`. For
 //! example, `{"op":"lift","id":3}` gets `{"ok":true,"lifted":[3]}`. A plain `leader` means the leader of role 0.
+//!
+//! Their state is the conductor's `scripts`.
 
 mod recording;
 mod reports;
@@ -39,8 +41,9 @@ use recording::{Completion, Invocation, Recording};
 use reports::{Messages, Report};
 use shorthand::Injection;
 
-/// The most faults that scripts get in a run, and the most commands that they have running.
+/// The most faults that scripts may inject in a run.
 const FAULTS_MAX: usize = 1_000;
+/// The most commands that scripts may have running.
 const COMMANDS_MAX: usize = 64;
 /// The ids of scripted faults begin this far above the plan's, which needs further ids to repeat its own faults.
 const ID_GAP: usize = 1_000;
@@ -99,7 +102,7 @@ enum Response {
 #[derive(Debug, Default)]
 pub(super) struct Scripts {
     /// The faults that the system allows, and the plan that collects the scripted ones. `None` without a socket.
-    checked: Option<(Setting, Plan)>,
+    validation: Option<(Setting, Plan)>,
     /// Whether the nodes have their own clocks, which faults can change.
     has_clocks: bool,
     /// The scripted faults, by id.
@@ -110,13 +113,14 @@ pub(super) struct Scripts {
     pub quiet_until_ns: u64,
     /// The client operations that scripts add to the history.
     recording: Recording,
+    /// The ids of the messages that scripts have reported.
     messages: Messages,
 }
 
 impl Scripts {
     /// The faults that scripts got, as a plan has them.
-    pub fn planned(&self) -> &[Fault] {
-        self.checked.as_ref().map_or(&[], |(_, plan)| &plan.faults)
+    pub fn accepted_faults(&self) -> &[Fault] {
+        self.validation.as_ref().map_or(&[], |(_, plan)| &plan.faults)
     }
 
     pub fn has_messages(&self) -> bool {
@@ -133,7 +137,7 @@ impl Conductor<'_> {
     pub(crate) fn with_scripts(mut self, setting: Setting, has_clocks: bool) -> Self {
         let Plan { algorithm, over, nodes, workload, length_us, beyond_model, .. } = self.task.plan.clone();
         let plan = Plan { algorithm, over, nodes, workload, length_us, beyond_model, ..Plan::default() };
-        self.scripts.checked = Some((setting, plan));
+        self.scripts.validation = Some((setting, plan));
         self.scripts.has_clocks = has_clocks;
         self
     }
@@ -145,9 +149,9 @@ impl Conductor<'_> {
 
     /// The scripted faults and the length of the main phase, for `run.json`.
     pub(crate) fn scripted_facts(&self) -> ScriptedFaults {
-        // `due_ns(0)` is the run's time at which the plan's clock reads 0.
-        let length_us = self.user_tests.heal_begun_ns().saturating_sub(self.due_ns(0)) / 1_000;
-        ScriptedFaults { faults: self.scripts.planned().to_vec(), length_us }
+        // `run_time_ns(0)` is the run's time at which the plan's clock reads 0.
+        let length_us = self.user_tests.heal_begun_ns().saturating_sub(self.run_time_ns(0)) / 1_000;
+        ScriptedFaults { faults: self.scripts.accepted_faults().to_vec(), length_us }
     }
 
     pub(super) fn reply(&mut self, connection: u64, reply: Result<Value, String>) {
@@ -156,7 +160,7 @@ impl Conductor<'_> {
         for (key, value) in fields.as_object().into_iter().flatten() {
             line[key] = value.clone();
         }
-        self.orders.push(Command::Reply { connection, line });
+        self.outbox.push(Command::Reply { connection, line });
     }
 
     /// Handles a line of a connection, which sends no other until it has the reply.
@@ -174,7 +178,7 @@ impl Conductor<'_> {
 
     fn handle_script_request(&mut self, connection: u64, request: Request) -> Result<Response, String> {
         Ok(match request {
-            Request::Inject(injection) => Response::Wait(Wait::Queued(self.ask_for_fault(*injection)?)),
+            Request::Inject(injection) => Response::Wait(Wait::Queued(self.accept_fault(*injection)?)),
             Request::Lift { id } if !self.scripts.faults.contains_key(&id) => {
                 return Err(format!("fault {id} was not injected by a script"));
             }
@@ -213,9 +217,9 @@ impl Conductor<'_> {
     }
 
     /// Checks a fault, and gives it an id.
-    fn ask_for_fault(&mut self, injection: Injection) -> Result<u32, String> {
+    fn accept_fault(&mut self, injection: Injection) -> Result<u32, String> {
         self.user_tests.suite.note_request_for_fault();
-        if self.is_in_control() {
+        if self.is_control_pending() {
             return Err(REFUSAL.to_owned());
         }
         if !self.is_in_main_phase() {
@@ -233,11 +237,11 @@ impl Conductor<'_> {
         let mut ids = (gap + self.scripts.faults.len()..).map(|nth| fault_ids::unused(self.task.plan, nth));
         let id = ids.find(|id| !self.scripts.faults.contains_key(id)).expect("scripts have few faults");
         // Turn the request's shorthand into a fault as a plan has it, which begins now.
-        let fault = self.expand(injection, id, When::AtUs(self.plan_time_us()))?;
+        let fault = self.parse_injection(injection, id, When::AtUs(self.plan_time_us()))?;
         self.check_machines(&fault)?;
 
         // The fault must be valid together with all earlier ones.
-        let (setting, plan) = self.scripts.checked.as_mut().expect("only such a run has a socket");
+        let (setting, plan) = self.scripts.validation.as_mut().expect("only such a run has a socket");
         plan.faults.push(fault.clone());
         if let Err(flaw) = check(plan).and_then(|()| check_against(plan, setting)) {
             plan.faults.pop();
@@ -265,7 +269,7 @@ impl Conductor<'_> {
 
     /// The current time on the plan's clock, which starts with the main phase.
     fn plan_time_us(&self) -> u64 {
-        self.now_ns.saturating_sub(self.due_ns(0)) / 1_000
+        self.now_ns.saturating_sub(self.run_time_ns(0)) / 1_000
     }
 
     /// Heals these faults, and returns the wait for their end.
@@ -275,7 +279,7 @@ impl Conductor<'_> {
             self.schedule.push(self.now_ns, ScheduleEntry::Lift(*id));
 
             // Record how long the fault lasted. An instant fault has no duration, unless it keeps a node down.
-            let faults = self.scripts.checked.iter_mut().flat_map(|(_, plan)| &mut plan.faults);
+            let faults = self.scripts.validation.iter_mut().flat_map(|(_, plan)| &mut plan.faults);
             for fault in
                 faults.filter(|fault| fault.id == *id && (!fault.fault.is_instant() || fault.fault.ends_lives()))
             {
@@ -285,7 +289,7 @@ impl Conductor<'_> {
         }
 
         // Allow twice the time that a node may take to start and the system to recover.
-        let until_ns = self.now_ns + 2 * (self.task.ready_ns() + self.task.bound_ms * 1_000_000);
+        let until_ns = self.now_ns + 2 * (self.task.ready_ns() + self.task.settle_ns());
         Wait::Healed(ids, until_ns)
     }
 
@@ -298,7 +302,7 @@ impl Conductor<'_> {
     }
 
     /// Whether a script has asked for a pause of the faults that is not over.
-    pub(super) fn is_quiet(&self) -> bool {
+    pub(super) fn are_faults_paused(&self) -> bool {
         self.now_ns < self.scripts.quiet_until_ns
     }
 
@@ -354,7 +358,7 @@ impl Conductor<'_> {
 
         if begun.is_err() {
             self.scripts.faults.remove(&id);
-            if let Some((_, plan)) = &mut self.scripts.checked {
+            if let Some((_, plan)) = &mut self.scripts.validation {
                 plan.faults.retain(|fault| fault.id != id);
             }
         }
@@ -365,7 +369,7 @@ impl Conductor<'_> {
         let nodes = Vec::from_iter((0..self.nodes.len()).map(|node| self.node_status(node)));
         let leader = self.cluster().leader_of(0).map(|node| self.name(node));
         let faults =
-            self.nemesis.running_ids().filter_map(|id| Some(json!({ "id": id, "fault": self.planned(id)?.fault })));
+            self.nemesis.running_ids().filter_map(|id| Some(json!({ "id": id, "fault": self.fault_by_id(id)?.fault })));
         json!({ "nodes": nodes, "leader": leader, "faults": Vec::from_iter(faults) })
     }
 
@@ -431,8 +435,8 @@ impl Conductor<'_> {
         }
 
         let limit_us = limit_us.unwrap_or(TIME_MAX_US).min(TIME_MAX_US);
-        // The command runs once, regardless of other tests (`Free`), and need not send packets (`is_unseen`). Its
-        // failure does not affect the verdict (`judges`).
+        // The command runs once, regardless of other tests (`Free`), and need not send packets
+        // (`has_unobservable_contact`). Its failure does not affect the verdict (`judges`).
         let test = TestLayout {
             kinds: Vec::new(),
             name: "exec".to_owned(),
@@ -448,7 +452,7 @@ impl Conductor<'_> {
             until_end: false,
             is_unseen: true,
         };
-        self.execute(test, node, Origin::Script { connection }, command);
+        self.start_execution(test, node, Origin::Script { connection }, command);
         Ok(())
     }
 
@@ -457,6 +461,6 @@ impl Conductor<'_> {
         let nodes = (0..self.nodes.len()).filter(|node| self.nodes[*node].stage == Stage::Ready);
         let nodes =
             Vec::from_iter(nodes.map(|at| format!("{} {}", self.name(at), crate::testbed::machines::address(at))));
-        self.orders.push(Command::News(format!("up: {}", nodes.join(", "))));
+        self.outbox.push(Command::ShowProgress(format!("up: {}", nodes.join(", "))));
     }
 }

@@ -6,6 +6,8 @@
 //!
 //! For example, `{"op":"invoke","f":"read","value":{"key":1}}` goes to `record_invocation`, and a later
 //! `{"op":"ok","value":{"value":7}}` to `record_completion`.
+//!
+//! The open operations are in `scripts.recording`.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +22,9 @@ use crate::run::phases::Phase;
 use crate::run::recorder::Type;
 use crate::run::truncate;
 
-/// The most bytes of values that are recorded in a run, and the most processes.
+/// The most bytes of values that are recorded in a run.
 const BYTES_MAX: usize = 256 << 20;
+/// The most processes at a time.
 const PROCESSES_MAX: usize = 10_000;
 /// What a line of a history has beside its value, in bytes.
 const LINE_OVERHEAD: usize = 80;
@@ -35,6 +38,7 @@ const OPERATIONS: [Signature; 6] = [
     Signature { f: "broadcast", arguments: &["node", "message"], result: None },
 ];
 
+/// The form of one kind of operation.
 struct Signature {
     f: &'static str,
     /// The keys that the value of the invocation must have.
@@ -73,6 +77,7 @@ pub(super) struct Completion {
 #[derive(Debug, Default)]
 pub(super) struct Recording {
     processes: BTreeMap<ProcessId, Process>,
+    /// An estimate of the bytes that scripts have added to the history.
     bytes: usize,
 }
 
@@ -121,7 +126,7 @@ impl Conductor<'_> {
         // The value is counted twice, because the completion repeats it.
         recording.bytes += 2 * (LINE_OVERHEAD + json!(value).to_string().len());
         // Append the op to the history, without an error.
-        self.recorder.any_client(process.client, Type::Invoke, &f, &json!(value), None);
+        self.recorder.custom_client_op(process.client, Type::Invoke, &f, &json!(value), None);
         process.open = Some((f, value));
         Ok(json!({}))
     }
@@ -208,7 +213,7 @@ impl Conductor<'_> {
         let error = (kind != Type::Ok).then_some((if kind == Type::Fail { "refused" } else { "unknown" }, error));
         // The result may have enlarged the value, which is counted again in full. So `bytes` is an overestimate.
         recording.bytes += json!(value).to_string().len();
-        self.recorder.any_client(process.client, kind, &f, &value.into(), error);
+        self.recorder.custom_client_op(process.client, kind, &f, &value.into(), error);
 
         // As in Jepsen, a process is never used again after an `info`.
         process.open = None;
@@ -224,7 +229,13 @@ impl Conductor<'_> {
         if let Some(Process { client, open: Some((f, value)) }) =
             self.scripts.recording.processes.remove(&ProcessId::Connection(connection))
         {
-            self.recorder.any_client(client, Type::Info, &f, &value.into(), Some(("unknown", "its connection ended")));
+            self.recorder.custom_client_op(
+                client,
+                Type::Info,
+                &f,
+                &value.into(),
+                Some(("unknown", "its connection ended")),
+            );
         }
     }
 }

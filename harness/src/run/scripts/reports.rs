@@ -1,4 +1,7 @@
 //! Records the events that a script reports in the name of a node: broadcasts, deliveries and leaders.
+//!
+//! For example, `{"op":"report","node":"n1","f":"deliver","value":17}` goes to `record_report`. A report that would
+//! make the history invalid is refused. `scripts.messages` remembers the message ids for that.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +39,9 @@ pub(super) struct Report {
 /// The ids that scripts have used. The judge refuses a history in which they clash.
 #[derive(Debug, Default)]
 pub(super) struct Messages {
+    /// Whether the ids are strings or numbers; `None` before the first.
     are_strings: Option<bool>,
+    /// The node that has broadcast each id.
     senders: BTreeMap<String, String>,
 }
 
@@ -47,10 +52,11 @@ impl Messages {
 }
 
 impl Conductor<'_> {
+    /// Validates and records a report. Returns the reply for the script.
     pub(super) fn record_report(&mut self, Report { node, f, value }: Report) -> Result<Value, String> {
         let node = self.node_named(&node, 0)?;
-        let election = ELECTION_REPORTS.iter().find(|(name, _)| *name == f);
-        if election.is_none() && !MESSAGE_REPORTS.contains(&&*f) {
+        let election_report = ELECTION_REPORTS.iter().find(|(name, _)| *name == f);
+        if election_report.is_none() && !MESSAGE_REPORTS.contains(&&*f) {
             return Err(format!(
                 "unknown f {f} (known: {}, {})",
                 MESSAGE_REPORTS.join(", "),
@@ -59,20 +65,26 @@ impl Conductor<'_> {
         }
         self.check_recordable(&f)?;
         self.scripts.recording.count(&value);
+
+        // A start, and a report about an index of a replicated log, have forms of their own.
         if f == START {
             self.recorder.node(self.name(node), START, &json!({}));
             return Ok(json!({}));
         }
         if f == INSTALLED || f == STATE || has_index(&f, &value) {
-            return self.record_applied(node, f, &value);
+            return self.record_log_entry(node, f, &value);
         }
-        let Some((_, keys)) = election else {
+
+        // A broadcast or a delivery has a message id, and perhaps a group.
+        let Some((_, keys)) = election_report else {
             let id = value.get("message").unwrap_or(&value);
             let with_group = group_of(&value)?.map(|group| json!({ "message": id, "group": group }));
             self.check_message(self.name(node), id, f == "broadcast")?;
             self.recorder.node(self.name(node), &f, with_group.as_ref().unwrap_or(id));
             return Ok(json!({}));
         };
+
+        // A report about an election is handled like a node's own, so that it can trigger faults.
         let value = if value.is_null() { json!({}) } else { value };
         self.check_election(&f, keys, &value)?;
         let is_plain_claim = f == "leader" && value.get("group").is_none();
@@ -81,7 +93,8 @@ impl Conductor<'_> {
         Ok(json!({}))
     }
 
-    fn record_applied(&mut self, node: usize, f: String, report: &Value) -> Result<Value, String> {
+    /// Validates and records a delivery, a snapshot or a state hash that has an index of a replicated log.
+    fn record_log_entry(&mut self, node: usize, f: String, report: &Value) -> Result<Value, String> {
         let mut value = applied_value(&f, report)?;
         let mut fields = report.as_object().into_iter().flatten();
         if let Some((key, _)) = fields.find(|(key, field)| !field.is_null() && value.get(key).is_none()) {
@@ -97,6 +110,7 @@ impl Conductor<'_> {
         Ok(json!({}))
     }
 
+    /// Refuses a node whose role serves no clients.
     fn check_replica(&self, node: &str) -> Result<(), String> {
         if self.task.header.roles.iter().any(|role| !role.serves && role.nodes.iter().any(|name| name == node)) {
             return Err(format!("{node} is not a replica; specify the node that the client is connected to"));
@@ -116,6 +130,8 @@ impl Conductor<'_> {
         if *messages.are_strings.get_or_insert(id.is_string()) != id.is_string() {
             return Err("the messages in a run must be all numbers or all strings".to_owned());
         }
+
+        // Each id belongs to the first node that broadcasts it.
         match is_sent.then(|| messages.senders.entry(id.to_string()).or_insert_with(|| node.to_owned())) {
             Some(sender) if sender != node => {
                 Err(format!("{sender} has already broadcast {id}; an id must be unique in the run"))
@@ -124,6 +140,7 @@ impl Conductor<'_> {
         }
     }
 
+    /// Checks that a report about an election has its `keys`, in the right form, and no unknown ones.
     fn check_election(&self, f: &str, keys: &[&str], value: &Value) -> Result<(), String> {
         let fields =
             value.as_object().ok_or_else(|| format!(r#"the value of {f} is an object, such as {{"term":4}}"#))?;

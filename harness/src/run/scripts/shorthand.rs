@@ -1,4 +1,7 @@
 //! Parses a script's request for a fault, which is written either as in a plan, or as a name and a list of nodes.
+//!
+//! For example, `{"fault":"pause","nodes":["leader"]}` becomes the plan's `{"pause":{"node":"n2"}}` while n2 leads.
+//! `accept_fault` calls `parse_injection`, which only reads the roles, the leaders and the system's actions.
 
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -30,17 +33,17 @@ pub(super) struct Injection {
 
 impl Conductor<'_> {
     /// The fault of a plan that a request stands for.
-    pub(super) fn expand(&self, mut injection: Injection, id: u32, when: When) -> Result<Fault, String> {
-        let written = match injection.fault.take() {
+    pub(super) fn parse_injection(&self, mut injection: Injection, id: u32, when: When) -> Result<Fault, String> {
+        let fault_value = match injection.fault.take() {
             Value::String(name) => self.fault_json(&name, &injection)?,
             _ if !injection.nodes.is_empty() || injection.to.is_some() || !injection.with.is_empty() => {
                 return Err("`nodes`, `to` and `with` apply only when you specify a fault by name".to_owned());
             }
-            written => written,
+            fault_value => fault_value,
         };
 
         // Through text, because a second deserializer for all kinds of fault is slow to compile.
-        let fault: Kind = serde_json::from_str(&written.to_string()).map_err(|error| {
+        let fault: Kind = serde_json::from_str(&fault_value.to_string()).map_err(|error| {
             let place = format!(" at line {} column {}", error.line(), error.column());
             format!("invalid fault: {}", error.to_string().trim_end_matches(&place))
         })?;
@@ -54,21 +57,21 @@ impl Conductor<'_> {
     /// Builds the JSON that a plan has for the fault with this name.
     fn fault_json(&self, name: &str, injection: &Injection) -> Result<Value, String> {
         let role = injection.on.as_ref().map_or(0, |aim| self.cluster().role_named(&aim.role));
-        let named = |names: &[String]| {
+        let resolve_names = |names: &[String]| {
             // Within a scene, two names may have changed places.
             let each = names
                 .iter()
                 .map(|name| Ok(self.name(self.cluster().resolve_name(self.name(self.node_named(name, role)?)))));
             each.collect::<Result<Vec<&str>, String>>()
         };
-        let nodes = named(&injection.nodes)?;
-        let to = injection.to.as_deref().map(named).transpose()?;
+        let nodes = resolve_names(&injection.nodes)?;
+        let to = injection.to.as_deref().map(resolve_names).transpose()?;
 
-        let servers = (0..self.nodes.len()).filter(|node| self.layout.roles[self.layout.role_of(*node)].has_daemons);
+        let servers = (0..self.nodes.len()).filter(|node| self.layout.role(*node).has_daemons);
         let servers = Vec::from_iter(servers.map(|node| self.name(node)));
-        let actions = Vec::from_iter(self.scripts.checked.iter().flat_map(|(setting, _)| &setting.features.actions));
+        let actions = Vec::from_iter(self.scripts.validation.iter().flat_map(|(setting, _)| &setting.features.actions));
 
-        let mut written = match (find(name), nodes.as_slice()) {
+        let mut fault_value = match (find(name), nodes.as_slice()) {
             (_, [node]) if actions.iter().any(|action| action.name == name) => {
                 json!({ "action": { "name": name, "node": node } })
             }
@@ -87,9 +90,11 @@ impl Conductor<'_> {
             _ => return Err(format!("{name} takes exactly one node")),
         };
 
-        let fields = written.as_object_mut().and_then(|written| written.values_mut().next()?.as_object_mut());
+        // Add the fields in `with` to the fault's own.
+        let fields =
+            fault_value.as_object_mut().and_then(|fault_value| fault_value.values_mut().next()?.as_object_mut());
         fields.expect("a fault is an object below its name").extend(injection.with.clone());
-        Ok(written)
+        Ok(fault_value)
     }
 }
 
@@ -97,16 +102,17 @@ impl Conductor<'_> {
 fn link_fault_json(entry: &FaultEntry, nodes: &[&str], to: &[&str]) -> Result<Value, String> {
     let pairs =
         nodes.iter().flat_map(|node| to.iter().filter(|other| !nodes.contains(other)).map(move |other| (node, other)));
-    let both = pairs.flat_map(|(one, other)| {
+    let directed = pairs.flat_map(|(one, other)| {
         [(one, other), (other, one)].into_iter().take(if entry.name == Call::NAME { 1 } else { 2 })
     });
-    let links = Vec::from_iter(both.map(|(from, to)| ((*from).to_owned(), (*to).to_owned())));
+    let links = Vec::from_iter(directed.map(|(from, to)| ((*from).to_owned(), (*to).to_owned())));
 
-    let usual = |number| if let Number::Between(_, _, usual) = number { usual } else { DEFAULT_US };
+    // Each parameter of the fault gets its usual value.
+    let default_of = |number| if let Number::Between(_, _, usual) = number { usual } else { DEFAULT_US };
     match entry.name {
         name if links.is_empty() => Err(format!("{name} needs at least one node on each side")),
         "partition" => Ok(json!({ "partition": { "cut": links } })),
         "bites" => Err("bites has no shorthand; write it as JSON, as in a plan".to_owned()),
-        name => Ok(json!(Kind::disturbance(name, links, usual))),
+        name => Ok(json!(Kind::disturbance(name, links, default_of))),
     }
 }

@@ -23,14 +23,17 @@ pub(crate) struct Call {
 #[derive(Debug)]
 pub(crate) struct Calls {
     services: Services,
+    /// Whether the plan follows Maelstrom's rules exactly.
     is_strict: bool,
-    /// The plan's latency, as a fault; `None` after the heal.
+    /// The plan's latency, expressed as a link fault that delays every message; `None` after the heal.
     latency: Option<ActiveFault>,
     /// The messages in flight, by their time of arrival in ns, and then in the order of sending.
-    under_way: BTreeMap<(u64, u64), (Leg, Call)>,
-    sent: u64,
+    in_flight: BTreeMap<(u64, u64), (Leg, Call)>,
+    /// The number of messages so far, which orders those that arrive together.
+    sent_count: u64,
 }
 
+/// The direction of a message.
 #[derive(Debug)]
 enum Leg {
     Request,
@@ -39,18 +42,18 @@ enum Leg {
 
 impl Calls {
     pub fn new(plan: &Plan) -> Self {
-        let around = plan.surroundings;
-        let latency = ActiveFault::new(0, &around.latency.fault(around.latency_us, Vec::new()));
+        let surroundings = plan.surroundings;
+        let latency = ActiveFault::new(0, &surroundings.latency.fault(surroundings.latency_us, Vec::new()));
         Self {
             services: Services::new(plan.seed),
-            is_strict: around.strict,
+            is_strict: surroundings.strict,
             latency,
-            under_way: BTreeMap::new(),
-            sent: 0,
+            in_flight: BTreeMap::new(),
+            sent_count: 0,
         }
     }
 
-    /// Sends a node's request.
+    /// Sends a node's request. The conductor `run` only tells whether the heal has begun, which ends the latency.
     pub fn call(&mut self, now_ns: u64, mut call: Call, run: &Conductor<'_>) {
         if run.phases.has_heal_begun() {
             self.latency = None;
@@ -58,7 +61,7 @@ impl Calls {
         if self.is_strict
             && let Some(body) = call.body.as_object_mut()
         {
-            // Maelstrom's services reply to everything.
+            // Maelstrom's services reply even to a request without `msg_id`. Ours need the field, so add it.
             body.entry("msg_id").or_insert(Value::Null);
         }
         self.send(now_ns, Leg::Request, call);
@@ -66,13 +69,14 @@ impl Calls {
 
     /// When the next message arrives, in ns; `u64::MAX` if there is none.
     pub fn next_ns(&self) -> u64 {
-        self.under_way.first_key_value().map_or(u64::MAX, |((at_ns, _), _)| *at_ns)
+        self.in_flight.first_key_value().map_or(u64::MAX, |((at_ns, _), _)| *at_ns)
     }
 
-    /// The next reply that has reached its node by now.
+    /// Lets the services answer the requests that have arrived by now. Returns the next reply that has reached its
+    /// node.
     pub fn reply(&mut self, now_ns: u64) -> Option<Call> {
         while self.next_ns() <= now_ns {
-            let ((at_ns, _), (leg, call)) = self.under_way.pop_first()?;
+            let ((at_ns, _), (leg, call)) = self.in_flight.pop_first()?;
             let Leg::Request = leg else { return Some(call) };
             if let Some(body) = self.services.answer(call.service, call.node, &call.body) {
                 self.send(at_ns, Leg::Reply, Call { body, ..call });
@@ -86,14 +90,16 @@ impl Calls {
         self.services.requests
     }
 
+    /// Puts a message in flight at the time `at_ns`.
     fn send(&mut self, at_ns: u64, leg: Leg, call: Call) {
+        // `decide` computes the delay of a frame, so present the message as one.
         let frame = Frame { from: call.node, to: call.node, key: call.service.as_bytes(), bytes: 0, at_ns };
         let arrives_ns = match self.latency.as_mut_slice() {
-            // The heal lets nothing overtake.
-            [] => self.under_way.last_key_value().map_or(at_ns, |((last_ns, _), _)| at_ns.max(*last_ns)),
+            // After the heal there is no latency, but a message must not overtake those still in flight.
+            [] => self.in_flight.last_key_value().map_or(at_ns, |((last_ns, _), _)| at_ns.max(*last_ns)),
             latency => at_ns.saturating_add(decide(self.services.seed, latency, frame).delay_ns),
         };
-        self.sent += 1;
-        self.under_way.insert((arrives_ns, self.sent), (leg, call));
+        self.sent_count += 1;
+        self.in_flight.insert((arrives_ns, self.sent_count), (leg, call));
     }
 }

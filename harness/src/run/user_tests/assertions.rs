@@ -1,5 +1,9 @@
 //! Reads the output of the Antithesis SDK. Assertions become ops and behaviours, and the end of the set-up lets the
 //! tests begin.
+//!
+//! The executor passes each line to `handle_sdk_line`, which updates `user_tests.assertions`. The SDK writes an
+//! assertion once to declare it (`"hit": false`), and again when the program reaches it. `always` and `unreachable` can
+//! fail. `sometimes` and `reachable` are only goals for coverage.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -19,16 +23,20 @@ const MESSAGE_MAX: usize = 300;
 /// The assertions that have been reported so far.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Assertions {
-    /// The node, the message and the condition of each recorded assertion, by whether it has failed.
-    recorded: [BTreeSet<(usize, String, bool)>; 2],
+    /// The failed assertions that are in the history, each as its node, its message and its condition.
+    recorded_failures: BTreeSet<(usize, String, bool)>,
+    /// The other assertions that are in the history, in the same form.
+    recorded_others: BTreeSet<(usize, String, bool)>,
     /// How often each assertion that some run should reach was reached.
     pub reached: BTreeMap<String, u64>,
     /// How many assertions were declared that no run has to reach.
-    pub declared: u64,
+    pub optional_declared: u64,
     /// The messages of the assertions that were evaluated, or that hold by not being reached.
     pub checked: BTreeSet<String>,
-    lines: u64,
-    pub unread: u64,
+    /// The number of lines that the SDK has written.
+    line_count: u64,
+    /// The number of lines that could not be understood.
+    pub unparsed_lines: u64,
     /// How often an `always` was evaluated.
     evaluated: u64,
     /// The kinds of assertion that were declared or reached, and `sdk` once an SDK has announced itself.
@@ -48,64 +56,72 @@ impl Conductor<'_> {
     /// Handles a line that a process has written to the SDK's file.
     pub(in crate::run) fn handle_sdk_line(&mut self, now_ns: u64, node: usize, process: &str, line: &[u8]) {
         self.set_time(now_ns);
-        self.user_tests.assertions.lines += 1;
+        self.user_tests.assertions.line_count += 1;
         match parse(line) {
             Some(line) if line["antithesis_assert"].is_object() => {
                 self.record_assertion(node, process, &line["antithesis_assert"])
             }
-            Some(line) if line.get("antithesis_assert").is_some() => self.user_tests.assertions.unread += 1,
+            Some(line) if line.get("antithesis_assert").is_some() => self.user_tests.assertions.unparsed_lines += 1,
             Some(line) if line["antithesis_sdk"].is_object() => {
                 self.user_tests.assertions.kinds.insert("sdk".to_owned());
             }
             Some(line) => self.user_tests.schedule.is_set_up |= line["antithesis_setup"]["status"] == "complete",
-            None => self.user_tests.assertions.unread += 1,
+            None => self.user_tests.assertions.unparsed_lines += 1,
         }
     }
 
+    /// Counts an assertion, and records its first success and its first failure at this node in the history.
     fn record_assertion(&mut self, node: usize, process: &str, assertion: &Value) {
-        let must_hit = assertion["must_hit"] == true;
-        let is_hit = assertion["hit"] == true;
+        let must_be_reached = assertion["must_hit"] == true;
+        let was_reached = assertion["hit"] == true;
         let condition = assertion["condition"].as_bool();
         let kind = match assertion["assert_type"].as_str() {
-            _ if !assertion["hit"].is_boolean() => return self.user_tests.assertions.unread += 1,
+            _ if !assertion["hit"].is_boolean() => return self.user_tests.assertions.unparsed_lines += 1,
             Some(kind @ ("always" | "sometimes")) if condition.is_some() => kind,
-            Some("reachability") if must_hit => "reachable",
+            Some("reachability") if must_be_reached => "reachable",
             Some("reachability") => "unreachable",
-            _ => return self.user_tests.assertions.unread += 1,
+            _ => return self.user_tests.assertions.unparsed_lines += 1,
         };
         let message =
             clipped(assertion["message"].as_str().or(assertion["id"].as_str()).unwrap_or_default(), MESSAGE_MAX);
-        let holds = if kind.ends_with("reachable") { must_hit } else { condition == Some(true) };
+        let holds = if kind.ends_with("reachable") { must_be_reached } else { condition == Some(true) };
 
+        // Update the statistics.
         self.user_tests.assertions.kinds.insert(kind.to_owned());
-        if is_hit && kind == "always" {
+        if was_reached && kind == "always" {
             self.user_tests.assertions.evaluated += 1;
         }
         let reached = &mut self.user_tests.assertions.reached;
-        if must_hit && (reached.len() < ASSERTIONS_MAX || reached.contains_key(&message)) {
-            *reached.entry(message.clone()).or_default() += u64::from(is_hit && (holds || kind == "always"));
+        if must_be_reached && (reached.len() < ASSERTIONS_MAX || reached.contains_key(&message)) {
+            *reached.entry(message.clone()).or_default() += u64::from(was_reached && (holds || kind == "always"));
         }
-        if (is_hit || !must_hit) && self.user_tests.assertions.checked.len() < ASSERTIONS_MAX {
+        if (was_reached || !must_be_reached) && self.user_tests.assertions.checked.len() < ASSERTIONS_MAX {
             self.user_tests.assertions.checked.insert(message.clone());
         }
-        if !is_hit {
-            self.user_tests.assertions.declared += u64::from(!must_hit);
+        if !was_reached {
+            self.user_tests.assertions.optional_declared += u64::from(!must_be_reached);
             return;
         }
 
-        let is_goal = matches!(kind, "sometimes" | "reachable");
-        if is_goal && holds {
+        // A goal that is met counts like a log line, which a search sees as a behaviour.
+        let is_coverage_goal = matches!(kind, "sometimes" | "reachable");
+        if is_coverage_goal && holds {
             self.handle_log_line(self.now_ns, node, &format!("{kind}: {message}"));
         }
-        let writers =
+
+        // A failed assertion keeps the test that reported it from passing.
+        let has_failed = !holds && !is_coverage_goal;
+        let own_executions =
             self.user_tests.executions.running.values_mut().filter(|execution| {
                 execution.node == node && process.strip_prefix("test-") == Some(&execution.test.name)
             });
-        writers.for_each(|execution| execution.has_failed_assertion |= !holds && !is_goal);
+        own_executions.for_each(|execution| execution.has_failed_assertion |= has_failed);
 
-        let recorded = &mut self.user_tests.assertions.recorded[usize::from(!holds && !is_goal)];
+        // Failures have their own limit, so that successes can't crowd them out.
+        let assertions = &mut self.user_tests.assertions;
+        let recorded = if has_failed { &mut assertions.recorded_failures } else { &mut assertions.recorded_others };
         if recorded.len() < ASSERTIONS_MAX && recorded.insert((node, message.clone(), holds)) {
-            let place = place(&assertion["location"]);
+            let place = format_location(&assertion["location"]);
             let details = truncate::whole(&assertion["details"]);
             let value = json!({ "process": process, "kind": kind, "message": message, "condition": condition,
                                 "place": place, "details": details });
@@ -116,7 +132,7 @@ impl Conductor<'_> {
     /// A note if the SDK wrote nothing, or evaluated no `always` assertion.
     pub(crate) fn notes_on_sdk(&self) -> Option<String> {
         match self.user_tests.assertions {
-            Assertions { lines: 0, .. } if self.report.main_phase_ns > 0 => Some(
+            Assertions { line_count: 0, .. } if self.report.main_phase_ns > 0 => Some(
                 "no process wrote to the Antithesis SDK's output file; is the SDK compiled in and enabled?".to_owned(),
             ),
             _ => (self.user_tests.assertions.evaluated() == Some(0))
@@ -132,18 +148,20 @@ pub(crate) fn parse(line: &[u8]) -> Option<Value> {
     static TOKEN: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r#""(?:[^"\\]|\\.)*"|NaN|-?Infinity"#).expect("it is valid"));
     serde_json::from_slice(line).ok().or_else(|| {
-        let valid = |token: &Captures<'_>| match token[0].starts_with('"') {
+        let repair_token = |token: &Captures<'_>| match token[0].starts_with('"') {
             true if serde_json::from_str::<String>(&token[0]).is_ok() => token[0].to_owned(),
             true => SURROGATE.replace_all(&token[0], r"\ufffd").into_owned(),
             false => format!("\"{}\"", &token[0]),
         };
-        serde_json::from_str(TOKEN.replace_all(&String::from_utf8_lossy(line), valid).trim_start_matches('\u{feff}'))
-            .ok()
+        serde_json::from_str(
+            TOKEN.replace_all(&String::from_utf8_lossy(line), repair_token).trim_start_matches('\u{feff}'),
+        )
+        .ok()
     })
 }
 
 /// Formats the location of an assertion, as in `store.py:12`.
-fn place(location: &Value) -> String {
+fn format_location(location: &Value) -> String {
     let file = clipped(location["file"].as_str().unwrap_or_default(), MESSAGE_MAX);
     match location["begin_line"].as_u64() {
         Some(line) if !file.is_empty() => format!("{file}:{line}"),

@@ -1,5 +1,9 @@
 //! Runs the commands that send background requests, repeatedly during the main phase. Nothing waits for them, and they
 //! don't affect the verdict.
+//!
+//! The conductor calls `advance_background` on each timer, and `handle_background_outcome` when a command ends. The
+//! commands are in `layout.background`, and their state in `user_tests.background`. A command prints `ok KIND` for each
+//! request that succeeds.
 
 use std::collections::BTreeMap;
 
@@ -15,23 +19,29 @@ use crate::run::recorder::Type;
 use crate::systems::daemons::Layout;
 use crate::testbed::machines::control::{CommandId, Successes};
 
-/// The pause before a command runs again after it has ended with code 0, and after anything else, in ns.
-const PAUSES_NS: [u64; 2] = [10_000_000, 200_000_000];
+/// The pause before a command runs again after it has ended with code 0, in ns.
+const PAUSE_AFTER_SUCCESS_NS: u64 = 10_000_000;
+/// The pause before a command runs again after any other outcome, in ns.
+const PAUSE_AFTER_FAILURE_NS: u64 = 200_000_000;
 /// The least time that background requests get, in ns. A shrunk plan may be shorter than a command needs to start.
 const SPAN_MIN_NS: u64 = 1_000_000_000;
 /// Sets the seeds of these commands apart from those of tests.
-const PURPOSE: u64 = 0x42_41_43_4B;
+const SEED_SALT: u64 = 0x42_41_43_4B;
 /// How much of a command's last line a note shows, in columns.
 const LINE_MAX: usize = 200;
 
+/// The background commands of a run.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Background {
+    /// The running commands, by their ids.
     running: BTreeMap<u32, Running>,
+    /// The number of commands so far, which is also the id of the latest.
     count: u32,
     /// When each instance of a command may run again, in ns.
     next_ns: BTreeMap<TestInstance, u64>,
     /// When the first command was started, in ns.
     begun_ns: Option<u64>,
+    /// Whether no command may start any more.
     is_stopped: bool,
     /// How often each kind has succeeded, by the position of its test.
     successes: BTreeMap<usize, BTreeMap<String, u64>>,
@@ -98,8 +108,8 @@ impl Conductor<'_> {
         let now_ns = self.now_ns;
         self.cancel_background(|until_ns| until_ns <= now_ns);
 
-        let is_held = self.user_tests.background.is_stopped || self.is_checking_scene();
-        if !self.is_in_main_phase() || is_held || self.phases.is_in_first_start() {
+        let is_on_hold = self.user_tests.background.is_stopped || self.is_checking_scene();
+        if !self.is_in_main_phase() || is_on_hold || self.phases.is_in_first_start() {
             return;
         }
         for instance in self.instances_of(&self.layout.background, |_| true) {
@@ -129,8 +139,9 @@ impl Conductor<'_> {
             .entry(instance.test)
             .or_insert_with(|| test.kinds.iter().map(|kind| (kind.clone(), 0)).collect());
 
+        // Each command gets its own 31-bit seed.
         let seed = self.task.plan.surroundings.test_seed.unwrap_or(self.task.plan.seed);
-        let seed = (mix(seed, &[PURPOSE, id.into()]) >> 33) as u32;
+        let seed = (mix(seed, &[SEED_SALT, id.into()]) >> 33) as u32;
         let admin = Admin::Test { test: instance.test, server: self.server_of(instance), seed };
         self.order_machine_command(CommandId::Background(id), instance.node, admin);
     }
@@ -146,6 +157,7 @@ impl Conductor<'_> {
         self.cancel_background(|_| true);
     }
 
+    /// Cancels the running commands for whose deadline `is_over` holds.
     fn cancel_background(&mut self, is_over: impl Fn(u64) -> bool) {
         let mut cancelled = Vec::new();
         for (id, running) in &mut self.user_tests.background.running {
@@ -159,9 +171,11 @@ impl Conductor<'_> {
     }
 
     /// Handles the outcome of a command, and records which of its requests have succeeded.
-    pub(in crate::run) fn background_ended(&mut self, id: u32, outcome: &Outcome) {
+    pub(in crate::run) fn handle_background_outcome(&mut self, id: u32, outcome: &Outcome) {
         let Some(Running { instance, until_ns, .. }) = self.user_tests.background.running.remove(&id) else { return };
-        let (status, mut printed) = match outcome {
+
+        // The machine has counted the command's `ok` lines, and sends the counts as JSON.
+        let (status, mut report) = match outcome {
             Outcome::Ran { status, output } => (status.as_str(), serde_json::from_str(output).unwrap_or_default()),
             Outcome::Refused(why) => ("not started", Successes { last_line: why.clone(), ..Successes::default() }),
             Outcome::Done(_) | Outcome::Terminated { .. } => unreachable!("a command has no such outcome"),
@@ -169,20 +183,21 @@ impl Conductor<'_> {
 
         let test = &self.layout.background[instance.test];
         let status = if until_ns.is_none() { "stopped" } else { status };
-        printed.counts.retain(|kind, _| test.kinds.contains(kind));
+        report.counts.retain(|kind, _| test.kinds.contains(kind));
         let value =
-            json!({ "node": self.name(instance.node), "name": test.name, "status": status, "ok": printed.counts });
+            json!({ "node": self.name(instance.node), "name": test.name, "status": status, "ok": report.counts });
         self.recorder.nemesis(Type::Info, "background", &value);
 
         let background = &mut self.user_tests.background;
-        for (kind, count) in printed.counts {
+        for (kind, count) in report.counts {
             *background.successes.entry(instance.test).or_default().entry(kind).or_default() += count;
         }
-        if !printed.last_line.is_empty() {
-            background.last_lines.insert(instance.test, printed.last_line);
+        if !report.last_line.is_empty() {
+            background.last_lines.insert(instance.test, report.last_line);
         }
-        background
-            .next_ns
-            .insert(instance, self.now_ns + PAUSES_NS[usize::from(!ProcessStatus::parse(status).is_success())]);
+
+        let has_succeeded = ProcessStatus::parse(status).is_success();
+        let pause_ns = if has_succeeded { PAUSE_AFTER_SUCCESS_NS } else { PAUSE_AFTER_FAILURE_NS };
+        background.next_ns.insert(instance, self.now_ns + pause_ns);
     }
 }

@@ -10,9 +10,11 @@ use crate::systems::daemons::test_commands::{TestLayout, When};
 /// One run of a command.
 #[derive(Debug)]
 pub(in crate::run) struct Execution {
+    /// The test's settings from the description.
     pub test: TestLayout,
     pub origin: Origin,
     pub node: usize,
+    /// The process number of the execution's op in the history.
     pub client: u32,
     /// The value of the op in the history.
     pub value: Value,
@@ -22,22 +24,25 @@ pub(in crate::run) struct Execution {
     /// Why a failure of the execution would prove nothing.
     pub excuse: Option<String>,
     /// Why temblor cancelled the execution, unless that counts as a failure.
-    pub stopped: Option<String>,
+    pub stop_reason: Option<String>,
+    /// Whether temblor has asked the machine to end the command.
     pub is_cancelled: bool,
     /// Whether any fault had begun before the execution ended.
-    pub is_disturbed: bool,
+    pub has_met_fault: bool,
     /// Whether a fault has hit the disk or clock of the execution's machine.
-    pub is_degraded: bool,
+    pub has_disk_or_clock_fault: bool,
     /// The times of the execution's first and last use of the system, in ns.
     pub contact_ns: Option<(u64, u64)>,
+    /// The JUnit report that the test has written, if any.
     pub junit: Option<Junit>,
     /// Whether the test has reported a failed assertion through the Antithesis SDK.
     pub has_failed_assertion: bool,
     /// Whether the file to which that SDK writes ends in half a line.
     pub has_torn_assertion: bool,
-    /// Whether the test is a suite, and its cases that have met only the faults that they asked for.
+    /// Whether the test is a suite, which starts its own servers.
     pub is_suite: bool,
-    pub asking: BTreeSet<String>,
+    /// The suite's cases that have met only the faults that they requested, and so must pass.
+    pub fault_requesting_cases: BTreeSet<String>,
 }
 
 /// Who asked for an execution.
@@ -61,7 +66,7 @@ pub(in crate::run) struct TestInstance {
 impl Execution {
     /// Whether the execution is load that has met a fault, and so may fail without a violation.
     pub fn is_load(&self) -> bool {
-        self.test.when == When::During && !self.test.judges && (self.is_disturbed || self.is_suite)
+        self.test.when == When::During && !self.test.judges && (self.has_met_fault || self.is_suite)
     }
 
     /// Whether this is a test during the faults that is meant to finish, and is still within its limit.

@@ -5,8 +5,10 @@
 //!
 //! The outcome is unknown if the test could not do its work: its own machine was hit, or temblor ended it early.
 //!
-//! `execute` orders the machine to run the command, and the outcome comes back to `handle_execution_outcome`. Meanwhile
-//! `schedule.rs` polls `limit_executions`. Every execution ends in `conclude_execution`.
+//! `start_execution` orders the machine to run the command, and the outcome comes back to `handle_execution_outcome`.
+//! Meanwhile `schedule.rs` polls `enforce_time_limits`. Every execution ends in `conclude_execution`.
+//!
+//! The running executions are in `user_tests.executions`. A test that `judges` must pass; any other is only load.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,8 +32,9 @@ use crate::testbed::machines::control::{CommandId, FLOODED};
 
 /// How long a machine may take to confirm that it has cancelled an execution, in ns.
 const CANCEL_NS: u64 = 2_000_000_000;
-/// How much of the output of a success is recorded, and of anything else, in characters.
+/// How much of the output of a success is recorded, in characters.
 const OUTPUT_OF_SUCCESS: usize = 400;
+/// How much of the output of any other execution is recorded, in characters.
 const OUTPUT_OF_FAILURE: usize = 4_000;
 /// How often an execution that is over its limit checks whether the heal is complete, in ns.
 const HEAL_POLL_NS: u64 = 100_000_000;
@@ -41,23 +44,25 @@ const LINES_SHOWN: usize = 20;
 /// The running executions, and the facts about faults that decide their outcomes.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Executions {
+    /// The running executions, by their ids.
     pub running: BTreeMap<u32, Execution>,
     /// The number of executions so far, which is also the id of the latest.
     count: u32,
     /// When a fault was last in force, in ns.
-    pub disturbed_ns: Option<u64>,
+    pub last_fault_ns: Option<u64>,
     /// The limit of an execution that has failed by reaching it, in us.
     pub missed_limit_us: Option<u64>,
     /// When the heal was complete, in ns.
-    pub healed_ns: Option<u64>,
+    pub heal_complete_ns: Option<u64>,
     /// The node of each fault of a disk or a clock that is in force.
-    degraded: BTreeMap<u32, usize>,
+    disk_or_clock_faults: BTreeMap<u32, usize>,
+    /// What earlier executions have shown, against which later ones are judged.
     pub results: Results,
 }
 
 impl Executions {
-    pub fn is_degraded(&self, node: usize) -> bool {
-        self.degraded.values().any(|degraded| *degraded == node)
+    pub fn has_disk_or_clock_fault(&self, node: usize) -> bool {
+        self.disk_or_clock_faults.values().any(|disk_or_clock_faults| *disk_or_clock_faults == node)
     }
 }
 
@@ -67,11 +72,11 @@ impl UserTests {
         let Some(execution) = self.executions.running.get_mut(&id).filter(|execution| !execution.is_cancelled) else {
             return;
         };
-        execution.stopped = why.map(str::to_owned);
+        execution.stop_reason = why.map(str::to_owned);
         execution.is_cancelled = true;
         execution.until_ns = cx.now_ns + CANCEL_NS;
         let node = execution.node;
-        cx.orders.push(Command::OnMachine { job: CommandId::Test(id), node, admin: Admin::Cancel });
+        cx.outbox.push(Command::OnMachine { job: CommandId::Test(id), node, admin: Admin::Cancel });
     }
 
     /// Excuses the executions whose machines the next orders hit.
@@ -81,19 +86,20 @@ impl UserTests {
         }
 
         // A fault of a disk or a clock only marks an execution, which excuses it if it crashes.
-        self.executions.degraded.retain(|fault, _| cx.nemesis.is_running(*fault));
-        for order in cx.orders.iter() {
+        self.executions.disk_or_clock_faults.retain(|fault, _| cx.nemesis.is_running(*fault));
+        for order in cx.outbox.orders() {
             if let Order::Degrade { fault, node, .. }
             | Order::AwaitIo { fault, node, .. }
             | Order::Damage { fault, node, .. } = order
             {
-                self.executions.degraded.insert(*fault, *node);
+                self.executions.disk_or_clock_faults.insert(*fault, *node);
             }
         }
 
         for execution in self.executions.running.values_mut() {
-            execution.is_degraded |= self.executions.degraded.values().any(|node| *node == execution.node);
-            if cx.orders.iter().any(|order| halted_node(order) == Some(execution.node)) {
+            execution.has_disk_or_clock_fault |=
+                self.executions.disk_or_clock_faults.values().any(|node| *node == execution.node);
+            if cx.outbox.orders().any(|order| halted_node(order) == Some(execution.node)) {
                 execution.excuse.get_or_insert_with(|| "a fault hit its own machine".to_owned());
             }
         }
@@ -110,7 +116,13 @@ impl UserTests {
 
 impl Conductor<'_> {
     /// Records the `invoke` of an execution and starts it. Only a script passes a `command`; a test has its own.
-    pub(in crate::run) fn execute(&mut self, test: TestLayout, node: usize, origin: Origin, command: Vec<String>) {
+    pub(in crate::run) fn start_execution(
+        &mut self,
+        test: TestLayout,
+        node: usize,
+        origin: Origin,
+        command: Vec<String>,
+    ) {
         self.user_tests.executions.count += 1;
         let id = self.user_tests.executions.count;
         let client = self.requests.new_client();
@@ -128,7 +140,7 @@ impl Conductor<'_> {
         let is_suite = self.layout.has_suite && matches!(origin, Origin::Test(_));
         if is_suite {
             value["suite"] = true.into();
-            if self.is_in_control() {
+            if self.is_control_pending() {
                 value["when"] = "control".into();
             }
             self.begin_suite();
@@ -140,7 +152,7 @@ impl Conductor<'_> {
                 Admin::Execute(command)
             }
         };
-        self.recorder.any_client(client, Type::Invoke, "test", &value, None);
+        self.recorder.custom_client_op(client, Type::Invoke, "test", &value, None);
         self.order_machine_command(CommandId::Test(id), node, admin);
 
         let begun_ns = self.now_ns;
@@ -155,15 +167,15 @@ impl Conductor<'_> {
             until_ns,
             excuse: None,
             is_cancelled: false,
-            stopped: None,
-            is_disturbed: false,
-            is_degraded: false,
+            stop_reason: None,
+            has_met_fault: false,
+            has_disk_or_clock_fault: false,
             contact_ns: None,
             junit: None,
             has_failed_assertion: false,
             has_torn_assertion: false,
             is_suite,
-            asking: BTreeSet::new(),
+            fault_requesting_cases: BTreeSet::new(),
         };
         self.user_tests.executions.running.insert(id, execution);
     }
@@ -171,7 +183,7 @@ impl Conductor<'_> {
     /// The node that the placeholders in a test's command refer to. That is the test's own node if it runs servers. On
     /// a client machine, the copies of the test are spread over the first role.
     pub(super) fn server_of(&self, TestInstance { node, copy, .. }: TestInstance) -> usize {
-        if self.layout.roles[self.layout.role_of(node)].has_daemons {
+        if self.layout.role(node).has_daemons {
             return node;
         }
 
@@ -184,9 +196,9 @@ impl Conductor<'_> {
     }
 
     /// Handles the executions whose deadlines have passed.
-    pub(super) fn limit_executions(&mut self) {
+    pub(super) fn enforce_time_limits(&mut self) {
         if !self.nemesis.is_idle() {
-            self.user_tests.executions.disturbed_ns = Some(self.now_ns);
+            self.user_tests.executions.last_fault_ns = Some(self.now_ns);
         }
 
         let overdue =
@@ -195,28 +207,28 @@ impl Conductor<'_> {
             if is_cancelled {
                 self.conclude_execution(id, "timeout", "");
             } else {
-                self.reach_limit(id);
+                self.handle_time_limit(id);
             }
         }
     }
 
     /// Extends or cancels an execution that has reached its time limit.
-    fn reach_limit(&mut self, id: u32) {
+    fn handle_time_limit(&mut self, id: u32) {
         let is_cluster_healthy = self.nemesis.is_idle()
             && (0..self.nodes.len())
                 .all(|node| self.cluster().is_reachable_member(node) || !self.cluster().is_member(node));
         let Some(execution) = self.user_tests.executions.running.get_mut(&id) else { return };
         let TestLayout { when, judges, limit_us, .. } = execution.test;
         let limit_ns = limit_us * 1_000;
-        let settle_ns = self.task.bound_ms * 1_000_000;
-        let is_disturbed = when == When::During
-            && self.user_tests.executions.disturbed_ns.is_some_and(|ns| ns + settle_ns >= execution.begun_ns);
+        let settle_ns = self.task.settle_ns();
+        let has_met_fault = when == When::During
+            && self.user_tests.executions.last_fault_ns.is_some_and(|ns| ns + settle_ns >= execution.begun_ns);
 
         // Faults may hold a test up. So one whose failure is a violation gets the time to settle and its whole limit
         // from the heal. Closed-loop plans, whose operations follow each other regardless of their times, get no such
         // extension.
-        if is_disturbed && judges && !self.task.plan.surroundings.closed_loop {
-            let healed_ns = self.user_tests.executions.healed_ns;
+        if has_met_fault && judges && !self.task.plan.surroundings.closed_loop {
+            let healed_ns = self.user_tests.executions.heal_complete_ns;
             let until_ns = healed_ns.map_or(self.now_ns + HEAL_POLL_NS, |ns| ns + settle_ns + limit_ns);
             if self.now_ns < until_ns {
                 execution.until_ns = until_ns;
@@ -224,13 +236,13 @@ impl Conductor<'_> {
             }
             if is_cluster_healthy {
                 // The test has failed, unless this sample shows that the host was too busy.
-                self.sample_since_heal(limit_ns);
+                self.sample_lag_for_overdue_test(limit_ns);
                 return self.cancel(id, None);
             }
         }
 
         let reason = format!("it reached its limit of {} s", seconds(limit_us));
-        if is_disturbed {
+        if has_met_fault {
             self.cancel(id, Some(&format!("{reason} under faults")));
         } else if judges {
             self.cancel(id, None);
@@ -283,9 +295,9 @@ impl Conductor<'_> {
         };
 
         // A test that has never passed gets no excuse before any fault: that is a mistake in the set-up like any other.
-        let is_first = self.user_tests.executions.disturbed_ns.is_none()
-            && !self.user_tests.schedule.passed.contains_key(&execution.test.name);
-        if !is_first && execution.excuse.is_none() {
+        let is_setup_mistake = self.user_tests.executions.last_fault_ns.is_none()
+            && !self.user_tests.schedule.longest_pass_ns.contains_key(&execution.test.name);
+        if !is_setup_mistake && execution.excuse.is_none() {
             execution.excuse = excuse;
         }
         self.conclude_execution(id, status, output);
@@ -296,7 +308,7 @@ impl Conductor<'_> {
         let Some(mut execution) = self.user_tests.executions.running.remove(&id) else { return };
         // For a test during the faults, write to the history which nodes it used, and when.
         self.record_contact(&execution);
-        execution.is_disturbed = self.user_tests.executions.disturbed_ns.is_some();
+        execution.has_met_fault = self.user_tests.executions.last_fault_ns.is_some();
         // Both kinds run after the heal: `After` once, and `Settled` until it succeeds.
         if execution.excuse.is_none() && matches!(execution.test.when, When::After | When::Settled) {
             execution.excuse = self.lost_node_excuse();
@@ -308,13 +320,14 @@ impl Conductor<'_> {
             if self.counts_as_running(&execution, output) {
                 status = RUNNING;
             } else {
-                execution.stopped = Some("it was still running, but used no server after the last fault".to_owned());
+                execution.stop_reason =
+                    Some("it was still running, but used no server after the last fault".to_owned());
             }
         }
 
         let mut value = execution.value.take();
         // `decide` chooses ok, fail or info, and adds the evidence to `value`.
-        let is_control = execution.is_suite && self.is_in_control();
+        let is_control = execution.is_suite && self.is_control_pending();
         let kind = match execution.is_suite {
             true if is_control => self.judge_control(&mut execution, status, output),
             true => self.judge_suite(&mut execution, status, output, &mut value),
@@ -326,8 +339,9 @@ impl Conductor<'_> {
         if execution.test.when == When::Cleanup && kind != Type::Ok && self.user_tests.schedule.is_last_attempt {
             value["doubt"] = "did not succeed within its limit after the heal".into();
         }
-        self.recorder.any_client(execution.client, kind, "test", &value, None);
+        self.recorder.custom_client_op(execution.client, kind, "test", &value, None);
 
+        // Pass the outcome on: to the suite's logic, to the user's notes, and to the schedule or the script.
         if is_control {
             return self.end_if_control_failed(&execution, output);
         }
@@ -358,9 +372,9 @@ impl Conductor<'_> {
     /// Whether an endless test counts as working, not as hung: its use of the system cannot be observed, it has printed
     /// a failure, or it has used the system since the last fault.
     fn counts_as_running(&self, execution: &Execution, output: &str) -> bool {
-        self.is_unseen(execution)
+        self.has_unobservable_contact(execution)
             || (execution.junit.is_none() && has_reported_failure(&execution.test, output))
-            || execution.contact_ns.map(|(_, last_ns)| last_ns) >= self.user_tests.executions.disturbed_ns
+            || execution.contact_ns.map(|(_, last_ns)| last_ns) >= self.user_tests.executions.last_fault_ns
     }
 
     /// Remembers a missed time limit, and adds hints if the failure looks like a mistake in the set-up.
@@ -369,7 +383,7 @@ impl Conductor<'_> {
         if status == "timeout" {
             self.user_tests.executions.missed_limit_us = Some(test.limit_us);
         }
-        if self.user_tests.schedule.passed.contains_key(&test.name) {
+        if self.user_tests.schedule.longest_pass_ns.contains_key(&test.name) {
             return;
         }
 
@@ -384,8 +398,9 @@ impl Conductor<'_> {
             }
         }
 
+        // A failure before any fault points to the set-up, unless the command is only a helper or a script.
         let is_test = test.when == When::During || (test.judges && test.when != When::Script);
-        if is_test && self.user_tests.executions.disturbed_ns.is_none() {
+        if is_test && self.user_tests.executions.last_fault_ns.is_none() {
             self.note_mistake(&test.name, execution.node, output);
         }
     }
@@ -402,10 +417,10 @@ impl Conductor<'_> {
 
     /// Marks the set-up as mistaken, and shows the output of the first test that failed before any fault.
     fn note_mistake(&mut self, test: &str, node: usize, output: &str) {
-        if self.user_tests.schedule.has_mistake {
+        if self.user_tests.schedule.has_failed_before_faults {
             return;
         }
-        self.user_tests.schedule.has_mistake = true;
+        self.user_tests.schedule.has_failed_before_faults = true;
         self.show_output(test, node, output);
 
         let name = self.name(node);
@@ -415,7 +430,7 @@ impl Conductor<'_> {
         let is_local = names_localhost(output);
         if self.layout.forwards_ports && (is_local || output.to_lowercase().contains("refused")) {
             self.report.notes.push(SHARED_LOCALHOST_HINT.to_owned());
-        } else if is_local && !self.layout.roles[self.layout.role_of(node)].has_daemons {
+        } else if is_local && !self.layout.role(node).has_daemons {
             self.report.notes.push(format!(
                 "the test runs on {name}, where no server listens on localhost; add `localhost = [PORT]` to the \
                  description to forward a port, or `localhost = \"shared\"` if the servers listen on localhost"

@@ -31,11 +31,17 @@ use crate::systems::daemons::test_commands::When;
 /// The state of a run's tests. Only this folder reaches its fields, except for the public ones.
 #[derive(Debug, Default)]
 pub(super) struct UserTests {
+    /// The running executions, and the results of earlier ones.
     executions: Executions,
+    /// Decides which test runs next.
     schedule: TestSchedule,
+    /// When the tests have used the system.
     contact: Contact,
+    /// The assertions that the Antithesis SDK has reported.
     assertions: Assertions,
+    /// The commands that send background requests.
     pub background: Background,
+    /// The servers and the control of a test suite, if the system has one.
     pub suite: Suite,
 }
 
@@ -46,17 +52,18 @@ pub(super) struct Context<'a> {
     bound_ms: u64,
     layout: &'a Layout,
     nemesis: &'a Nemesis,
-    orders: &'a mut Outbox,
+    outbox: &'a mut Outbox,
 }
 
 impl Conductor<'_> {
+    /// Calls a method of the tests, and lends it the parts of the run that it needs.
     pub(super) fn with_user_tests<T>(&mut self, call: impl FnOnce(&mut UserTests, &mut Context<'_>) -> T) -> T {
         let mut context = Context {
             now_ns: self.now_ns,
             bound_ms: self.task.bound_ms,
             layout: &self.layout,
             nemesis: &self.nemesis,
-            orders: &mut self.orders,
+            outbox: &mut self.outbox,
         };
         call(&mut self.user_tests, &mut context)
     }
@@ -74,7 +81,7 @@ impl UserTests {
     }
 
     pub fn note_heal_complete(&mut self, now_ns: u64) {
-        self.executions.healed_ns = Some(now_ns);
+        self.executions.heal_complete_ns = Some(now_ns);
     }
 
     /// Excuses the running load, for this reason.
@@ -86,25 +93,25 @@ impl UserTests {
 
     /// Starts no more tests during the faults.
     pub fn stop_load(&mut self) {
-        self.schedule.is_closed = true;
+        self.schedule.is_load_stopped = true;
     }
 
     /// Whether a test failed before any fault, which points to a mistake in the setup.
     pub fn has_failed_before_faults(&self) -> bool {
-        self.schedule.has_mistake
+        self.schedule.has_failed_before_faults
     }
 
     pub fn has_any_passed(&self) -> bool {
-        !self.schedule.passed.is_empty()
+        !self.schedule.longest_pass_ns.is_empty()
     }
 
     /// Whether a fault of this node's disk or clock is in force.
-    pub fn is_degraded(&self, node: usize) -> bool {
-        self.executions.is_degraded(node)
+    pub fn has_disk_or_clock_fault(&self, node: usize) -> bool {
+        self.executions.has_disk_or_clock_fault(node)
     }
 
     pub fn heal_begun_ns(&self) -> u64 {
-        self.schedule.healed_ns
+        self.schedule.heal_begun_ns
     }
 
     /// The limit of a test that failed by reaching it.
@@ -145,11 +152,11 @@ impl UserTests {
 
     /// Adds the counts of assertions to the last line of the history.
     pub fn add_to_drained(&self, value: &mut Value) {
-        if self.assertions.unread > 0 {
-            value["unread_assertions"] = self.assertions.unread.into();
+        if self.assertions.unparsed_lines > 0 {
+            value["unread_assertions"] = self.assertions.unparsed_lines.into();
         }
-        if self.assertions.declared > 0 {
-            value["declared_assertions"] = self.assertions.declared.into();
+        if self.assertions.optional_declared > 0 {
+            value["declared_assertions"] = self.assertions.optional_declared.into();
         }
     }
 }

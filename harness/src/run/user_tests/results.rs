@@ -27,8 +27,9 @@ use crate::systems::daemons::test_commands::{TestLayout, When};
 
 /// The status of a workload that was still running in the end, as it should be.
 pub(super) const RUNNING: &str = "running";
-/// The most failed cases of one op, and the most bytes for them.
+/// The most failed cases that one op lists.
 const CASES_MAX: usize = 200;
+/// The most bytes for those cases.
 const CASE_BYTES_MAX: usize = 512 << 10;
 /// How many characters of a long message are kept before the text that `fail-on` has matched.
 const BEFORE_MATCH: usize = 40;
@@ -39,7 +40,7 @@ const NAMED_CASES_MAX: usize = 5;
 #[derive(Debug, Default)]
 pub(in crate::run) struct Results {
     /// What has passed before the faults were healed, by a test's name and invocation (its full command).
-    passed: BTreeMap<(String, String), Baseline>,
+    baselines: BTreeMap<(String, String), Baseline>,
     /// For each test: the cases that have passed in any execution.
     pub passed_cases: BTreeMap<String, BTreeSet<String>>,
     /// The failures of load that are no violation.
@@ -65,26 +66,26 @@ impl Results {
             value["junit"] = json!({ "passed": passed, "failed": junit.failed().count(), "skipped": skipped });
         }
 
-        let has_reported = execution.junit.is_none() && has_reported_failure(test, output);
-        let is_clean = ProcessStatus::parse(status).is_success() || (status == RUNNING && !has_reported);
+        let has_printed_failure = execution.junit.is_none() && has_reported_failure(test, output);
+        let has_clean_exit = ProcessStatus::parse(status).is_success() || (status == RUNNING && !has_printed_failure);
         let has_failed_case = junit.failed().next().is_some();
-        let has_succeeded = is_clean && !has_failed_case;
+        let has_succeeded = has_clean_exit && !has_failed_case;
 
         // A crash is a signal such as SIGSEGV. The output is searched for one only if no failed case explains the
-        // status. A fault of the test's own disk or clock (`is_degraded`) excuses a crash.
+        // status. A fault of the test's own disk or clock (`has_disk_or_clock_fault`) excuses a crash.
         let signal = signal(status, output);
         // A suite was not written for faults, and its output has the crashes of its servers.
         let crash =
-            crash(signal, if is_clean || has_failed_case { "" } else { output }).filter(|_| !execution.is_suite);
+            crash(signal, if has_clean_exit || has_failed_case { "" } else { output }).filter(|_| !execution.is_suite);
         let has_crashed = crash.is_some() || junit.failed().any(|(_, failure)| failure.crash.is_some());
         let mut excuse = execution.excuse.clone();
-        if excuse.is_none() && has_crashed && execution.is_degraded {
+        if excuse.is_none() && has_crashed && execution.has_disk_or_clock_fault {
             excuse = Some("a fault hit its own machine".to_owned());
         }
 
-        // If temblor has cancelled the execution, `stopped` has the reason, unless that counts as a failure.
+        // If temblor has cancelled the execution, `stop_reason` has the reason, unless that counts as a failure.
         let is_cut_short = excuse.is_some() || execution.is_cancelled;
-        let doubt = if is_cut_short { None } else { self.doubt(execution, is_clean, has_succeeded) };
+        let doubt = if is_cut_short { None } else { self.reason_for_doubt(execution, has_clean_exit, has_succeeded) };
         // A doubt in the op leaves the verdict of the whole run open.
         if doubt.is_some() && (test.judges || test.when == When::During) {
             value["doubt"] = json!(doubt);
@@ -92,13 +93,13 @@ impl Results {
 
         // Being stopped by temblor does not excuse a failure that the test had already shown.
         let why_unknown = if has_succeeded {
-            doubt.map(|doubt| format!("it {doubt}")).or_else(|| self.flaw_of_success(execution, junit, status))
-        } else if has_failed_case || has_crashed || has_reported {
+            doubt.map(|doubt| format!("it {doubt}")).or_else(|| self.reason_not_passed(execution, junit, status))
+        } else if has_failed_case || has_crashed || has_printed_failure {
             excuse
         } else {
-            excuse.or_else(|| execution.stopped.clone())
+            excuse.or_else(|| execution.stop_reason.clone())
         };
-        self.remember(test, junit, has_succeeded);
+        self.update_baseline(test, junit, has_succeeded);
         if let Some(reason) = why_unknown {
             value["reason"] = reason.into();
             return Type::Info;
@@ -108,7 +109,7 @@ impl Results {
         }
 
         // With `killed`, the checker can report the signal or timeout as a failure beside the failed cases.
-        if signal.is_some() || (status == "timeout" && execution.stopped.is_none()) {
+        if signal.is_some() || (status == "timeout" && execution.stop_reason.is_none()) {
             value["killed"] = true.into();
         }
         if let Some(crash) = crash {
@@ -118,31 +119,31 @@ impl Results {
         if has_failed_case {
             self.add_cases(execution, junit, value);
         } else {
-            self.add_output(execution, status, output, value);
+            self.add_cause_from_output(execution, status, output, value);
         }
         Type::Fail
     }
 
-    /// Why the results of an execution may be incomplete. `is_clean` means that its exit status shows no failure.
-    fn doubt(&self, execution: &Execution, is_clean: bool, has_succeeded: bool) -> Option<String> {
+    /// Why the results of an execution may be incomplete. `has_clean_exit` means that its exit status shows no failure.
+    fn reason_for_doubt(&self, execution: &Execution, has_clean_exit: bool, has_succeeded: bool) -> Option<String> {
         // Load that dies of a fault may leave half a file, which is no reason for doubt.
-        if (is_clean || execution.test.judges)
+        if (has_clean_exit || execution.test.judges)
             && let Some(damage) = damaged_file(execution)
         {
             return Some(damage);
         }
-        self.skipped(execution, has_succeeded)
+        self.describe_skipped_cases(execution, has_succeeded)
     }
 
     /// Why an execution has not passed, although neither its status nor any case has failed.
-    fn flaw_of_success(&self, execution: &Execution, junit: &Junit, status: &str) -> Option<String> {
+    fn reason_not_passed(&self, execution: &Execution, junit: &Junit, status: &str) -> Option<String> {
         // Commands that are still running, or only prepare for other tests, need no cases.
         let needs_cases = status != RUNNING && !execution.test.when.is_helper();
         if needs_cases && junit.names(CaseEnd::Passed).next().is_none() {
             if execution.junit.is_some() {
                 return Some("none of its cases passed".to_owned());
             }
-            if self.passed.keys().any(|(_, invocation)| *invocation == execution.test.invocation) {
+            if self.baselines.keys().any(|(_, invocation)| *invocation == execution.test.invocation) {
                 return Some("it wrote no JUnit this time".to_owned());
             }
         }
@@ -151,10 +152,10 @@ impl Results {
     }
 
     /// Records the cases that have passed, and updates the test's baseline.
-    fn remember(&mut self, test: &TestLayout, junit: &Junit, has_succeeded: bool) {
+    fn update_baseline(&mut self, test: &TestLayout, junit: &Junit, has_succeeded: bool) {
         self.passed_cases.entry(test.name.clone()).or_default().extend(junit.names(CaseEnd::Passed).cloned());
         if junit.names(CaseEnd::Passed).next().is_some() && matches!(test.when, When::Before | When::During) {
-            let baseline = self.passed.entry((test.name.clone(), test.invocation.clone())).or_default();
+            let baseline = self.baselines.entry((test.name.clone(), test.invocation.clone())).or_default();
             baseline.passed.extend(junit.names(CaseEnd::Passed).cloned());
             if has_succeeded && (baseline.fewest_cases == 0 || junit.cases.len() < baseline.fewest_cases) {
                 baseline.fewest_cases = junit.cases.len();
@@ -163,7 +164,7 @@ impl Results {
     }
 
     /// Describes the cases that passed earlier, and did not run after the faults were healed.
-    fn skipped(&self, execution: &Execution, has_succeeded: bool) -> Option<String> {
+    fn describe_skipped_cases(&self, execution: &Execution, has_succeeded: bool) -> Option<String> {
         let test = &execution.test;
         if test.when != When::After {
             return None;
@@ -174,7 +175,7 @@ impl Results {
         let skipped = BTreeSet::from_iter(junit.names(CaseEnd::Skipped));
 
         let mut names = BTreeSet::new();
-        for ((name, invocation), baseline) in &self.passed {
+        for ((name, invocation), baseline) in &self.baselines {
             let is_same_command = *invocation == test.invocation;
             let is_same_test = is_same_command || *name == test.name;
 
@@ -199,13 +200,13 @@ impl Results {
 
     /// Adds the failed cases to the value of the op, as far as they fit. Those that count come first.
     fn add_cases(&mut self, execution: &Execution, junit: &Junit, value: &mut Value) {
-        let (counting, mut others): (Vec<_>, Vec<_>) = junit.failed().partition(|(name, failure)| {
+        let (violating, mut others): (Vec<_>, Vec<_>) = junit.failed().partition(|(name, failure)| {
             failure.crash.is_some()
-                || execution.asking.contains(*name)
+                || execution.fault_requesting_cases.contains(*name)
                 || matches_fail_on(&execution.test, name, failure)
         });
         for (name, failure) in &others {
-            self.add_load(execution, name, &failure.cause, failure.kind);
+            self.tally_load_failure(execution, name, &failure.cause, failure.kind);
         }
         if execution.is_load() {
             // Failed assertions come first, and broken connections last.
@@ -214,10 +215,10 @@ impl Results {
 
         let mut cases = Vec::new();
         let mut bytes = 0;
-        for (name, failure) in counting.iter().chain(&others).take(CASES_MAX) {
+        for (name, failure) in violating.iter().chain(&others).take(CASES_MAX) {
             let mut case = json!(failure);
             case["name"] = json!(name);
-            if cases.len() < counting.len() {
+            if cases.len() < violating.len() {
                 case["counts"] = true.into();
                 if let Some(cause) = cause_with_match(&execution.test, name, failure) {
                     case["cause"] = cause.into();
@@ -230,7 +231,7 @@ impl Results {
         }
 
         // For load, only omitted cases that count are worth a mention.
-        let relevant = counting.len() + if execution.is_load() { 0 } else { others.len() };
+        let relevant = violating.len() + if execution.is_load() { 0 } else { others.len() };
         if relevant > cases.len() {
             value["more_cases"] = (relevant - cases.len()).into();
         }
@@ -241,7 +242,7 @@ impl Results {
     }
 
     /// Adds the cause of a failure without a failed case to the value of the op, by reading the output.
-    fn add_output(&mut self, execution: &Execution, status: &str, output: &str, value: &mut Value) {
+    fn add_cause_from_output(&mut self, execution: &Execution, status: &str, output: &str, value: &mut Value) {
         // Error messages are preferred to raw lines: a traceback quotes source code, which may have the message of an
         // assertion that was never evaluated. If there is a JUnit report, only the last message is used.
         let mut texts = messages(output);
@@ -270,7 +271,12 @@ impl Results {
             value["counts"] = true.into();
             failure.cause = cause_with_match(&execution.test, "", &failure).unwrap_or(failure.cause);
         } else if value.get("crash").is_none() {
-            self.add_load(execution, "", if failure.cause.is_empty() { status } else { &failure.cause }, failure.kind);
+            self.tally_load_failure(
+                execution,
+                "",
+                if failure.cause.is_empty() { status } else { &failure.cause },
+                failure.kind,
+            );
         }
         if !failure.cause.is_empty() {
             value["cause"] = failure.cause.into();
@@ -279,7 +285,7 @@ impl Results {
     }
 
     /// Tallies a failure that does not count, if the execution is load.
-    fn add_load(&mut self, execution: &Execution, case: &str, message: &str, kind: FailureKind) {
+    fn tally_load_failure(&mut self, execution: &Execution, case: &str, message: &str, kind: FailureKind) {
         if execution.is_load() {
             self.load.add(LoadFailure {
                 kind,

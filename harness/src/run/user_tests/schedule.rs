@@ -9,8 +9,10 @@
 //! faults. `Eventually` and `Finally` are Antithesis's kinds of final test.
 //!
 //! The conductor calls `begin_tests`, polls `poll_preparation` and then `advance_tests`, calls `stop_tests_at_heal`,
-//! and polls `poll_final_tests`. Each execution that `execute` starts comes back to `reschedule_test`. Entering a phase
-//! sets the time of its next poll.
+//! and polls `poll_final_tests`. Each execution that `start_execution` starts comes back to `reschedule_test`. Entering
+//! a phase sets the time of its next poll.
+//!
+//! The state is `user_tests.schedule`, and the tests themselves are in `layout.tests`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -45,51 +47,60 @@ pub(in crate::run) struct TestSchedule {
     /// The tests that have yet to run one at a time.
     queue: VecDeque<TestInstance>,
     /// When each free test may run again, in ns; `u64::MAX` while it is running.
-    next_ns: BTreeMap<TestInstance, u64>,
+    next_run_ns: BTreeMap<TestInstance, u64>,
     /// When the next driver may begin, in ns.
-    driver_ns: u64,
+    next_driver_ns: u64,
     /// The number of drivers that have begun.
-    drivers: u64,
+    drivers_begun: u64,
     /// The longest time that each test has taken to pass, by its name, in ns.
-    pub passed: BTreeMap<String, u64>,
+    pub longest_pass_ns: BTreeMap<String, u64>,
     /// Whether no more load may begin.
-    pub is_closed: bool,
+    pub is_load_stopped: bool,
     /// Whether some execution was cancelled or hit by a fault, instead of ending by itself.
     pub was_interrupted: bool,
     /// The tests that have ended at least once during the faults.
     ended_once: BTreeSet<usize>,
     /// Whether load has failed since the last cleanup.
     needs_cleanup: bool,
-    /// Since when the first test of the queue has been failing, and when it is tried again, in ns.
-    retry_ns: Option<(u64, u64)>,
+    /// Set while the first test of the queue is being retried.
+    retry: Option<Retry>,
     /// Whether the retried test has used up its time limit, so that its current attempt is the last.
     pub is_last_attempt: bool,
     /// Whether a test has failed before any fault, which points to a mistake in the set-up.
-    pub has_mistake: bool,
+    pub has_failed_before_faults: bool,
     /// Whether the Antithesis SDK has reported that the set-up is complete.
     pub is_set_up: bool,
     /// When the heal began, in ns.
-    pub healed_ns: u64,
+    pub heal_begun_ns: u64,
+}
+
+/// The times of a test that is retried until it succeeds.
+#[derive(Clone, Copy, Debug)]
+struct Retry {
+    /// Since when the test has been failing, in ns.
+    since_ns: u64,
+    /// When it is tried again, in ns.
+    next_ns: u64,
 }
 
 impl UserTests {
     /// When the tests next need attention, in ns.
     pub(in crate::run) fn next_test_ns(&self, now_ns: u64) -> Option<u64> {
         let limits = self.executions.running.values().map(|execution| execution.until_ns);
-        let retry_ns = self.schedule.retry_ns.map(|(_, next_ns)| next_ns);
-        let pauses = self.schedule.next_ns.values().copied().chain([self.schedule.driver_ns]).chain(retry_ns);
+        let retry_ns = self.schedule.retry.map(|retry| retry.next_ns);
+        let pauses = self.schedule.next_run_ns.values().copied().chain([self.schedule.next_driver_ns]).chain(retry_ns);
         limits.chain(pauses).filter(|at_ns| (now_ns + 1..u64::MAX).contains(at_ns)).min()
     }
 
     /// Whether a test from the main phase is still running. Once the time to settle is over, cancels the tests that may
     /// never finish: endless ones, and those that don't judge and have never passed.
     fn awaits_load(&mut self, cx: &mut Context<'_>) -> bool {
-        let is_late = cx.now_ns >= self.executions.healed_ns.unwrap_or(0) + cx.bound_ms * 1_000_000;
+        let is_time_up = cx.now_ns >= self.executions.heal_complete_ns.unwrap_or(0) + cx.bound_ms * 1_000_000;
         let running = self.executions.running.iter();
         let endless = running.filter(|(_, execution)| {
-            is_late
+            is_time_up
                 && (execution.test.until_end
-                    || !execution.test.judges && !self.schedule.passed.contains_key(&execution.test.name))
+                    || !execution.test.judges && !self.schedule.longest_pass_ns.contains_key(&execution.test.name))
         });
         for id in Vec::from_iter(endless.map(|(id, _)| *id)) {
             self.cancel(cx, id, Some("the faults were over"));
@@ -105,7 +116,7 @@ impl Conductor<'_> {
             return self.begin_main_phase();
         }
         self.user_tests.schedule.queue =
-            self.instances(|test| test.when == When::Before || self.is_in_control()).into();
+            self.instances(|test| test.when == When::Before || self.is_control_pending()).into();
 
         // `Settled` commands run now too: one that never succeeds is a mistake, and must not be blamed on a fault.
         self.user_tests.schedule.queue.extend(self.instances(|test| test.when == When::Settled));
@@ -126,7 +137,7 @@ impl Conductor<'_> {
             self.user_tests.schedule.is_set_up = true;
         }
 
-        if self.user_tests.schedule.has_mistake {
+        if self.user_tests.schedule.has_failed_before_faults {
             // End the run without any fault. `drained` is the last line of a complete history.
             self.recorder.nemesis(Type::Ok, "drained", &json!({}));
             self.phases.enter(Phase::Over);
@@ -149,7 +160,10 @@ impl Conductor<'_> {
         }
         let Some(&instance) = self.user_tests.schedule.queue.front() else { return false };
 
-        let (since_ns, next_ns) = self.user_tests.schedule.retry_ns.unwrap_or((self.now_ns, 0));
+        // A test that is being retried waits for its pause. Outside the main phase, its time limit makes this attempt
+        // the last.
+        let first_attempt = Retry { since_ns: self.now_ns, next_ns: 0 };
+        let Retry { since_ns, next_ns } = self.user_tests.schedule.retry.unwrap_or(first_attempt);
         if next_ns <= self.now_ns && (!self.is_in_main_phase() || self.may_run(instance)) {
             self.user_tests.schedule.queue.pop_front();
             self.user_tests.schedule.is_last_attempt = !self.is_in_main_phase()
@@ -185,32 +199,33 @@ impl Conductor<'_> {
 
     /// Ends the executions that have had their time, and begins those that run during the faults.
     pub(in crate::run) fn advance_tests(&mut self) {
-        self.limit_executions();
+        self.enforce_time_limits();
         self.check_for_planned_faults();
-        if !self.is_in_main_phase() || self.user_tests.schedule.is_closed || self.phases.is_in_first_start() {
+        if !self.is_in_main_phase() || self.user_tests.schedule.is_load_stopped || self.phases.is_in_first_start() {
             return;
         }
-        if self.user_tests.schedule.has_mistake {
-            self.user_tests.schedule.is_closed = true;
+        if self.user_tests.schedule.has_failed_before_faults {
+            self.user_tests.schedule.is_load_stopped = true;
             return self.cut_short("a test failed before any fault");
         }
         if self.clean_up() {
             return;
         }
 
+        // Start each free test that is due, and as many drivers as their overlap allows.
         for instance in
             self.instances(|test| matches!(test.when, When::During | When::Script) && test.overlap == Overlap::Free)
         {
             if self.may_run(instance)
-                && self.user_tests.schedule.next_ns.get(&instance).is_none_or(|next_ns| *next_ns <= self.now_ns)
+                && self.user_tests.schedule.next_run_ns.get(&instance).is_none_or(|next_ns| *next_ns <= self.now_ns)
             {
-                self.user_tests.schedule.next_ns.insert(instance, u64::MAX);
+                self.user_tests.schedule.next_run_ns.insert(instance, u64::MAX);
                 self.execute_instance(instance);
             }
         }
 
         while let Some(instance) = self.next_driver() {
-            self.user_tests.schedule.drivers += 1;
+            self.user_tests.schedule.drivers_begun += 1;
             self.execute_instance(instance);
         }
     }
@@ -229,7 +244,7 @@ impl Conductor<'_> {
     }
 
     /// Whether the first execution of some load has not yet run for as long as the same test took before the faults.
-    pub(in crate::run) fn has_uncovered_load(&self) -> bool {
+    pub(in crate::run) fn has_long_load_test(&self) -> bool {
         self.user_tests.executions.running.values().any(|execution| self.is_early_in_first_execution(execution))
     }
 
@@ -241,20 +256,21 @@ impl Conductor<'_> {
 
         // Any test with the same name or the same command shows how long this one takes.
         let TestLayout { name, invocation, .. } = &execution.test;
-        let alike = self.layout.tests.iter().filter(|test| test.name == *name || test.invocation == *invocation);
-        let took_ns = alike.filter_map(|test| self.user_tests.schedule.passed.get(&test.name)).max();
+        let similar_tests =
+            self.layout.tests.iter().filter(|test| test.name == *name || test.invocation == *invocation);
+        let took_ns = similar_tests.filter_map(|test| self.user_tests.schedule.longest_pass_ns.get(&test.name)).max();
         took_ns.is_some_and(|took_ns| self.now_ns < execution.begun_ns + took_ns)
     }
 
     /// Whether every test of the load has ended once. Those that run for ever, or by chance, get a few seconds.
     pub(in crate::run) fn has_run_its_load(&self) -> bool {
-        let is_late = self.now_ns > self.report.main_phase_ns + ENDLESS_NS;
+        let is_time_up = self.now_ns > self.report.main_phase_ns + ENDLESS_NS;
         let mut load = self.layout.tests.iter().enumerate().filter(|(_, test)| test.when == When::During);
-        self.user_tests.schedule.is_closed
+        self.user_tests.schedule.is_load_stopped
             || self.overdue_test().is_some()
             || load.all(|(at, test)| {
                 self.user_tests.schedule.ended_once.contains(&at)
-                    || is_late && (test.until_end || test.overlap != Overlap::Free)
+                    || is_time_up && (test.until_end || test.overlap != Overlap::Free)
             })
     }
 
@@ -276,8 +292,8 @@ impl Conductor<'_> {
         if self.layout.tests.is_empty() || self.task.plan.surroundings.closed_loop {
             return;
         }
-        self.user_tests.schedule.next_ns.retain(|_, next_ns| *next_ns == u64::MAX);
-        self.user_tests.schedule.driver_ns = 0;
+        self.user_tests.schedule.next_run_ns.retain(|_, next_ns| *next_ns == u64::MAX);
+        self.user_tests.schedule.next_driver_ns = 0;
         self.advance_tests();
     }
 
@@ -290,9 +306,12 @@ impl Conductor<'_> {
             && !self.nemesis.is_shutting_down(node)
     }
 
+    /// Starts an execution of a test, after adapting its settings to the state of the run.
     fn execute_instance(&mut self, instance: TestInstance) {
         let mut test = self.layout.tests[instance.test].clone();
-        if self.is_in_control() {
+
+        // A suite's control runs like a test before the faults, and can't be a violation.
+        if self.is_control_pending() {
             test.when = When::Before;
             test.judges = false;
         }
@@ -301,10 +320,9 @@ impl Conductor<'_> {
         // If it hung on a dead connection, the next faults would meet no load.
         if !test.judges
             && self.is_in_main_phase()
-            && let Some(took_ns) = self.user_tests.schedule.passed.get(&test.name)
+            && let Some(took_ns) = self.user_tests.schedule.longest_pass_ns.get(&test.name)
         {
-            test.limit_us =
-                test.limit_us.min((SLOWDOWN * took_ns + self.task.bound_ms * 1_000_000) / 1_000_000 * 1_000 + 1_000);
+            test.limit_us = test.limit_us.min((SLOWDOWN * took_ns + self.task.settle_ns()) / 1_000_000 * 1_000 + 1_000);
         }
 
         // The last attempt of a `Settled` command must pass. Nothing must pass on a cluster that has failed to start,
@@ -317,14 +335,15 @@ impl Conductor<'_> {
             self.announce_cluster();
         }
         // The command is empty because a test has its own.
-        self.execute(test, instance.node, Origin::Test(instance), Vec::new());
+        self.start_execution(test, instance.node, Origin::Test(instance), Vec::new());
     }
 
     /// The next driver, if those that are running leave room for it.
     fn next_driver(&self) -> Option<TestInstance> {
         let drivers = self.instances(|test| test.when == When::During && test.overlap != Overlap::Free);
         let drivers = Vec::from_iter(drivers.into_iter().filter(|instance| instance.copy == 0));
-        let drawn = mix(self.task.plan.seed, &[self.user_tests.schedule.drivers]).checked_rem(drivers.len() as u64)?;
+        let drawn =
+            mix(self.task.plan.seed, &[self.user_tests.schedule.drivers_begun]).checked_rem(drivers.len() as u64)?;
         let instance = drivers[drawn as usize];
         let test = &self.layout.tests[instance.test];
 
@@ -335,16 +354,17 @@ impl Conductor<'_> {
             Overlap::Parallel => serial == 0 && parallel < test.copies,
             Overlap::Serial => serial + parallel == 0,
             // A singleton runs once, as the only driver.
-            _ => self.user_tests.schedule.drivers == 0,
+            _ => self.user_tests.schedule.drivers_begun == 0,
         };
-        (has_room && self.may_run(instance) && self.user_tests.schedule.driver_ns <= self.now_ns).then_some(instance)
+        (has_room && self.may_run(instance) && self.user_tests.schedule.next_driver_ns <= self.now_ns)
+            .then_some(instance)
     }
 
     /// Handles the end of an execution, and decides when its test runs again.
     pub(super) fn reschedule_test(&mut self, instance: TestInstance, kind: Type, took_ns: u64) {
         let test = &self.layout.tests[instance.test];
         if kind == Type::Ok {
-            let longest_ns = self.user_tests.schedule.passed.entry(test.name.clone()).or_default();
+            let longest_ns = self.user_tests.schedule.longest_pass_ns.entry(test.name.clone()).or_default();
             *longest_ns = took_ns.max(*longest_ns);
         }
         if test.when == When::During {
@@ -355,25 +375,24 @@ impl Conductor<'_> {
 
         let next_ns = self.now_ns + if kind == Type::Ok { PAUSE_AFTER_SUCCESS_NS } else { PAUSE_AFTER_FAILURE_NS };
         match (test.when, test.overlap) {
-            (When::During, Overlap::Free) => _ = self.user_tests.schedule.next_ns.insert(instance, next_ns),
-            (When::During, _) => self.user_tests.schedule.driver_ns = next_ns,
+            (When::During, Overlap::Free) => _ = self.user_tests.schedule.next_run_ns.insert(instance, next_ns),
+            (When::During, _) => self.user_tests.schedule.next_driver_ns = next_ns,
             (When::Script, _) => self.end_script(),
             (When::Cleanup | When::Settled, _) if kind != Type::Ok && !self.user_tests.schedule.is_last_attempt => {
                 self.user_tests.schedule.queue.push_front(instance);
-                let since_ns =
-                    self.user_tests.schedule.retry_ns.map_or(self.now_ns - took_ns, |(since_ns, _)| since_ns);
-                self.user_tests.schedule.retry_ns = Some((since_ns, next_ns));
+                let since_ns = self.user_tests.schedule.retry.map_or(self.now_ns - took_ns, |retry| retry.since_ns);
+                self.user_tests.schedule.retry = Some(Retry { since_ns, next_ns });
             }
             // After a failed cleanup the remaining tests are dropped: they would only stumble over what is left.
             (When::Cleanup, _) if kind != Type::Ok => self.user_tests.schedule.queue.clear(),
-            (When::Cleanup | When::Settled, _) => self.user_tests.schedule.retry_ns = None,
+            (When::Cleanup | When::Settled, _) => self.user_tests.schedule.retry = None,
             _ => {}
         }
     }
 
     /// Ends the main phase of a script.
     pub(in crate::run) fn end_script(&mut self) {
-        self.user_tests.schedule.is_closed = true;
+        self.user_tests.schedule.is_load_stopped = true;
         if self.is_in_main_phase() {
             self.phases.enter(Phase::Main(self.now_ns));
         }
@@ -383,19 +402,19 @@ impl Conductor<'_> {
     /// main phase while one is still due to finish. Returns whether it was extended.
     pub(in crate::run) fn extend_for_scripted_tests(&mut self) -> bool {
         let has_requests = self.scripts.has_faults() || self.user_tests.suite.asks_for_faults();
-        self.user_tests.schedule.is_closed |= has_requests;
+        self.user_tests.schedule.is_load_stopped |= has_requests;
         let is_running =
             self.user_tests.executions.running.values().any(|execution| execution.ends_by_itself(self.now_ns));
-        let goes_on = is_running && has_requests && !self.phases.is_plan_abandoned();
-        if goes_on {
+        let is_extended = is_running && has_requests && !self.phases.is_plan_abandoned();
+        if is_extended {
             self.phases.enter(Phase::Main(self.now_ns + POLL_NS));
         }
-        goes_on
+        is_extended
     }
 
     /// Ends, at the heal, the tests that must not go on.
     pub(in crate::run) fn stop_tests_at_heal(&mut self) {
-        self.user_tests.schedule.healed_ns = self.now_ns;
+        self.user_tests.schedule.heal_begun_ns = self.now_ns;
 
         // An `Eventually` test ends all others, unless a `Finally` test needs them to end by themselves.
         let ends_all = (self.has_test_with(Overlap::Eventually) && !self.has_test_with(Overlap::Finally))
@@ -421,11 +440,11 @@ impl Conductor<'_> {
     /// Whether nothing but the passing of time shows that the system has settled for the tests after the heal.
     pub(in crate::run) fn awaits_settling(&self) -> bool {
         let has_final = self.has_final_tests() && self.layout.tests.iter().all(|test| test.when != When::Settled);
-        // `disturbed_ns` is `None` if no fault was ever in force.
+        // `last_fault_ns` is `None` if no fault was ever in force.
         has_final
-            && self.user_tests.executions.disturbed_ns.is_some()
+            && self.user_tests.executions.last_fault_ns.is_some()
             && !self.phases.is_interrupted()
-            && !self.user_tests.schedule.has_mistake
+            && !self.user_tests.schedule.has_failed_before_faults
     }
 
     /// Waits for the load to end, and then runs the tests after the heal. `since_ns` is when those began, if they have.
@@ -441,7 +460,7 @@ impl Conductor<'_> {
         }
 
         let since_ns = since_ns.unwrap_or(self.now_ns);
-        if !self.user_tests.schedule.has_mistake && self.run_next_queued() {
+        if !self.user_tests.schedule.has_failed_before_faults && self.run_next_queued() {
             self.phases.enter(Phase::FinalTests { poll_ns, since_ns: Some(since_ns), drain_result });
         } else {
             // Before the run ends, wait for the measurement of how busy the host was during these tests.
@@ -453,7 +472,7 @@ impl Conductor<'_> {
     fn queue_final_tests(&mut self) {
         let needs_cleanup = !self.user_tests.schedule.queue.is_empty() || self.user_tests.schedule.needs_cleanup;
         self.user_tests.schedule.queue.clear();
-        if self.phases.is_interrupted() || self.user_tests.schedule.has_mistake {
+        if self.phases.is_interrupted() || self.user_tests.schedule.has_failed_before_faults {
             return;
         }
 
@@ -466,7 +485,7 @@ impl Conductor<'_> {
                 self.user_tests.schedule.queue.extend(instances);
             }
         }
-        self.user_tests.schedule.retry_ns = None;
+        self.user_tests.schedule.retry = None;
 
         // A busy host may excuse a test that misses its limit.
         self.start_measuring_lag();

@@ -4,7 +4,7 @@
 //! own message, with its data masked, and all others by property and shape.
 //!
 //! Some properties have rules of their own: `survives` (no node crashes or logs a forbidden line), [`copies::PROPERTY`]
-//! (replicas end up equal), and those in [`OF_SERVICE`] (the system keeps serving).
+//! (replicas end up equal), and those in [`SERVICE_PROPERTIES`] (the system keeps serving).
 //!
 //! For example, a panic may have the property `survives`, the shape `exit` and the error `MESSAGE, raised in LOCATION`.
 //! The cause of a regression may have been saved by an earlier release of temblor.
@@ -21,7 +21,7 @@ use temblor_checkers::steps::Details;
 
 pub(crate) use self::masking::wording;
 use self::masking::{differ_only_in_numbers, without_data};
-use crate::runner::expected::{OF_SERVICE, sort};
+use crate::runner::expected::{SERVICE_PROPERTIES, sort};
 use crate::runner::trial::Failure;
 use crate::store::crashes::{Crash, crash_behind, is_crash};
 use crate::store::error_line::SEGFAULT;
@@ -149,45 +149,45 @@ impl Cause {
     }
 
     /// The error of this failure, if it is a crash. One crash can break several properties, in several shapes.
-    pub(crate) fn crash(&self) -> Option<&str> {
+    pub(crate) fn crash_error(&self) -> Option<&str> {
         if is_crash(&self.property, &self.shape) { self.error.as_deref() } else { None }
     }
 
     /// Compares a violation of another run with this failure. Every command uses this to see if a failure has returned.
-    pub(crate) fn compare(&self, now: &Self) -> Likeness {
-        if let (Some(known_error), Some(new_error)) = (self.crash(), now.crash()) {
+    pub(crate) fn compare(&self, new: &Self) -> Likeness {
+        if let (Some(known_error), Some(new_error)) = (self.crash_error(), new.crash_error()) {
             return compare_crashes(known_error, new_error);
         }
-        if self.property != now.property {
+        if self.property != new.property {
             return Likeness::Different;
         }
 
         // For replicas, one common field is enough to be similar. Which fields a bug leaves different, and whether a
         // replica gets stuck over it, depends on the requests that came after it.
-        if self.property == copies::PROPERTY && self.shares_a_field(now) {
-            let is_identical = self.shape == now.shape && self.error == now.error;
+        if self.property == copies::PROPERTY && self.shares_a_field(new) {
+            let is_identical = self.shape == new.shape && self.error == new.error;
             return if is_identical { Likeness::Same } else { Likeness::Similar };
         }
 
         // A missing error matches any: earlier releases saved none, and runs in memory have no logs to read one from.
-        let has_other_error = self.error.is_some() && now.error.is_some() && !self.has_error_of(now);
-        if has_other_error || is_crash(&self.property, &self.shape) != is_crash(&now.property, &now.shape) {
+        let has_other_error = self.error.is_some() && new.error.is_some() && !self.has_error_of(new);
+        if has_other_error || is_crash(&self.property, &self.shape) != is_crash(&new.property, &new.shape) {
             return Likeness::Different;
         }
 
-        let shapes_match = self.shape == now.shape
+        let shapes_match = self.shape == new.shape
             || has_random_shape(&self.property)
-            || without_suite(&now.property, &now.shape).as_ref() == Some(&self.shape);
+            || without_suite(&new.property, &new.shape).as_ref() == Some(&self.shape);
         if !shapes_match && NAMED_BY_SHAPE.contains(&&*self.property) {
             return Likeness::Different;
         }
-        if shapes_match && self.has_signature_of(now) { Likeness::Same } else { Likeness::Similar }
+        if shapes_match && self.has_signature_of(new) { Likeness::Same } else { Likeness::Similar }
     }
 
     /// Whether both have the same error apart from its location, or both have none.
     fn has_error_of(&self, other: &Self) -> bool {
         match (&self.error, &other.error) {
-            // The names of fields are no numbers.
+            // For replicas, the error lists the names of fields, which must not be taken for hexadecimal numbers.
             (Some(error), Some(other)) if self.property != copies::PROPERTY => {
                 differ_only_in_numbers(split_location(error).0, split_location(other).0)
             }
@@ -202,24 +202,24 @@ impl Cause {
     }
 
     /// Whether the signatures agree, as far as both are known.
-    fn has_signature_of(&self, now: &Self) -> bool {
-        let (Some(then), Some(now)) = (&self.signature, &now.signature) else { return true };
+    fn has_signature_of(&self, new: &Self) -> bool {
+        let (Some(known), Some(new)) = (&self.signature, &new.signature) else { return true };
         // If there is an `error`, `compare` has checked it already. The full messages are then not compared, because
         // witnesses cut them at different places.
-        if self.error.is_some() { then.is_before_faults == now.is_before_faults } else { then == now }
+        if self.error.is_some() { known.is_before_faults == new.is_before_faults } else { known == new }
     }
 
     /// The violation among these, of this run, that is most like this failure; `None` if all are different.
     pub(crate) fn find_in(&self, violations: &[Violation<'_>], run: &RunRecord) -> Option<(Self, Likeness)> {
         let causes = violations.iter().map(|violation| Self::of(*violation, run));
-        let best = causes.min_by_key(|now| Reverse(self.compare(now)))?;
+        let best = causes.min_by_key(|new| Reverse(self.compare(new)))?;
         let likeness = self.compare(&best);
         (likeness > Likeness::Different).then_some((best, likeness))
     }
 
     /// Whether reports list both as one failure. Unlike `compare`, this ignores signatures, and a missing error only
     /// matches a missing one.
-    pub(crate) fn is(&self, other: &Self) -> bool {
+    pub(crate) fn is_same_failure(&self, other: &Self) -> bool {
         let unsigned = Self { signature: None, ..self.clone() };
         self.has_error_of(other) && unsigned.compare(other) == Likeness::Same
     }
@@ -276,32 +276,37 @@ fn crash(violation: Violation<'_>, run: &RunRecord) -> Option<Crash> {
 
 /// The failures among the ranked violations of a run: the first one, each other crash, and the first anomaly.
 pub(crate) fn causes(violations: &[Violation<'_>], run: &RunRecord) -> Vec<Cause> {
-    let mut all = Vec::<Cause>::new();
-    let mut seen: Vec<(&Option<String>, Crash)> = Vec::new();
+    let mut causes = Vec::<Cause>::new();
+    let mut crashes_so_far: Vec<(&Option<String>, Crash)> = Vec::new();
     for (judged, witness) in violations.iter().copied() {
         let crash = crash((judged, witness), run);
-        let is_further = crash.as_ref().is_some_and(|crash| {
-            let earlier = seen.iter().filter(|(node, _)| **node == witness.node).map(|(_, earlier)| earlier);
+        let is_separate = crash.as_ref().is_some_and(|crash| {
+            let earlier = crashes_so_far.iter().filter(|(node, _)| **node == witness.node).map(|(_, earlier)| earlier);
             is_separate_crash(&judged.property, crash, earlier)
         });
         let cause = Cause::new((judged, witness), run, crash.as_ref());
-        if all.is_empty() || is_further && !all.iter().any(|known| known.is(&cause)) {
-            all.push(cause);
+        if causes.is_empty() || is_separate && !causes.iter().any(|known| known.is_same_failure(&cause)) {
+            causes.push(cause);
         }
-        seen.extend(crash.map(|crash| (&witness.node, crash)));
+        crashes_so_far.extend(crash.map(|crash| (&witness.node, crash)));
     }
+
     // A crash can end the service before it counts as a violation itself. So if the first cause is a loss of service
     // and crashes follow, keep only those, unless the first cause is itself a crash in which a process exited.
-    let has_ended = seen.first().is_some_and(|(_, crash)| crash.status.is_some());
-    if all.len() > 1 && OF_SERVICE.contains(&&*all[0].property) && !(all[0].crash().is_some() && has_ended) {
-        all.remove(0);
+    let has_first_exited = crashes_so_far.first().is_some_and(|(_, crash)| crash.status.is_some());
+    if causes.len() > 1
+        && SERVICE_PROPERTIES.contains(&&*causes[0].property)
+        && !(causes[0].crash_error().is_some() && has_first_exited)
+    {
+        causes.remove(0);
     }
+
     // If all causes so far are outages (crashes, or a lack of service), add the first case of wrong or lost data.
-    if all.iter().all(|cause| is_outage(&cause.property)) {
+    if causes.iter().all(|cause| is_outage(&cause.property)) {
         let anomaly = violations.iter().find(|violation| is_anomaly(**violation, run));
-        all.extend(anomaly.map(|violation| Cause::of(*violation, run)));
+        causes.extend(anomaly.map(|violation| Cause::of(*violation, run)));
     }
-    all
+    causes
 }
 
 /// Whether a crash is a failure of its own, given the `earlier` crashes of the same node.
@@ -323,7 +328,7 @@ fn is_anomaly((judged, witness): Violation<'_>, run: &RunRecord) -> bool {
     let may_need_all_nodes = property == TESTS_PASS || property == copies::PROPERTY && witness.shape != "diverged";
     let is_explained_by_down_nodes = run.judged.down.properties.contains(&judged.property);
     !is_outage(property)
-        && !OF_SERVICE.contains(&property)
+        && !SERVICE_PROPERTIES.contains(&property)
         && !may_need_all_nodes
         && witness.consequence_of.is_none()
         && !is_explained_by_down_nodes

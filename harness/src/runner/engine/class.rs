@@ -1,4 +1,4 @@
-//! The class of a run: what it proved, with the reason in words. It travels with the run until that is reported.
+//! The class of a run: what it proved, with the reason in words. A run keeps its class until it is reported.
 
 use temblor_checkers::steps::TypedVerdict;
 use temblor_checkers::verdict::Verdict;
@@ -6,7 +6,7 @@ use temblor_checkers::verdict::Verdict;
 use super::outcome::{Doubt, Gap, RunOutcome, checks, reason};
 use super::undecided::NoVerdict;
 use crate::host::text::counted;
-use crate::runner::expected::Sorted;
+use crate::runner::expected::SplitViolations;
 use crate::store::ranking::names;
 use crate::store::record::RunRecord;
 use crate::systems::System;
@@ -14,7 +14,9 @@ use crate::systems::System;
 /// What a run proved, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Class {
+    /// What the run proved.
     pub outcome: RunOutcome,
+    /// The reason, or the result, in words.
     pub why: String,
     /// The label of the entry in `[[expected]]` that accepts the run's lack of a verdict.
     pub declared_by: Option<String>,
@@ -27,9 +29,9 @@ impl Class {
 
     /// The class of a run of this system, whose violations are sorted by whether they are expected. Without its
     /// `files`, the reason for a missing verdict is less precise.
-    pub fn of(judged: &TypedVerdict, sorted: &Sorted<'_>, files: Option<&RunRecord>, system: &System) -> Self {
+    pub fn of(judged: &TypedVerdict, sorted: &SplitViolations<'_>, files: Option<&RunRecord>, system: &System) -> Self {
         if sorted.are_all_expected() {
-            // The run is still no pass if a test or a checker has left something open.
+            // The run is still no pass if a test or a checker has left something open (`undecided`).
             return match sorted.undecided {
                 Some(why) => NoVerdict::beside_violations(why, system).into(),
                 None => Self::of_outcome(RunOutcome::Expected, &judged.verdict),
@@ -67,7 +69,7 @@ impl Class {
         }
     }
 
-    /// Why the run has no verdict, if it has none although temblor made it.
+    /// Why the run has no verdict; `None` if it has one, or if temblor failed to execute it.
     pub fn undecided(&self) -> Option<NoVerdict> {
         match self.outcome {
             RunOutcome::NoVerdict(doubt) if doubt != Doubt::Harness => {

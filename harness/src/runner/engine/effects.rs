@@ -30,9 +30,11 @@ impl Effects {
     }
 
     fn new(events: &[Event], facts: &RunFacts) -> Self {
-        // A power failure that finds nothing unsynced has still happened. That is what a fix looks like.
+        // A power failure that finds nothing unsynced still counts, because that is exactly what a fixed system does.
         let happened = events::faults(events).filter(|fault| fault.shows_effect() || fault.has_killed);
         let mut faults = BTreeSet::from_iter(happened.filter_map(|fault| fault.op.id));
+
+        // An aimed fault that struck at another step than its own did not happen as planned.
         for id in &facts.off_target_faults {
             faults.remove(&u64::from(*id));
         }

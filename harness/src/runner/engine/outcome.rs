@@ -83,6 +83,7 @@ impl RunOutcome {
     /// Like [`RunOutcome::of`], for a verdict whose reasons were stored apart from it.
     pub fn new(verdict: &Verdict, reasons: &[Reason]) -> Self {
         match &verdict.outcome {
+            // `checks` counts how often a promise other than survival could have been broken.
             Outcome::Clean => match (is_tested(verdict), checks(verdict)) {
                 (true, 1..) => Self::Ok,
                 (true, 0) => Self::untested(Gap::AllButSurvival),
@@ -116,6 +117,7 @@ impl RunOutcome {
     /// What a run with this reason did not test; `None` if the reason may hide a violation.
     pub(super) fn gap_of(reason: &Reason, verdict: &Verdict) -> Option<Gap> {
         Some(match reason {
+            // `bites` has the classes of the faults that had an effect.
             Reason::NoEffect { .. } if !verdict.counts.bites.is_empty() => Gap::SomeFaults,
             Reason::NoEffect { .. } | Reason::NoFaultHadEffect { .. } => Gap::AllFaults,
             Reason::TooFewAnswers { .. } | Reason::FaultsMissedTests { .. } | Reason::HiddenByFaults { .. } => {
@@ -161,7 +163,7 @@ impl Gap {
     }
 
     /// Whether the system served its clients, so that only the faults are missing.
-    pub fn is_of_faults(self) -> bool {
+    pub fn lacks_only_faults(self) -> bool {
         self <= Self::AllFaults
     }
 }

@@ -70,7 +70,9 @@ impl<'a, T> Job<'a, T> {
 /// The slots of a whole command, or those of one job.
 #[derive(Clone)]
 pub(crate) struct Pool {
+    /// The state that a command's pool shares with the pools of its jobs.
     shared: Arc<Shared>,
+    /// The job whose slots this pool has; `None` for the pool of a whole command.
     parent: Option<JobId>,
 }
 
@@ -82,7 +84,9 @@ struct Shared {
 
 struct State {
     scheduler: Scheduler,
+    /// The scheduler's time counts from here.
     begun: Instant,
+    /// Measures the host's free memory and tasks, if runs start processes.
     meter: Option<Meter>,
     jobs: BTreeMap<JobId, Handles>,
     next_job: JobId,
@@ -90,8 +94,11 @@ struct State {
 
 /// The handles by which the scheduler's commands reach a job.
 struct Handles {
+    /// Interrupts the whole job.
     job: Stopper,
+    /// Interrupts its current attempt.
     attempt: Option<Stopper>,
+    /// The scheduler's reply, until the job's thread takes it.
     reply: Option<Reply>,
 }
 
@@ -155,11 +162,13 @@ impl Pool {
         thread::scope(|scope| {
             // The workers end when this is dropped.
             let queue = queue;
-            // By the source's ids.
+            // The scheduler's id of each running job, by the id that the source gave it.
             let mut running: BTreeMap<u64, JobId> = BTreeMap::new();
             let mut workers = 0;
             loop {
                 source.poll();
+
+                // Begin jobs while slots are free, with a new thread if all are busy.
                 while let free @ 1.. = self.vacancies() {
                     if workers == running.len() {
                         let worker = thread::Builder::new().stack_size(STACK_BYTES);
@@ -178,6 +187,7 @@ impl Pool {
                     return Ok(());
                 }
 
+                // Collect a result, and cancel the jobs that the source no longer wants.
                 if let Ok((id, output)) = ended.recv_timeout(POLL_INTERVAL) {
                     self.finish(running.remove(&id).expect("it was running"));
                     source.finished(id, output.unwrap_or_else(|panic| self.abandon(&running, panic)));
@@ -221,6 +231,7 @@ impl Pool {
         self.state().scheduler.vacancies(self.parent)
     }
 
+    /// Registers a new job with this many slots.
     fn begin(&self, slots: usize) -> Slot {
         let (interrupts, stopper) = Interrupts::stoppable();
         let mut state = self.state();
@@ -263,6 +274,7 @@ impl Pool {
         self.execute(&mut self.state(), input);
     }
 
+    /// Passes an input to the scheduler, and carries out its commands.
     fn execute(&self, state: &mut State, input: Input) {
         for command in state.scheduler.handle(input) {
             let (Command::Start { job } | Command::Stop { job } | Command::Record { job, .. }) = command;
@@ -295,6 +307,7 @@ fn first_limits(meter: &mut Meter, run_bytes: u64) -> Limits {
     )
 }
 
+/// The loop of a worker thread: runs jobs until the queue is closed.
 fn work<T>(jobs: &Mutex<Receiver<(Job<'_, T>, Slot)>>, results: &Sender<(u64, thread::Result<T>)>) {
     loop {
         let next = jobs.lock().expect("waiting for a job can't panic").recv();
@@ -304,8 +317,10 @@ fn work<T>(jobs: &Mutex<Receiver<(Job<'_, T>, Slot)>>, results: &Sender<(u64, th
     }
 }
 
+/// The [`Source`] behind [`Pool::map`].
 struct Items<'a, I, T> {
     items: std::vec::IntoIter<I>,
+    /// How many items have begun, which is also the job id of the latest.
     begun: u64,
     slots: usize,
     goes_on: &'a dyn Fn() -> bool,

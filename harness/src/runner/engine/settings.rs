@@ -52,7 +52,9 @@ pub(crate) struct Finished {
     pub execution: Result<ExecutedRun>,
     /// How long the run took, including its check.
     pub took: Duration,
+    /// Whether the run was stopped before its end.
     pub is_stopped: bool,
+    /// What the scheduler has to know about the run.
     pub attempt: Attempt,
 }
 
@@ -148,6 +150,7 @@ pub(crate) fn attempt(execution: &Result<ExecutedRun>, system: &System, plan: &P
     };
     let record = &run.record;
     let exit = Exit::from(record.verdict());
+    // The exit codes differ if the run was aborted or lost files, which its verdict doesn't show.
     let outcome = if run.exit() == exit {
         let sorted = sort(&system.expected_failures(), &record.judged, record.path());
         Class::of(&record.judged, &sorted, Some(record), system).outcome
@@ -190,11 +193,13 @@ pub(crate) fn run_timeout(system: &System, init_timeout_us: u64, plan: &Plan) ->
     let start = Duration::from_micros(init_timeout_us.max(system.ready_us()));
     // The replicas get up to three times their time to agree: before the load, and before and after the final writes.
     let agreement_us = system.real().map_or(0, |real| real.description.agreement_us(system.bound_ms(plan) * 1_000));
+
     // A node that was left out has to start, catch up and be compared when the others are done.
     let mut for_return = Duration::ZERO;
     if plan.surroundings.faulty_return && !plan.faulty.is_empty() {
         for_return = start + 2 * settle + 3 * Duration::from_micros(agreement_us);
     }
+
     // A run waits for a start, for the system and for its tests before a scene, after the heal, and again if the host
     // was busy.
     2 * Duration::from_micros(plan.length_us)

@@ -9,7 +9,7 @@ use temblor_workloads::plan::Plan;
 use temblor_workloads::shrink::{Step, shrink, shrink_step};
 
 use super::cause::Cause;
-use super::real_shrink::{Confirmed, Milestone, NeededChoices, RealSearch};
+use super::real_shrink::{Milestone, NeededChoices, RealSearch, RerunCounts};
 use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
 use crate::runner::replay::PastRun;
@@ -31,7 +31,7 @@ pub(crate) struct Smallest {
     pub tried: u64,
     pub lacked_time: bool,
     /// On real processes, if the plan is smaller: the folder of a failing run, and how often the plan failed again.
-    pub evidence: Option<(PathBuf, Confirmed)>,
+    pub failing_run: Option<(PathBuf, RerunCounts)>,
     /// The drawn variants and background requests that it still has.
     pub needs: NeededChoices,
     /// Whether the plan fails reliably, and passes without any one of its faults.
@@ -69,10 +69,11 @@ pub(crate) fn in_virtual_time(
     keep: &mut dyn FnMut(&Plan),
 ) -> Smallest {
     let has_time = || limit.until.is_none_or(|until| Instant::now() < until);
-    let asked = Cell::new(0);
+    // The shrinker asks `goes_on` once before each plan, so counting the calls counts the plans.
+    let plans_tried = Cell::new(0);
     let goes_on = || {
-        asked.set(asked.get() + 1);
-        limit.plans.is_none_or(|most| asked.get() <= most) && has_time() && limit.interrupts.count() == 0
+        plans_tried.set(plans_tried.get() + 1);
+        limit.plans.is_none_or(|most| plans_tried.get() <= most) && has_time() && limit.interrupts.count() == 0
     };
     let mut oracle = SameFailure::of_cause(trials, cause.clone(), goes_on, keep);
     let plan = shrink(plan, &mut oracle);
@@ -82,7 +83,7 @@ pub(crate) fn in_virtual_time(
         plan,
         tried: oracle.tried,
         lacked_time: !has_time(),
-        evidence: None,
+        failing_run: None,
         needs: NeededChoices::default(),
         is_proven,
     }
@@ -92,12 +93,15 @@ pub(crate) fn in_virtual_time(
 pub(crate) fn on_processes(search: &mut RealSearch<'_>, plan: Plan, depth: Depth) -> Smallest {
     let is_resumed = search.is_smaller(&plan);
     let mut current = search.first_milestone(plan);
+
+    // Isolate the failure: keep only its episode and the best suspects, and test whether those faults are needed.
     if depth != Depth::Rest && !current.is_proven {
         take_step(search, &mut current, Step::Episodes);
         take_step(search, &mut current, Step::Suspects);
         search.control(&mut current);
     }
 
+    // Remove whatever else the failure doesn't need.
     if depth != Depth::Suspects {
         let plan = search.with_fewer_choices(current.plan.clone());
         search.advance(&mut current, plan);
@@ -109,20 +113,21 @@ pub(crate) fn on_processes(search: &mut RealSearch<'_>, plan: Plan, depth: Depth
         take_step(search, &mut current, Step::Requests);
     }
 
+    // Measure how often a smaller plan fails, and test the choices that are left.
     let lacked_time = search.lacked_time;
     let proves_choices = depth != Depth::Suspects && search.has_choices(&current.plan);
-    if current.evidence.is_some() || is_resumed || proves_choices {
+    if current.failing_run.is_some() || is_resumed || proves_choices {
         search.measure(&mut current);
     }
 
-    let Milestone { mut plan, evidence, mut confirmed, is_proven, .. } = current;
-    search.evidence = evidence;
+    let Milestone { mut plan, failing_run, mut confirmed, is_proven, .. } = current;
+    search.failing_run = failing_run;
     let mut needs = NeededChoices::default();
-    if proves_choices && search.evidence.is_some() {
+    if proves_choices && search.failing_run.is_some() {
         needs = search.prove_choices(&mut plan, &mut confirmed);
     }
-    let evidence = search.evidence.take().map(|run| (run, confirmed));
-    Smallest { plan, tried: search.tried, lacked_time, evidence, needs, is_proven }
+    let failing_run = search.failing_run.take().map(|run| (run, confirmed));
+    Smallest { plan, tried: search.tried, lacked_time, failing_run, needs, is_proven }
 }
 
 fn take_step(search: &mut RealSearch<'_>, current: &mut Milestone, step: Step) {

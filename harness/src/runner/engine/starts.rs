@@ -8,7 +8,7 @@ use crate::host::exit::Exit;
 use crate::host::text::counted;
 
 /// Fewer failed starts than this may be chance, unless there was no other start.
-const BY_CHANCE: u64 = 3;
+const FAILURES_BEYOND_CHANCE: u64 = 3;
 /// At most one start in this many may fail.
 const ONE_IN: u64 = 10;
 /// After this many failed starts in a row, the system has stopped starting.
@@ -17,10 +17,14 @@ const IN_A_ROW_MAX: u64 = 5;
 /// The starts of one system, in the order of its runs.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Starts {
+    /// All starts, and those that failed.
     all: u64,
     pub failed: u64,
+    /// The starts that failed because a node crashed.
     crashed: u64,
+    /// The failed starts since the last good one.
     in_a_row: u64,
+    /// Whether there have ever been [`IN_A_ROW_MAX`] of those.
     has_stopped: bool,
 }
 
@@ -58,7 +62,7 @@ impl Starts {
 
     /// Whether more runs would only fail to start too.
     pub fn is_hopeless(&self) -> bool {
-        self.has_stopped || self.failed == self.all && self.failed >= BY_CHANCE
+        self.has_stopped || self.failed == self.all && self.failed >= FAILURES_BEYOND_CHANCE
     }
 
     /// The gravest problem, if there is one.
@@ -78,7 +82,7 @@ impl Starts {
 
 /// Whether this many mishaps among all runs are more than chance.
 pub(crate) fn is_too_often(mishaps: u64, all: u64) -> bool {
-    mishaps >= BY_CHANCE && mishaps.saturating_mul(ONE_IN) > all
+    mishaps >= FAILURES_BEYOND_CHANCE && mishaps.saturating_mul(ONE_IN) > all
 }
 
 impl StartProblem {

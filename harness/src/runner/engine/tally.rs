@@ -11,14 +11,14 @@ use crate::host::text::counted;
 /// At most one run in this many may lack a verdict because the host was late.
 const LATE_ONE_IN: u64 = 100;
 /// The gaps of runs whose verdict is OK.
-const OF_OK_RUNS: [Gap; 3] = [Gap::LeaderUnderFaults, Gap::Promises, Gap::AllButSurvival];
+const GAPS_OF_OK_RUNS: [Gap; 3] = [Gap::LeaderUnderFaults, Gap::Promises, Gap::AllButSurvival];
 
 /// What a command accepts among runs without a violation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Tolerance {
     /// The gaps with which a run still counts as OK.
     accepted_gaps: &'static [Gap],
-    /// At most one run in this many may be untested. `None`: any number, as long as one run tested something.
+    /// At most one run in this many may be hardly tested. `None`: any number, as long as one run tested something.
     untested_one_in: Option<u64>,
     /// Whether failed starts fall under the rule of [`Starts`]. Otherwise each is a run without a verdict.
     excuses_failed_starts: bool,
@@ -30,7 +30,7 @@ pub(crate) struct Tolerance {
 impl Tolerance {
     /// For a series of `--runs N`. The user expects N runs of evidence, so nearly all have to test something.
     pub const RUNS: Self = Self {
-        accepted_gaps: &OF_OK_RUNS,
+        accepted_gaps: &GAPS_OF_OK_RUNS,
         untested_one_in: Some(10),
         excuses_failed_starts: true,
         needs_only_recovery: false,
@@ -64,19 +64,24 @@ impl Tolerance {
 pub(crate) struct Tally {
     tolerance: Tolerance,
     pub runs: u64,
+    /// The runs with a violation, and those whose violations are all expected.
     pub failed: u64,
     pub expected: u64,
     /// The runs that are "OK, but untested".
-    pub unexercised: u64,
-    /// The runs hardly tested, and among them those that tested nothing.
-    pub untested: u64,
-    empty: u64,
-    /// The further runs in which a requested fault had no effect.
-    pub partial: u64,
+    pub ok_but_untested: u64,
+    /// The runs that are hardly tested.
+    pub hardly_tested: u64,
+    /// Those of the hardly tested runs that had nothing to judge.
+    without_any_test: u64,
+    /// The runs in which some faults had an effect, but a requested one had none. They don't count as hardly tested.
+    pub with_missed_fault: u64,
+    /// The runs without a verdict, apart from those in the next three fields.
     pub undecided: u64,
-    /// The further runs without a verdict: because the host was late, and for a reason that the user has declared.
+    /// The runs without a verdict because the host was late.
     pub late: u64,
+    /// The runs without a verdict for a reason that the user has declared in `[[expected]]`.
     pub declared: u64,
+    /// The runs that temblor failed to execute.
     not_executed: u64,
     /// The attempts that were repeated because the host was late.
     pub late_attempts: u64,
@@ -107,10 +112,10 @@ impl Tally {
             runs: 0,
             failed: 0,
             expected: 0,
-            unexercised: 0,
-            untested: 0,
-            empty: 0,
-            partial: 0,
+            ok_but_untested: 0,
+            hardly_tested: 0,
+            without_any_test: 0,
+            with_missed_fault: 0,
             undecided: 0,
             not_executed: 0,
             late_attempts: 0,
@@ -131,7 +136,7 @@ impl Tally {
             self.starts.add_many(outcome, count);
         }
         if matches!(outcome.gap(), Some(Gap::Promises | Gap::LeaderUnderFaults)) {
-            self.unexercised += count;
+            self.ok_but_untested += count;
         }
         match &self.tolerance.apply(outcome.clone()) {
             RunOutcome::Ok => {}
@@ -148,11 +153,13 @@ impl Tally {
 
     fn add_gap(&mut self, gap: Gap, missed: &[String], count: u64) {
         if gap == Gap::SomeFaults {
-            self.partial += count;
+            self.with_missed_fault += count;
         } else {
-            self.untested += count;
+            self.hardly_tested += count;
         }
-        self.empty += if gap.is_empty_run() { count } else { 0 };
+        if gap.is_empty_run() {
+            self.without_any_test += count;
+        }
         for name in missed {
             *self.missed.entry(name.clone()).or_default() += count;
         }
@@ -171,11 +178,14 @@ impl Tally {
             all.push(Objection::NotExecuted(self.not_executed));
         }
         all.extend(self.starts.problem().map(Objection::Starts));
-        let set_aside = self.starts.failed + self.late + self.declared;
-        let empty = self.empty + set_aside;
+
+        // Failed starts, a late host and declared reasons are excused, up to limits of their own.
+        let excused = self.starts.failed + self.late + self.declared;
+        let without_any_test = self.without_any_test + excused;
         let one_in = self.tolerance.untested_one_in;
         // With a limit on untested runs, `TooManyUntested` covers a series in which each run tested just a little.
-        let has_tested_nothing = empty == self.runs || one_in.is_none() && self.untested + set_aside == self.runs;
+        let has_tested_nothing =
+            without_any_test == self.runs || one_in.is_none() && self.hardly_tested + excused == self.runs;
         // Failed starts and a late host have objections of their own.
         if has_tested_nothing && self.starts.failed + self.late < self.runs {
             all.push(Objection::NothingTested);
@@ -190,14 +200,15 @@ impl Tally {
         if is_too_often(self.late_attempts, self.runs) {
             all.push(Objection::TooManyLateAttempts(self.late_attempts));
         }
+
         for (fault, missed) in &self.missed {
             // An empty run lists no missed faults, and shows no effect either.
-            if missed + empty == self.runs {
+            if missed + without_any_test == self.runs {
                 all.push(Objection::NoEffect { fault: fault.clone() });
             }
         }
         if let Some(one_in) = one_in
-            && self.untested * one_in > self.runs - set_aside
+            && self.hardly_tested * one_in > self.runs - excused
         {
             all.push(Objection::TooManyUntested { one_in });
         }
@@ -255,6 +266,10 @@ mod tests {
     const UNSTARTED: RunOutcome = RunOutcome::NoVerdict(Doubt::NeverStarted);
 
     /// The tally of this many runs with each outcome, in this order.
+    fn with_gap(gap: Gap) -> RunOutcome {
+        RunOutcome::Untested { gap, missed: Vec::new() }
+    }
+
     fn tally(tolerance: Tolerance, runs: &[(u64, RunOutcome)]) -> Tally {
         let mut tally = Tally::new(tolerance);
         for (count, outcome) in runs {
@@ -265,9 +280,10 @@ mod tests {
 
     #[test]
     fn a_series_allows_one_untested_run_in_ten_and_a_search_any_number() {
-        let little = RunOutcome::untested(Gap::Events);
-        let exits = |held, untested| {
-            [Tolerance::RUNS, Tolerance::SEARCH].map(|of| tally(of, &[(held, HELD), (untested, little.clone())]).exit())
+        let little = with_gap(Gap::Events);
+        let exits = |held, hardly_tested| {
+            [Tolerance::RUNS, Tolerance::SEARCH]
+                .map(|of| tally(of, &[(held, HELD), (hardly_tested, little.clone())]).exit())
         };
         assert_eq!(exits(9, 1), [Exit::Clean, Exit::Clean]);
         assert_eq!(exits(8, 1), [Exit::Inconclusive, Exit::Clean]);
@@ -279,7 +295,7 @@ mod tests {
     fn a_requested_fault_needs_an_effect_in_one_run() {
         let missed = RunOutcome::Untested { gap: Gap::SomeFaults, missed: vec!["pause".to_owned()] };
         assert_eq!(tally(Tolerance::RUNS, &[(19, missed.clone()), (1, HELD)]).exit(), Exit::Clean);
-        let never = tally(Tolerance::RUNS, &[(19, missed), (1, RunOutcome::untested(Gap::Everything))]);
+        let never = tally(Tolerance::RUNS, &[(19, missed), (1, with_gap(Gap::Everything))]);
         assert_eq!(never.objections(), [Objection::NoEffect { fault: "pause".to_owned() }]);
     }
 
@@ -298,10 +314,7 @@ mod tests {
                 [exit(2, 2), exit(2, 3), exit(99, 5), exit(0, 1)],
                 [Exit::Clean, Exit::Inconclusive, Exit::Nothing, Exit::Nothing]
             );
-            assert_eq!(
-                tally(tolerance, &[(1, UNSTARTED), (1, RunOutcome::untested(Gap::Everything))]).exit(),
-                Exit::Nothing
-            );
+            assert_eq!(tally(tolerance, &[(1, UNSTARTED), (1, with_gap(Gap::Everything))]).exit(), Exit::Nothing);
         }
         assert_eq!(tally(Tolerance::HUNT, &[(30, HELD), (1, UNSTARTED)]).exit(), Exit::Inconclusive);
     }

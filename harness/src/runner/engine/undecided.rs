@@ -9,7 +9,7 @@ use temblor_checkers::verdict::NEVER_STARTED;
 
 use super::outcome::{Doubt, RunOutcome, reason};
 use crate::host::pattern::{contains, template};
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::host::text::{clipped, counted, harmless};
 use crate::store::crashes::{ExitError, errors_at_exits, logged_panic};
 use crate::store::excused_exits::list_with_runs;
@@ -22,11 +22,11 @@ pub(crate) const HEADING: &str = "Runs without a verdict:";
 /// The note on one failed start that may have lacked CPU time.
 pub(crate) const BUSY_HOST: &str = "the host was busy during this start";
 /// How many different reasons of each kind are listed.
-const LISTED: usize = 20;
+const LISTED_MAX: usize = 20;
 /// How much of a reason or an error is kept, in columns.
 const WHY_MAX: usize = 500;
 /// Phrases of reasons, each with its wording up to 0.6. An `undecided` entry may quote either.
-const REWORDED: [(&str, &str); 4] = [
+const FORMER_WORDINGS: [(&str, &str); 4] = [
     ("the host was", "the machine was"),
     ("the run was hardly tested", "the run tested almost nothing"),
     ("no check ran", "no test that judges ran"),
@@ -77,6 +77,8 @@ impl NoVerdict {
         let RunOutcome::NoVerdict(doubt) = RunOutcome::of(&run.judged) else { return None };
         let errors = || errors_at_exits(run.path(), run.events().unwrap_or_default());
         let mut missing_verdict = Self::new(doubt, &reason(run.verdict()));
+
+        // For a failed start, quote the node's error, preferably that of a crash.
         if doubt == Doubt::NeverStarted {
             let mut errors = errors();
             errors.extend(logged_panic(run.path()));
@@ -85,6 +87,8 @@ impl NoVerdict {
             missing_verdict.why += &quote(crash.or(errors.first()));
             return Some(missing_verdict);
         }
+
+        // Otherwise, blame a late host, or quote the node whose exits prevented the verdict.
         let mut quoted = String::new();
         let may_be_late = run.judged.checker_error.is_none() && run.judged.reasons().iter().all(may_come_from_lateness);
         match &run.facts().blame {
@@ -93,21 +97,23 @@ impl NoVerdict {
             _ => {}
         }
         missing_verdict.why += &quoted;
+
+        // Only the reasons that may hide a violation need an entry in `[[expected]]`.
         let reasons = run.judged.reasons().iter().filter(|reason| RunOutcome::gap_of(reason, run.verdict()).is_none());
-        missing_verdict.expect(&Vec::from_iter(reasons.map(|reason| format!("{reason}{quoted}"))), system);
+        missing_verdict.mark_if_expected(&Vec::from_iter(reasons.map(|reason| format!("{reason}{quoted}"))), system);
         Some(missing_verdict)
     }
 
     /// The reason for a run whose violations are all expected, and which leaves something else open.
     pub(super) fn beside_violations(why: &str, system: &System) -> Self {
         let mut missing_verdict = Self::new(Doubt::Unchecked, why);
-        missing_verdict.expect(&[why.to_owned()], system);
+        missing_verdict.mark_if_expected(&[why.to_owned()], system);
         missing_verdict
     }
 
     /// Marks the lack of a verdict as expected if each of its reasons is. So one entry can't hide a new reason beside
     /// the known one.
-    fn expect(&mut self, reasons: &[String], system: &System) {
+    fn mark_if_expected(&mut self, reasons: &[String], system: &System) {
         let entries = system.expected_without_verdict();
         let entry_for = |why: &String| {
             entries.iter().find(|entry| entry.undecided.as_ref().is_some_and(|text| is_declared_by(why, text)))
@@ -128,7 +134,7 @@ impl NoVerdict {
 /// Whether the text of an `undecided` entry matches a reason, in its current wording or in an earlier one.
 fn is_declared_by(why: &str, text: &str) -> bool {
     let mut earlier = why.to_owned();
-    for (current, released) in REWORDED {
+    for (current, released) in FORMER_WORDINGS {
         earlier = earlier.replace(current, released);
     }
     contains(why, text) || contains(&earlier, text)
@@ -191,18 +197,20 @@ impl NoVerdictRuns {
         others.0.iter().cloned().for_each(|group| self.add_group(group));
     }
 
+    /// Adds runs to the group with the same reason. Once a kind has too many groups, new reasons share one without
+    /// words.
     fn add_group(&mut self, new: Group) {
         let key = new.reason.key();
-        let alike = self.0.iter().filter(|group| group.reason.doubt == new.reason.doubt).count();
+        let same_kind = self.0.iter().filter(|group| group.reason.doubt == new.reason.doubt).count();
         match self.0.iter_mut().find(|group| group.reason.key() == key) {
             Some(same) => {
                 same.count = same.count.saturating_add(new.count);
                 same.on_busy_host = same.on_busy_host.into_iter().chain(new.on_busy_host).reduce(u64::saturating_add);
                 same.run = same.run.take().or(new.run);
             }
-            None if alike < LISTED || new.reason.why.is_empty() => {
+            None if same_kind < LISTED_MAX || new.reason.why.is_empty() => {
                 self.0.push(new);
-                self.0.sort_cold_by_key(|group| (group.reason.doubt, group.reason.why.is_empty()));
+                self.0.stable_sort_by_key(|group| (group.reason.doubt, group.reason.why.is_empty()));
             }
             None => self.add_group(Group { reason: NoVerdict::new(new.reason.doubt, ""), ..new }),
         }
@@ -224,7 +232,7 @@ impl NoVerdictRuns {
 mod tests {
     use std::path::Path;
 
-    use super::{Doubt, LISTED, NoVerdict, NoVerdictRuns, is_declared_by};
+    use super::{Doubt, LISTED_MAX, NoVerdict, NoVerdictRuns, is_declared_by};
 
     #[test]
     fn an_entry_that_quotes_an_earlier_release_still_matches() {
@@ -273,11 +281,12 @@ mod tests {
     #[test]
     fn many_different_reasons_leave_room_for_a_crash() {
         let mut all = NoVerdictRuns::default();
-        (0..LISTED + 5).for_each(|length| all.add(NoVerdict::new(Doubt::NeverStarted, &"z ".repeat(length + 1)), None));
+        (0..LISTED_MAX + 5)
+            .for_each(|length| all.add(NoVerdict::new(Doubt::NeverStarted, &"z ".repeat(length + 1)), None));
         all.add(NoVerdict::new(Doubt::CrashedAtStart, "panic"), None);
         let listed = all.listed(Path::new(""));
         assert_eq!(
-            (&*listed[0].0, &*listed[LISTED + 1].0),
+            (&*listed[0].0, &*listed[LISTED_MAX + 1].0),
             ("1 crash at the start: panic", "5 failed starts: other reasons")
         );
     }

@@ -46,7 +46,7 @@ impl<'a> Returns<'a> {
     /// Begins the count for a past run with this record.
     pub fn new(past: &'a PastRun, record: &RunRecord, system: &'a System) -> Self {
         let mut expected = system.expected_failures();
-        // Whoever replays an expected failure wants to see that one.
+        // A user who replays an expected failure wants to see that one.
         if sort(&expected, &record.judged, record.path()).are_all_expected() {
             expected.clear();
         }

@@ -1,4 +1,8 @@
-//! Replaces the programs of a past run by those of `--bin` and `--upgrade-to`.
+//! Replaces the programs of a past run by those of `--bin` and `--upgrade-to`, so that a replay can test another
+//! version.
+//!
+//! In a [`PastRun`], the programs are in `foreign`. "Typed" programs are those that the user has named on the command
+//! line, as opposed to those that the run names.
 
 use std::path::{Path, PathBuf, absolute};
 
@@ -27,11 +31,13 @@ impl PastRun {
     /// Lets these programs take the place of the run's own. They need no consent, but whatever still comes from the run
     /// does: their arguments, the description, or the other version.
     pub(crate) fn replace_programs(&mut self, typed: NodeCommand, consent: Consent) -> Result<()> {
+        // A typed program needs no consent if nothing else from the run goes into its command.
         let system = self.system()?;
         let original = self.foreign.clone().unwrap_or_default();
         let was_trusted = self.launch(&system, consent).is_ok();
         let is_bare_program =
             original.args.is_empty() && original.env.is_empty() && !system.real().is_some_and(RealSystem::is_own);
+        // For the old and the new version: whether the run's own program is no longer used.
         let are_typed = [typed.named_bin().is_some() || original.named_bin().is_none(), typed.upgrade_to.is_some()];
 
         let bin = typed.named_bin().unwrap_or(original.bin);
@@ -39,6 +45,7 @@ impl PastRun {
         self.foreign = Some(NodeCommand { bin, upgrade_to, ..original });
         self.bug = None;
 
+        // Ask for consent to each version that still has a part from the run.
         let launch = self.system()?.untrusted_launch(self.foreign.as_ref())?;
         let needing_consent =
             launch.versions().zip(are_typed).filter(|(_, is_typed)| !(was_trusted || is_bare_program && *is_typed));

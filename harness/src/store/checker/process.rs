@@ -18,11 +18,11 @@ const STDOUT_MAX_MB: u64 = 4;
 /// The most that a checker may print to stderr, in MB.
 const STDERR_MAX_MB: u64 = 64;
 /// So much of the end of stderr is searched for its last line, in bytes.
-const TAIL: u64 = 4_096;
+const STDERR_TAIL_BYTES: u64 = 4_096;
 /// The most characters of that line that a reason quotes.
 const QUOTED_MAX: usize = 200;
 /// How often to look at the process.
-const PERIOD: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a checker may take to judge a run that was interrupted.
 const GRACE: Duration = Duration::from_secs(3);
 
@@ -34,13 +34,16 @@ struct Outputs {
 
 /// Runs a checker on a history with so many ops. The error says what it did instead of answering.
 pub(super) fn answer(mut command: Command, limit: Duration, ops: u64) -> Result<Answer, String> {
+    // The checker and all its children form a family of processes, which is ended as a whole.
     let family = Family::found(&mut command);
     end_with_parent(&mut command);
     let (mut child, outputs) = start(command).map_err(|error| format!("failed to start: {error}"))?;
+
     let status = wait(&mut child, &outputs, limit);
     // The checker may have ended already.
     let _ = child.kill().and_then(|()| child.wait());
     family.end();
+
     let status = status?;
     let printed = tail(&outputs.stdout, STDOUT_MAX_MB << 20).map_err(|error| format!("left no output: {error}"))?;
     match Answer::parse(&printed, ops) {
@@ -57,9 +60,10 @@ fn start(mut command: Command) -> io::Result<(Child, Outputs)> {
     Ok((command.stdout(outputs.stdout.try_clone()?).stderr(outputs.stderr.try_clone()?).spawn()?, outputs))
 }
 
+/// Waits for the checker to exit. The error says which limit it exceeded, or that the user interrupted it.
 fn wait(child: &mut Child, outputs: &Outputs, limit: Duration) -> Result<ExitStatus, String> {
     let begun = Instant::now();
-    let signals = stop_signals::count();
+    let earlier_signals = stop_signals::count();
     loop {
         let status = child.try_wait().map_err(|error| format!("was lost: {error}"))?;
         for (name, file, limit_mb) in
@@ -71,14 +75,15 @@ fn wait(child: &mut Child, outputs: &Outputs, limit: Duration) -> Result<ExitSta
         }
         match status {
             Some(status) => return Ok(status),
-            None if stop_signals::count() > signals || signals > 0 && begun.elapsed() > GRACE => {
+            // A new signal stops the checker at once. After an earlier one, it gets a short time to finish.
+            None if stop_signals::count() > earlier_signals || earlier_signals > 0 && begun.elapsed() > GRACE => {
                 return Err("was interrupted; `temblor check` starts it again".to_owned());
             }
             None if begun.elapsed() > limit => {
                 let limit = seconds(limit.as_micros() as u64);
                 return Err(format!("did not end within {limit} (`check-limit` gives it more time)"));
             }
-            None => thread::sleep(PERIOD),
+            None => thread::sleep(POLL_INTERVAL),
         }
     }
 }
@@ -86,7 +91,7 @@ fn wait(child: &mut Child, outputs: &Outputs, limit: Duration) -> Result<ExitSta
 impl Outputs {
     /// How the checker ended, with the last line of its stderr.
     fn failure(&self, status: ExitStatus) -> String {
-        let stderr = tail(&self.stderr, TAIL).unwrap_or_default();
+        let stderr = tail(&self.stderr, STDERR_TAIL_BYTES).unwrap_or_default();
         let stderr = String::from_utf8_lossy(&stderr);
         let last = stderr.lines().map(str::trim).rfind(|line| !line.is_empty());
         let last = last.map(|line| format!(" ({})", abridged(&harmless(line), QUOTED_MAX)));

@@ -21,12 +21,16 @@ impl EventLogs {
     pub(super) fn election_op(&mut self, node: usize, matched: &LineMatch) -> Option<Op> {
         let mut value = matched.claim();
         let Some(name) = &matched.node else { return Some(Op::other(matched.key.name(), value)) };
+
+        // The line names another node: the candidate of a vote, or the leader that this node follows.
         let other = self.node_called(name);
         let bare = name.trim_matches(|c: char| !c.is_alphanumeric());
         if other.is_none() && !NOBODY.iter().any(|nobody| nobody.eq_ignore_ascii_case(bare)) {
             self.note_unknown(matched.key, name);
         }
-        match (matched.key, matched.number.and(other)) {
+
+        let other_if_term_is_known = matched.number.and(other);
+        match (matched.key, other_if_term_is_known) {
             (key, Some(other)) => {
                 value[if key == PatternKey::Vote { "for" } else { "leader" }] = self.nodes[other].name.clone().into();
                 Some(Op::other(key.name(), value))
@@ -36,6 +40,7 @@ impl EventLogs {
                 value["leader"] = other.map(|other| self.nodes[other].name.clone()).into();
                 Some(Op::other(PatternKey::StepsDown.name(), value))
             }
+            // The node names itself as the leader, without a term.
             (PatternKey::Follows, None) => {
                 value["leader"] = self.nodes[node].name.clone().into();
                 Some(Op::other(PatternKey::Follows.name(), value))

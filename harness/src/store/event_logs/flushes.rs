@@ -44,8 +44,11 @@ pub(crate) enum Batch {
 /// Counts how the lines of one program have arrived, on all its nodes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Flushes {
+    /// The number of pieces whose lines arrived one by one.
     alone: u64,
+    /// The number of pieces whose lines arrived at once. A full buffer counts several times.
     bursts: u64,
+    /// Whether a burst came from stderr, which shows no buffering by the runtime.
     has_stderr: bool,
     has_lines_at_exit: bool,
 }

@@ -1,4 +1,7 @@
 //! Marks where a log lacks lines although its program went on, and finds the signs that a log lacks its beginning.
+//!
+//! Only log files that a user supplies can have such gaps. These methods work on the nodes' events, before they become
+//! ops.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +43,8 @@ impl EventLogs {
         if std::mem::replace(&mut log.is_sparse, true) {
             return;
         }
-        // A broadcast that is in no line gets the earliest place that its number allows.
+
+        // Put a gap first and after each broadcast, so that an unlogged broadcast finds a place that fits its number.
         for segment in &mut log.segments {
             for event in std::mem::replace(&mut segment.events, vec![Event::gap()]) {
                 let is_broadcast = matches!(event.kind, EventKind::Broadcast { .. });
@@ -62,19 +66,20 @@ impl EventLogs {
         for log in self.nodes.iter().filter(|_| self.naming.has_numbers && !senders.is_empty()) {
             // By sender: the latest number, and how many gaps came before it.
             let mut latest = BTreeMap::new();
-            let mut gaps = 0;
-            let mut earliest = BTreeMap::new();
+            let mut gap_count = 0;
+            let mut first_numbers = BTreeMap::new();
             for kind in log.events() {
                 if *kind == EventKind::Gap || log.is_sparse {
-                    gaps += 1;
+                    gap_count += 1;
                 }
-                let EventKind::Deliver { sender: Some(symbol), key } = *kind else { continue };
-                let is_first_again = key <= FIRST_NUMBER && (gaps > 0 || *earliest.get(&symbol).unwrap_or(&key) <= key);
-                earliest.entry(symbol).or_insert(key);
-                if let Some((previous, earlier_gaps)) = latest.insert(symbol, (key, gaps))
-                    && key <= previous
-                    && (is_first_again || earlier_gaps < gaps)
-                    && let Some(sender) = self.node_called(&self.strings.texts[symbol as usize])
+                let EventKind::Deliver { sender: Some(symbol), message_key } = *kind else { continue };
+                let is_first_again = message_key <= FIRST_NUMBER
+                    && (gap_count > 0 || *first_numbers.get(&symbol).unwrap_or(&message_key) <= message_key);
+                first_numbers.entry(symbol).or_insert(message_key);
+                if let Some((previous, earlier_gap_count)) = latest.insert(symbol, (message_key, gap_count))
+                    && message_key <= previous
+                    && (is_first_again || earlier_gap_count < gap_count)
+                    && let Some(sender) = self.node_called(self.strings.text(symbol))
                     && senders.contains(&sender)
                 {
                     return Some(sender);
@@ -106,10 +111,13 @@ impl EventLogs {
         if self.naming.has_numbers && self.naming.has_broadcasts {
             let first = |node: &usize| Some((*node, LateBeginning::FirstBroadcast(self.nodes[*node].late_number()?)));
             late.extend(nodes.iter().filter_map(first));
+            // With one counter for all senders, most of them begin above 1.
             if !late.is_empty() && self.has_common_counter() {
                 late.clear();
             }
         }
+
+        // A log that begins with a `start` line is whole. Any other gets the best sign that applies to it.
         let sign = if !late.is_empty() {
             Some(LateBeginning::LikeOthers)
         } else {
@@ -130,16 +138,21 @@ impl EventLogs {
         numbers[0] <= FIRST_NUMBER && numbers.windows(2).all(|pair| pair[1] - pair[0] == 1)
     }
 
+    /// Whether deliveries count up by one, although no line has a first number.
     fn lacks_first_messages(&self) -> bool {
         let mut counts_up = false;
         for log in &self.nodes {
             let mut latest = BTreeMap::new();
             for kind in log.events() {
                 match *kind {
-                    EventKind::Broadcast { key } | EventKind::Deliver { key, .. } if key <= FIRST_NUMBER => {
+                    EventKind::Broadcast { message_key } | EventKind::Deliver { message_key, .. }
+                        if message_key <= FIRST_NUMBER =>
+                    {
                         return false;
                     }
-                    EventKind::Deliver { sender, key } => counts_up |= latest.insert(sender, key) == Some(key - 1),
+                    EventKind::Deliver { sender, message_key } => {
+                        counts_up |= latest.insert(sender, message_key) == Some(message_key - 1)
+                    }
                     _ => {}
                 }
             }
@@ -170,6 +183,6 @@ impl Event {
 
 impl EventKind {
     pub(super) fn broadcast(&self) -> Option<u64> {
-        if let Self::Broadcast { key } = self { Some(*key) } else { None }
+        if let Self::Broadcast { message_key } = self { Some(*message_key) } else { None }
     }
 }

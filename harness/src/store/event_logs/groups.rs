@@ -1,4 +1,6 @@
 //! Handles logs in which each group has its own ids or numbers, such as message 1 of topic a and message 1 of topic b.
+//!
+//! This runs once, before messages are identified, and rewrites the `message_key` of the nodes' events.
 
 use super::texts::PatternKey;
 use super::{Event, EventKind, EventLogs, HashMap, HashSet};
@@ -11,7 +13,7 @@ impl EventLogs {
             return;
         }
 
-        let without_group = self.all_events().find(|(_, event)| event.key().is_some() && event.group.is_none());
+        let without_group = self.all_events().find(|(_, event)| event.message_key().is_some() && event.group.is_none());
         let without_group = without_group.map(|(_, event)| &event.kind);
         if without_group.is_some() || has_requests {
             let advice = match without_group {
@@ -25,15 +27,19 @@ impl EventLogs {
 
         let segments = self.nodes.iter_mut().flat_map(|node| &mut node.segments);
         for event in segments.flat_map(|segment| &mut segment.events) {
-            let (Some(key), Some(group)) = (event.key(), event.group) else { continue };
-            let name = if self.naming.has_numbers { &key.to_string() } else { &self.strings.texts[key as usize] };
-            let qualified = format!("{}/{name}", self.strings.texts[group as usize]);
+            let (Some(message_key), Some(group)) = (event.message_key(), event.group) else { continue };
+            let name = if self.naming.has_numbers {
+                &message_key.to_string()
+            } else {
+                &self.strings.texts[message_key as usize]
+            };
+            let qualified = format!("{}/{name}", self.strings.text(group));
 
             let symbol = self.strings.intern(&qualified);
             match &mut event.kind {
-                EventKind::Broadcast { key } | EventKind::Send { key, .. } | EventKind::Deliver { key, .. } => {
-                    *key = symbol.into()
-                }
+                EventKind::Broadcast { message_key }
+                | EventKind::Send { message_key, .. }
+                | EventKind::Deliver { message_key, .. } => *message_key = symbol.into(),
                 EventKind::Applied(applied) => applied.id = Some(symbol),
                 _ => unreachable!("no other event names a message"),
             }
@@ -47,14 +53,14 @@ impl EventLogs {
 
         let mut groups = HashMap::default();
         self.all_events().any(|(node, event)| {
-            let (Some(key), Some(group)) = (event.key(), event.group) else { return false };
+            let (Some(message_key), Some(group)) = (event.message_key(), event.group) else { return false };
             let scope = match &event.kind {
-                EventKind::Deliver { .. } if broadcast.contains(&key) => return false,
+                EventKind::Deliver { .. } if broadcast.contains(&message_key) => return false,
                 EventKind::Deliver { sender, .. } => Scope::Deliveries { node, sender: *sender },
                 EventKind::Applied(applied) => Scope::Deliveries { node, sender: applied.sender },
                 _ => Scope::Broadcasts { node: self.naming.has_senders.then_some(node) },
             };
-            *groups.entry((scope, key)).or_insert(group) != group
+            *groups.entry((scope, message_key)).or_insert(group) != group
         })
     }
 
@@ -74,9 +80,11 @@ enum Scope {
 
 impl Event {
     /// The number of the event's message, or the symbol of its id.
-    fn key(&self) -> Option<u64> {
+    fn message_key(&self) -> Option<u64> {
         match &self.kind {
-            EventKind::Broadcast { key } | EventKind::Send { key, .. } | EventKind::Deliver { key, .. } => Some(*key),
+            EventKind::Broadcast { message_key }
+            | EventKind::Send { message_key, .. }
+            | EventKind::Deliver { message_key, .. } => Some(*message_key),
             EventKind::Applied(applied) => applied.id.map(u64::from),
             _ => None,
         }

@@ -15,7 +15,9 @@ pub(super) type Fields<'a> = BTreeMap<String, &'a RawValue>;
 
 /// A pattern that is a JSON object: the name of each field, with a pattern for its value.
 #[derive(Debug)]
-pub(super) struct ObjectPattern(Vec<(String, FieldPattern)>);
+pub(super) struct ObjectPattern {
+    fields: Vec<(String, FieldPattern)>,
+}
 
 #[derive(Debug)]
 enum FieldPattern {
@@ -31,6 +33,8 @@ impl ObjectPattern {
         if !text.starts_with(['{', '"']) {
             return None;
         }
+
+        // Put quotes around each placeholder outside a string, so that the pattern is valid JSON.
         let quoted = TOKEN.replace_all(text, |token: &Captures<'_>| {
             if token[0].starts_with('<') { format!("\"{}\"", &token[0]) } else { token[0].to_owned() }
         });
@@ -45,12 +49,12 @@ impl ObjectPattern {
             (None, other) => FieldPattern::Text(Box::new(Pattern::new(key, "", &other.to_string()))),
         };
         let fields = object.as_object().filter(|fields| !fields.is_empty())?;
-        Some(Self(fields.iter().map(|(name, value)| (name.clone(), field(value))).collect()))
+        Some(Self { fields: fields.iter().map(|(name, value)| (name.clone(), field(value))).collect() })
     }
 
     /// Whether a text has the names of all fields of the pattern, and their plain words.
     pub fn resembles(&self, text: &str) -> bool {
-        self.0.iter().all(|(name, pattern)| {
+        self.fields.iter().all(|(name, pattern)| {
             let has_value = match pattern {
                 FieldPattern::Object(object) => object.resembles(text),
                 FieldPattern::Text(pattern) => text.contains(&pattern.keyword),
@@ -59,8 +63,9 @@ impl ObjectPattern {
         })
     }
 
+    /// Whether a line's fields match, in which case `matched` gets the values of the placeholders.
     pub fn matches(&self, fields: &Fields<'_>, matched: &mut LineMatch) -> bool {
-        self.0.iter().all(|(name, pattern)| match (fields.get(name), pattern) {
+        self.fields.iter().all(|(name, pattern)| match (fields.get(name), pattern) {
             (None, _) => false,
             (Some(value), FieldPattern::Text(pattern)) => {
                 pattern.match_whole(text_of(value).trim_end_matches(['\r', '\n']), matched)
@@ -84,6 +89,7 @@ pub(super) fn escaped_strings(fields: &Fields<'_>) -> Vec<String> {
     escaped.map(|value| text_of(value)).collect()
 }
 
+/// A field's value as text: a string without its quotes, and an object with sorted keys.
 fn text_of(value: &RawValue) -> String {
     match serde_json::from_str(value.get()) {
         Ok(Value::String(text)) => text,

@@ -15,6 +15,7 @@ const WIDTH: usize = 500;
 pub(crate) struct Matches {
     patterns: Vec<PatternMatches>,
     lines_by_node: BTreeMap<usize, u64>,
+    /// The number of lines that have been compared with unmatched patterns.
     compared: u64,
 }
 
@@ -26,8 +27,10 @@ struct PatternMatches {
     by_node: BTreeMap<usize, u64>,
     /// The pattern's plain words, in lower case.
     words: Vec<String>,
-    /// The line that has most of those words, with their total length.
-    closest: (usize, String),
+    /// The line that has most of those words.
+    closest_line: String,
+    /// The total length of the words that it has.
+    closest_score: usize,
 }
 
 impl Matches {
@@ -39,7 +42,14 @@ impl Matches {
                 .filter(|word| !word.is_empty())
                 .map(str::to_owned)
                 .collect();
-            PatternMatches { key, text: text.to_owned(), by_node: BTreeMap::new(), words, closest: Default::default() }
+            PatternMatches {
+                key,
+                text: text.to_owned(),
+                by_node: BTreeMap::new(),
+                words,
+                closest_line: String::new(),
+                closest_score: 0,
+            }
         };
         Self { patterns: texts.iter().map(pattern).collect(), ..Self::default() }
     }
@@ -59,16 +69,19 @@ impl Matches {
             return;
         }
         self.compared += 1;
+
         let line = line.char_indices().nth(WIDTH).map_or(line, |(end, _)| &line[..end]);
         let lower = line.to_lowercase();
         for pattern in unmatched {
             let length = pattern.words.iter().filter(|word| lower.contains(*word)).map(String::len).sum();
-            if length > pattern.closest.0 || pattern.closest.1.is_empty() {
-                pattern.closest = (length, line.trim().to_owned());
+            if length > pattern.closest_score || pattern.closest_line.is_empty() {
+                pattern.closest_score = length;
+                line.trim().clone_into(&mut pattern.closest_line);
             }
         }
     }
 
+    /// Whether a pattern with this key has matched any line.
     pub fn has(&self, key: PatternKey) -> bool {
         self.patterns.iter().any(|pattern| pattern.key == key && !pattern.by_node.is_empty())
     }
@@ -93,7 +106,8 @@ impl Matches {
         format!("{}; matches: {}", counted(lines, "line", "lines"), each.join(", "))
     }
 
-    /// A sentence for each pattern that has matched no line, with its key. No send need fail, so those keys get none.
+    /// A sentence for each pattern that has matched no line, with its key. The patterns for failed sends are left out,
+    /// since a run need not have any.
     pub fn unmatched(&self) -> impl Iterator<Item = (PatternKey, String)> {
         let expected =
             self.patterns.iter().filter(|pattern| !matches!(pattern.key, PatternKey::Refused | PatternKey::Abandoned));
@@ -102,6 +116,7 @@ impl Matches {
 }
 
 impl PatternMatches {
+    /// Says that the pattern never matched, with likely mistakes in it and the closest line.
     fn hint(&self) -> String {
         let name = self.key.name();
         let mut text = format!("no log line matched `{name}` = [{:?}]", self.text);
@@ -112,7 +127,7 @@ impl PatternMatches {
         if let Some(tag) = self.key.placeholders().iter().find(|tag| self.text.matches(**tag).count() > 1) {
             text += &format!("; only the first {tag} is a placeholder");
         }
-        match &self.closest {
+        match (self.closest_score, &self.closest_line) {
             (_, line) if line.is_empty() => text,
             (0, line) => format!("{text}; no line is close, and the first is: {}", clipped(line, 200)),
             (_, line) => format!("{text}; the closest line is: {}", clipped(line, 200)),

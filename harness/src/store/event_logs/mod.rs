@@ -2,6 +2,9 @@
 //!
 //! What a line means can depend on later lines of any node: whether numbers began anew, or whether a broadcast was ever
 //! logged. So events are collected first, and become ops once all logs have ended.
+//!
+//! The caller feeds an [`EventLogs`] with `begin`, `push` and `end` as programs start, log and exit. `messages` then
+//! decides which message each line means, and `writer` writes the ops.
 
 mod elections;
 pub(crate) mod files;
@@ -30,11 +33,16 @@ use temblor_checkers::logs::{CUT, Flushing, Summary};
 use temblor_checkers::messaging::Subscriptions;
 use temblor_checkers::options::FifoGaps;
 
-pub(crate) use sends::Step;
+pub(crate) use sends::SendStage;
 use texts::{LineMatch, Naming, PatternKey};
 
 type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;
 type HashSet<T> = std::collections::HashSet<T, foldhash::fast::RandomState>;
+
+/// The number that stands for a string in the [`Interner`].
+type Symbol = u32;
+/// The position of a message in `ResolvedOps::messages`, once it has been identified.
+type MessageIndex = u32;
 
 /// The most events of all logs together.
 const EVENTS_MAX: usize = if cfg!(test) { 20_000 } else { 30_000_000 };
@@ -43,19 +51,22 @@ const EVENTS_MAX: usize = if cfg!(test) { 20_000 } else { 30_000_000 };
 #[derive(Clone, Debug)]
 pub(crate) struct EventLogs {
     nodes: Vec<NodeLog>,
+    /// How the patterns identify messages.
     naming: Naming,
+    /// Whether a receiver gets all messages, or only those since it subscribed.
     pub subscriptions: Subscriptions,
     /// The strings from the logs, such as the ids of messages and the names of nodes.
     strings: Interner,
-    /// By symbol: the node that a name in the logs means.
-    aliases: HashMap<u32, usize>,
+    /// The node that each name in the logs means.
+    aliases: HashMap<Symbol, usize>,
     /// The number of events so far.
     count: usize,
     /// The index of the heal, in the history of a run.
     heal: Option<u32>,
     /// What the logs leave open, for the checker.
     summary: Summary,
-    /// For each key whose lines are in several streams: a node, and the number of a quote that shows it.
+    /// For each kind of event that a node logs to several streams, in no common order: that node's name, and the number
+    /// of a quote that shows it.
     stray_lines: std::collections::BTreeMap<PatternKey, (String, u32)>,
 }
 
@@ -79,6 +90,7 @@ struct LogSegment {
     began: Arrival,
     ended: Arrival,
     ending: Ending,
+    /// The kinds of lines that are complete although the segment ended in a kill.
     intact: Intact,
     /// How many threads were busy at the kill that ended it. `None` if lines may be lost in other ways.
     busy_threads: Option<u64>,
@@ -89,6 +101,7 @@ struct LogSegment {
 pub(crate) struct Intact {
     pub broadcasts: bool,
     pub deliveries: bool,
+    /// The claims to lead.
     pub claims: bool,
 }
 
@@ -119,30 +132,34 @@ pub(crate) struct Arrival {
 #[derive(Clone, Debug)]
 struct Event {
     at: Arrival,
+    /// Which of the node's output streams had the line, such as stdout or a file.
     stream: u8,
-    /// The symbol of the message's group.
-    group: Option<u32>,
+    /// The message's group, such as its topic.
+    group: Option<Symbol>,
     kind: EventKind,
 }
 
-/// The kinds of events. `key` is a message's number, or the symbol of its id.
+/// The kinds of events. `message_key` is a message's number, or the [`Symbol`] of its id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum EventKind {
     Broadcast {
-        key: u64,
+        message_key: u64,
     },
     Deliver {
-        sender: Option<u32>,
-        key: u64,
+        sender: Option<Symbol>,
+        message_key: u64,
     },
     /// A retry or the outcome of a send.
     Send {
-        key: u64,
-        step: Step,
+        message_key: u64,
+        stage: SendStage,
     },
     Applied(Box<Applied>),
+    /// A line about a leader or a vote.
     Election(Box<LineMatch>),
+    /// The program says that it has started.
     Start,
+    /// The node subscribes anew, or enters a new view.
     Session {
         is_confirmed: bool,
     },
@@ -150,37 +167,40 @@ enum EventKind {
     Gap,
 }
 
-/// An entry, a snapshot or a state at an index of a replicated log. Its strings are symbols.
+/// An entry, a snapshot or a state at an index of a replicated log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Applied {
     key: PatternKey,
     index: u64,
-    sender: Option<u32>,
-    id: Option<u32>,
-    entry: Option<u32>,
-    hash: Option<u32>,
-    group: Option<u32>,
+    sender: Option<Symbol>,
+    id: Option<Symbol>,
+    entry: Option<Symbol>,
+    hash: Option<Symbol>,
+    group: Option<Symbol>,
 }
 
-/// A node's op. A message is its position in `ResolvedOps::messages`.
+/// A node's op, before it is written as JSON.
 #[derive(Debug)]
 enum Op {
-    Broadcast(u32),
+    Broadcast(MessageIndex),
     /// An attempt to send a message that has no place in the node's order, or the outcome of any send.
-    Send(u32, Step),
+    Send(MessageIndex, SendStage),
+    /// Lines are missing here or, with `is_anywhere`, before each later line too.
     Gap {
         is_anywhere: bool,
     },
-    Deliver(u32),
-    /// A delivery under another group than that of its message, with the symbol of that group.
-    Reroute(u32, u32),
-    Applied(Option<u32>, Box<Applied>),
+    Deliver(MessageIndex),
+    /// A delivery in this group, although the message was sent to another.
+    DeliverInOtherGroup(MessageIndex, Symbol),
+    Applied(Option<MessageIndex>, Box<Applied>),
+    /// Any other op: its `f` and its value.
     Other(Box<(&'static str, Value)>),
 }
 
 /// What was promised, as far as it narrows down which message a number means.
 #[derive(Clone, Copy, Debug)]
 struct OrderPromises {
+    /// Whether FIFO order is promised, and whether it may skip messages.
     fifo: Option<FifoGaps>,
     at_most_once: bool,
 }
@@ -188,13 +208,18 @@ struct OrderPromises {
 /// Gives each distinct string a number, its symbol.
 #[derive(Clone, Debug, Default)]
 struct Interner {
-    positions: HashMap<String, u32>,
+    symbols: HashMap<String, Symbol>,
     texts: Vec<String>,
 }
 
 impl Arrival {
     /// Stands for the number of ops once the programs have got their final SIGTERM.
     pub const AFTER_STOP: u32 = u32::MAX;
+
+    /// How many ops the history had when the line was read. This orders lines of different nodes.
+    fn history_length(self) -> u32 {
+        self.ops
+    }
 }
 
 impl EventLogs {
@@ -284,6 +309,7 @@ impl EventLogs {
         let segment = self.nodes[node].segments.last_mut().expect("a program starts before it ends");
         segment.ended = at;
         segment.ending = match ending {
+            // Events beyond the limit were dropped, as if a kill had lost them.
             _ if self.summary.truncated => {
                 segment.busy_threads = None;
                 Ending::Killed
@@ -307,14 +333,18 @@ impl EventLogs {
             self.summary.truncated = true;
             return;
         }
+
+        // These lines give the name by which the node calls itself.
         if let (PatternKey::Identity | PatternKey::Broadcast, Some(name)) = (matched.key, &matched.node) {
             self.alias(node, name);
         }
+
         let mut intern = |text: &Option<String>| text.as_ref().map(|text| self.strings.intern(text));
         let id = intern(&matched.id);
         let group = intern(&matched.group);
-        let key = id.map(u64::from).or(matched.number).unwrap_or_default();
+        let message_key = id.map(u64::from).or(matched.number).unwrap_or_default();
         let kind = match (matched.key, matched.index) {
+            // Any line with an index is about a replicated log.
             (key, Some(index)) => EventKind::Applied(Box::new(Applied {
                 key,
                 index,
@@ -329,13 +359,14 @@ impl EventLogs {
             (PatternKey::Session | PatternKey::Subscribed, _) => {
                 EventKind::Session { is_confirmed: matched.key == PatternKey::Subscribed }
             }
-            (PatternKey::Broadcast, _) => EventKind::Broadcast { key },
-            (PatternKey::Acknowledged, _) => EventKind::Send { key, step: Step::Acknowledged },
-            (PatternKey::Refused, _) => EventKind::Send { key, step: Step::Refused },
-            (PatternKey::Abandoned, _) => EventKind::Send { key, step: Step::Abandoned },
-            (PatternKey::Deliver, _) => EventKind::Deliver { sender: intern(&matched.node), key },
+            (PatternKey::Broadcast, _) => EventKind::Broadcast { message_key },
+            (PatternKey::Acknowledged, _) => EventKind::Send { message_key, stage: SendStage::Acknowledged },
+            (PatternKey::Refused, _) => EventKind::Send { message_key, stage: SendStage::Refused },
+            (PatternKey::Abandoned, _) => EventKind::Send { message_key, stage: SendStage::Abandoned },
+            (PatternKey::Deliver, _) => EventKind::Deliver { sender: intern(&matched.node), message_key },
             _ => EventKind::Election(Box::new(matched)),
         };
+
         let segment = self.nodes[node].segments.last_mut().expect("a program starts before it logs");
         segment.events.push(Event { at, stream, group, kind });
     }
@@ -345,17 +376,18 @@ impl EventLogs {
         let bare = name.trim_matches(|c: char| !c.is_alphanumeric());
         let host = bare.rsplit_once(':').map_or(bare, |(host, _)| host.trim_end_matches(']'));
         let mut forms = [name, bare, host, bare.trim_start_matches('0')].into_iter();
-        forms.find_map(|form| self.aliases.get(self.strings.positions.get(form)?).copied())
+        forms.find_map(|form| self.aliases.get(self.strings.symbols.get(form)?).copied())
     }
 
+    /// Records that a line names a node that is not known.
     fn note_unknown(&mut self, key: PatternKey, name: &str) {
         self.summary.unknown_names.entry(key.name().to_owned()).or_insert_with(|| name.to_owned());
     }
 }
 
 impl LogSegment {
-    /// The `cut` op, which says that lines may be missing at the segment's end. `resent` counts back to the broadcasts
-    /// that the last incarnation repeats.
+    /// The `cut` op, which tells the checker that lines may be missing at the segment's end; `None` if none are.
+    /// `resent` has the broadcasts that a later incarnation repeats, as distances from the segment's last one.
     fn cut(&self, resent: &[usize]) -> Option<Op> {
         let mut value = match self.ending {
             Ending::Complete | Ending::Flushed => return None,
@@ -384,9 +416,9 @@ impl LogSegment {
 
 impl Op {
     /// The message that the op delivers.
-    fn delivered(&self) -> Option<u32> {
+    fn delivered(&self) -> Option<MessageIndex> {
         match self {
-            Self::Deliver(message) | Self::Reroute(message, _) => Some(*message),
+            Self::Deliver(message) | Self::DeliverInOtherGroup(message, _) => Some(*message),
             Self::Applied(message, _) => *message,
             Self::Broadcast(_) | Self::Send(..) | Self::Gap { .. } | Self::Other(_) => None,
         }
@@ -416,9 +448,13 @@ pub(crate) fn judges(header: &Header, property: &str) -> bool {
 }
 
 impl Interner {
-    fn intern(&mut self, text: &str) -> u32 {
-        self.positions.get(text).copied().unwrap_or_else(|| {
-            self.positions.insert(text.to_owned(), self.texts.len() as u32);
+    fn text(&self, symbol: Symbol) -> &str {
+        &self.texts[symbol as usize]
+    }
+
+    fn intern(&mut self, text: &str) -> Symbol {
+        self.symbols.get(text).copied().unwrap_or_else(|| {
+            self.symbols.insert(text.to_owned(), self.texts.len() as u32);
             self.texts.push(text.to_owned());
             self.texts.len() as u32 - 1
         })

@@ -26,6 +26,8 @@ pub(super) fn read(line: &str, at: usize, is_hex: bool, next: &str) -> Option<Nu
     let end_of =
         |from: usize, is_digit: fn(&u8) -> bool| from + bytes[from..].iter().take_while(|byte| is_digit(byte)).count();
     let has_prefix = matches!(bytes[at..], [b'0', b'x' | b'X', ..]);
+
+    // A hexadecimal number.
     if has_prefix || is_hex || line[..at].ends_with("0x") {
         let first = if has_prefix { at + 2 } else { at };
         let mut end = end_of(first, u8::is_ascii_hexdigit);
@@ -37,6 +39,8 @@ pub(super) fn read(line: &str, at: usize, is_hex: bool, next: &str) -> Option<Nu
         }
         return (end > at && !is_word).then(|| Number { end, value: u64::from_str_radix(&line[first..end], 16).ok() });
     }
+
+    // A decimal number: its leading digits, then each part that continues it, such as `,000`, `.5` or `e+06`.
     let mut end = end_of(at, u8::is_ascii_digit);
     if end == at {
         return None;
@@ -45,7 +49,7 @@ pub(super) fn read(line: &str, at: usize, is_hex: bool, next: &str) -> Option<Nu
     let mut value: Option<u64> = line[at..end].parse().ok();
     while next.is_empty() || !line[end..].starts_with(next) {
         let (group_end, is_thousands) = match bytes[end..] {
-            // A field of CSV.
+            // Between two commas, the number is a field of CSV.
             [b',', ..] if line[..at].ends_with(',') => break,
             [separator @ (b'.' | b',' | b'_' | b'\''), b'0'..=b'9', ..] => {
                 let group_end = end_of(end + 1, u8::is_ascii_digit);
@@ -57,6 +61,7 @@ pub(super) fn read(line: &str, at: usize, is_hex: bool, next: &str) -> Option<Nu
                 (group_end, is_thousands)
             }
             [b'e' | b'E', b'+', b'0'..=b'9', ..] => (end_of(end + 2, u8::is_ascii_digit), false),
+            // Hexadecimal digits without `0x`, as in `1f`.
             [letter, ..]
                 if letter.is_ascii_hexdigit()
                     && end_of(end, u8::is_ascii_hexdigit) == end_of(end, u8::is_ascii_alphanumeric) =>
@@ -69,7 +74,7 @@ pub(super) fn read(line: &str, at: usize, is_hex: bool, next: &str) -> Option<Nu
             Some(value) if is_thousands => {
                 value.checked_mul(1_000).and_then(|value| value.checked_add(line[end + 1..group_end].parse().ok()?))
             }
-            // Some languages print every number so.
+            // Some languages print every whole number with `.0`.
             Some(value) if &line[end..group_end] == ".0" => Some(value),
             _ => None,
         };

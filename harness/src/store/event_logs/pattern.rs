@@ -1,7 +1,7 @@
 //! Matches one of the user's patterns, such as `became leader at term <term>`, against a log line.
 //!
-//! The values of the placeholders go into a [`LineMatch`]. A pattern's [`PatternKey`] is the kind of event that it stands for, and
-//! decides which placeholders it may have.
+//! The values of the placeholders go into a [`LineMatch`]. A pattern's [`PatternKey`] is the kind of event that it
+//! stands for, and decides which placeholders it may have.
 //!
 //! This is no regular expression, because where a word or a number ends depends on what precedes and follows it. Each
 //! token remembers where it has failed, so a line takes linear time.
@@ -24,6 +24,7 @@ pub(super) struct Pattern {
     tokens: Vec<Token>,
     /// The pattern's longest plain word, which rules out most lines quickly.
     pub keyword: String,
+    /// Searches for `keyword`.
     finder: Finder<'static>,
     /// Whether a match must begin at a word boundary: `d 2 7` is not in `send 2 7`.
     begins_word: bool,
@@ -52,12 +53,19 @@ enum Token {
     },
 }
 
+/// How much of a line a pattern has to cover.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Coverage {
+    Part,
+    Whole,
+}
+
 /// One attempt to match a line.
 struct MatchAttempt<'a> {
     pattern: &'a Pattern,
     line: &'a str,
-    /// Whether the pattern has to cover the whole line.
-    is_whole: bool,
+    coverage: Coverage,
+    /// Receives the values of the placeholders.
     matched: &'a mut LineMatch,
     /// For each token, starts that are known to fail.
     failed: Vec<Range<usize>>,
@@ -99,8 +107,8 @@ impl Pattern {
     /// Looks for the pattern anywhere in a line, and puts its placeholders into `matched`.
     pub fn find(&self, line: &str, matched: &mut LineMatch) -> bool {
         let Some(keyword) = self.finder.find(line.as_bytes()) else { return false };
-        // `false`: the match need not cover the whole line.
-        let mut attempt = MatchAttempt::new(self, line, false, matched);
+
+        let mut attempt = MatchAttempt::new(self, line, Coverage::Part, matched);
         // The keyword's first occurrence is the earliest start, if the pattern begins with it.
         let begins_with_keyword = matches!(self.tokens.first(), Some(Token::Literal(text)) if *text == self.keyword);
         let earliest = if begins_with_keyword { keyword } else { 0 };
@@ -146,7 +154,7 @@ impl Pattern {
             matched.set_number(placeholder, None, value);
             return true;
         }
-        MatchAttempt::new(self, value, true, matched).matches(0, 0)
+        MatchAttempt::new(self, value, Coverage::Whole, matched).matches(0, 0)
     }
 }
 
@@ -187,8 +195,8 @@ fn parse(mut text: &str, key: PatternKey) -> Vec<Token> {
 }
 
 impl<'a> MatchAttempt<'a> {
-    fn new(pattern: &'a Pattern, line: &'a str, is_whole: bool, matched: &'a mut LineMatch) -> Self {
-        Self { pattern, line, is_whole, matched, failed: vec![0..0; pattern.tokens.len()], quotes: OnceCell::new() }
+    fn new(pattern: &'a Pattern, line: &'a str, coverage: Coverage, matched: &'a mut LineMatch) -> Self {
+        Self { pattern, line, coverage, matched, failed: vec![0..0; pattern.tokens.len()], quotes: OnceCell::new() }
     }
 
     /// Whether the tokens from `token` on match the line from the byte `at` on.
@@ -199,7 +207,7 @@ impl<'a> MatchAttempt<'a> {
             self.matched.is_open_ended |= self.pattern.ends_number && rest.is_empty();
             self.matched.end = Some(at);
             let is_longer_number = self.pattern.ends_number && rest.starts_with(|c: char| c.is_ascii_digit());
-            return rest.is_empty() || !self.is_whole && !is_longer_number;
+            return rest.is_empty() || self.coverage == Coverage::Part && !is_longer_number;
         };
 
         if self.failed[token].contains(&at) {
@@ -223,15 +231,15 @@ impl<'a> MatchAttempt<'a> {
         }
     }
 
-    /// Matches a placeholder with as little of `room` as it can, or with all of it at the end of the pattern.
-    fn capture(&mut self, placeholder: &str, token: usize, room: Range<usize>) -> bool {
+    /// Matches a placeholder with as little of `span` as it can, or with all of it at the end of the pattern.
+    fn capture(&mut self, placeholder: &str, token: usize, span: Range<usize>) -> bool {
         // Only an `<entry>` at the end of the pattern may be empty.
-        if room.is_empty() && !(placeholder == "<entry>" && self.is_last(token)) {
+        if span.is_empty() && !(placeholder == "<entry>" && self.is_last(token)) {
             return false;
         }
-        let shortest = if self.is_last(token) { room.end } else { room.start + 1 };
-        let Some(end) = self.first_end(token, room.start, shortest..room.end) else { return false };
-        self.matched.set_word(placeholder, &self.line[room.start..end]);
+        let shortest = if self.is_last(token) { span.end } else { span.start + 1 };
+        let Some(end) = self.first_end(token, span.start, shortest..span.end) else { return false };
+        self.matched.set_word(placeholder, &self.line[span.start..end]);
         self.matched.is_open_ended |= end == self.line.len();
         true
     }
@@ -239,8 +247,9 @@ impl<'a> MatchAttempt<'a> {
     /// The first end, up to and including `ends.end`, after which the other tokens match.
     fn first_end(&mut self, token: usize, at: usize, ends: Range<usize>) -> Option<usize> {
         // If a later start has failed with the same limit, the ends beyond that start need not be tried again.
-        let tried = &self.failed[token];
-        let last = if tried.end == ends.end && at < tried.start { tried.start } else { ends.end };
+        let failed_starts = &self.failed[token];
+        let last =
+            if failed_starts.end == ends.end && at < failed_starts.start { failed_starts.start } else { ends.end };
         let matching_end = (ends.start..last + 1)
             .find(|end| self.pattern.may_match(token + 1, self.line, *end) && self.matches(token + 1, *end));
         self.failed[token] = at..ends.end;
@@ -347,7 +356,7 @@ impl LineMatch {
             "<entry>" => &mut self.entry,
             "<hash>" => &mut self.hash,
             // `<self>` is the node that wrote the line.
-            SELF => &mut self.owner,
+            SELF => &mut self.writer_name,
             _ => &mut self.node,
         };
 

@@ -31,9 +31,10 @@ pub(crate) struct Quotes {
     /// Where each line begins in that file, in bytes.
     offsets: Vec<u64>,
     length: u64,
-    /// The latest `term` line of each node and group, and that of each line which has used one.
-    latest_terms: BTreeMap<(usize, Option<String>), u32>,
-    terms: BTreeMap<u32, u32>,
+    /// By node and group: the number of the latest `term` line.
+    latest_term_lines: BTreeMap<(usize, Option<String>), u32>,
+    /// For each line that takes its election term from an earlier one: the number of that line.
+    term_lines: BTreeMap<u32, u32>,
 }
 
 impl Quotes {
@@ -58,12 +59,12 @@ impl Quotes {
     /// Records which `term` line the line with this number takes its term from.
     pub fn link_term(&mut self, number: u32, node: usize, matched: &LineMatch) {
         if matched.key == PatternKey::Term {
-            self.latest_terms.insert((node, matched.group.clone()), number);
+            self.latest_term_lines.insert((node, matched.group.clone()), number);
         } else if matched.has_earlier_term
             && let Some(term) =
-                self.latest_terms.get(&(node, matched.group.clone())).or(self.latest_terms.get(&(node, None)))
+                self.latest_term_lines.get(&(node, matched.group.clone())).or(self.latest_term_lines.get(&(node, None)))
         {
-            self.terms.insert(number, *term);
+            self.term_lines.insert(number, *term);
         }
     }
 
@@ -97,7 +98,7 @@ impl Quotes {
     }
 
     fn records(&self, number: u32) -> impl Iterator<Item = String> {
-        self.terms.get(&number).copied().into_iter().chain([number]).filter_map(|number| self.record(number))
+        self.term_lines.get(&number).copied().into_iter().chain([number]).filter_map(|number| self.record(number))
     }
 
     fn record(&self, number: u32) -> Option<String> {

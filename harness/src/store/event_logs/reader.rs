@@ -1,10 +1,11 @@
 //! Finds the events in the lines of one log. `temblor check` and `temblor run` both read logs through this.
 //!
-//! Each of the user's patterns has a [`PatternKey`], the kind of event that it stands for. A match gives a [`LineMatch`] with the
-//! values of the placeholders. A doubtful match gets a `flaw` instead of being dropped, so that the checker knows that
-//! it lacks an event.
+//! Each of the user's patterns has a [`PatternKey`], the kind of event that it stands for. A match gives a
+//! [`LineMatch`] with the values of the placeholders. A doubtful match gets a `flaw` instead of being dropped, so that
+//! the checker knows that it lacks an event.
 //!
-//! For example, `became leader at term <term>` has the key `Leader`, and puts the election term into `number`.
+//! For example, `became leader at term <term>` has the key `Leader`, and puts the election term into the match's
+//! `number`.
 
 use std::borrow::Cow;
 use std::cell::OnceCell;
@@ -119,7 +120,7 @@ impl LineReader {
     pub fn matches_in(&self, text: &str) -> Vec<LineMatch> {
         let line = Line::new(text);
         let strings = line.escaped_strings();
-        let wrapped: Vec<Line<'_>> = strings.iter().map(|string| Line::new(string)).collect();
+        let embedded_lines: Vec<Line<'_>> = strings.iter().map(|string| Line::new(string)).collect();
 
         let mut line_matches: Vec<LineMatch> = Vec::new();
         for rule in &self.rules {
@@ -127,12 +128,12 @@ impl LineReader {
                 continue;
             }
             // A pattern's longest plain word rules out most lines quickly.
-            if rule.object.is_none() && wrapped.is_empty() && !rule.text.has_keyword(text) {
+            if rule.object.is_none() && embedded_lines.is_empty() && !rule.text.has_keyword(text) {
                 continue;
             }
             // A match in an embedded line wins. That line is known to be whole. `end`, the byte offset at which the
             // match ends, is dropped because it does not apply to `text`.
-            let embedded_match = wrapped.iter().find_map(|line| rule.match_in(line));
+            let embedded_match = embedded_lines.iter().find_map(|line| rule.match_in(line));
             let first_match = embedded_match
                 .map(|matched| LineMatch { is_open_ended: false, end: None, ..matched })
                 .or_else(|| rule.match_in(&line));
@@ -144,16 +145,17 @@ impl LineReader {
 
     /// Remembers the term of a `term` line, and gives it to a later `leader` or `vote` line that names none.
     fn follow_terms(&mut self, matched: &mut LineMatch) {
-        let scope = || (matched.owner.clone(), matched.group.clone());
+        let scope = || (matched.writer_name.clone(), matched.group.clone());
         match (matched.key, matched.number) {
-            (PatternKey::Start, _) => self.terms.retain(|(owner, _), _| *owner != matched.owner),
+            (PatternKey::Start, _) => self.terms.retain(|(writer_name, _), _| *writer_name != matched.writer_name),
             (PatternKey::Term, Some(term)) => drop(self.terms.insert(scope(), term)),
             (PatternKey::Term, None) => drop(self.terms.remove(&scope())),
             (PatternKey::Leader | PatternKey::Vote, None)
                 if matched.flaw.is_none() && self.rules.iter().any(|rule| rule.key == PatternKey::Term) =>
             {
                 // Without a term for this group, use the node's term that names no group.
-                matched.number = self.terms.get(&scope()).or(self.terms.get(&(matched.owner.clone(), None))).copied();
+                matched.number =
+                    self.terms.get(&scope()).or(self.terms.get(&(matched.writer_name.clone(), None))).copied();
                 // Record that the term comes from an earlier line.
                 matched.has_earlier_term = true;
                 if matched.number.is_none() {
@@ -191,7 +193,7 @@ impl Rule {
         }
 
         // `id` names a message, `number` is its number or a term, and `index` its position in a replicated log.
-        let is_same = second.owner == first.owner
+        let is_same = second.writer_name == first.writer_name
             && second.id == first.id
             && second.number == first.number
             && second.index == first.index;

@@ -2,11 +2,13 @@
 //!
 //! The judge never sees these lines, and excuses every message that they could mean. But if a log has no line at all
 //! that fits a message of the sender's last incarnation, then that excuse is too weak for an OK.
+//!
+//! This runs once, before the deliveries are matched with broadcasts, and only adds to the logs' `summary`.
 
 use std::collections::BTreeSet;
 
 use super::senders::Sender;
-use super::{Arrival, Ending, EventKind, EventLogs, LogSegment, Step};
+use super::{Arrival, Ending, EventKind, EventLogs, LogSegment, SendStage};
 
 /// The numbers that a running node has logged from a sender, since that sender's last incarnation began.
 struct ReceivedNumbers {
@@ -26,13 +28,18 @@ impl EventLogs {
                 (0..logs.len()).filter_map(|node| self.received(node, &logs[node], sender, last_incarnation)),
             );
 
+            // A message that was sent after the heal may not have had time to arrive, unless the run is known to have
+            // settled.
             let heal = self.heal.filter(|_| !self.summary.settled);
             let unowed = self.unowed_numbers(sender, last_incarnation);
-            for event in last_incarnation.events.iter().filter(|event| heal.is_none_or(|heal| event.at.ops <= heal)) {
+            for event in
+                last_incarnation.events.iter().filter(|event| heal.is_none_or(|heal| event.at.history_length() <= heal))
+            {
                 let Some(number) = event.kind.broadcast().filter(|number| !unowed.contains(number)) else { continue };
                 let is_received = receivers.iter().any(|receiver| receiver.numbers.contains(&number));
 
                 for receiver in receivers.iter().filter(|receiver| receiver.lacks(number, event.at)) {
+                    // Agreement is in doubt if another node has the message, and validity if the sender or all lack it.
                     if is_received {
                         self.note_lacking(&["agreement", "uniform-agreement"], receiver.node, sender, number);
                     }
@@ -49,9 +56,13 @@ impl EventLogs {
         let mut unowed = BTreeSet::new();
         for event in &last_incarnation.events {
             match event.kind {
-                EventKind::Broadcast { key } if self.nodes[sender].logs_acknowledgements => unowed.insert(key),
-                EventKind::Send { key, step: Step::Refused | Step::Abandoned } => unowed.insert(key),
-                EventKind::Send { key, step: Step::Acknowledged } => unowed.remove(&key),
+                EventKind::Broadcast { message_key } if self.nodes[sender].logs_acknowledgements => {
+                    unowed.insert(message_key)
+                }
+                EventKind::Send { message_key, stage: SendStage::Refused | SendStage::Abandoned } => {
+                    unowed.insert(message_key)
+                }
+                EventKind::Send { message_key, stage: SendStage::Acknowledged } => unowed.remove(&message_key),
                 _ => continue,
             };
         }
@@ -70,12 +81,12 @@ impl EventLogs {
         let began = segments.last().filter(|last| last.ending != Ending::Killed)?.began;
         let mut received = None;
         for event in segments.iter().flat_map(|segment| &segment.events) {
-            let EventKind::Deliver { sender: Some(symbol), key } = event.kind else { continue };
+            let EventKind::Deliver { sender: Some(symbol), message_key } = event.kind else { continue };
             let received = received.get_or_insert_with(|| ReceivedNumbers { node, began, numbers: BTreeSet::new() });
-            if event.at.ops >= last_incarnation.began.ops
-                && self.node_called(&self.strings.texts[symbol as usize]) == Some(sender)
+            if event.at.history_length() >= last_incarnation.began.history_length()
+                && self.node_called(self.strings.text(symbol)) == Some(sender)
             {
-                received.numbers.insert(key);
+                received.numbers.insert(message_key);
             }
         }
         received
@@ -97,7 +108,8 @@ impl EventLogs {
 }
 
 impl ReceivedNumbers {
+    /// Whether the receiver was running when this number was broadcast, and never logged it.
     fn lacks(&self, number: u64, broadcast: Arrival) -> bool {
-        broadcast.ops >= self.began.ops && !self.numbers.contains(&number)
+        broadcast.history_length() >= self.began.history_length() && !self.numbers.contains(&number)
     }
 }

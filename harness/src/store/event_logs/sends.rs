@@ -12,14 +12,17 @@ use super::{Arrival, Event, EventKind, EventLogs, HashMap, HashSet, LogSegment};
 /// The properties that would hold for lack of sends, if the pattern for acknowledgements were wrong.
 const SEND_PROPERTIES: [&str; 4] = ["validity", "uniform-agreement", "fifo-order", "causal-order"];
 
-/// A step of a send, other than a first attempt that has its place in the sender's order.
+/// What a line says about a send, unless it is a first attempt that has its place in the sender's order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum SendStage {
+    /// A retry, or a first attempt that has no such place.
     Attempt,
     /// The attempt of the description's probe command.
     Probe,
     Acknowledged,
+    /// The send certainly had no effect.
     Refused,
+    /// The sender gave up, but the send may still take effect.
     Abandoned,
     /// No line shows an outcome. It counts as abandoned.
     Unanswered,
@@ -52,11 +55,11 @@ struct SendResult {
     /// Whether the message keeps its `broadcast` op, and so its place in the sender's order.
     has_place: bool,
     /// The outcome, with the position of its line. That is the last attempt if no line shows it.
-    outcome: Option<(Step, usize)>,
+    outcome: Option<(SendStage, usize)>,
 }
 
-impl Step {
-    /// The `f` of the step's op.
+impl SendStage {
+    /// The `f` of its op.
     pub(super) fn f(self) -> &'static str {
         match self {
             Self::Attempt | Self::Probe => SEND,
@@ -70,15 +73,19 @@ impl Step {
 /// Distinguishes the retries in a node's log from its other broadcasts, and gives each outcome a first attempt. A
 /// number names one message only within a segment, since a restart may begin the numbers anew.
 pub(super) fn mark_retries(segments: &mut [LogSegment], has_numbers: bool, logs_acknowledgements: bool) {
-    let scope = if has_numbers { 1 } else { segments.len().max(1) };
-    for segments in segments.chunks_mut(scope) {
+    let segments_per_scope = if has_numbers { 1 } else { segments.len().max(1) };
+    for segments in segments.chunks_mut(segments_per_scope) {
         let mut logged = HashSet::default();
         let mut failed = HashSet::default();
         let mut has_outcomes = logs_acknowledgements;
         for event in segments.iter().flat_map(|segment| &segment.events) {
             match event.kind {
-                EventKind::Broadcast { key } | EventKind::Send { key, step: Step::Probe } => _ = logged.insert(key),
-                EventKind::Send { key, step: Step::Refused | Step::Abandoned } => _ = failed.insert(key),
+                EventKind::Broadcast { message_key } | EventKind::Send { message_key, stage: SendStage::Probe } => {
+                    _ = logged.insert(message_key)
+                }
+                EventKind::Send { message_key, stage: SendStage::Refused | SendStage::Abandoned } => {
+                    _ = failed.insert(message_key)
+                }
                 _ => {}
             }
             has_outcomes |= matches!(event.kind, EventKind::Send { .. });
@@ -89,7 +96,8 @@ pub(super) fn mark_retries(segments: &mut [LogSegment], has_numbers: bool, logs_
     }
 }
 
-/// `logged` has the keys with a line for an attempt, and `failed` those with one for a failure.
+/// Turns repeated broadcasts into retries, and adds a broadcast before an outcome that has none. `logged` has the
+/// messages with a line for an attempt, and `failed` those with one for a failure.
 fn rewrite_attempts(
     segments: &mut [LogSegment],
     mut logged: HashSet<u64>,
@@ -101,19 +109,20 @@ fn rewrite_attempts(
     for segment in segments {
         for mut event in std::mem::take(&mut segment.events) {
             match event.kind {
-                EventKind::Broadcast { key } if !attempted.insert(key) => {
-                    // After an acknowledgement, it may just as well be a new message that reuses the id.
-                    let is_open = logs_acknowledgements || failed.contains(&key);
-                    if is_open && !acknowledged.contains(&key) {
-                        event.kind = EventKind::Send { key, step: Step::Attempt };
+                EventKind::Broadcast { message_key } if !attempted.insert(message_key) => {
+                    // A repeated line is a retry while the send is open. After an acknowledgement, it may just as well
+                    // be a new message that reuses the id.
+                    let is_open = logs_acknowledgements || failed.contains(&message_key);
+                    if is_open && !acknowledged.contains(&message_key) {
+                        event.kind = EventKind::Send { message_key, stage: SendStage::Attempt };
                     }
                 }
-                EventKind::Send { key, step } => {
-                    if logged.insert(key) {
-                        segment.events.push(Event { kind: EventKind::Broadcast { key }, ..event });
+                EventKind::Send { message_key, stage } => {
+                    if logged.insert(message_key) {
+                        segment.events.push(Event { kind: EventKind::Broadcast { message_key }, ..event });
                     }
-                    if step == Step::Acknowledged {
-                        acknowledged.insert(key);
+                    if stage == SendStage::Acknowledged {
+                        acknowledged.insert(message_key);
                     }
                 }
                 _ => {}
@@ -124,12 +133,12 @@ fn rewrite_attempts(
 }
 
 impl EventLogs {
-    /// Records a step of the probe command that publishes the message `id` on a node.
-    pub fn push_probe(&mut self, node: usize, at: Arrival, (id, group): (&str, Option<&str>), step: Step) {
-        let key = self.strings.intern(id).into();
+    /// Records the attempt or the outcome of the probe command that publishes the message `id` on a node.
+    pub fn push_probe(&mut self, node: usize, at: Arrival, (id, group): (&str, Option<&str>), stage: SendStage) {
+        let message_key = self.strings.intern(id).into();
         let group = group.map(|group| self.strings.intern(group));
         let segment = self.nodes[node].segments.last_mut().expect("a probe runs on a node that has started");
-        segment.events.push(Event { at, stream: 0, group, kind: EventKind::Send { key, step } });
+        segment.events.push(Event { at, stream: 0, group, kind: EventKind::Send { message_key, stage } });
     }
 
     /// The groups that messages were sent to, the latest one first.
@@ -143,11 +152,11 @@ impl EventLogs {
         }
         let mut groups = Vec::from_iter(latest.into_iter().map(|(group, time_ns)| (time_ns, group)));
         groups.sort_unstable();
-        groups.into_iter().rev().map(|(_, group)| &*self.strings.texts[group as usize]).collect()
+        groups.into_iter().rev().map(|(_, group)| self.strings.text(group)).collect()
     }
 
-    /// Leaves each message of a node with the events that its [`SendResult`] calls for. Their keys are positions by
-    /// now.
+    /// Reduces the lines of each of a node's sends to its attempts and one outcome. The messages must be identified
+    /// already, so that each `message_key` means one message.
     pub(super) fn decide_sends(&mut self, node: usize, segments: &mut [LogSegment]) {
         let logs_acknowledgements = self.nodes[node].logs_acknowledgements;
         let mut events = segments.iter().flat_map(|segment| &segment.events);
@@ -159,14 +168,16 @@ impl EventLogs {
         if logs_acknowledgements {
             self.check_acknowledgements(node, &lines);
         }
-        let results = HashMap::from_iter(lines.iter().map(|(key, lines)| (*key, lines.result(logs_acknowledgements))));
+        let results = HashMap::from_iter(
+            lines.iter().map(|(message_key, lines)| (*message_key, lines.result(logs_acknowledgements))),
+        );
 
         let mut position = 0;
         for segment in segments {
             for event in std::mem::take(&mut segment.events) {
                 match event.kind {
-                    EventKind::Broadcast { key } | EventKind::Send { key, .. } => {
-                        results[&key].rewrite(event, position, &mut segment.events);
+                    EventKind::Broadcast { message_key } | EventKind::Send { message_key, .. } => {
+                        results[&message_key].rewrite(event, position, &mut segment.events);
                     }
                     _ => segment.events.push(event),
                 }
@@ -190,54 +201,60 @@ impl EventLogs {
     }
 }
 
+/// Sorts a node's lines about sends by their message.
 fn lines_by_message(segments: &[LogSegment]) -> HashMap<u64, SendLines> {
-    let mut all: HashMap<u64, SendLines> = HashMap::default();
+    let mut by_message: HashMap<u64, SendLines> = HashMap::default();
     let mut latest_message = None;
     for (position, event) in segments.iter().flat_map(|segment| &segment.events).enumerate() {
-        let (key, step) = match event.kind {
-            EventKind::Broadcast { key } => {
-                latest_message = Some(key);
-                (key, Step::Attempt)
+        let (message_key, stage) = match event.kind {
+            EventKind::Broadcast { message_key } => {
+                latest_message = Some(message_key);
+                (message_key, SendStage::Attempt)
             }
-            EventKind::Send { key, step } => (key, step),
+            EventKind::Send { message_key, stage } => (message_key, stage),
             _ => continue,
         };
 
         let line = Line { position, stream: event.stream, read_ns: event.at.ns };
-        let lines = all.entry(key).or_default();
-        let is_latest = latest_message == Some(key);
-        match step {
-            Step::Attempt | Step::Probe => {
-                lines.is_probe |= step == Step::Probe;
+        let lines = by_message.entry(message_key).or_default();
+        let is_latest = latest_message == Some(message_key);
+        match stage {
+            SendStage::Attempt | SendStage::Probe => {
+                lines.is_probe |= stage == SendStage::Probe;
                 lines.is_overtaken |= !is_latest;
                 lines.attempts.push(line);
             }
-            Step::Acknowledged => {
+            SendStage::Acknowledged => {
                 lines.is_overtaken |= !is_latest && !lines.failures.is_empty();
                 lines.acknowledgement.get_or_insert(line);
             }
-            Step::Refused | Step::Abandoned | Step::Unanswered => {
-                lines.is_in_doubt |= step != Step::Refused;
+            SendStage::Refused | SendStage::Abandoned | SendStage::Unanswered => {
+                lines.is_in_doubt |= stage != SendStage::Refused;
                 lines.failures.push(line);
             }
         }
     }
-    all
+    by_message
 }
 
 impl SendLines {
+    /// The one outcome that these lines add up to.
     fn result(&self, logs_acknowledgements: bool) -> SendResult {
         if let Some(line) = self.acknowledgement {
-            return SendResult { has_place: !self.is_overtaken, outcome: Some((Step::Acknowledged, line.position)) };
+            return SendResult {
+                has_place: !self.is_overtaken,
+                outcome: Some((SendStage::Acknowledged, line.position)),
+            };
         }
 
         let outcome = match (self.last_failure(), self.attempts.last()) {
             (Some(line), _) => {
+                // The message certainly wasn't sent only if every attempt was refused.
                 let is_certain = !self.is_in_doubt && self.failures.len() >= self.attempts.len();
-                Some((if is_certain { Step::Refused } else { Step::Abandoned }, line.position))
+                Some((if is_certain { SendStage::Refused } else { SendStage::Abandoned }, line.position))
             }
-            (None, Some(line)) if self.is_probe => Some((Step::Abandoned, line.position)),
-            (None, Some(line)) if logs_acknowledgements => Some((Step::Unanswered, line.position)),
+            (None, Some(line)) if self.is_probe => Some((SendStage::Abandoned, line.position)),
+            (None, Some(line)) if logs_acknowledgements => Some((SendStage::Unanswered, line.position)),
             (None, _) => None,
         };
         SendResult { has_place: outcome.is_none() && self.failures.is_empty(), outcome }
@@ -247,6 +264,7 @@ impl SendLines {
     fn last_failure(&self) -> Option<Line> {
         let failure = *self.failures.last()?;
         let Some(attempt) = self.attempts.last() else { return Some(failure) };
+        // Lines in different streams have no certain order, so there must also be more attempts than failures.
         let is_reopened = if attempt.stream == failure.stream {
             attempt.position > failure.position
         } else {
@@ -259,16 +277,19 @@ impl SendLines {
 impl SendResult {
     /// Adds to `events` what stands for the event at this position.
     fn rewrite(self, event: Event, position: usize, events: &mut Vec<Event>) {
-        let (EventKind::Broadcast { key } | EventKind::Send { key, .. }) = event.kind else {
+        let (EventKind::Broadcast { message_key } | EventKind::Send { message_key, .. }) = event.kind else {
             unreachable!("it is about a send")
         };
         let attempt = match event.kind {
             EventKind::Broadcast { .. } if self.has_place => Some(event.kind.clone()),
-            EventKind::Broadcast { .. } => Some(EventKind::Send { key, step: Step::Attempt }),
-            EventKind::Send { step: Step::Attempt | Step::Probe, .. } if !self.has_place => Some(event.kind.clone()),
+            EventKind::Broadcast { .. } => Some(EventKind::Send { message_key, stage: SendStage::Attempt }),
+            EventKind::Send { stage: SendStage::Attempt | SendStage::Probe, .. } if !self.has_place => {
+                Some(event.kind.clone())
+            }
             _ => None,
         };
-        let outcome = self.outcome.filter(|(_, at)| *at == position).map(|(step, _)| EventKind::Send { key, step });
+        let outcome =
+            self.outcome.filter(|(_, at)| *at == position).map(|(stage, _)| EventKind::Send { message_key, stage });
         for kind in attempt.into_iter().chain(outcome) {
             events.push(Event { kind, ..event });
         }

@@ -25,34 +25,42 @@ impl Event {
 }
 
 impl LogSegment {
-    /// Drops the lines that a program wrote to two streams, and notes which events still have no common one. For each
-    /// key of those, returns the quote of a line that is missing from the stream with the most.
+    /// Keeps one copy of the lines that a program wrote to two streams.
+    ///
+    /// If two streams have different lines of one kind, their order is unknown, and the `summary` says so. For each
+    /// such kind, this returns the quote of a line that the fullest stream lacks.
     pub(super) fn choose_streams(&mut self, summary: &mut Summary) -> Vec<(PatternKey, u32)> {
         let mut strays = Vec::new();
-        let mut lengths: BTreeMap<u8, usize> = BTreeMap::new();
-        self.events.iter().for_each(|event| *lengths.entry(event.stream).or_default() += 1);
-        if lengths.len() < 2 {
+        let mut counts_by_stream: BTreeMap<u8, usize> = BTreeMap::new();
+        self.events.iter().for_each(|event| *counts_by_stream.entry(event.stream).or_default() += 1);
+        if counts_by_stream.len() < 2 {
             return strays;
         }
+
         for key in [PatternKey::Broadcast, PatternKey::Deliver, PatternKey::Vote, PatternKey::Leader] {
             let events = &self.events;
-            let of = |stream: u8| events.iter().filter(move |it| it.stream == stream && it.order_key() == key);
-            let longest = lengths.iter().max_by_key(|(stream, length)| (of(**stream).count(), **length));
-            let longest = *longest.expect("there are several").0;
-            let mut pairs = lengths.keys().flat_map(|stream| of(*stream).zip(of(longest)));
+            let events_in =
+                |stream: u8| events.iter().filter(move |event| event.stream == stream && event.order_key() == key);
+            let fullest_stream =
+                counts_by_stream.iter().max_by_key(|(stream, length)| (events_in(**stream).count(), **length));
+            let fullest_stream = *fullest_stream.expect("there are several").0;
+            let mut pairs =
+                counts_by_stream.keys().flat_map(|stream| events_in(*stream).zip(events_in(fullest_stream)));
             let stray = pairs.find(|(one, other)| one.kind != other.kind).map(|(stray, _)| stray.at.quote);
 
-            // Claims to lead are in the history already, so their copies need those of the lines that end them.
+            // Keep the copies of lines about leading. The history already has each copy of a claim, and so needs each
+            // copy of the line that ends it.
             if let Some(quote) = stray {
                 strays.push((key, quote));
                 summary.unordered.insert(key.name().to_owned());
             } else if key != PatternKey::Leader {
-                self.events.retain(|event| event.order_key() != key || event.stream == longest);
+                self.events.retain(|event| event.order_key() != key || event.stream == fullest_stream);
             }
         }
-        let of_messages =
+
+        let message_events =
             self.events.iter().filter(|event| matches!(event.order_key(), PatternKey::Broadcast | PatternKey::Deliver));
-        summary.separate_streams |= BTreeSet::from_iter(of_messages.map(|event| event.stream)).len() > 1;
+        summary.separate_streams |= BTreeSet::from_iter(message_events.map(|event| event.stream)).len() > 1;
         strays
     }
 
@@ -62,7 +70,8 @@ impl LogSegment {
         // The restart may have come anywhere between two broadcasts.
         for last in self.last_broadcasts().into_iter().rev() {
             segments.push(Self { events: self.events.split_off(last + 1), ..self });
-            (self.ended, self.ending) = (self.events[last].at, Ending::Killed);
+            self.ended = self.events[last].at;
+            self.ending = Ending::Killed;
             self.intact = Intact::default();
             self.busy_threads = None;
         }
@@ -73,26 +82,34 @@ impl LogSegment {
 
     /// The positions of the broadcasts after which the numbers begin anew.
     fn last_broadcasts(&self) -> Vec<usize> {
-        let mut lasts = Vec::new();
-        let mut first = None;
+        let mut positions = Vec::new();
+        let mut first_number = None;
         let mut previous = None;
         let mut follows_gap = false;
-        let mut lacks_first = false;
+        let mut may_hide_first = false;
         for (at, event) in self.events.iter().enumerate() {
             follows_gap |= event.kind == EventKind::Gap;
-            let Some(key) = event.kind.broadcast() else { continue };
-            match previous.replace((at, key)) {
-                None => (first, lacks_first) = (Some(key), follows_gap),
-                Some((last, last_key)) => {
-                    let is_first =
-                        if lacks_first { key <= FIRST_NUMBER && key <= last_key } else { Some(key) == first };
-                    if is_first || follows_gap && key < last_key {
-                        lasts.push(last);
+            let Some(number) = event.kind.broadcast() else { continue };
+            match previous.replace((at, number)) {
+                None => {
+                    first_number = Some(number);
+                    may_hide_first = follows_gap;
+                }
+                Some((last, last_number)) => {
+                    // The numbers begin anew if they return to the first one, or go back across a gap. If a gap hides
+                    // the first one, 0 or 1 counts as that.
+                    let is_first = if may_hide_first {
+                        number <= FIRST_NUMBER && number <= last_number
+                    } else {
+                        Some(number) == first_number
+                    };
+                    if is_first || follows_gap && number < last_number {
+                        positions.push(last);
                     }
                 }
             }
             follows_gap = false;
         }
-        lasts
+        positions
     }
 }

@@ -1,5 +1,5 @@
-//! The kinds of patterns that find events in a log ([`PatternKey`]), the placeholders that each needs, and what a match yields
-//! ([`LineMatch`]).
+//! The kinds of patterns that find events in a log ([`PatternKey`]), the placeholders that each needs, and what a match
+//! yields ([`LineMatch`]).
 
 /// The longest pattern, in bytes.
 const TEXT_MAX: usize = 1_000;
@@ -64,7 +64,7 @@ pub(crate) struct LineMatch {
     pub node: Option<String>,
     pub group: Option<String>,
     /// The node that wrote the line.
-    pub owner: Option<String>,
+    pub writer_name: Option<String>,
     /// An index of a replicated log, the command there, and the hash of the state after it.
     pub index: Option<u64>,
     pub entry: Option<String>,
@@ -82,9 +82,13 @@ pub(crate) struct LineMatch {
 /// How the patterns of a system name its messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Naming {
+    /// Whether messages have a `<number>` that their sender counts up, instead of an `<id>`.
     pub has_numbers: bool,
+    /// Whether deliveries name their `<sender>`.
     pub has_senders: bool,
+    /// Whether deliveries have a `<pos>` in a replicated log.
     pub has_indexes: bool,
+    /// Whether messages have a `<group>`, such as a topic.
     pub has_groups: bool,
     /// Whether logs show these events at all.
     pub has_broadcasts: bool,
@@ -140,6 +144,7 @@ impl PatternKey {
         }
     }
 
+    /// Whether the key's lines name a message.
     pub fn is_of_messages(self) -> bool {
         matches!(self, Self::Broadcast | Self::Deliver) || self.is_outcome()
     }
@@ -149,6 +154,7 @@ impl PatternKey {
         matches!(self, Self::Acknowledged | Self::Refused | Self::Abandoned)
     }
 
+    /// The placeholders that a pattern with this key may have.
     pub(super) fn placeholders(self) -> &'static [&'static str] {
         match self {
             Self::Run => &[],
@@ -173,17 +179,20 @@ impl PatternKey {
     /// Checks that a pattern of this kind says all that is needed. `has_terms`: a `term` pattern can supply the term.
     fn check(self, text: &str, has_terms: bool) -> Result<(), String> {
         let has = |placeholder: &str| text.contains(placeholder);
-        let foreign = PLACEHOLDERS.into_iter().find(|it| has(it) && !self.placeholders().contains(it));
-        let repeated = PLACEHOLDERS.into_iter().find(|it| text.matches(it).count() > 1);
+        let foreign =
+            PLACEHOLDERS.into_iter().find(|placeholder| has(placeholder) && !self.placeholders().contains(placeholder));
+        let repeated = PLACEHOLDERS.into_iter().find(|placeholder| text.matches(placeholder).count() > 1);
         let why = match (self, foreign, repeated) {
             // Released descriptions may have any text there.
             (Self::Leader, ..) => return Ok(()),
             _ if text.trim().is_empty() || text.contains('\n') || text.len() > TEXT_MAX => {
                 &format!("must be one line of 1 to {TEXT_MAX} bytes")
             }
-            (Self::Run, Some(it), _) => &format!("can't contain {it}, only {ANY}"),
-            (_, Some(it), _) => &format!("can't contain {it}, only {} and {ANY}", self.placeholders().join(", ")),
-            (.., Some(it)) => &format!("contains {it} twice; write {ANY} for the second one"),
+            (Self::Run, Some(placeholder), _) => &format!("can't contain {placeholder}, only {ANY}"),
+            (_, Some(placeholder), _) => {
+                &format!("can't contain {placeholder}, only {} and {ANY}", self.placeholders().join(", "))
+            }
+            (.., Some(placeholder)) => &format!("contains {placeholder} twice; write {ANY} for the second one"),
             _ if (self == Self::Broadcast || self.is_outcome()) && has("<id>") == has("<number>") => {
                 "needs either <id> or <number>"
             }
@@ -234,24 +243,29 @@ impl Naming {
         for (at, (key, text)) in texts.iter().enumerate() {
             key.check(text, has_key(PatternKey::Term)).map_err(|why| (at, why))?;
         }
+
+        // The first `deliver` pattern that names a message decides how all patterns must do that.
         let names_message = |text: &&str| text.contains("<id>") || text.contains("<number>");
-        let first = of_key(PatternKey::Deliver).find(names_message).unwrap_or_default();
+        let first_deliver = of_key(PatternKey::Deliver).find(names_message).unwrap_or_default();
         let naming = Self {
             has_groups: texts.iter().any(|(key, text)| key.is_of_messages() && text.contains(GROUP)),
-            has_numbers: first.contains("<number>"),
-            has_senders: first.contains("<sender>"),
+            has_numbers: first_deliver.contains("<number>"),
+            has_senders: first_deliver.contains("<sender>"),
             has_indexes: of_key(PatternKey::Deliver).any(|text| text.contains("<pos>")),
             has_broadcasts: has_key(PatternKey::Broadcast),
             has_deliveries: has_key(PatternKey::Deliver),
         };
+
         for (at, (key, text)) in texts.iter().enumerate() {
-            let differs = text.contains("<number>") != naming.has_numbers
+            let names_differently = text.contains("<number>") != naming.has_numbers
                 || *key == PatternKey::Deliver && text.contains("<sender>") != naming.has_senders;
             let why = match key {
                 PatternKey::Broadcast if !naming.has_deliveries => {
                     "a `broadcast` pattern also needs a `deliver` pattern"
                 }
-                PatternKey::Broadcast if first.is_empty() => "a `broadcast` pattern needs <id> in a `deliver` pattern",
+                PatternKey::Broadcast if first_deliver.is_empty() => {
+                    "a `broadcast` pattern needs <id> in a `deliver` pattern"
+                }
                 _ if key.is_outcome() && !naming.has_broadcasts => "this pattern also needs a `broadcast` pattern",
                 PatternKey::Works if !has_key(PatternKey::Leader) => "a `works` pattern also needs a `leader` pattern",
                 PatternKey::Works if of_key(PatternKey::Leader).any(|leader| leader == text) => {
@@ -263,8 +277,8 @@ impl Naming {
                 PatternKey::Installed | PatternKey::State if naming.has_deliveries && !naming.has_indexes => {
                     "this pattern needs <pos> in the `deliver` patterns too"
                 }
-                _ if key.is_of_messages() && names_message(&text.as_str()) && differs => {
-                    &format!("this pattern must identify messages in the same way as {first:?}")
+                _ if key.is_of_messages() && names_message(&text.as_str()) && names_differently => {
+                    &format!("this pattern must identify messages in the same way as {first_deliver:?}")
                 }
                 _ => continue,
             };

@@ -19,9 +19,9 @@ use temblor_checkers::applied::STATE;
 use temblor_checkers::header::Header;
 use temblor_checkers::logs::{GAP, STOP, SUMMARY};
 
-use super::messages::ResolvedOps;
+use super::messages::{AlreadyRecorded, ResolvedOps};
 use super::texts::PatternKey;
-use super::{Applied, Arrival, EventLogs, HashMap, Op, OrderPromises, Step};
+use super::{Applied, Arrival, EventLogs, HashMap, MessageIndex, Op, OrderPromises, SendStage, Symbol};
 use crate::host::files::{Draft, open_regular};
 use crate::host::text::write_number;
 use crate::store::event_logs::quotes::{Quote, Quotes};
@@ -38,16 +38,17 @@ pub(super) struct Writer<'a> {
     time_ns: u64,
     /// By op: the number of its quote, or 0.
     quotes: Vec<u32>,
+    /// The text of each [`Symbol`].
     strings: &'a [String],
     /// The names of nodes and the ids of messages, as JSON.
     nodes: Vec<String>,
     ids: Vec<String>,
     /// By node: the ops that are still to be written.
-    ops: Vec<VecDeque<(Arrival, Op)>>,
+    queues: Vec<VecDeque<(Arrival, Op)>>,
     /// By message: the length of the history at which its broadcast arrived; `None` once that is written.
-    due: Vec<Option<u32>>,
+    broadcast_arrivals: Vec<Option<u32>>,
     /// By message: the symbol of its group, until its first op has named that.
-    groups: HashMap<u32, u32>,
+    groups: HashMap<MessageIndex, Symbol>,
 }
 
 /// An op that a run has recorded.
@@ -77,8 +78,8 @@ impl RecordedOp<'_> {
 struct RunHistory<'a> {
     path: &'a Path,
     header: &'a Header,
-    /// The quotes of its ops.
-    recorded: &'a BTreeMap<u64, u32>,
+    /// By the index of an op: the number of its log line among `quotes`.
+    op_quotes: &'a BTreeMap<u64, u32>,
     quotes: &'a Quotes,
     /// The present time, in ns, if the run is still going on.
     preview_ns: Option<u64>,
@@ -94,17 +95,17 @@ struct RecordedMessages {
 }
 
 impl EventLogs {
-    /// Adds the events to the history of their run, in one step. `recorded` has the quotes of the ops that it already
+    /// Adds the events to the history of their run, in one step. `op_quotes` has the quotes of the ops that it already
     /// has. Returns the quote of each op.
     pub fn merge_into(
         self,
         path: &Path,
         header: &Header,
-        recorded: &BTreeMap<u64, u32>,
+        op_quotes: &BTreeMap<u64, u32>,
         quotes: &Quotes,
     ) -> io::Result<Vec<u32>> {
         let mut draft = Draft::of(path)?;
-        let history = RunHistory { path, header, recorded, quotes, preview_ns: None };
+        let history = RunHistory { path, header, op_quotes, quotes, preview_ns: None };
         let quotes = self.merge(&history, draft.file())?;
         draft.keep().map(|()| quotes)
     }
@@ -116,7 +117,7 @@ impl EventLogs {
         let history = RunHistory {
             path,
             header,
-            recorded: &BTreeMap::new(),
+            op_quotes: &BTreeMap::new(),
             quotes: &Quotes::default(),
             preview_ns: Some(now_ns),
         };
@@ -124,12 +125,12 @@ impl EventLogs {
         Ok(preview)
     }
 
+    /// Writes the recorded ops and the events from the logs, in the order in which they arrived.
     fn merge(mut self, history: &RunHistory<'_>, out: &mut dyn Write) -> io::Result<Vec<u32>> {
-        let RunHistory { path, header, recorded, quotes, preview_ns } = *history;
+        let RunHistory { path, header, op_quotes, quotes, preview_ns } = *history;
         let RecordedMessages { has_requests, has_numbers } = self.scan_history(path, header)?;
         // Decide which message each log line means. The promised guarantees (FIFO, at most once) narrow that down.
-        // `true`: the history already has the nodes' claims to be leader from before the final SIGTERM.
-        let resolved = self.resolve(OrderPromises::of(header), has_requests, true);
+        let resolved = self.resolve(OrderPromises::of(header), AlreadyRecorded { has_requests, has_leaders: true });
 
         // The summary is an op that tells the checker what the logs can't prove. If a node has spread one kind of event
         // (`key`) over several files, the summary quotes one such stray line as an example.
@@ -145,7 +146,7 @@ impl EventLogs {
         for (index, line) in (0..).zip(BufReader::new(open_regular(path)?).lines()) {
             let line = line?;
             let op: RecordedOp<'_> = serde_json::from_str(&line)?;
-            writer.events_until(index, op.time)?;
+            writer.write_events_until(index, op.time)?;
             if preview_ns.is_some() && op.is_of_client() && op.f != "broadcast" {
                 continue;
             }
@@ -155,23 +156,23 @@ impl EventLogs {
                 && let Some(summary) = summary.take()
             {
                 writer.time_ns = op.time;
-                writer.op("nemesis", "info", STOP, &json!({}))?;
-                writer.events_until(Arrival::AFTER_STOP, op.time)?;
-                writer.op("nemesis", "info", SUMMARY, &summary)?;
+                writer.write_op("nemesis", "info", STOP, &json!({}))?;
+                writer.write_events_until(Arrival::AFTER_STOP, op.time)?;
+                writer.write_op("nemesis", "info", SUMMARY, &summary)?;
             }
             // Copy the recorded op, with a new index.
             let (_, rest) = line.split_once(r#""process":"#).expect("it was parsed");
-            writer.begin(op.time, recorded.get(&index.into()).copied().unwrap_or(0));
-            writer.end(rest)?;
+            writer.begin_line(op.time, op_quotes.get(&index.into()).copied().unwrap_or(0));
+            writer.end_line(rest)?;
         }
         // A run that ended early has no `drained`.
         if let Some(summary) = summary {
-            writer.events_until(Arrival::AFTER_STOP, u64::MAX)?;
-            writer.op("nemesis", "info", SUMMARY, &summary)?;
+            writer.write_events_until(Arrival::AFTER_STOP, u64::MAX)?;
+            writer.write_op("nemesis", "info", SUMMARY, &summary)?;
         }
         if let Some(now_ns) = preview_ns {
             writer.time_ns = now_ns.max(writer.time_ns);
-            writer.op("nemesis", "ok", "drained", &json!({}))?;
+            writer.write_op("nemesis", "ok", "drained", &json!({}))?;
         }
         writer.finish()
     }
@@ -182,7 +183,7 @@ impl EventLogs {
         for (index, line) in (0..).zip(BufReader::new(open_regular(path)?).lines()) {
             let line = line?;
             let op: RecordedOp<'_> = serde_json::from_str(&line)?;
-            // `resolve` may excuse missing deliveries of messages sent after it.
+            // Messages that were sent after the heal may not have had time to arrive.
             if op.is_nemesis("heal") {
                 self.heal = Some(index);
             }
@@ -210,13 +211,13 @@ impl<'a> Writer<'a> {
     pub fn new(
         out: &'a mut dyn Write,
         logs: &'a EventLogs,
-        ResolvedOps { ops, messages, groups }: ResolvedOps,
+        ResolvedOps { by_node: queues, messages, groups }: ResolvedOps,
         has_numbers: bool,
     ) -> Self {
-        let mut due = vec![None; messages.len()];
-        for (at, op) in ops.iter().flatten() {
-            if let Op::Broadcast(message) | Op::Send(message, Step::Attempt | Step::Probe) = op {
-                due[*message as usize].get_or_insert(at.ops);
+        let mut broadcast_arrivals = vec![None; messages.len()];
+        for (at, op) in queues.iter().flatten() {
+            if let Op::Broadcast(message) | Op::Send(message, SendStage::Attempt | SendStage::Probe) = op {
+                broadcast_arrivals[*message as usize].get_or_insert(at.history_length());
             }
         }
         let nodes = logs.nodes.iter().map(|node| json!(node.name).to_string());
@@ -238,23 +239,23 @@ impl<'a> Writer<'a> {
             strings: &logs.strings.texts,
             nodes: nodes.collect(),
             ids: ids.collect(),
-            ops,
-            due,
+            queues,
+            broadcast_arrivals,
             groups,
         }
     }
 
     /// Writes an op that has no log line, at the time of the previous op.
-    pub fn op(&mut self, process: &str, kind: &str, f: &str, value: &Value) -> io::Result<()> {
-        self.begin(0, 0);
-        self.end(&format!(r#"{},"type":"{kind}","f":"{f}","value":{value}}}"#, json!(process)))
+    pub fn write_op(&mut self, process: &str, kind: &str, f: &str, value: &Value) -> io::Result<()> {
+        self.begin_line(0, 0);
+        self.end_line(&format!(r#"{},"type":"{kind}","f":"{f}","value":{value}}}"#, json!(process)))
     }
 
-    /// Writes the events that had arrived when the recorded history had the length `ops`. Nodes take turns, and a
-    /// delivery waits for its broadcast, so that logs which arrive at once still read like one run.
-    pub fn events_until(&mut self, ops: u32, latest_ns: u64) -> io::Result<()> {
+    /// Writes the events that had arrived when the recorded history had the length `recorded_length`. Nodes take turns,
+    /// and a delivery waits for its broadcast, so that logs which arrive at once still read like one run.
+    pub fn write_events_until(&mut self, recorded_length: u32, latest_ns: u64) -> io::Result<()> {
         let mut previous = None;
-        while let Some(node) = self.next_node(ops, latest_ns, previous) {
+        while let Some(node) = self.next_node(recorded_length, latest_ns, previous) {
             previous = Some(node);
             self.write_next(node, latest_ns)?;
         }
@@ -262,14 +263,14 @@ impl<'a> Writer<'a> {
     }
 
     /// The node whose op comes next: one that awaits no broadcast, then the earliest, then the next after `previous`.
-    fn next_node(&self, ops: u32, latest_ns: u64, previous: Option<usize>) -> Option<usize> {
-        let heads = self.ops.iter().enumerate().filter_map(|(node, queue)| Some((node, queue.front()?)));
-        let arrived = heads.filter(|(_, (at, _))| at.ops <= ops);
+    fn next_node(&self, recorded_length: u32, latest_ns: u64, previous: Option<usize>) -> Option<usize> {
+        let heads = self.queues.iter().enumerate().filter_map(|(node, queue)| Some((node, queue.front()?)));
+        let arrived = heads.filter(|(_, (at, _))| at.history_length() <= recorded_length);
 
         // If all await a broadcast, their logs contradict each other, and the checker will say so.
         let (node, _) = arrived.min_by_key(|(node, (at, op))| {
-            let broadcast_due = op.delivered().and_then(|message| self.due[message as usize]);
-            let awaits_broadcast = broadcast_due.is_some_and(|due| due <= ops);
+            let broadcast_due = op.delivered().and_then(|message| self.broadcast_arrivals[message as usize]);
+            let awaits_broadcast = broadcast_due.is_some_and(|length| length <= recorded_length);
             let has_had_turn = Some(*node) <= previous;
             (awaits_broadcast, at.ns.min(latest_ns), has_had_turn, *node)
         })?;
@@ -278,21 +279,21 @@ impl<'a> Writer<'a> {
 
     /// Writes the next op of a node, with a time of at most `latest_ns`.
     fn write_next(&mut self, node: usize, latest_ns: u64) -> io::Result<()> {
-        let (at, op) = self.ops[node].pop_front().expect("it is this node's turn");
-        self.begin(at.ns.min(latest_ns), at.quote);
+        let (at, op) = self.queues[node].pop_front().expect("it is this node's turn");
+        self.begin_line(at.ns.min(latest_ns), at.quote);
 
-        let with_group = match op {
-            Op::Broadcast(message) | Op::Deliver(message) if !self.groups.is_empty() => self.with_group(message),
-            Op::Reroute(message, group) => Some(self.value_in_group(message, group)),
+        let value_with_group = match op {
+            Op::Broadcast(message) | Op::Deliver(message) if !self.groups.is_empty() => self.value_with_group(message),
+            Op::DeliverInOtherGroup(message, group) => Some(self.value_in_group(message, group)),
             _ => None,
         };
         let (f, value) = match op {
             Op::Broadcast(message) => {
-                self.due[message as usize] = None;
+                self.broadcast_arrivals[message as usize] = None;
                 ("broadcast", &self.ids[message as usize])
             }
-            Op::Deliver(message) | Op::Reroute(message, _) => ("deliver", &self.ids[message as usize]),
-            Op::Send(message, step) => (step.f(), &self.value_of_send(message, step)),
+            Op::Deliver(message) | Op::DeliverInOtherGroup(message, _) => ("deliver", &self.ids[message as usize]),
+            Op::Send(message, stage) => (stage.f(), &self.value_of_send(message, stage)),
             // Log lines are missing here. With `anywhere`, they may also be missing before each later line.
             Op::Gap { is_anywhere: true } => (GAP, &json!({ "anywhere": true }).to_string()),
             Op::Gap { is_anywhere: false } => (GAP, &json!({}).to_string()),
@@ -301,42 +302,42 @@ impl<'a> Writer<'a> {
             Op::Other(other) => (other.0, &other.1.to_string()),
         };
 
-        let value = with_group.as_ref().unwrap_or(value);
+        let value = value_with_group.as_ref().unwrap_or(value);
         for part in [&self.nodes[node], r#","type":"info","f":""#, f, r#"","value":"#, value] {
             self.line.extend_from_slice(part.as_bytes());
         }
-        self.end("}")
+        self.end_line("}")
     }
 
     /// The value for the first op of a message that has a group; `None` for any other op.
-    fn with_group(&mut self, message: u32) -> Option<String> {
+    fn value_with_group(&mut self, message: MessageIndex) -> Option<String> {
         let group = self.groups.remove(&message)?;
         Some(self.value_in_group(message, group))
     }
 
-    fn value_in_group(&self, message: u32, group: u32) -> String {
+    fn value_in_group(&self, message: MessageIndex, group: Symbol) -> String {
         format!(r#"{{"message":{},"group":{}}}"#, self.ids[message as usize], json!(self.strings[group as usize]))
     }
 
-    /// The value for a step of a send.
-    fn value_of_send(&mut self, message: u32, step: Step) -> String {
+    /// The value for an attempt or the outcome of a send.
+    fn value_of_send(&mut self, message: MessageIndex, stage: SendStage) -> String {
         let mut fields = format!(r#""message":{}"#, self.ids[message as usize]);
-        if let Step::Attempt | Step::Probe = step {
-            self.due[message as usize] = None;
+        if let SendStage::Attempt | SendStage::Probe = stage {
+            self.broadcast_arrivals[message as usize] = None;
             if let Some(group) = self.groups.remove(&message) {
                 fields += &format!(r#","group":{}"#, json!(self.strings[group as usize]));
             }
         }
-        fields += match step {
-            Step::Probe => r#","probe":true"#,
-            Step::Unanswered => r#","unanswered":true"#,
+        fields += match stage {
+            SendStage::Probe => r#","probe":true"#,
+            SendStage::Unanswered => r#","unanswered":true"#,
             _ => "",
         };
         format!("{{{fields}}}")
     }
 
     /// Completes the line of an entry, a snapshot or a state at an index of a replicated log.
-    fn write_applied(&mut self, node: usize, message: Option<u32>, applied: &Applied) -> io::Result<()> {
+    fn write_applied(&mut self, node: usize, message: Option<MessageIndex>, applied: &Applied) -> io::Result<()> {
         let f = if applied.key == PatternKey::State { STATE } else { applied.key.name() };
         let message = message.map_or([""; 3], |message| [r#""message":"#, &self.ids[message as usize], ","]);
         let head = [&self.nodes[node], r#","type":"info","f":""#, f, r#"","value":{"#];
@@ -353,11 +354,11 @@ impl<'a> Writer<'a> {
                 serde_json::to_writer(&mut self.line, &self.strings[symbol as usize])?;
             }
         }
-        self.end("}}")
+        self.end_line("}}")
     }
 
     /// Begins the line of the next op, up to `"process":`.
-    fn begin(&mut self, time_ns: u64, quote: u32) {
+    fn begin_line(&mut self, time_ns: u64, quote: u32) {
         self.time_ns = self.time_ns.max(time_ns);
         self.line.clear();
         self.line.extend_from_slice(br#"{"index":"#);
@@ -369,7 +370,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Appends the rest of the line, and writes it.
-    fn end(&mut self, rest: &str) -> io::Result<()> {
+    fn end_line(&mut self, rest: &str) -> io::Result<()> {
         self.line.extend_from_slice(rest.as_bytes());
         self.line.push(b'\n');
         self.out.write_all(&self.line)

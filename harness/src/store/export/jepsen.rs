@@ -23,11 +23,12 @@ use super::moments::Op;
 /// An export in progress.
 struct Export<'a, W> {
     out: &'a mut W,
+    /// The index of the next op to write.
     index: u64,
     /// By node: the index of the invocation of its final read, and that of the reply.
-    finals: BTreeMap<String, [u64; 2]>,
+    final_reads: BTreeMap<String, [u64; 2]>,
     /// By client: the beginning of the list that it is reading. temblor records a long reply in several `part` ops.
-    parts: BTreeMap<u64, Vec<Value>>,
+    reply_parts: BTreeMap<u64, Vec<Value>>,
     /// Works out from the ops when each fault begins and ends.
     faults: FaultTimeline,
     /// By id: the value with which each fault in force began. The line that ends it may be about something else.
@@ -40,19 +41,19 @@ pub(crate) fn jepsen<R: Read>(open: impl Fn() -> io::Result<R>, out: &mut impl W
     let mut export = Export {
         out,
         index: 0,
-        finals: finals(open()?)?,
-        parts: BTreeMap::new(),
+        final_reads: final_reads(open()?)?,
+        reply_parts: BTreeMap::new(),
         faults: FaultTimeline::default(),
         invocations: BTreeMap::new(),
     };
     let mut left_out = 0;
-    let mut is_rewriting = false;
+    let mut is_in_final_writes = false;
     for op in ops(open()?) {
         let op = op?;
         // `rewrite` begins the final writes. No poll follows them, so Jepsen would take these sends for lost.
-        is_rewriting |= op["process"] == "nemesis" && op["f"] == "rewrite";
+        is_in_final_writes |= op["process"] == "nemesis" && op["f"] == "rewrite";
         match &op["process"] {
-            Value::Number(_) if is_rewriting && op["f"] == "send" => {}
+            Value::Number(_) if is_in_final_writes && op["f"] == "send" => {}
             Value::Number(_) => export.request(op)?,
             process if process == "nemesis" && op["f"] == "part" => export.keep_part(&op["value"]),
             process => {
@@ -76,8 +77,8 @@ fn ops(history: impl Read) -> impl Iterator<Item = io::Result<Value>> {
 }
 
 /// Finds the reads that get `:final? true`: the last of each node, if it began after the heal or there is no heal.
-fn finals(history: impl Read) -> io::Result<BTreeMap<String, [u64; 2]>> {
-    let mut finals = BTreeMap::new();
+fn final_reads(history: impl Read) -> io::Result<BTreeMap<String, [u64; 2]>> {
+    let mut final_reads = BTreeMap::new();
     let mut invoked = BTreeMap::new();
     let mut checks_every_read = false;
     for op in ops(history) {
@@ -87,7 +88,7 @@ fn finals(history: impl Read) -> io::Result<BTreeMap<String, [u64; 2]>> {
         match (op["f"].as_str(), op["type"].as_str()) {
             (Some("run"), _) => checks_every_read = op["value"]["promises"].get("counter-bounds").is_some(),
             (Some("heal"), _) if client.is_none() => {
-                finals.clear();
+                final_reads.clear();
                 invoked.clear();
             }
             // Registers, and counters whose reads must always be current, have no final reads.
@@ -95,19 +96,19 @@ fn finals(history: impl Read) -> io::Result<BTreeMap<String, [u64; 2]>> {
             (Some("read"), Some("invoke")) => drop(invoked.insert(client, index)),
             (Some("read"), Some("ok")) => {
                 if let Some(invocation) = invoked.remove(&client) {
-                    finals.insert(op["value"]["node"].to_string(), [invocation, index]);
+                    final_reads.insert(op["value"]["node"].to_string(), [invocation, index]);
                 }
             }
             _ => {}
         }
     }
-    Ok(finals)
+    Ok(final_reads)
 }
 
 impl<W: Write> Export<'_, W> {
     /// Writes the invocation or completion of a client's request.
     fn request(&mut self, mut op: Value) -> io::Result<()> {
-        let earlier = self.parts.remove(&op["process"].as_u64().unwrap_or_default()).unwrap_or_default();
+        let earlier_parts = self.reply_parts.remove(&op["process"].as_u64().unwrap_or_default()).unwrap_or_default();
         let node = op["value"].as_object_mut().and_then(|fields| fields.shift_remove("node")).unwrap_or_default();
         let f = op["f"].as_str().unwrap_or_default();
         let fields = &op["value"];
@@ -127,14 +128,14 @@ impl<W: Write> Export<'_, W> {
                 self.write(&op, kind, "assign", &text_of(&json!(keys)))?;
             }
         }
-        let (f, mut rest) = jepsen_operation(f, fields, kind == "ok", earlier);
+        let (f, mut rest) = jepsen_operation(f, fields, kind == "ok", earlier_parts);
         if !node.is_null() {
             rest += &format!(", :node {}", text_of(&node));
         }
         if let Some(error) = error {
             rest += &format!(", :error {error}");
         }
-        if self.finals.get(&node.to_string()).is_some_and(|read| read.iter().any(|index| op["index"] == *index)) {
+        if self.final_reads.get(&node.to_string()).is_some_and(|read| read.iter().any(|index| op["index"] == *index)) {
             rest.push_str(", :final? true");
         }
         self.write(&op, kind, f, &rest)
@@ -143,7 +144,7 @@ impl<W: Write> Export<'_, W> {
     /// Keeps the first part of a long list until its client's reply.
     fn keep_part(&mut self, value: &Value) {
         let items = value.get("messages").unwrap_or(&value["value"]).as_array().into_iter().flatten();
-        self.parts.entry(value["client"].as_u64().unwrap_or_default()).or_default().extend(items.cloned());
+        self.reply_parts.entry(value["client"].as_u64().unwrap_or_default()).or_default().extend(items.cloned());
     }
 
     /// Writes a `start-` for each fault that begins with this op, and a `stop-` for each that ends.
@@ -190,8 +191,8 @@ impl<W: Write> Export<'_, W> {
     }
 }
 
-/// Jepsen's function and value for a request. `earlier` has the first parts of a long list.
-fn jepsen_operation<'a>(f: &'a str, fields: &Value, is_ok: bool, mut earlier: Vec<Value>) -> (&'a str, String) {
+/// Jepsen's function and value for a request. `earlier_parts` has the first parts of a long list.
+fn jepsen_operation<'a>(f: &'a str, fields: &Value, is_ok: bool, mut earlier_parts: Vec<Value>) -> (&'a str, String) {
     let field = |name: &str| text_of(&fields[name]);
     let result = |name: &str| if is_ok { field(name) } else { "nil".to_owned() };
     let key = field("key");
@@ -204,8 +205,8 @@ fn jepsen_operation<'a>(f: &'a str, fields: &Value, is_ok: bool, mut earlier: Ve
         "cas" if is_keyed => (f, format!("[{key} [{} {}]]", field("from"), field("to"))),
         "read" => match fields.get("messages").unwrap_or(&fields["value"]) {
             Value::Array(last) => {
-                earlier.extend_from_slice(last);
-                (f, text_of(&Value::Array(earlier)))
+                earlier_parts.extend_from_slice(last);
+                (f, text_of(&Value::Array(earlier_parts)))
             }
             _ => (f, result("value")),
         },
@@ -229,10 +230,12 @@ fn jepsen_operation<'a>(f: &'a str, fields: &Value, is_ok: bool, mut earlier: Ve
 }
 
 /// The micro-operations of a transaction, such as `[[:r 1 nil] [:append 1 2]]`.
-fn transaction(steps: &Value) -> String {
-    let steps = steps.as_array().into_iter().flatten();
-    let steps = steps.map(|step| format!("[{} {} {}]", keyword(&step[0]), text_of(&step[1]), text_of(&step[2])));
-    format!("[{}]", steps.collect::<Vec<_>>().join(" "))
+fn transaction(micro_operations: &Value) -> String {
+    let micro_operations = micro_operations.as_array().into_iter().flatten();
+    let micro_operations = micro_operations.map(|micro_operation| {
+        format!("[{} {} {}]", keyword(&micro_operation[0]), text_of(&micro_operation[1]), text_of(&micro_operation[2]))
+    });
+    format!("[{}]", micro_operations.collect::<Vec<_>>().join(" "))
 }
 
 /// An EDN map whose keys are written by `key`, instead of as keywords.

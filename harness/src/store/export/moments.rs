@@ -5,7 +5,7 @@
 //! differs by as long as a frame was held. Frames therefore wait in a heap until the history has reached their time, or
 //! has ended.
 
-use std::cmp::Reverse;
+use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 use std::io::{self, Read};
 
@@ -187,37 +187,56 @@ pub fn walk(
     while let Some(line) = lines.next()? {
         let op: Op = serde_json::from_slice(line).map_err(|error| not_an_op(lines.number, &error))?;
         if let Some(frames) = &mut frames {
-            frames.until(op.time, &mut each)?;
+            frames.pass_on_until(op.time, &mut each)?;
         }
         each(Moment::Op(op))?;
     }
-    frames.map_or(Ok(()), |mut frames| frames.until(u64::MAX, &mut each))
+    frames.map_or(Ok(()), |mut frames| frames.pass_on_until(u64::MAX, &mut each))
 }
 
 fn not_an_op(line: u64, error: &serde_json::Error) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("line {line} of the history is not an op: {error}"))
 }
 
-/// A moment of a frame: its time, whether it leaves (arrivals come first), its number; and the frame.
-type Waiting = Reverse<(u64, bool, u64, FrameByNumber)>;
+/// A frame that waits to leave or to arrive. Frames are ordered by their `turn` alone.
+struct WaitingFrame {
+    turn: Turn,
+    frame: Frame,
+}
 
-/// A frame that is never compared: the fields before it in [`Waiting`] distinguish any two.
-struct FrameByNumber(Frame);
+/// A place in the merged sequence. No two frames have the same.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Turn {
+    time: u64,
+    end: FrameEnd,
+    /// The frame's number in the trace.
+    number: u64,
+}
 
-impl PartialEq for FrameByNumber {
-    fn eq(&self, _: &Self) -> bool {
-        true
+/// The two ends of a frame's way. At equal times, arrivals come first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum FrameEnd {
+    Arrival,
+    Departure,
+}
+
+impl PartialEq for WaitingFrame {
+    fn eq(&self, other: &Self) -> bool {
+        self.turn == other.turn
     }
 }
-impl Eq for FrameByNumber {}
-impl PartialOrd for FrameByNumber {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+
+impl Eq for WaitingFrame {}
+
+impl PartialOrd for WaitingFrame {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
-impl Ord for FrameByNumber {
-    fn cmp(&self, _: &Self) -> std::cmp::Ordering {
-        std::cmp::Ordering::Equal
+
+impl Ord for WaitingFrame {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.turn.cmp(&other.turn)
     }
 }
 
@@ -227,24 +246,31 @@ const DISORDER_NS: u64 = 10_000_000_000;
 /// Reads the trace ahead of the history, and holds its frames until their time has come.
 struct Frames<R> {
     lines: Lines<R>,
-    waiting: BinaryHeap<Waiting>,
+    waiting: BinaryHeap<Reverse<WaitingFrame>>,
+    /// The number of frames that have been read.
     count: u64,
 }
 
 impl<R: Read> Frames<R> {
     /// Passes on the frames that left or arrived before an op at `time`. At equal times, arrivals come before the op
     /// that they cause, and departures after it.
-    fn until(&mut self, time: u64, each: &mut impl FnMut(Moment) -> io::Result<()>) -> io::Result<()> {
-        self.fill(time.saturating_add(DISORDER_NS))?;
-        let before = |Reverse((at, leaves, ..)): &Waiting| *at < time || (*at == time && !leaves) || time == u64::MAX;
-        while self.waiting.peek().is_some_and(before) {
-            let Some(Reverse((_, leaves, number, FrameByNumber(frame)))) = self.waiting.pop() else { break };
-            if !leaves {
+    fn pass_on_until(&mut self, time: u64, each: &mut impl FnMut(Moment) -> io::Result<()>) -> io::Result<()> {
+        self.read_ahead(time.saturating_add(DISORDER_NS))?;
+
+        let is_due = |Reverse(WaitingFrame { turn, .. }): &Reverse<WaitingFrame>| {
+            turn.time < time || (turn.time == time && turn.end == FrameEnd::Arrival) || time == u64::MAX
+        };
+        while self.waiting.peek().is_some_and(is_due) {
+            let Some(Reverse(WaitingFrame { turn, frame })) = self.waiting.pop() else { break };
+            if turn.end == FrameEnd::Arrival {
                 each(Moment::Arrived(frame))?;
                 continue;
             }
+
+            // A frame that has left waits again, for its arrival.
             if let Some(arrived) = frame.arrived {
-                self.waiting.push(Reverse((arrived.max(frame.sent), false, number, FrameByNumber(frame.clone()))));
+                let turn = Turn { time: arrived.max(frame.sent), end: FrameEnd::Arrival, ..turn };
+                self.waiting.push(Reverse(WaitingFrame { turn, frame: frame.clone() }));
             }
             each(Moment::Sent(frame))?;
         }
@@ -252,13 +278,14 @@ impl<R: Read> Frames<R> {
     }
 
     /// Reads frames until one was sent after `time`.
-    fn fill(&mut self, time: u64) -> io::Result<()> {
+    fn read_ahead(&mut self, time: u64) -> io::Result<()> {
         while let Some(line) = self.lines.next()? {
             let Some(mut frame) = Frame::parse(line) else { continue };
             self.count += 1;
             frame.line = self.lines.number;
             let sent = frame.sent;
-            self.waiting.push(Reverse((sent, true, self.count, FrameByNumber(frame))));
+            let turn = Turn { time: sent, end: FrameEnd::Departure, number: self.count };
+            self.waiting.push(Reverse(WaitingFrame { turn, frame }));
             if sent > time {
                 break;
             }

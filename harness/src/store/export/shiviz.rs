@@ -2,8 +2,8 @@
 //! its vector clock, then a line with what happened. The expression that reads it is
 //! `(?<host>\S*) (?<clock>{.*})\n(?<event>.*)`, GoVector's, which ShiViz offers by default.
 //!
-//! The clocks are Mattern's and Fidge's vector clocks (1988): an event counts one at its host; what arrives takes over
-//! what its sender knew when it sent it.
+//! The clocks are Mattern's and Fidge's vector clocks (1988): an event increments its host's counter, and an arriving
+//! frame merges in the clock that its sender had.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -11,7 +11,7 @@ use std::io::{self, Read, Write};
 use super::moments::{Moment, Op, walk};
 use crate::host::text::harmless;
 
-/// A vector clock: events known of each host.
+/// A vector clock: for each host, the number of its events that are known.
 type Clock = BTreeMap<String, u64>;
 /// The role of each node, if they differ.
 type Roles = BTreeMap<String, String>;
@@ -22,14 +22,14 @@ type Roles = BTreeMap<String, String>;
 /// The run can't be read, or the output not be written.
 pub fn shiviz(history: impl Read, trace: Option<impl Read>, out: &mut impl Write) -> io::Result<()> {
     let mut clocks: BTreeMap<String, Clock> = BTreeMap::new();
-    // What the sender knew, by the frame's line; a frame that was lost takes it along.
+    // The sender's clock for each frame that will arrive, by the frame's line.
     let mut in_flight: BTreeMap<u64, Clock> = BTreeMap::new();
     let mut roles = Roles::new();
     walk(history, trace, |moment| match moment {
         Moment::Op(op) if concerns_a_node(&op) => {
             let host = host(&op.who(), &roles);
-            let clock = advanced(&mut clocks, &host);
-            event(out, &host, clock, &op.what())
+            let clock = tick(&mut clocks, &host);
+            write_event(out, &host, clock, &op.what())
         }
         Moment::Op(op) => {
             roles.extend(op.roles().map(|(node, role)| (node.to_owned(), role.to_owned())));
@@ -37,21 +37,21 @@ pub fn shiviz(history: impl Read, trace: Option<impl Read>, out: &mut impl Write
         }
         Moment::Sent(frame) => {
             let host = host(&frame.from, &roles);
-            let clock = advanced(&mut clocks, &host);
+            let clock = tick(&mut clocks, &host);
             if frame.arrived.is_some() {
                 in_flight.insert(frame.line, clock.clone());
             }
-            event(out, &host, clock, &format!("send {}", frame.what()))
+            write_event(out, &host, clock, &format!("send {}", frame.what()))
         }
         Moment::Arrived(frame) => {
             let host = host(&frame.to, &roles);
             let sender_clock = in_flight.remove(&frame.line).unwrap_or_default();
-            let clock = advanced(&mut clocks, &host);
+            let clock = tick(&mut clocks, &host);
             for (other, count) in sender_clock {
                 let entry = clock.entry(other).or_default();
                 *entry = count.max(*entry);
             }
-            event(out, &host, clock, &format!("receive {} from {}", frame.key, frame.from))
+            write_event(out, &host, clock, &format!("receive {} from {}", frame.key, frame.from))
         }
     })
 }
@@ -61,13 +61,14 @@ fn concerns_a_node(op: &Op) -> bool {
     op.process.as_str().is_some_and(|name| name != "nemesis")
 }
 
-fn advanced<'c>(clocks: &'c mut BTreeMap<String, Clock>, host: &str) -> &'c mut Clock {
+/// Increments a host's own counter, and returns its clock.
+fn tick<'c>(clocks: &'c mut BTreeMap<String, Clock>, host: &str) -> &'c mut Clock {
     let clock = clocks.entry(host.to_owned()).or_default();
     *clock.entry(host.to_owned()).or_default() += 1;
     clock
 }
 
-fn event(out: &mut impl Write, host: &str, clock: &Clock, what: &str) -> io::Result<()> {
+fn write_event(out: &mut impl Write, host: &str, clock: &Clock, what: &str) -> io::Result<()> {
     let what = harmless(what).replace('\n', " ");
     writeln!(out, "{host} {}\n{what}", serde_json::to_string(clock)?)
 }

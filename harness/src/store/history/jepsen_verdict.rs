@@ -37,22 +37,26 @@ fn alternatives(model: &str) -> &'static [Flags] {
 /// The test's own verdict and the flags that give it, in words; `None` if it has none, or the same.
 pub fn if_different(original: &File, converted: &Converted, options: &Options, verdict: &Verdict) -> Option<String> {
     let reading = converted.imported.reading.as_ref()?;
-    let (wanted, word) = if reading.was_valid? { (Outcome::Clean, "valid") } else { (Outcome::Violation, "invalid") };
+    let (jepsen_outcome, word) =
+        if reading.was_valid? { (Outcome::Clean, "valid") } else { (Outcome::Violation, "invalid") };
     let is_decided = matches!(verdict.outcome, Outcome::Clean | Outcome::Violation);
-    if verdict.outcome == wanted {
+    if verdict.outcome == jepsen_outcome {
         return None;
     }
-    let gives_wanted_outcome = |(model, initial): &&Flags| {
+
+    // Convert and check the history again under each alternative.
+    let gives_jepsen_outcome = |(model, initial): &&Flags| {
         let mut settings: Settings = converted.settings.clone();
         settings.model = model.map(str::to_owned).or(settings.model);
         settings.initial = initial.and_then(|initial| value(initial).ok()).or(settings.initial);
         let Ok(Some(other)) = convert(original, &settings) else { return false };
-        check(|| unpacked(&other.file), options).is_ok_and(|verdict| verdict.outcome == wanted)
+        check(|| unpacked(&other.file), options).is_ok_and(|verdict| verdict.outcome == jepsen_outcome)
     };
-    let flags = alternatives(&reading.model).iter().find(gives_wanted_outcome).map(|(model, initial)| {
+    let flags = alternatives(&reading.model).iter().find(gives_jepsen_outcome).map(|(model, initial)| {
         let flags = [model.map(|model| format!("--model {model}")), initial.map(|value| format!("--initial {value}"))];
         Vec::from_iter(flags.into_iter().flatten()).join(" ")
     });
+
     match flags.or_else(|| other_properties(verdict).filter(|_| is_decided)) {
         Some(flags) => Some(format!("results.edn says that this history is {word}; {flags} gives that verdict")),
         None => is_decided.then(|| {
@@ -61,12 +65,14 @@ pub fn if_different(original: &File, converted: &Converted, options: &Options, v
     }
 }
 
-/// The flag for the properties that have the opposite verdict.
+/// The flag that selects the properties with the opposite result: broken ones if this verdict is clean, and else those
+/// that held. Isolation levels have a flag of their own.
 fn other_properties(verdict: &Verdict) -> Option<String> {
     let name = |property: &PropertyVerdict| property.property.clone();
     let promised = || verdict.properties.iter().filter(|property| property.standing == Standing::Promised);
+    let checks_isolation = promised().any(|property| is_level(&property.property));
     let is_clean = verdict.outcome == Outcome::Clean;
-    let (flag, names): (_, Vec<String>) = match (promised().any(|property| is_level(&property.property)), is_clean) {
+    let (flag, names): (_, Vec<String>) = match (checks_isolation, is_clean) {
         (true, true) => {
             ("--consistency-models", weakest_broken(&verdict.properties).into_iter().take(1).map(name).collect())
         }

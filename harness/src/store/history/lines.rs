@@ -9,14 +9,15 @@ use temblor_checkers::reader::LINE_MAX;
 pub struct Lines<R> {
     input: BufReader<R>,
     line: Vec<u8>,
-    taken: usize,
+    /// How many bytes of `line` have been read.
+    consumed: usize,
     /// The number of the current line in the file, from 1.
     number: u64,
 }
 
 impl<R: Read> Lines<R> {
     pub fn new(input: R) -> Self {
-        Self { input: BufReader::with_capacity(1 << 18, input), line: Vec::new(), taken: 0, number: 0 }
+        Self { input: BufReader::with_capacity(1 << 18, input), line: Vec::new(), consumed: 0, number: 0 }
     }
 
     /// Goes to the next line, and returns its number; `None` at the end.
@@ -24,7 +25,8 @@ impl<R: Read> Lines<R> {
         let mut blank_bytes = 0;
         loop {
             self.line.clear();
-            (self.taken, self.number) = (0, self.number + 1);
+            self.consumed = 0;
+            self.number += 1;
             if self.input.by_ref().take(2 * LINE_MAX as u64).read_until(b'\n', &mut self.line)? == 0 {
                 return Ok(None);
             }
@@ -46,9 +48,9 @@ impl<R: Read> Lines<R> {
 impl<R: Read> Read for Lines<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut count = 0;
-        while count < buffer.len() && (self.taken < self.line.len() || self.advance()?.is_some()) {
-            let length = (&self.line[self.taken..]).read(&mut buffer[count..])?;
-            self.taken += length;
+        while count < buffer.len() && (self.consumed < self.line.len() || self.advance()?.is_some()) {
+            let length = (&self.line[self.consumed..]).read(&mut buffer[count..])?;
+            self.consumed += length;
             count += length;
         }
         Ok(count)

@@ -39,6 +39,7 @@ pub(crate) struct RunFile {
     pub bug: Option<String>,
     pub seed: Option<u64>,
     pub executor: Option<String>,
+    /// Whether the nodes ran on machines of their own.
     pub in_machines: bool,
     /// The user's own program, as the user named it.
     pub bin: Option<PathBuf>,
@@ -160,15 +161,18 @@ pub(crate) struct RunFacts {
     pub stops: Vec<ObservedExit>,
 }
 
+/// The last process of a node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct NodeFacts {
     pub pid: Option<i32>,
+    /// The address that it listened on.
     pub listen: Option<String>,
     /// How many of the node's lines were not messages.
     pub nonsense: u64,
 }
 
+/// The use of a node's served disk.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct DiskFacts {
@@ -221,6 +225,7 @@ pub(crate) struct ReachedFacts {
     pub restarts: u64,
     /// The successes of each action of the description.
     pub actions: BTreeMap<String, u64>,
+    /// How often each event of the description was logged.
     pub events: BTreeMap<String, u64>,
     /// The hits of each assertion that some run should reach.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -291,6 +296,7 @@ impl RunFile {
         folder.write(RUN_FILE, (serde_json::to_string_pretty(self)? + "\n").as_bytes())
     }
 
+    /// What was measured; all empty if the run did not end.
     pub fn into_facts(self) -> RunFacts {
         self.run.unwrap_or_default()
     }

@@ -125,12 +125,14 @@ impl<'a> Diagnosis<'a> {
     }
 }
 
-/// The first exception of a recognised kind decides. `None` if the chain is empty.
+/// Diagnoses a chain, which has the last exception first, followed by its causes. The first one of a recognised kind
+/// decides. `None` if the chain is empty.
 pub(super) fn diagnose(chain: &[Exception], runtime: Runtime) -> Option<Diagnosis<'_>> {
     if runtime == Runtime::Go {
         return chain.first().map(diagnose_panic);
     }
 
+    // Whether this exception was caught, and the later ones were raised in its handler.
     let mut is_handled = false;
     for (at, exception) in chain.iter().enumerate() {
         is_handled |= exception.is_context;

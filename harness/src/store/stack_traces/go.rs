@@ -17,7 +17,7 @@ use crate::store::error_line;
 /// What the runtime and `net/http` put before the message of a panic.
 const TITLES: [&str; 3] = ["panic: ", "fatal error: ", ": panic serving "];
 /// The most lines between a message and its stack, or between two frames.
-const GAP_MAX: u64 = 10;
+const LINES_BETWEEN_MAX: u64 = 10;
 
 /// Finds the stacks of Go in a log, line by line.
 #[derive(Debug, Default)]
@@ -31,17 +31,19 @@ pub(super) struct GoParser {
     last_line: Option<u64>,
 }
 
+/// The stack of one goroutine.
 #[derive(Debug)]
 struct Stack {
     trace: Trace,
-    /// Programs also log their stack without any failure.
-    is_of_panic: bool,
+    /// Whether the stack is that of a panic. Programs also log their stack without any failure.
+    is_from_panic: bool,
 }
 
 impl GoParser {
+    /// Handles the next line of the log: a frame, the message of a panic, or the heading of a goroutine.
     pub fn read(&mut self, line: Line<'_>) {
-        self.message.take_if(|(_, number)| *number + GAP_MAX < line.number);
-        self.last_line.take_if(|last| *last + GAP_MAX < line.number);
+        self.message.take_if(|(_, number)| *number + LINES_BETWEEN_MAX < line.number);
+        self.last_line.take_if(|last| *last + LINES_BETWEEN_MAX < line.number);
 
         if let Some(position) = source_position(line.text) {
             // Some loggers leave out the line of the goroutine.
@@ -51,6 +53,7 @@ impl GoParser {
             return self.add_frame(line, position);
         }
 
+        // Remember a line that may be the message. One that names a runtime error is not replaced by a mere title.
         let has_error = |text: &str| go_error(text).is_some();
         if has_error(line.text)
             || TITLES.iter().any(|title| line.text.contains(title))
@@ -69,12 +72,13 @@ impl GoParser {
         }
     }
 
+    /// Removes the stacks that `is_due` accepts, and returns those of panics.
     pub fn take(&mut self, is_due: &dyn Fn(&Trace) -> bool) -> Vec<Trace> {
         if self.stacks.last().is_some_and(|stack| is_due(&stack.trace)) {
             self.last_line = None;
         }
         let due = self.stacks.extract_if(.., |stack| is_due(&stack.trace));
-        due.filter(|stack| stack.is_of_panic).map(|stack| stack.trace).collect()
+        due.filter(|stack| stack.is_from_panic).map(|stack| stack.trace).collect()
     }
 
     /// `before` is what the line of the goroutine begins with: a prefix, or else the message.
@@ -92,8 +96,8 @@ impl GoParser {
         let mut trace = Trace::new(Runtime::Go, Line { text: message, number: line.number - 1, ..line });
         trace.chain.push(Exception::new(text));
 
-        let is_of_panic = go_error(text).is_some() || TITLES.iter().any(|title| text.starts_with(title));
-        self.stacks.push(Stack { trace, is_of_panic });
+        let is_from_panic = go_error(text).is_some() || TITLES.iter().any(|title| text.starts_with(title));
+        self.stacks.push(Stack { trace, is_from_panic });
         self.last_line = Some(line.number);
     }
 
@@ -105,7 +109,7 @@ impl GoParser {
         let place = &mut stack.trace.chain[0].place;
         if position.contains(GO_PANIC_FILE) {
             // The frames above were those of the function that has recovered.
-            stack.is_of_panic = true;
+            stack.is_from_panic = true;
             *place = None;
         } else if place.is_none() && !position.contains("runtime/") {
             *place = Some(file_name(position).to_owned());

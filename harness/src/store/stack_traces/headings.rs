@@ -18,7 +18,9 @@ pub(crate) struct Heading {
 
 /// The headings that are waiting for their traces, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct Headings(Vec<PendingHeading>);
+pub(super) struct Headings {
+    pending: Vec<PendingHeading>,
+}
 
 /// A heading whose trace has not begun.
 #[derive(Debug)]
@@ -40,7 +42,7 @@ struct PendingHeading {
 impl Headings {
     pub fn read(&mut self, line: Line<'_>) {
         if let Some(latest) =
-            self.0.last_mut().filter(|latest| line.number <= latest.trace.first_line + DISTANCE_MAX_IF_DOUBTFUL)
+            self.pending.last_mut().filter(|latest| line.number <= latest.trace.first_line + DISTANCE_MAX_IF_DOUBTFUL)
         {
             latest.awaited.take_if(|awaited| line.text.contains(*awaited));
         }
@@ -52,13 +54,13 @@ impl Headings {
         if let Some(known) = DEAD_THREADS.iter().find(|known| line.text.contains(&known.text)) {
             // Threads that die together may write into one line.
             let starts = line.text.match_indices(&known.text).take(THREADS_MAX);
-            self.0.extend(starts.filter_map(|(start, _)| PendingHeading::new(known, line, start)));
+            self.pending.extend(starts.filter_map(|(start, _)| PendingHeading::new(known, line, start)));
         }
     }
 
     /// Records that a line is no part of a traceback.
     pub fn record_unrelated_line(&mut self, line: Line<'_>) {
-        if self.0.last().is_some_and(|latest| latest.trace.first_line < line.number) {
+        if self.pending.last().is_some_and(|latest| latest.trace.first_line < line.number) {
             self.recent().iter_mut().for_each(|pending| pending.unrelated_lines += 1);
         }
     }
@@ -92,19 +94,19 @@ impl Headings {
 
     /// Removes the headings that are due. Returns those that mean something without a trace.
     pub fn take(&mut self, is_due: &dyn Fn(&Trace) -> bool) -> Vec<Trace> {
-        let due = self.0.extract_if(.., |pending| is_due(&pending.trace));
+        let due = self.pending.extract_if(.., |pending| is_due(&pending.trace));
         due.filter(|pending| pending.is_certain() && pending.stands_alone).map(PendingHeading::without_trace).collect()
     }
 
     fn remove_first(&mut self, fits: impl Fn(&PendingHeading) -> bool) -> Option<Trace> {
-        let first = self.0.len().saturating_sub(THREADS_MAX);
-        let at = first + self.0[first..].iter().position(fits)?;
-        Some(self.0.remove(at).trace)
+        let first = self.pending.len().saturating_sub(THREADS_MAX);
+        let at = first + self.pending[first..].iter().position(fits)?;
+        Some(self.pending.remove(at).trace)
     }
 
     fn recent(&mut self) -> &mut [PendingHeading] {
-        let first = self.0.len().saturating_sub(THREADS_MAX);
-        &mut self.0[first..]
+        let first = self.pending.len().saturating_sub(THREADS_MAX);
+        &mut self.pending[first..]
     }
 }
 

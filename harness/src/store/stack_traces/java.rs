@@ -11,7 +11,7 @@ const THREAD_HEADING: &str = "Exception in thread \"";
 const CAUSES: [&str; 2] = ["Caused by: ", "[cause]: "];
 const SUPPRESSED: &str = "\tSuppressed: ";
 /// The most lines between two parts of a trace: a long message, or what other threads log meanwhile.
-const GAP_MAX: u64 = 20;
+const LINES_BETWEEN_MAX: u64 = 20;
 /// The most causes that are kept.
 const CAUSES_MAX: usize = 100;
 /// The beginnings of the frames of the runtime itself.
@@ -43,9 +43,10 @@ struct Candidate {
 }
 
 impl JavaParser {
+    /// Handles the next line of the log: a frame, a cause, a suppressed exception, or an exception.
     pub fn read(&mut self, line: Line<'_>, headings: &mut Headings) {
-        self.candidate.take_if(|candidate| candidate.number + GAP_MAX < line.number);
-        self.last_line.take_if(|last| *last + GAP_MAX < line.number);
+        self.candidate.take_if(|candidate| candidate.number + LINES_BETWEEN_MAX < line.number);
+        self.last_line.take_if(|last| *last + LINES_BETWEEN_MAX < line.number);
 
         if let Some((prefix, frame)) = split_frame(line.text) {
             self.begin(prefix, line.read_at, headings);
@@ -67,6 +68,7 @@ impl JavaParser {
         }
     }
 
+    /// Removes and returns the traces that `is_due` accepts.
     pub fn take(&mut self, is_due: &dyn Fn(&Trace) -> bool) -> Vec<Trace> {
         if self.traces.last().is_some_and(is_due) {
             self.last_line = None;
@@ -74,8 +76,10 @@ impl JavaParser {
         self.traces.extract_if(.., |trace| is_due(trace)).collect()
     }
 
+    /// Handles a line in which an exception begins at the byte `start`.
     fn read_exception(&mut self, line: Line<'_>, start: usize, headings: &mut Headings) {
         let begins_line = start == 0 || line.text.starts_with(THREAD_HEADING);
+        // The message of the latest exception may mention another.
         if !begins_line && self.is_in_message && self.last_line.is_some() && !line.text.contains(THREAD_HEADING) {
             return;
         }

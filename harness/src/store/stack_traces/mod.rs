@@ -38,6 +38,7 @@ const ESCAPED_SIGNS: [&str; 5] = ["Traceback (", "\\tat ", "\\n    at ", "gorout
 /// Collects the traces of one log, line by line.
 #[derive(Debug, Default)]
 pub(crate) struct TraceReader {
+    /// The number of lines that have been read.
     lines: u64,
     headings: Headings,
     python: PythonParser,

@@ -6,7 +6,7 @@
 
 use super::exceptions::{Diagnosis, programming_error_in};
 use super::headings::Headings;
-use super::traceback::{TRACEBACK, Traceback, is_certain_exception, is_link, prefix_in};
+use super::traceback::{TRACEBACK, Traceback, is_certain_exception, is_chain_separator, prefix_in};
 use super::{Line, THREADS_MAX, Trace};
 use crate::store::crash_texts::{DEAD_THREADS, Runtime};
 
@@ -26,7 +26,7 @@ impl PythonParser {
         if line.text.trim().is_empty() {
             return false;
         }
-        if let Some(cause) = self.bare_exception.take().filter(|_| is_link(line.text)) {
+        if let Some(cause) = self.bare_exception.take().filter(|_| is_chain_separator(line.text)) {
             self.begin(line, "", headings).add_exception(&cause);
         }
 

@@ -103,6 +103,7 @@ impl Traceback {
         true
     }
 
+    /// Consumes a line without its prefix, if it continues this trace.
     fn accept_text(&mut self, text: &str) -> bool {
         if self.state == State::Announced && text.starts_with(GROUP_START) {
             self.group_position = GroupPosition::Group;
@@ -113,6 +114,7 @@ impl Traceback {
             return self.accept_body(text);
         }
 
+        // Within a group, each line has a border: `|` before its text, or `+-` between two members.
         let bordered = text.trim_start();
         if let Some(body) = bordered.strip_prefix('|') {
             if self.group_position == GroupPosition::AfterGroup {
@@ -125,7 +127,7 @@ impl Traceback {
             self.accept_separator(bordered);
             return true;
         }
-        if self.group_position == GroupPosition::AfterGroup && is_link(text) {
+        if self.group_position == GroupPosition::AfterGroup && is_chain_separator(text) {
             self.group_position = GroupPosition::Plain;
             return self.accept_body(text);
         }
@@ -167,11 +169,12 @@ impl Traceback {
         true
     }
 
+    /// Consumes a line that comes `lines` lines after an exception, if it announces the next one or adds details.
     fn accept_after_exception(&mut self, text: &str, lines: usize) -> bool {
         self.state = State::Named(lines + 1);
         let Some(last) = self.chain().and_then(|chain| chain.first_mut()) else { return false };
 
-        if is_link(text) {
+        if is_chain_separator(text) {
             last.is_context = text.starts_with(CONTEXT);
             self.state = State::Announced;
             return true;
@@ -216,7 +219,7 @@ pub(super) fn prefix_in(before: &str) -> &str {
 }
 
 /// Whether a line stands between two tracebacks of a chain.
-pub(super) fn is_link(line: &str) -> bool {
+pub(super) fn is_chain_separator(line: &str) -> bool {
     line.starts_with(CONTEXT) || line.starts_with(CAUSE)
 }
 
@@ -244,6 +247,7 @@ pub(super) fn is_certain_exception(line: &str) -> bool {
     (has_usual_ending || path.contains('.')) && is_exception(line)
 }
 
+/// The part of a line that may be an exception's type with its module: `socket.timeout` in `socket.timeout: read`.
 fn type_path(line: &str) -> &str {
     let (path, message) = line.trim_end().split_once(':').unwrap_or((line.trim_end(), ""));
     if message.is_empty() || message.starts_with(' ') { path } else { "" }

@@ -48,14 +48,14 @@ fn has_antithesis_commands(service: &Service, test: Option<&str>, host_files: &H
     // Open a remote image only if the name suggests a workload and the command shows nothing. A run would fetch it
     // anyway.
     let is_named_as_workload = test == Some(&service.name) || has_listed_word(&service.name, "workload antithesis");
-    let is_opaque = is_named_as_workload && (service.command.is_none() || never_exits(service));
+    let may_fetch_image = is_named_as_workload && (service.command.is_none() || never_exits(service));
     let image =
-        host_files.open_image(&service.image).or_else(|| is_opaque.then(|| Image::open(&service.image).ok())?);
+        host_files.open_image(&service.image).or_else(|| may_fetch_image.then(|| Image::open(&service.image).ok())?);
 
     match image {
         Some(image) => image.find(ANTITHESIS_TESTS).is_some_and(|folder| folder.is_dir()),
         None => {
-            is_opaque
+            may_fetch_image
                 && service
                     .texts()
                     .chain([&service.image])

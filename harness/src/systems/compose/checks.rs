@@ -13,7 +13,7 @@ use super::texts::{Replacements, is_in_list, toml_string};
 use crate::host::text::seconds;
 
 /// The time allowed for a node to get ready, as a TOML key.
-const LIMIT: &str = "limit = \"90s\"";
+const READY_LIMIT: &str = "limit = \"90s\"";
 
 /// The user's `--test`, which generates the load and checks the results. The importer builds the tests from it.
 #[derive(Debug)]
@@ -76,9 +76,9 @@ impl<'a> Checks<'a> {
             ready_lines.push(match (keys, port) {
                 (Some(keys), _) => {
                     // `in` names the container to run in. `healthcheck = true` takes omitted keys from its image.
-                    format!("ready = {{ in = {}, healthcheck = true{keys}, {LIMIT} }}\n", toml_string(&role.name))
+                    format!("ready = {{ in = {}, healthcheck = true{keys}, {READY_LIMIT} }}\n", toml_string(&role.name))
                 }
-                (None, Some(port)) => format!("ready = {{ port = {port}, {LIMIT} }}\n"),
+                (None, Some(port)) => format!("ready = {{ port = {port}, {READY_LIMIT} }}\n"),
                 (None, None) => String::new(),
             });
         }
@@ -96,7 +96,7 @@ impl<'a> Checks<'a> {
         let command = self.commands[0].as_ref()?;
         let role = &self.role.name;
         let subset = if are_equal(&self.commands) { "all" } else { "first" };
-        Some(format!("on = \"{role}.{subset}\"\nin = \"{role}\"\ncommand = {command}\n{LIMIT}\n"))
+        Some(format!("on = \"{role}.{subset}\"\nin = \"{role}\"\ncommand = {command}\n{READY_LIMIT}\n"))
     }
 }
 
@@ -190,12 +190,12 @@ pub(super) fn fallback_tests(role_checks: &[Checks], roles: &[Role], notes: &mut
     let mut tests = Vec::new();
     let mut endpoints = String::new();
     for checks in role_checks {
-        let mut covered = 0;
+        let mut nodes_covered = 0;
         if let Some(keys) = checks.test_keys() {
-            covered = if are_equal(&checks.commands) { checks.ready_lines.len() } else { 1 };
+            nodes_covered = if are_equal(&checks.commands) { checks.ready_lines.len() } else { 1 };
             tests.push(format!("name = \"{}-is-healthy\"\n{keys}", checks.role.name));
         }
-        for (node, port) in checks.role.nodes.iter().zip(&checks.ports).skip(covered) {
+        for (node, port) in checks.role.nodes.iter().zip(&checks.ports).skip(nodes_covered) {
             if let Some(port) = port {
                 // Bash connects by opening `/dev/tcp/HOST/PORT`.
                 endpoints += &format!(" {}/{port}", node.unique_host(roles));

@@ -7,7 +7,7 @@ use super::host_files::HostFiles;
 use super::mounts::{self, Storage};
 use super::notes::{Level, Notes};
 use super::service::Service;
-use super::texts::{Replacements, here_relative_path, key, toml_array};
+use super::texts::{Replacements, here_relative_path, key, literal_string, toml_array};
 
 /// The description keys that run one service, with their values in TOML. `Display` prints them.
 #[derive(Clone, Debug, Default)]
@@ -25,7 +25,7 @@ impl Container {
     ) -> Result<Self, String> {
         let image = match host_files.image(&service.image) {
             Some(path) if path.is_relative() => here_relative_path(&path),
-            _ => Replacements::default().text(&service.image),
+            _ => literal_string(&service.image),
         };
         if service.build.is_some() {
             notes.add(Level::ToDo, &service.name, "temblor does not build images. Run `docker compose build` first");
@@ -88,7 +88,7 @@ impl Container {
     /// Adapts the keys to a set-up step or a test. Those have no disk, so volumes become folders of the container.
     pub fn for_one_execution(mut self) -> Self {
         for path in std::mem::take(&mut self.storage.data) {
-            let path = Replacements::default().text(&format!("{path}/.keep"));
+            let path = literal_string(&format!("{path}/.keep"));
             self.storage.files.push(format!("{{ path = {path}, text = \"\" }}"));
         }
         self
@@ -102,7 +102,7 @@ impl Container {
 impl Display for Container {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.keys.iter().try_for_each(|(key, value)| writeln!(out, "{key} = {value}"))?;
-        let data = Vec::from_iter(self.storage.data.iter().map(|path| Replacements::default().text(path)));
+        let data = Vec::from_iter(self.storage.data.iter().map(|path| literal_string(path)));
         let lists = [("data", &data), ("file", &self.storage.files)];
         lists
             .iter()

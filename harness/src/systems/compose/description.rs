@@ -15,7 +15,7 @@ use super::project::Project;
 use super::roles::{self, Node, Role, network_owner, slug, without_number};
 use super::service::{BorrowedVolume, Condition, Service, ServiceKind, Source};
 use super::tasks::{Task, TaskPlacement, ancestors};
-use super::texts::{Replacements, one_line, toml_array, toml_string};
+use super::texts::{Replacements, literal_string, one_line, toml_array, toml_string};
 use crate::systems::daemons::{ANTITHESIS_TESTS, node_name};
 
 /// The default fault model, since a Compose file declares none.
@@ -42,6 +42,7 @@ pub(super) struct Outline<'a> {
     pub workload: &'a Workload,
 }
 
+/// Appends the tables of the description to `text`.
 struct Writer<'a> {
     outline: Outline<'a>,
     /// Replaces the fixed IP addresses of the Compose file with placeholders.
@@ -100,9 +101,8 @@ impl Outline<'_> {
     fn volume_entry(&self, BorrowedVolume { owner, from, path }: &BorrowedVolume) -> Option<String> {
         let role = self.roles.iter().find(|role| role.has(owner))?;
         let index = role.nodes.iter().position(|node| node.services().any(|service| service.name == *owner))?;
-        // Without replacements, `text` only quotes and escapes a string for the description.
-        let from = Replacements::default().text(from);
-        let path = Replacements::default().text(path);
+        let from = literal_string(from);
+        let path = literal_string(path);
         Some(format!("{{ node = \"{}\", from = {from}, path = {path} }}", node_name(&role.name, index + 1)))
     }
 
@@ -182,16 +182,16 @@ impl Writer<'_> {
     /// Writes a task as a preparation of `role`. If the two mount a volume at different paths, the task's mounts and
     /// texts are changed to the role's path.
     fn write_preparation(&mut self, task: &Task, role: &Role) -> Result<(), String> {
-        let moves = task.moves(role);
+        let moved_mounts = task.moves(role);
         let mut service = task.service.clone();
         let mut replacements = self.addresses.clone();
-        for (task_path, role_path) in &moves.0 {
+        for (task_path, role_path) in &moved_mounts.0 {
             self.notes.add(
                 Level::Guessed,
                 &service.name,
                 format!("{task_path} is {role_path} here, as in {}", role.name),
             );
-            // Without replacements, `applied` only escapes braces that would read as placeholders.
+            // Without replacements, `apply` only escapes braces that would read as placeholders.
             replacements = replacements.with(task_path, &Replacements::default().apply(role_path));
             for mount in &mut service.mounts {
                 if mount.target == *task_path && matches!(mount.source, Source::Volume(_)) {
@@ -225,21 +225,21 @@ impl Writer<'_> {
 
     fn write_setup(&mut self) -> Result<(), String> {
         for Task { service, placement } in self.outline.tasks {
-            let TaskPlacement::Setup(on) = *placement else { continue };
-            let role = &self.outline.roles[on].name;
+            let TaskPlacement::Setup(role_index) = *placement else { continue };
+            let role = &self.outline.roles[role_index].name;
             let name = one_line(&service.name);
             self.report_lost_settings(service);
             let _ = write!(self.text, "\n# The service {name}.\n[[setup]]\non = \"{role}.first\"\n");
-            self.write_awaits(service, on);
+            self.write_awaits(service, role_index);
             let keys = self.execution_keys(service)?;
             self.text += &keys;
         }
         Ok(())
     }
 
-    /// Writes which nodes must be ready before a set-up step runs on the role `on`. By default a step begins before its
-    /// role is ready, and a task may exit with 0 although it came too early.
-    fn write_awaits(&mut self, task: &Service, on: usize) {
+    /// Writes which nodes must be ready before a set-up step runs on the role `step_role`. By default a step begins
+    /// before its role is ready, and a task may exit with 0 although it came too early.
+    fn write_awaits(&mut self, task: &Service, step_role: usize) {
         let roles = self.outline.roles;
         let mut awaited = Vec::new();
         let is_awaited = |node: &Node| {
@@ -253,8 +253,8 @@ impl Writer<'_> {
                 (true, true) => "all",
             };
 
-            // Waiting for a role that itself starts after `on` could deadlock.
-            if ancestors(roles, index).contains(&on) {
+            // Waiting for a role that itself starts after `step_role` could deadlock.
+            if ancestors(roles, index).contains(&step_role) {
                 self.notes.add(
                     Level::Dropped,
                     &task.name,

@@ -27,7 +27,7 @@ pub(crate) struct HostFiles {
     /// The Compose file's folder, with symbolic links resolved.
     base: PathBuf,
     /// The Compose file's folder, as the user named it.
-    named: PathBuf,
+    base_as_given: PathBuf,
     /// The folder of the description.
     output: PathBuf,
     /// The planned copies, by their paths relative to `base`.
@@ -52,16 +52,16 @@ enum Entry {
 
 impl HostFiles {
     pub fn new(compose_file: &Path, output: &Path) -> io::Result<Self> {
-        let named = normalized(absolute(compose_file)?.parent().unwrap_or(Path::new("/")));
+        let base_as_given = normalized(absolute(compose_file)?.parent().unwrap_or(Path::new("/")));
         let output = output.canonicalize().or_else(|_| absolute(output))?;
-        Ok(Self { base: named.canonicalize()?, named, output, copies: BTreeMap::new() })
+        Ok(Self { base: base_as_given.canonicalize()?, base_as_given, output, copies: BTreeMap::new() })
     }
 
     /// Makes a path relative to the Compose file's folder, if it is below that. Any other result is absolute, or begins
     /// with `~`.
     pub fn located(&self, path: &Path) -> PathBuf {
-        let full_path = normalized(&self.named.join(path));
-        let below = full_path.strip_prefix(&self.named).or_else(|_| full_path.strip_prefix(&self.base));
+        let full_path = normalized(&self.base_as_given.join(path));
+        let below = full_path.strip_prefix(&self.base_as_given).or_else(|_| full_path.strip_prefix(&self.base));
         below.map_or_else(|_| full_path.clone(), Path::to_owned)
     }
 

@@ -146,8 +146,8 @@ fn remove_inactive(project: &mut Project, test: Option<&str>, notes: &mut Notes)
 fn guess_kind(project: &Project, service: &Service, notes: &mut Notes) -> ServiceKind {
     let others = || project.services.iter().filter(|other| other.name != service.name);
     // A service must stay up if another one uses its network.
-    let lends_network = others().any(|other| other.shares_network_of.as_ref() == Some(&service.name));
-    if lends_network || programs(service).iter().any(|program| is_server(program)) {
+    let hosts_sidecar = others().any(|other| other.shares_network_of.as_ref() == Some(&service.name));
+    if hosts_sidecar || programs(service).iter().any(|program| is_server(program)) {
         return kind_of_daemon(service);
     }
 
@@ -174,28 +174,29 @@ fn guess_kind(project: &Project, service: &Service, notes: &mut Notes) -> Servic
     }
 
     // If another service mentions this one's host name, it probably connects to it.
-    let is_named = others().any(|other| other.texts().any(|text| service.is_named_in(text)));
-    let seems_daemon = is_named || service.always_restarts || !service.ports.is_empty();
-    let is_alone =
+    let is_mentioned = others().any(|other| other.texts().any(|text| service.is_named_in(text)));
+    let seems_daemon = is_mentioned || service.always_restarts || !service.ports.is_empty();
+    let is_single_instance =
         service.replicas == 1 && others().all(|other| without_number(&other.name) != without_number(&service.name));
-    if is_alone && !seems_daemon && !has_task_name && is_test(project, service) {
+    if is_single_instance && !seems_daemon && !has_task_name && is_test(project, service) {
         report_guess(service, "left out, because it looks like a test or a client; --test SERVICE runs it", notes);
         return ServiceKind::Omitted;
     }
 
     // The last program of a command decides whether the container exits.
-    let last = programs(service).pop().unwrap_or_default();
+    let last_program = programs(service).pop().unwrap_or_default();
     let ends_with_client = is_idle
-        || is_in_list(&last, CLIENTS)
+        || is_in_list(&last_program, CLIENTS)
         || (service.entrypoint.is_none() && is_in_list(service.image_name(), TOOLS));
     // A script with such a name often prepares a daemon and then becomes it, so that alone is weak evidence.
-    let has_task_script = has_listed_word(&last, TASK_WORDS);
+    let has_task_script = has_listed_word(&last_program, TASK_WORDS);
     // A task's name suffices, unless the service seems a daemon and its command does not suggest a task either. Without
     // such a name, the command must suggest a task, and nothing may seem to connect to the service.
     let is_task = if has_task_name {
         ends_with_client || has_task_script || !seems_daemon
     } else {
-        (ends_with_client && !is_named && service.ports.is_empty()) || (has_task_script && is_alone && !seems_daemon)
+        (ends_with_client && !is_mentioned && service.ports.is_empty())
+            || (has_task_script && is_single_instance && !seems_daemon)
     };
     if is_task {
         report_guess(service, "treated as a one-time job, which must exit with 0", notes);
@@ -210,6 +211,7 @@ fn report_guess(service: &Service, text: &str, notes: &mut Notes) {
     notes.add(Level::Guessed, &service.name, format!("{text}. To make it a node, add the label {LABEL}=daemon"));
 }
 
+/// The kind of a long-running service. A proxy is only a helper, which never crashes.
 fn kind_of_daemon(service: &Service) -> ServiceKind {
     let is_proxy = has_listed_word(service.image_name(), PROXIES) || has_listed_word(&service.name, PROXIES);
     if is_proxy { ServiceKind::Helper } else { ServiceKind::Daemon }
@@ -218,8 +220,9 @@ fn kind_of_daemon(service: &Service) -> ServiceKind {
 /// Whether a service's name ends like that of a test or a client, and nothing waits for it.
 pub(super) fn is_test(project: &Project, service: &Service) -> bool {
     let words = words_of(&service.name);
-    let has_name = words.last().is_some_and(|word| is_in_list(word, TESTS) || is_in_list(word, "client cli runner"));
-    has_name && project.services.len() > 1 && awaited_conditions(project, service).next().is_none()
+    let has_test_name =
+        words.last().is_some_and(|word| is_in_list(word, TESTS) || is_in_list(word, "client cli runner"));
+    has_test_name && project.services.len() > 1 && awaited_conditions(project, service).next().is_none()
 }
 
 /// Removes the single dashboards and monitors that the system does not use, and the tasks that only set those up.
@@ -256,12 +259,13 @@ fn remove_observers(project: &mut Project, notes: &mut Notes) {
 fn is_observer(project: &Project, service: &Service) -> bool {
     let peers = project.services.iter().filter(|other| without_number(&other.name) == without_number(&service.name));
     // Count the instances. Only "one or more than one" matters, so each count is capped at 2.
-    let is_alone = peers.map(|peer| peer.replicas.min(2)).sum::<usize>() == 1;
-    let has_name = has_listed_word(service.image_name(), OBSERVERS) || has_listed_word(&service.name, OBSERVERS);
-    let is_monitor = is_alone || has_listed_word(service.image_name(), "exporter");
+    let is_single_instance = peers.map(|peer| peer.replicas.min(2)).sum::<usize>() == 1;
+    let has_observer_name =
+        has_listed_word(service.image_name(), OBSERVERS) || has_listed_word(&service.name, OBSERVERS);
+    let is_monitor = is_single_instance || has_listed_word(service.image_name(), "exporter");
     service.label.is_none()
         && !matches!(service.kind, ServiceKind::Test | ServiceKind::AntithesisWorkload)
-        && has_name
+        && has_observer_name
         && is_monitor
 }
 
@@ -287,7 +291,7 @@ fn may_set_up_system(service: &Service) -> bool {
         || service.command_words().flat_map(|word| word.split([' ', ';', '\n'])).any(is_script)
 }
 
-/// The conditions for which other services wait in `service`.
+/// The conditions, such as `service_healthy`, with which other services depend on `service`.
 fn awaited_conditions<'a>(project: &'a Project, service: &'a Service) -> impl Iterator<Item = Condition> {
     project.services.iter().filter_map(|other| other.depends_on.get(&service.name).copied())
 }

@@ -11,8 +11,8 @@ use crate::host::text::seconds;
 
 /// Reads `depends_on`, `scale`, `deploy`, `restart` and `healthcheck`.
 pub(super) fn read(service: &mut Service, keys: &mut UnreadKeys) -> Result<(), String> {
-    for (name, need) in keys.take::<BTreeMap<String, Value>>("depends_on")? {
-        let condition = match need["condition"].as_str() {
+    for (name, dependency) in keys.take::<BTreeMap<String, Value>>("depends_on")? {
+        let condition = match dependency["condition"].as_str() {
             Some("service_healthy") => Condition::Healthy,
             Some("service_completed_successfully") => Condition::Completed,
             _ => Condition::Started,
@@ -29,20 +29,20 @@ pub(super) fn read(service: &mut Service, keys: &mut UnreadKeys) -> Result<(), S
 
 /// Reads the restart policy. As in Compose, `deploy.restart_policy` overrides `restart`.
 fn read_restart(service: &mut Service, keys: &mut UnreadKeys, mut policy: UnreadKeys) -> Result<(), String> {
-    let mut written = keys.take_text("restart")?.unwrap_or("no".to_owned());
+    let mut policy_text = keys.take_text("restart")?.unwrap_or("no".to_owned());
     let mut json_path = format!("{}.restart", keys.json_path);
     if policy.remaining().next().is_some() {
-        written = policy.take_text("condition")?.unwrap_or("any".to_owned());
+        policy_text = policy.take_text("condition")?.unwrap_or("any".to_owned());
         json_path = format!("{}.condition", policy.json_path);
     }
-    let (name, count) = written.split_once(':').unwrap_or((&written, "0"));
+    let (name, count) = policy_text.split_once(':').unwrap_or((&policy_text, "0"));
     let (when, count) = match (name, count.parse::<u32>()) {
         ("no" | "none", _) => return Ok(()),
         ("always" | "unless-stopped" | "any", Ok(count)) => ("always", count),
         ("on-failure", Ok(count)) => (name, count),
         _ => {
             return Err(format!(
-                "{json_path}: \"{written}\" is not one of no, always, unless-stopped or on-failure[:N]"
+                "{json_path}: \"{policy_text}\" is not one of no, always, unless-stopped or on-failure[:N]"
             ));
         }
     };
@@ -96,6 +96,7 @@ fn read_health(service: &mut Service, mut check: UnreadKeys) -> Result<(), Strin
 fn take_time(keys: &mut UnreadKeys, key: &str) -> Result<Option<u64>, String> {
     let Some(text) = keys.take_text(key)? else { return Ok(None) };
     let plain = text.replace('µ', "u");
+    // Split after each unit: `1m30s` gives `1m` and `30s`.
     let mut parts = plain.as_bytes().chunk_by(|one, next| !one.is_ascii_alphabetic() || next.is_ascii_alphabetic());
     let sum = parts.try_fold(0_u64, |sum, part| sum.checked_add(parse_us(&String::from_utf8_lossy(part)).ok()?));
     let sum = sum.ok_or_else(|| format!("{}.{key}: \"{text}\" is not a duration such as 1m30s", keys.json_path))?;

@@ -16,8 +16,10 @@ use super::notes::{Level, Notes};
 use super::project::Project;
 use super::resolve::Resolved;
 use super::service::{Mount, Service, Source};
-use super::texts::{Replacements, has_listed_word, here_relative_path, is_in_list, toml_string, words_of};
-use crate::host::sort::SortCold;
+use super::texts::{
+    Replacements, has_listed_word, here_relative_path, is_in_list, literal_string, toml_string, words_of,
+};
+use crate::host::sort::StableSort;
 
 /// Words that suggest a path to which a daemon writes.
 const WRITTEN_WORDS: &str =
@@ -99,14 +101,16 @@ fn read_volume(service: &mut Service, mut volume: UnreadKeys, resolved: &Resolve
 pub(super) fn inherit(services: &mut [Service]) {
     let originals = services.to_vec();
     for service in services {
-        let mut seen = vec![service.name.clone()];
-        while let Some(at) = service.mounts.iter().position(|mount| matches!(mount.source, Source::Service(_))) {
-            let Mount { source: Source::Service(name), is_read_only, .. } = service.mounts.remove(at) else { continue };
-            let Some(origin) = originals.iter().find(|other| other.name == name && !seen.contains(&name)) else {
+        let mut visited = vec![service.name.clone()];
+        while let Some(position) = service.mounts.iter().position(|mount| matches!(mount.source, Source::Service(_))) {
+            let Mount { source: Source::Service(name), is_read_only, .. } = service.mounts.remove(position) else {
+                continue;
+            };
+            let Some(origin) = originals.iter().find(|other| other.name == name && !visited.contains(&name)) else {
                 service.drop_key(&format!("volumes_from {name}"), "it does not refer to another service");
                 continue;
             };
-            seen.push(name);
+            visited.push(name);
 
             // The service's own mounts win. An empty target is another `volumes_from`, which a later round resolves.
             for mount in &origin.mounts {
@@ -152,7 +156,7 @@ pub(super) fn storage(
     let mut translator = MountTranslator { service, replacements, host_files, notes, storage: Storage::default() };
     let mut mounts = Vec::from_iter(&service.mounts);
     // A folder has to be there before what is mounted in it.
-    mounts.sort_cold_by_key(|mount| &mount.target);
+    mounts.stable_sort_by_key(|mount| &mount.target);
     for mount in mounts {
         translator.add(mount).map_err(|why| format!("services.{}, at {}: {why}", service.name, mount.target))?;
     }
@@ -242,20 +246,20 @@ impl MountTranslator<'_> {
     /// that the container writes to can start empty instead.
     fn bind(&mut self, mount: &Mount, path: &Path) -> Result<(), String> {
         let target = &mount.target;
-        let shown = mount.source.shown();
+        let source_name = mount.source.shown();
         let is_inside = HostFiles::is_inside(path);
         let content = self.host_files.content_at(path);
         let is_folder =
             self.host_files.is_folder(path) || (content == PathContent::Missing && !mount.is_like_file(path));
         let is_written = if is_folder { mount.is_written() } else { Some(false) };
 
-        let starts_empty = format!("{target} starts empty, and the host's directory is not used");
+        let empty_note = format!("{target} starts empty, and the host's directory is not used");
         match content {
             PathContent::Present if !is_inside && is_written != Some(true) => {
                 return Err(format!(
-                    "{shown} is outside the Compose file's directory, so it can't be copied. Move it inside, or save \
-                     the output of `docker compose config --format json` in a common parent directory and pass that \
-                     file to --from"
+                    "{source_name} is outside the Compose file's directory, so it can't be copied. Move it inside, \
+                     or save the output of `docker compose config --format json` in a common parent directory and \
+                     pass that file to --from"
                 ));
             }
             PathContent::Missing if is_written == Some(false) => {
@@ -263,7 +267,7 @@ impl MountTranslator<'_> {
                 self.note(
                     Level::ToDo,
                     format!(
-                        "{shown} was not found. Put it at {COPIES}/{} next to the description",
+                        "{source_name} was not found. Put it at {COPIES}/{} next to the description",
                         copy_path.display()
                     ),
                 );
@@ -273,14 +277,14 @@ impl MountTranslator<'_> {
                 Ok(()) => self.bind_copy(mount, path, is_written),
                 // Data that can't be copied is probably what an earlier `docker compose up` left.
                 Err(why) if is_written == Some(true) => {
-                    self.note(Level::Guessed, format!("{starts_empty}: {why}"));
+                    self.note(Level::Guessed, format!("{empty_note}: {why}"));
                     self.add_data_path(target);
                 }
                 Err(why) => return Err(why),
             },
             // The folder is empty, or it is a missing or outside one to which the container may write.
             _ => {
-                self.note(Level::Guessed, starts_empty);
+                self.note(Level::Guessed, empty_note);
                 self.add_data_path(target);
             }
         }
@@ -298,15 +302,16 @@ impl MountTranslator<'_> {
             self.add_data_path(target);
         }
 
-        // Text files that need replacements (`affects` tests that) are inlined. `rest` is a file's path below the
-        // mount. If it is empty, the mount is that file, and the copy is not used.
+        // Text files that need replacements are inlined. An empty `relative_path` means that the mount itself is such a
+        // file, and then the copy is not used.
         let texts = self.host_files.texts(path).filter(|(_, text, _)| self.replacements.affects(text));
-        let texts = Vec::from_iter(texts.map(|(rest, text, mode)| (rest.display().to_string(), text, mode)));
-        if texts.iter().all(|(rest, ..)| !rest.is_empty()) {
+        let texts =
+            Vec::from_iter(texts.map(|(relative_path, text, mode)| (relative_path.display().to_string(), text, mode)));
+        if texts.iter().all(|(relative_path, ..)| !relative_path.is_empty()) {
             self.add_copied_file(target, path);
         }
-        for (rest, text, mode) in texts {
-            let container_path = absolute(target, &rest);
+        for (relative_path, text, mode) in texts {
+            let container_path = absolute(target, &relative_path);
             self.note(
                 Level::Guessed,
                 format!("{container_path} contains hard-coded addresses or paths, so it is inlined in the description"),
@@ -319,16 +324,16 @@ impl MountTranslator<'_> {
         self.storage.data.push(target.to_owned());
     }
 
-    /// Adds a `file` entry for the copy at `copy_path`. Without any replacements, `text` only quotes a string for TOML.
+    /// Adds a `file` entry for the copy at `copy_path`.
     fn add_copied_file(&mut self, target: &str, copy_path: &Path) {
         let source = here_relative_path(&Path::new(COPIES).join(copy_path));
-        self.storage.files.push(format!("{{ path = {}, source = {source} }}", Replacements::default().text(target)));
+        self.storage.files.push(format!("{{ path = {}, source = {source} }}", literal_string(target)));
     }
 
     /// Adds a `file` entry that contains its text. `mode` is octal; `None` leaves that key out.
     fn add_inline_file(&mut self, target: &str, text: &str, mode: Option<&str>) {
         let mode = mode.map(|mode| format!(", mode = {}", toml_string(mode))).unwrap_or_default();
-        let path = Replacements::default().text(target);
+        let path = literal_string(target);
         let text = self.replacements.text(text);
         self.storage.files.push(format!("{{ path = {path}{mode}, text = {text} }}"));
     }

@@ -43,9 +43,9 @@ pub(super) fn read(service: &mut Service, keys: &mut UnreadKeys) -> Result<(), S
         }
 
         // The host's side is a number, or a string with a number or a range.
-        let written = port.take::<Value>("published")?;
-        let written = written.as_str().map_or_else(|| written.to_string(), str::to_owned);
-        let (first, last) = written.split_once('-').unwrap_or((&written, &written));
+        let published = port.take::<Value>("published")?;
+        let published = published.as_str().map_or_else(|| published.to_string(), str::to_owned);
+        let (first, last) = published.split_once('-').unwrap_or((&published, &published));
         if !is_in_list(&protocol, "tcp udp") {
             service.drop_key(&format!("the port {target}"), "it is neither TCP nor UDP");
         } else if ["null", "", "0"].contains(&first) {
@@ -53,7 +53,7 @@ pub(super) fn read(service: &mut Service, keys: &mut UnreadKeys) -> Result<(), S
         } else if let (Ok(first), Ok(last)) = (first.parse(), last.parse()) {
             service.published.push(PublishedPort { host_ports: first..=last, target, is_udp: protocol == "udp" });
         } else {
-            return Err(format!("{}.published: {written} is neither a port nor a range", port.json_path));
+            return Err(format!("{}.published: {published} is neither a port nor a range", port.json_path));
         }
     }
 
@@ -88,23 +88,25 @@ fn mounted_text(service: &Service, path: &str, host_files: &HostFiles) -> Option
 /// The description's line `localhost = [...]`, which forwards the published ports. Empty if there are none.
 pub(super) fn localhost(roles: &[Role], notes: &mut Notes) -> String {
     let mut entries = Vec::new();
-    let mut taken = BTreeSet::new();
+    let mut used_ports = BTreeSet::new();
     let nodes = roles
         .iter()
         .flat_map(|role| (1..).zip(&role.nodes).map(|(number, node)| (node_name(&role.name, number), node)));
     for (name, node) in nodes {
         for PublishedPort { host_ports, target, is_udp } in node.services().flat_map(|service| &service.published) {
             let protocol = if *is_udp { ", protocol = \"udp\"" } else { "" };
-            let mut dropped = |why: String| notes.add(Level::Dropped, &node.service.name, why);
-            match host_ports.clone().find(|port| !taken.contains(&(*port, is_udp))) {
+            let mut note_dropped = |why: String| notes.add(Level::Dropped, &node.service.name, why);
+            match host_ports.clone().find(|port| !used_ports.contains(&(*port, is_udp))) {
                 Some(_) if entries.len() == PUBLISHED_MAX => {
-                    dropped(format!("additional ports (localhost supports at most {PUBLISHED_MAX})"))
+                    note_dropped(format!("additional ports (localhost supports at most {PUBLISHED_MAX})"))
                 }
                 Some(port) => {
-                    taken.insert((port, is_udp));
+                    used_ports.insert((port, is_udp));
                     entries.push(format!("{{ port = {port}, node = \"{name}\", to = {target}{protocol} }}"));
                 }
-                None => dropped(format!("a second use of the port {} (localhost has one address)", host_ports.start())),
+                None => {
+                    note_dropped(format!("a second use of the port {} (localhost has one address)", host_ports.start()))
+                }
             }
         }
     }
@@ -134,9 +136,9 @@ pub(super) fn likeliest_port(project: &Project, node: &Node) -> Option<u16> {
 
     // A port under `ports` or `expose` may have no listener, so the software's default is safer, provided that the file
     // confirms it or that nothing could have changed it.
-    let is_unchanged = mentioned.is_empty() && has_stock_configuration(service);
+    let has_default_settings = mentioned.is_empty() && has_stock_configuration(service);
     if let Some(port) = default
-        && (is_unchanged || service.ports.contains(&port) || mentioned.contains(&port))
+        && (has_default_settings || service.ports.contains(&port) || mentioned.contains(&port))
     {
         return Some(port);
     }
@@ -209,8 +211,8 @@ fn port_from_settings(service: &Service, command: &[&str]) -> Option<u16> {
         }
     }
 
-    // `7001:6379` is a common slip for a server that was moved to 7001. So a host port in the command counts, unless
-    // the command may only announce it, or also has a container port.
+    // People who move a server to 7001 often publish `7001:6379` by mistake. So a host port in the command counts,
+    // unless the command may only announce it, or also has a container port.
     let announces = command.iter().any(|word| has_listed_word(word, "announce advertise advertised public external"));
     if announces || service.ports.iter().any(is_in_command) {
         return None;

@@ -53,7 +53,7 @@ struct Output {
 
 /// Resolves a file, unless it is JSON. Each of the `variables` is `NAME` or `NAME=VALUE`.
 pub(crate) fn resolved(from: &Path, variables: &[String], notes: &mut Notes) -> Result<Resolved> {
-    let variables = variables.iter().map(|given| variable(given)).collect::<Result<_, _>>().map_err(usage)?;
+    let variables = variables.iter().map(|given| parse_variable(given)).collect::<Result<_, _>>().map_err(usage)?;
     let refused = |why: String| usage(one_line(&format!("{}: {why}", from.display())));
     let text = read(from).map_err(refused)?;
     if from.extension().is_some_and(|kind| kind == "json") || serde_json::from_str::<Value>(&text).is_ok() {
@@ -73,9 +73,9 @@ pub(crate) fn resolved(from: &Path, variables: &[String], notes: &mut Notes) -> 
     let mut candidates = candidates.filter_map(|(name, subcommand)| {
         Some(Compose { program: programs::find(name)?, subcommand, file: &file, variables: &variables })
     });
-    let missing = "reading YAML needs `docker compose`, or `docker-compose` 2 or later (conda-forge has it; no \
-         engine is needed). Or pass the output of `docker compose config --format json` to --from";
-    let compose = candidates.find(Compose::is_usable).ok_or_else(|| refused(missing.to_owned()))?;
+    let no_compose_message = "reading YAML needs `docker compose`, or `docker-compose` 2 or later (conda-forge has \
+         it; no engine is needed). Or pass the output of `docker compose config --format json` to --from";
+    let compose = candidates.find(Compose::is_usable).ok_or_else(|| refused(no_compose_message.to_owned()))?;
 
     let override_file = file.extension().map(|kind| file.with_extension(format!("override.{}", kind.display())));
     if let Some(override_file) = override_file.filter(|override_file| override_file.exists()) {
@@ -116,9 +116,10 @@ impl Compose<'_> {
             notes.add(Level::ToDo, name, "not set, so an empty string was used. Pass a value with --env NAME[=VALUE]");
         }
 
-        let used = self.call_on_file(&["config", "--variables", "--format", "json"]).ok();
-        let used = used.and_then(|used| parsed(&used).ok()).unwrap_or_default();
-        for name in keys(&used).chain(["COMPOSE_PROFILES".to_owned(), "COMPOSE_PROJECT_NAME".to_owned()]) {
+        // Warn of each variable that the user's shell has, but that was not passed on.
+        let used_variables = self.call_on_file(&["config", "--variables", "--format", "json"]).ok();
+        let used_variables = used_variables.and_then(|used_variables| parsed(&used_variables).ok()).unwrap_or_default();
+        for name in keys(&used_variables).chain(["COMPOSE_PROFILES".to_owned(), "COMPOSE_PROJECT_NAME".to_owned()]) {
             let differs_from_shell = env::var(&name).is_ok_and(|value| variables.get(&name) != Some(&value));
             if differs_from_shell && name != "PWD" && !unset.contains(&name) && !self.variables.contains_key(&name) {
                 notes.add(Level::Dropped, &name, "the value in your shell was not used. Pass it with --env NAME");
@@ -138,6 +139,7 @@ impl Compose<'_> {
         // Docker looks for its plugins in `DOCKER_CONFIG`.
         let home = env::var_os("HOME").map(|home| Path::new(&home).join(".docker").into_os_string());
         command.envs(env::var_os("DOCKER_CONFIG").or(home).map(|path| ("DOCKER_CONFIG", path))).envs(self.variables);
+
         let (is_success, output) =
             run_with_timeout(command).map_err(|error| format!("{}: {error}", self.program.display()))?;
         if is_success {
@@ -190,7 +192,7 @@ fn read_limited(file: File) -> io::Result<String> {
 }
 
 /// The name and the value of an `--env`.
-fn variable(given: &str) -> Result<(String, String), String> {
+fn parse_variable(given: &str) -> Result<(String, String), String> {
     let (name, value) = given.split_once('=').map_or((given, None), |(name, value)| (name, Some(value.to_owned())));
     if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c)) {
         return Err(format!("--env {}: write NAME or NAME=VALUE", one_line(name)));

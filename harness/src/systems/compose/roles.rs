@@ -10,7 +10,7 @@ use super::notes::{Level, Notes};
 use super::project::Project;
 use super::service::{Condition, Service, ServiceKind, Source};
 use super::texts::{Replacements, has_listed_word, is_in_list};
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::systems::mentions::mentions;
 
 /// The limits of a description. Tests need one more role.
@@ -18,8 +18,8 @@ const ROLES_MAX: usize = 31;
 const NODES_MAX: usize = 100;
 /// Names that mean something else in a description.
 const RESERVED: &str = "first others all peer leader n node";
-/// Endings that count like numbers.
-const COUNTERS: &str = "a b c d e f one two three four five six seven first second third";
+/// Endings that number a service as digits do, as in `node-a` or `redis-one`.
+const COUNTING_SUFFIXES: &str = "a b c d e f one two three four five six seven first second third";
 /// Words for the first node of a replicated system, and for the others.
 const LEADERS: &str = "primary master leader seed";
 const FOLLOWERS: &str = "secondary replica slave standby follower arbiter";
@@ -88,7 +88,7 @@ pub(super) fn group_daemons<'a>(project: &'a Project, notes: &mut Notes) -> Resu
     let all_hosts = Vec::from_iter(nodes.iter().flat_map(|node| node.hosts.clone()));
 
     let mut roles: Vec<Role> = Vec::new();
-    for (base_name, nodes) in groups(nodes) {
+    for (base_name, nodes) in group_nodes(nodes) {
         if nodes.len() > NODES_MAX {
             return Err(format!("services.{}: a role can have at most {NODES_MAX} nodes", nodes[0].service.name));
         }
@@ -100,7 +100,7 @@ pub(super) fn group_daemons<'a>(project: &'a Project, notes: &mut Notes) -> Resu
             starts_in_turn: false,
         };
         order_nodes(&mut role, notes);
-        role.name = free_name(&base_name, &role, &roles, &all_hosts);
+        role.name = unused_role_name(&base_name, &role, &roles, &all_hosts);
         roles.push(role);
     }
 
@@ -128,7 +128,7 @@ fn create_nodes<'a>(project: &'a Project, notes: &mut Notes) -> Vec<Node<'a>> {
         // One node over the limit is enough for the caller to reject the role.
         for number in 1..=service.replicas.min(NODES_MAX + 1) {
             let mut node = Node { service, sidecars: sidecars.clone(), hosts: Vec::new() };
-            node.hosts = hosts(project, &node, number, notes);
+            node.hosts = host_names(project, &node, number, notes);
             nodes.push(node);
         }
     }
@@ -151,12 +151,12 @@ pub(super) fn addresses(project: &Project, roles: &[Role], notes: &mut Notes) ->
 /// A name without its last number: `pg` of `pg-0`, `shard1` of `shard1-b`.
 pub(super) fn without_number(name: &str) -> String {
     let is_digit = |c: char| c.is_ascii_digit();
-    if let Some((head, _)) = name.rsplit_once(['-', '_', '.']).filter(|(_, last)| is_in_list(last, COUNTERS)) {
+    if let Some((head, _)) = name.rsplit_once(['-', '_', '.']).filter(|(_, last)| is_in_list(last, COUNTING_SUFFIXES)) {
         return slug(head);
     }
     match name.rfind(is_digit) {
         // One letter after the last digit is the counter: `shard1b` becomes `shard1`.
-        Some(at) if at + 2 == name.len() && is_in_list(&name[at + 1..], COUNTERS) => slug(&name[..=at]),
+        Some(at) if at + 2 == name.len() && is_in_list(&name[at + 1..], COUNTING_SUFFIXES) => slug(&name[..=at]),
         Some(at) => slug(&format!("{}{}", name[..at].trim_end_matches(is_digit), &name[at + 1..])),
         None => slug(name),
     }
@@ -191,7 +191,7 @@ struct GroupKey {
 }
 
 /// The nodes of each role, with the name that they share.
-fn groups(nodes: Vec<Node>) -> Vec<(String, Vec<Node>)> {
+fn group_nodes(nodes: Vec<Node>) -> Vec<(String, Vec<Node>)> {
     // A narrow key ignores the last number of a name, which keeps `shard1-a` and `shard2-a` apart. A wide key ignores
     // all digits.
     let mut narrow_keys = Vec::new();
@@ -200,9 +200,12 @@ fn groups(nodes: Vec<Node>) -> Vec<(String, Vec<Node>)> {
         let without_digits = node.service.name.replace(|c: char| c.is_ascii_digit(), "");
         narrow_keys.push(GroupKey {
             name: without_leader_words(&without_number(&node.service.name)),
-            software: software(node),
+            software: software_fingerprint(node),
         });
-        wide_keys.push(GroupKey { name: without_leader_words(&slug(&without_digits)), software: software(node) });
+        wide_keys.push(GroupKey {
+            name: without_leader_words(&slug(&without_digits)),
+            software: software_fingerprint(node),
+        });
     }
 
     // Each node uses the narrowest key that it shares with another. A node that shares neither keeps its full name.
@@ -231,7 +234,7 @@ fn without_leader_words(name: &str) -> String {
 
 /// A fingerprint of what the nodes of a role must have in common. A description can vary only the first process from
 /// node to node, so the sidecars must be identical.
-fn software(node: &Node) -> String {
+fn software_fingerprint(node: &Node) -> String {
     let service = node.service;
     // Compose names a built image after its service, so that name is no evidence of different software.
     let origin = if service.build.is_some() && service.image.ends_with(&service.name) {
@@ -254,7 +257,7 @@ fn sidecar_fingerprint(sidecar: &Service) -> String {
 }
 
 /// The names by which Docker's DNS would know the container with this number.
-fn hosts(project: &Project, node: &Node, number: usize, notes: &mut Notes) -> Vec<String> {
+fn host_names(project: &Project, node: &Node, number: usize, notes: &mut Notes) -> Vec<String> {
     let service = node.service;
     let numbered = ["-", "_"].map(|mark| format!("{}{mark}{}{mark}{number}", project.name, service.name));
 
@@ -303,7 +306,7 @@ fn must_wait_for(service: &Service, other: &Service) -> bool {
 
 /// Puts a role's primary first. If one node must wait for another, all start in turn, in dependency order.
 fn order_nodes(role: &mut Role, notes: &mut Notes) {
-    role.nodes.sort_cold_by_key(|node| !has_listed_word(&node.service.name, LEADERS));
+    role.nodes.stable_sort_by_key(|node| !has_listed_word(&node.service.name, LEADERS));
     let services = Vec::from_iter(role.nodes.iter().map(|node| node.service));
     if services.iter().any(|service| without_number(&service.name) != without_number(&services[0].name)) {
         let text = format!("in the same role as {}", services[0].name);
@@ -325,16 +328,16 @@ fn order_nodes(role: &mut Role, notes: &mut Notes) {
     // Sort topologically. If only cycles are left, the first waiting node goes next.
     let mut waiting = std::mem::take(&mut role.nodes);
     while !waiting.is_empty() {
-        let is_free =
+        let has_no_waiting_dependency =
             |node: &Node| waiting.iter().all(|other| !node.service.depends_on.contains_key(&other.service.name));
-        role.nodes.push(waiting.remove(waiting.iter().position(is_free).unwrap_or(0)));
+        role.nodes.push(waiting.remove(waiting.iter().position(has_no_waiting_dependency).unwrap_or(0)));
     }
 }
 
 /// Chooses an unused name for a role, as close to `wanted` as possible.
-fn free_name(wanted: &str, role: &Role, others: &[Role], all_hosts: &[String]) -> String {
-    let is_vague = wanted.is_empty() || is_in_list(wanted, RESERVED);
-    let base = if is_vague { "server" } else { wanted };
+fn unused_role_name(wanted: &str, role: &Role, others: &[Role], all_hosts: &[String]) -> String {
+    let is_unusable = wanted.is_empty() || is_in_list(wanted, RESERVED);
+    let base = if is_unusable { "server" } else { wanted };
     let names =
         [base.to_owned(), format!("{base}-node")].into_iter().chain((2..).map(|count| format!("{base}-{count}-node")));
     let mut unused = names.filter(|name| !is_in_list(name, RESERVED) && others.iter().all(|other| other.name != *name));

@@ -35,10 +35,10 @@ fn has_options(service: &Service) -> bool {
 /// Whether a service's command has an endless loop, or a statement that only keeps the container alive.
 pub(super) fn never_exits(service: &Service) -> bool {
     let statements = statements(service);
-    let loops = service.command_words().any(|word| {
+    let has_endless_loop = service.command_words().any(|word| {
         (word.contains("while true") || word.contains("while :")) && !word.contains("break") && !word.contains("exit")
     });
-    loops || statements.iter().any(|words| is_wait(words))
+    has_endless_loop || statements.iter().any(|words| is_wait(words))
 }
 
 /// Whether a statement only keeps its container alive.
@@ -58,7 +58,7 @@ fn statements(service: &Service) -> Vec<Vec<String>> {
     let mut is_script = false;
     for word in service.command_words() {
         // Only the argument of a shell has statements; another one may be JavaScript or SQL.
-        script += &if is_script { unquoted(word) } else { word.replace([';', '\n', '|', '&'], " ") };
+        script += &if is_script { strip_quoted_text(word) } else { word.replace([';', '\n', '|', '&'], " ") };
         script.push(' ');
         // The word after an option such as `-c` or `-ec` is a shell script.
         is_script = word.starts_with('-') && !word.starts_with("--") && word.contains('c');
@@ -91,17 +91,17 @@ fn program_name(path: &str) -> String {
 }
 
 /// A script without what is in quotes or in a here-document, and with continued lines joined.
-fn unquoted(script: &str) -> String {
+fn strip_quoted_text(script: &str) -> String {
     // The `&` of a redirection such as `2>&1` must not split a statement later.
     let script = script.replace("\\\n", " ").replace(">&", ">").replace("&>", ">");
     let mut stripped = String::new();
     let mut quote = None;
     // The line that ends the current here-document.
-    let mut end = None;
+    let mut heredoc_end = None;
     for line in script.lines() {
         // Skip comments, and a here-document through its last line.
-        if end.is_some() || (quote.is_none() && line.trim_start().starts_with('#')) {
-            end.take_if(|end| *end == line.trim());
+        if heredoc_end.is_some() || (quote.is_none() && line.trim_start().starts_with('#')) {
+            heredoc_end.take_if(|heredoc_end| *heredoc_end == line.trim());
             continue;
         }
 
@@ -116,7 +116,7 @@ fn unquoted(script: &str) -> String {
 
         // `<<EOF` begins a here-document, but `<<<` does not.
         let marker = line.split_once("<<").and_then(|(_, rest)| rest.split_whitespace().next());
-        end = marker.map(|word| word.trim_matches(['-', '\'', '"'])).filter(|word| !word.starts_with('<'));
+        heredoc_end = marker.map(|word| word.trim_matches(['-', '\'', '"'])).filter(|word| !word.starts_with('<'));
     }
     stripped
 }

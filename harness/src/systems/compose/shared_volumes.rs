@@ -16,7 +16,7 @@ use super::texts::{has_listed_word, is_in_list};
 use crate::systems::mentions::mentions;
 
 /// Words that suggest a task whose result differs each time it runs.
-const RANDOM: &str = "openssl keytool cfssl certutil cert certs certificates tls ssl keyfile keygen \
+const NONDETERMINISTIC_WORDS: &str = "openssl keytool cfssl certutil cert certs certificates tls ssl keyfile keygen \
     random urandom uuid secret secrets genesis";
 
 /// A service, and its mount of a shared folder.
@@ -36,10 +36,11 @@ pub(super) fn unshare(project: &mut Project, host_files: &HostFiles, notes: &mut
     report_private_copies(project, host_files, notes);
     lend_volumes(project, host_files, notes);
 
-    // Find the folders that are still shared, if only among the replicas of one service. Two replicas prove that.
+    // Find the folders that are still shared, if only among the replicas of one service. Only "more than one" matters,
+    // so each count is capped at 2.
     let mut shared: Vec<Source> = Vec::new();
     for mount in project.services.iter().flat_map(|service| &service.mounts) {
-        let count = users(project, &mount.source).map(|(user, _)| user.replicas.clamp(1, 2)).sum::<usize>();
+        let count = services_mounting(project, &mount.source).map(|(user, _)| user.replicas.clamp(1, 2)).sum::<usize>();
         if count > 1 && !shared.contains(&mount.source) && mount.starts_empty(host_files) {
             shared.push(mount.source.clone());
         }
@@ -76,9 +77,10 @@ fn report_private_copies(project: &Project, host_files: &HostFiles, notes: &mut 
     for task in project.services.iter().filter(|service| service.kind == ServiceKind::Task) {
         for mount in task.mounts.iter().filter(|mount| !mount.is_read_only && !mount.starts_empty(host_files)) {
             let is_folder = matches!(&mount.source, Source::Host(path) if host_files.is_folder(path));
-            if is_folder && users(project, &mount.source).any(|(user, _)| user.name != task.name) {
-                let shown = mount.source.shown();
-                let text = format!("it gets its own copy of {shown}, so no other service sees what it writes there");
+            if is_folder && services_mounting(project, &mount.source).any(|(user, _)| user.name != task.name) {
+                let source_name = mount.source.shown();
+                let text =
+                    format!("it gets its own copy of {source_name}, so no other service sees what it writes there");
                 notes.add(Level::Guessed, &task.name, text);
             }
         }
@@ -93,8 +95,8 @@ fn lend_volumes(project: &mut Project, host_files: &HostFiles, notes: &mut Notes
         let reader = &mut project.services[index];
         for mount in reader.mounts.extract_if(.., |mount| borrowed.iter().any(|volume| volume.path == mount.target)) {
             if !mount.is_read_only {
-                let shown = mount.source.shown();
-                let text = format!("it can only read {shown}; the node won't see anything that it writes there");
+                let source_name = mount.source.shown();
+                let text = format!("it can only read {source_name}; the node won't see anything that it writes there");
                 notes.add(Level::Guessed, &reader.name, text);
             }
         }
@@ -107,16 +109,16 @@ fn borrowable_volumes(project: &Project, reader: &Service, host_files: &HostFile
     let used_daemons = if reader.kind == ServiceKind::Task { target_daemons(project, reader) } else { Vec::new() };
     let mut borrowed = Vec::new();
     for mount in &reader.mounts {
-        let lender = users(project, &mount.source).find(|(user, user_mount)| {
+        let lender = services_mounting(project, &mount.source).find(|(user, user_mount)| {
             let is_up = reader.kind == ServiceKind::Test || used_daemons.iter().any(|daemon| daemon.name == user.name);
             user.kind.is_node() && is_up && may_hold_data(user_mount)
         });
         let Some((owner, owner_mount)) = lender else { continue };
 
         // Read access is not enough for a task that fills the folder for services that wait for it.
-        let fills =
-            !mount.is_read_only && users(project, &mount.source).any(|(user, _)| waits_for(project, user, reader));
-        if owner_mount.starts_empty(host_files) && !fills {
+        let fills_for_others = !mount.is_read_only
+            && services_mounting(project, &mount.source).any(|(user, _)| waits_for(project, user, reader));
+        if owner_mount.starts_empty(host_files) && !fills_for_others {
             borrowed.push(BorrowedVolume {
                 owner: owner.name.clone(),
                 from: owner_mount.target.clone(),
@@ -137,12 +139,13 @@ fn may_hold_data(mount: &Mount) -> bool {
 /// a folder that the user has to fill (`Unfilled`).
 fn choose_substitute(project: &Project, source: &Source, notes: &mut Notes) -> Substitute {
     // Writers are the tasks that may write to the folder. Fillers are the writers for which one of its nodes waits.
-    let (nodes, others): (Vec<_>, Vec<_>) = users(project, source).partition(|(user, _)| user.kind.is_node());
+    let (nodes, others): (Vec<_>, Vec<_>) =
+        services_mounting(project, source).partition(|(user, _)| user.kind.is_node());
     let writers =
         Vec::from_iter(others.iter().filter(|(user, mount)| user.kind == ServiceKind::Task && !mount.is_read_only));
     let fillers =
         Vec::from_iter(writers.iter().filter(|(task, _)| nodes.iter().any(|(node, _)| waits_for(project, node, task))));
-    let shown = source.shown();
+    let source_name = source.shown();
 
     // If no task fills the folder before the nodes start, the mounts stay as they are: each container gets its own.
     if fillers.is_empty() {
@@ -155,8 +158,8 @@ fn choose_substitute(project: &Project, source: &Source, notes: &mut Notes) -> S
             matches!(source, Source::Host(_)) && all_users.iter().all(|(_, mount)| mount.is_written() == Some(false));
         if !is_missing {
             let text = format!(
-                "{shown} is not shared: each container has its own. If one needs what another writes, add that as a \
-                 `file`"
+                "{source_name} is not shared: each container has its own. If one needs what another writes, add \
+                 that as a `file`"
             );
             for (user, _) in all_users {
                 notes.add(level, &user.name, &text);
@@ -166,12 +169,12 @@ fn choose_substitute(project: &Project, source: &Source, notes: &mut Notes) -> S
     }
 
     if fillers.iter().all(|(task, mount)| can_run_on_each_node(project, task, mount, &nodes)) {
-        let text = format!("it populates {shown} separately for each node, before the node first starts");
+        let text = format!("it populates {source_name} separately for each node, before the node first starts");
         for (task, _) in fillers {
             notes.add(Level::Guessed, &task.name, &text);
         }
         // A task is later placed on the nodes with which it shares a volume, so a host folder has to become one.
-        return Substitute { source: Source::Volume(shown), dropped_tasks: Vec::new() };
+        return Substitute { source: Source::Volume(source_name), dropped_tasks: Vec::new() };
     }
 
     // The user has to supply what the tasks would have written, at `copy_path` within the folder of copied files
@@ -182,7 +185,8 @@ fn choose_substitute(project: &Project, source: &Source, notes: &mut Notes) -> S
         copy_path.display()
     );
     let text = format!(
-        "left out, because it populates {shown} for other services, and nodes can't share a directory. {instruction}"
+        "left out, because it populates {source_name} for other services, and nodes can't share a directory. \
+         {instruction}"
     );
     let dropped_tasks = Vec::from_iter(fillers.iter().map(|(task, _)| task.name.clone()));
     for task in &dropped_tasks {
@@ -194,7 +198,10 @@ fn choose_substitute(project: &Project, source: &Source, notes: &mut Notes) -> S
 /// Whether a task that fills `mount` can instead run on each of `nodes`, before that node first starts.
 fn can_run_on_each_node(project: &Project, task: &Service, mount: &Mount, nodes: &[MountUser]) -> bool {
     // Nodes that expect the same keys or certificates must not each get their own.
-    let is_random = task.command_words().chain([&task.name, &mount.target]).any(|text| has_listed_word(text, RANDOM));
+    let is_random = task
+        .command_words()
+        .chain([&task.name, &mount.target])
+        .any(|text| has_listed_word(text, NONDETERMINISTIC_WORDS));
     let is_for_one = nodes.len() == 1 && nodes[0].0.replicas == 1;
 
     // The task would run on all daemons whose names differ only in a number, so all of them must mount the folder.
@@ -212,7 +219,7 @@ fn can_run_on_each_node(project: &Project, task: &Service, mount: &Mount, nodes:
 }
 
 /// The services that mount `source`.
-fn users<'a>(project: &'a Project, source: &'a Source) -> impl Iterator<Item = MountUser<'a>> {
+fn services_mounting<'a>(project: &'a Project, source: &'a Source) -> impl Iterator<Item = MountUser<'a>> {
     project.services.iter().filter_map(move |service| {
         let mount = service.mounts.iter().find(|mount| mount.source == *source)?;
         Some((service, mount))

@@ -53,11 +53,11 @@ pub(super) fn place_tasks<'a>(project: &'a Project, roles: &mut [Role<'a>], note
     let mut tasks: Vec<Task> = Vec::new();
     while !waiting.is_empty() {
         // Take a task that depends on no waiting task or, in a cycle, the first one.
-        let is_free = |task: &&Service| waiting.iter().all(|other| !task.depends_on.contains_key(&other.name));
-        let service = waiting.remove(waiting.iter().position(is_free).unwrap_or(0));
+        let is_ready = |task: &&Service| waiting.iter().all(|other| !task.depends_on.contains_key(&other.name));
+        let service = waiting.remove(waiting.iter().position(is_ready).unwrap_or(0));
         let placement = choose_placement(project, service, roles, &tasks);
-        if let TaskPlacement::Setup(on) = placement {
-            order_roles_around_step(service, on, &tasks, roles, notes);
+        if let TaskPlacement::Setup(step_role) = placement {
+            order_roles_around_step(service, step_role, &tasks, roles, notes);
         }
         if service.replicas > 1 {
             notes.add(Level::Dropped, &service.name, "replicas (a job runs once)");
@@ -73,13 +73,19 @@ pub(super) fn place_tasks<'a>(project: &'a Project, roles: &mut [Role<'a>], note
     tasks
 }
 
-/// Orders the roles for a set-up step that runs on the role `on`. That role starts after the roles of the steps that
-/// this one needs, and before the roles that need this step.
-fn order_roles_around_step(step: &Service, on: usize, earlier_tasks: &[Task], roles: &mut [Role], notes: &mut Notes) {
+/// Orders the roles for a set-up step that runs on `step_role`. That role starts after the roles of the steps that this
+/// one needs, and before the roles that need this step.
+fn order_roles_around_step(
+    step: &Service,
+    step_role: usize,
+    earlier_tasks: &[Task],
+    roles: &mut [Role],
+    notes: &mut Notes,
+) {
     for earlier in earlier_tasks.iter().filter(|task| step.depends_on.contains_key(&task.service.name)) {
         if let TaskPlacement::Setup(earlier_role) = earlier.placement
-            && earlier_role != on
-            && !add_after(roles, on, earlier_role, Condition::Completed)
+            && earlier_role != step_role
+            && !add_after(roles, step_role, earlier_role, Condition::Completed)
         {
             let text = format!("depends_on {} (the roles would wait for each other)", earlier.service.name);
             notes.add(Level::Dropped, &step.name, text);
@@ -87,7 +93,7 @@ fn order_roles_around_step(step: &Service, on: usize, earlier_tasks: &[Task], ro
     }
 
     for role in roles_with(roles, &|daemon| daemon.depends_on.contains_key(&step.name)) {
-        if !add_after(roles, role, on, Condition::Completed) {
+        if !add_after(roles, role, step_role, Condition::Completed) {
             let text = format!("depends_on {} (that job runs after this role has started)", step.name);
             notes.add(Level::Dropped, &roles[role].name, text);
         }
@@ -121,14 +127,14 @@ fn choose_placement(project: &Project, task: &Service, roles: &[Role], earlier: 
 
     // A task that needs daemons or other set-up steps runs on the last of their roles to start.
     let target_daemons = target_daemons(project, task);
-    let mut used = roles_with(roles, &|daemon| target_daemons.iter().any(|target| target.name == daemon.name));
+    let mut needed_roles = roles_with(roles, &|daemon| target_daemons.iter().any(|target| target.name == daemon.name));
     for other in earlier.iter().filter(|other| task.depends_on.contains_key(&other.service.name)) {
-        if let TaskPlacement::Setup(on) = other.placement {
-            used.push(on);
+        if let TaskPlacement::Setup(step_role) = other.placement {
+            needed_roles.push(step_role);
         }
     }
-    if let Some(on) = last_to_start(roles, used.into_iter()) {
-        return TaskPlacement::Setup(on);
+    if let Some(step_role) = last_to_start(roles, needed_roles.into_iter()) {
+        return TaskPlacement::Setup(step_role);
     }
 
     // A task that daemons wait for prepares the roles with which it shares a volume.
@@ -140,7 +146,7 @@ fn choose_placement(project: &Project, task: &Service, roles: &[Role], earlier: 
 
     // The task's script may name any daemon, so it runs after all that don't wait for it.
     match last_to_start(roles, (0..roles.len()).filter(|role| !dependents.contains(role))) {
-        Some(on) => TaskPlacement::Setup(on),
+        Some(step_role) => TaskPlacement::Setup(step_role),
         None => TaskPlacement::Prepare(dependents),
     }
 }

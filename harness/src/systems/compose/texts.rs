@@ -32,24 +32,29 @@ impl Replacements {
 
     /// Applies the replacements, and escapes the braces that would read as placeholders.
     pub fn apply(&self, text: &str) -> String {
-        let mut written = String::with_capacity(text.len());
+        let mut output = String::with_capacity(text.len());
         let mut at = 0;
         while let Some(c) = text[at..].chars().next() {
             let replacement = self.0.iter().find(|(old, _)| text[at..].starts_with(old) && stands_alone(text, at, old));
             match replacement {
-                Some((_, new)) => written.push_str(new),
-                None if c == '{' && is_like_placeholder(&text[at + 1..]) => written.push_str("{brace}"),
-                None => written.push(c),
+                Some((_, new)) => output.push_str(new),
+                None if c == '{' && is_like_placeholder(&text[at + 1..]) => output.push_str("{brace}"),
+                None => output.push(c),
             }
             at += replacement.map_or(c.len_utf8(), |(old, _)| old.len());
         }
-        written
+        output
     }
 
     /// Applies the replacements to each text, and formats the results as a TOML array.
     pub fn list(&self, texts: &[String]) -> String {
         toml_array(&Vec::from_iter(texts.iter().map(|text| self.text(text))))
     }
+}
+
+/// A TOML string in which no braces read as a placeholder.
+pub(crate) fn literal_string(text: &str) -> String {
+    Replacements::default().text(text)
 }
 
 /// A path from the folder of the description, as a TOML string.
@@ -81,23 +86,24 @@ pub(crate) fn is_in_list(word: &str, list: &str) -> bool {
 
 /// A TOML string. It has no character that a terminal would obey.
 pub(crate) fn toml_string(text: &str) -> String {
-    let is_long = text.trim_end().contains('\n');
+    let is_multiline = text.trim_end().contains('\n');
+    // A literal string in single quotes needs no escapes.
     if text.contains(['"', '\\']) && !text.contains(|c| c == '\'' || is_harmful(c)) {
         return format!("'{text}'");
     }
-    let mut written = String::new();
+    let mut output = String::new();
     let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {
         match c {
-            '\n' if is_long => written.push(c),
-            '\n' => written.push_str("\\n"),
-            '"' if is_long && chars.peek().is_some_and(|next| *next != '"') => written.push(c),
-            '"' | '\\' => written.extend(['\\', c]),
-            c if is_harmful(c) => drop(write!(written, "\\U{:08X}", u32::from(c))),
-            c => written.push(c),
+            '\n' if is_multiline => output.push(c),
+            '\n' => output.push_str("\\n"),
+            '"' if is_multiline && chars.peek().is_some_and(|next| *next != '"') => output.push(c),
+            '"' | '\\' => output.extend(['\\', c]),
+            c if is_harmful(c) => drop(write!(output, "\\U{:08X}", u32::from(c))),
+            c => output.push(c),
         }
     }
-    if is_long { format!("\"\"\"\n{written}\"\"\"") } else { format!("\"{written}\"") }
+    if is_multiline { format!("\"\"\"\n{output}\"\"\"") } else { format!("\"{output}\"") }
 }
 
 /// A TOML key.
@@ -121,6 +127,6 @@ fn is_like_placeholder(rest: &str) -> bool {
     let Some(end) = rest.bytes().take(300).position(|byte| byte == b'}') else { return false };
     let name = &rest[..end];
     let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
-    let has_name = name.contains('.') && name.ends_with(|c: char| c.is_ascii_lowercase());
-    (name.starts_with(|c: char| c.is_ascii_lowercase()) && (is_plain || name.len() <= 16)) || (is_plain && has_name)
+    let is_dotted = name.contains('.') && name.ends_with(|c: char| c.is_ascii_lowercase());
+    (name.starts_with(|c: char| c.is_ascii_lowercase()) && (is_plain || name.len() <= 16)) || (is_plain && is_dotted)
 }

@@ -3,6 +3,8 @@
 //! Processes get the variables that make the Antithesis SDK write its assertions to files. Each folder of commands,
 //! which Antithesis calls a test template, becomes ordinary [`Test`]s. The prefix of a command's name decides when it
 //! runs, and the run's seed selects the template and the commands.
+//!
+//! The methods of `RealSystem` here are called when a machine is built, and when the tests of a run are listed.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -175,6 +177,7 @@ impl RealSystem {
         if !nodes.any(|(nth, node)| subset.has(nth) && names[node] == context.node) {
             return Ok(None);
         }
+
         let spec = CommandSpec {
             name: TEST_CONTAINER,
             command: &table.command,
@@ -201,9 +204,10 @@ impl RealSystem {
         let Some(table) = &self.description.antithesis else { return Ok(Vec::new()) };
         let Some(folder) = &table.tests else { return Ok(Vec::new()) };
         let image = self.image_of_tests(table)?;
-        let mut templates = templates(Path::new(&self.static_placeholders().fill(folder)), image.as_deref())?;
+        let mut templates = read_templates(Path::new(&self.static_placeholders().fill(folder)), image.as_deref())?;
         let mut tests = templates.swap_remove(draw(seed, Choice::Template, templates.len()));
         select_commands(&mut tests, seed);
+
         if table.folder.as_ref().is_some_and(|folder| !folder.starts_with(['/', '{'])) {
             return Err("has a relative path in antithesis.folder; use {here}/... or an absolute path".to_owned());
         }
@@ -246,6 +250,7 @@ fn select_commands(tests: &mut Vec<Test>, seed: u64) {
     let driver = draw_test(seed, Choice::Driver, tests, is_driver);
     let singleton = driver.filter(|driver| driver.overlap == Overlap::Singleton);
     let last = draw_test(seed, Choice::LastCommand, tests, |test| test.when == When::After);
+
     tests.retain(|test| match (test.when, &singleton) {
         (When::Before, _) => first.as_ref().is_some_and(|first| first.name == test.name),
         (When::During, Some(singleton)) if is_driver(test) => singleton.name == test.name,
@@ -275,19 +280,21 @@ fn apply_settings(table: &Antithesis, test: &mut Test, seed: u64) {
 }
 
 /// The commands of each template in a folder. A folder that holds commands itself is the only template.
-fn templates(folder: &Path, image: Option<&Image>) -> Result<Vec<Vec<Test>>, String> {
+fn read_templates(folder: &Path, image: Option<&Image>) -> Result<Vec<Vec<Test>>, String> {
     if !folder.is_absolute() {
         return Err(format!("has the relative path {} in antithesis.tests; write {{here}}/...", folder.display()));
     }
-    let top_level = commands(folder, image)?;
+
+    let top_level = read_commands(folder, image)?;
     let mut templates = Vec::new();
-    for entry in entries(folder, image)? {
-        if top_level.is_empty() && on_host(&entry, image).is_dir() {
-            templates.push((commands(&entry, image)?, entry));
+    for entry in sorted_entries(folder, image)? {
+        if top_level.is_empty() && host_path(&entry, image).is_dir() {
+            templates.push((read_commands(&entry, image)?, entry));
         }
     }
     templates.push((top_level, folder.to_owned()));
     templates.retain(|(tests, _)| !tests.is_empty());
+
     if templates.is_empty() {
         let prefixes = PREFIXES.map(|(prefix, ..)| prefix).join(", ");
         return Err(format!("has no test command in {}; their names must start with {prefixes}", folder.display()));
@@ -301,14 +308,14 @@ fn templates(folder: &Path, image: Option<&Image>) -> Result<Vec<Vec<Test>>, Str
 }
 
 /// The test commands that lie directly in a folder.
-fn commands(folder: &Path, image: Option<&Image>) -> Result<Vec<Test>, String> {
+fn read_commands(folder: &Path, image: Option<&Image>) -> Result<Vec<Test>, String> {
     let mut tests = Vec::new();
-    for file in entries(folder, image)?.into_iter().filter(|entry| on_host(entry, image).is_file()) {
+    for file in sorted_entries(folder, image)?.into_iter().filter(|entry| host_path(entry, image).is_file()) {
         let name = file.file_name().unwrap_or_default().to_string_lossy();
         let Some((_, when, overlap)) = PREFIXES.into_iter().find(|(prefix, ..)| name.starts_with(prefix)) else {
             continue;
         };
-        if on_host(&file, image).metadata().is_ok_and(|metadata| metadata.permissions().mode() & 0o111 == 0) {
+        if host_path(&file, image).metadata().is_ok_and(|metadata| metadata.permissions().mode() & 0o111 == 0) {
             return Err(format!("needs {name}, which is not executable; try chmod +x {}", quoted_path(&file)));
         }
         let mut test = Test::new(&name, vec![file.to_string_lossy().into_owned()], when);
@@ -316,19 +323,21 @@ fn commands(folder: &Path, image: Option<&Image>) -> Result<Vec<Test>, String> {
         test.folder = Some(folder.to_string_lossy().into_owned());
         tests.push(test);
     }
-    let has_other_files = entries(folder, image)?.len() > tests.len();
-    // Runs go in parallel, so on the host no command may write to the template. A container has its own copy.
+
+    let has_other_files = sorted_entries(folder, image)?.len() > tests.len();
+    // Runs go in parallel, so on the host no command may write to the template. It starts in the node's data directory
+    // instead, which gets a copy of the template if that has more than commands. A container has its own copy.
     if image.is_none() {
         for test in &mut tests {
-            let source = test.folder.replace("{data}".to_owned());
-            test.template = if has_other_files { source } else { None };
+            let template_folder = test.folder.replace("{data}".to_owned());
+            test.template = if has_other_files { template_folder } else { None };
         }
     }
     Ok(tests)
 }
 
 /// The host's path for a path in the image; empty if the image can't resolve it. Without an image, the path itself.
-fn on_host(path: &Path, image: Option<&Image>) -> PathBuf {
+fn host_path(path: &Path, image: Option<&Image>) -> PathBuf {
     match image {
         Some(image) => image.find(path).unwrap_or_default(),
         None => path.to_owned(),
@@ -336,8 +345,8 @@ fn on_host(path: &Path, image: Option<&Image>) -> PathBuf {
 }
 
 /// The sorted entries of a folder of the image, or of the host if there is no image.
-fn entries(folder: &Path, image: Option<&Image>) -> Result<Vec<PathBuf>, String> {
-    let entries = fs::read_dir(on_host(folder, image))
+fn sorted_entries(folder: &Path, image: Option<&Image>) -> Result<Vec<PathBuf>, String> {
+    let entries = fs::read_dir(host_path(folder, image))
         .map_err(|error| format!("can't read its tests in {}: {error}", folder.display()))?;
     let mut entries = Vec::from_iter(entries.flatten().map(|entry| folder.join(entry.file_name())));
     entries.sort();

@@ -70,8 +70,8 @@ impl Test {
         let known = Vec::from_iter(self.all_kinds());
         let Some(kind) = choice.split(',').find(|kind| !known.contains(kind)) else { return Ok(()) };
 
-        let meant = suggested(kind, self.all_kinds());
-        Err(format!("{} has no kind {kind:?}{meant} (it has {})", self.name, known.join(", ")))
+        let suggestion = suggested(kind, self.all_kinds());
+        Err(format!("{} has no kind {kind:?}{suggestion} (it has {})", self.name, known.join(", ")))
     }
 
     /// Checks the keys of a background test. It must run `during` the faults, and must not affect the verdict, as
@@ -150,15 +150,16 @@ impl Description {
         self.with_listed_kinds(seed, |_| NONE)
     }
 
-    /// The description's selection with each choice resolved to a list of kinds. `unpinned` supplies missing choices.
-    fn with_listed_kinds(&self, seed: u64, unpinned: impl Fn(&Test) -> &'static str) -> Selection {
+    /// The description's selection with each choice resolved to a list of kinds. `default_choice` supplies missing
+    /// choices.
+    fn with_listed_kinds(&self, seed: u64, default_choice: impl Fn(&Test) -> &'static str) -> Selection {
         // The selection also has the values of drawn variants. Omit their defaults.
         let mut choices = self.selection.choices.clone();
         choices.retain(|name, value| self.drawn.get(name).is_some_and(|variant| !variant.is_default(value)));
 
         for test in self.background_tests() {
             let name = test.name.get_ref();
-            let choice = self.selection.choices.get(name).map_or(unpinned(test), String::as_str);
+            let choice = self.selection.choices.get(name).map_or(default_choice(test), String::as_str);
             let kinds = test.kinds_for(choice, seed);
             if !kinds.is_empty() {
                 choices.insert(name.clone(), kinds.join(","));

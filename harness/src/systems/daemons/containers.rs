@@ -153,12 +153,13 @@ impl Description {
     /// Checks all container keys, without opening an image. `text` is the source in which a mistake is located.
     pub(super) fn check_containers(&self, text: &str) -> Result<(), Mistake> {
         if let Some(image) = self.images().find(|image| !is_path(image.get_ref()) && !is_reference(image.get_ref())) {
-            let forms = "write a reference such as store:1.2, or the path of an archive: {here}/store.tar";
-            return Err(Mistake::at(image, format!("{:?} is not a valid image; {forms}", image.get_ref())));
+            let advice = "write a reference such as store:1.2, or the path of an archive: {here}/store.tar";
+            return Err(Mistake::at(image, format!("{:?} is not a valid image; {advice}", image.get_ref())));
         }
+
         for (position, role) in self.roles.iter().enumerate() {
             let daemons = self.daemons_in_all_forms(role);
-            // The `data` of a launched process are folders of its project.
+            // A daemon that a launcher starts has no container: its `data` lists folders of the project instead.
             for daemon in daemons.iter().filter(|daemon| !daemon.is_launched()) {
                 self.check_placement(&daemon.placement(), role, text)?;
             }
@@ -171,6 +172,7 @@ impl Description {
                 return Err(mistake_near(text, &format!(r#"name\s*=\s*["']{}["']"#, escape(&daemon.name)), why));
             }
         }
+
         for file in &self.file {
             file.check(text)?;
         }
@@ -212,12 +214,14 @@ impl Description {
             }
             self.check_daemon_has_container(daemon, role)?;
         }
+
         if placement.image.is_none()
             && let Some(key) = placement.key_requiring_image()
         {
             let message = format!("`{key}` requires `image` in the same table");
             return Err(mistake_near(text, &format!(r"\b{key}\s*(=|\]\])"), message));
         }
+
         for volume in placement.volumes {
             self.check_volume(volume, placement)?;
         }
@@ -238,12 +242,12 @@ impl Description {
         if daemons.is_empty() {
             return Err(Mistake::at(name, format!("{name} does not run on {}; set `on = \"ROLE.first\"`", role.name)));
         }
-        let forms: Vec<&Process> = daemons.iter().filter(|daemon| daemon.name == *name.get_ref()).collect();
-        if forms.is_empty() {
-            let meant = suggested(name.get_ref(), daemons.iter().map(|daemon| &*daemon.name));
-            return Err(Mistake::at(name, format!("the role {} has no process {name}{meant}", role.name)));
+        let per_node_versions: Vec<&Process> = daemons.iter().filter(|daemon| daemon.name == *name.get_ref()).collect();
+        if per_node_versions.is_empty() {
+            let suggestion = suggested(name.get_ref(), daemons.iter().map(|daemon| &*daemon.name));
+            return Err(Mistake::at(name, format!("the role {} has no process {name}{suggestion}", role.name)));
         }
-        if forms.iter().any(|daemon| daemon.image.is_none()) {
+        if per_node_versions.iter().any(|daemon| daemon.image.is_none()) {
             return Err(Mistake::at(name, format!("{name} has no image; remove `in`")));
         }
         Ok(())

@@ -368,7 +368,7 @@ impl Description {
     pub fn parse(text: &str, variant: Option<&str>) -> Result<Self, Mistake> {
         let base = Self::read(text)?;
         // Reject user-defined workloads that no adapter supports, and misspelt placeholders such as `{adress}`.
-        base.check_asked()?;
+        base.check_workloads_supported()?;
         base.check_placeholders(text)?;
 
         // This merges the variant into the TOML text, and calls `read` again on the result.
@@ -390,9 +390,9 @@ impl Description {
         // Fill in the fields that serde skips, since the checks rely on them.
         description.gather_roles(text)?;
         description.fix_launched_sizes();
-        description.make_suite_load(text);
+        description.default_suite_to_during(text);
         description.gather_replicas()?;
-        description.gather_drawn(text)?;
+        description.gather_drawn_variants(text)?;
         description.check(text)?;
         Ok(description)
     }

@@ -6,6 +6,9 @@
 //!
 //! For example, `[variant.batch-limit]` with `drawn = true` and `values = [100, 1]` fills the placeholder
 //! `{batch-limit}` with 100, or with 1 under `--variant batch-limit=1`.
+//!
+//! The methods of `Description` here work on three fields: `variant` (the TOML table of every variant), `drawn` (the
+//! drawn ones, parsed) and `selection` (what the user has pinned).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +37,7 @@ const CHANGEABLE_IN_ADAPTER: [&str; 2] = ["command", "environment"];
 const VARIANTS_MAX: usize = 64;
 const VALUES_MAX: usize = 32;
 /// A variant gets a value other than its default in one out of this many random plans.
-const ODDS: u64 = 5;
+const NON_DEFAULT_ONE_IN: u64 = 5;
 /// A salt ("VARIANT" in ASCII) that makes these draws independent of the others from the same seed.
 const SALT: u64 = 0x56_41_52_49_41_4E_54;
 
@@ -76,7 +79,7 @@ impl DrawnVariant {
         check_keys(table)?;
 
         let has_values = table.contains_key("values");
-        let values = if has_values { texts(table, "values")? } else { vec![OFF.to_owned(), ON.to_owned()] };
+        let values = if has_values { scalar_list(table, "values")? } else { vec![OFF.to_owned(), ON.to_owned()] };
         check_values(&values)?;
 
         let is_retired =
@@ -85,8 +88,8 @@ impl DrawnVariant {
             is_retired,
             values,
             has_values,
-            needs: texts(table, "needs")?,
-            not_with: texts(table, "not-with")?,
+            needs: scalar_list(table, "needs")?,
+            not_with: scalar_list(table, "not-with")?,
         }))
     }
 }
@@ -107,10 +110,10 @@ fn check_values(values: &[String]) -> Result<(), String> {
 }
 
 /// The entries of a list of numbers, booleans and strings.
-fn texts(table: &Table, key: &str) -> Result<Vec<String>, String> {
+fn scalar_list(table: &Table, key: &str) -> Result<Vec<String>, String> {
     let Some(list) = table.get(key) else { return Ok(Vec::new()) };
-    let texts = list.as_array().and_then(|list| list.iter().map(scalar_text).collect());
-    texts.ok_or_else(|| format!("`{key}` must be a list of strings or numbers"))
+    let scalar_list = list.as_array().and_then(|list| list.iter().map(scalar_text).collect());
+    scalar_list.ok_or_else(|| format!("`{key}` must be a list of strings or numbers"))
 }
 
 fn scalar_text(value: &Value) -> Option<String> {
@@ -148,26 +151,26 @@ fn check_keys(table: &Table) -> Result<(), String> {
 impl Description {
     /// Fills `self.drawn` from `self.variant`, the TOML tables of all variants, and checks the result. `text` is the
     /// source of the description.
-    pub(super) fn gather_drawn(&mut self, text: &str) -> Result<(), Mistake> {
+    pub(super) fn gather_drawn_variants(&mut self, text: &str) -> Result<(), Mistake> {
         // Without a span, the error points at the variant's header, and needs no text to look the span up in (`""`).
-        let located = |name: &str, message: String| within_variant(&Mistake { message, span: None }, "", name, text);
+        let mistake_in = |name: &str, message: String| within_variant(&Mistake { message, span: None }, "", name, text);
         for (name, table) in &self.variant {
-            let variant = DrawnVariant::read(name, table).map_err(|message| located(name, message))?;
+            let variant = DrawnVariant::read(name, table).map_err(|message| mistake_in(name, message))?;
             if let Some(variant) = variant {
                 self.drawn.insert(name.clone(), variant);
             }
             if self.drawn.len() > VARIANTS_MAX {
-                return Err(located(name, format!("a description can have at most {VARIANTS_MAX} drawn variants")));
+                return Err(mistake_in(name, format!("a description can have at most {VARIANTS_MAX} drawn variants")));
             }
         }
 
         // Variants refer to each other, so these checks need all of them.
         for (name, variant) in &self.drawn {
             if variant.has_values && self.is_placeholder_taken(name) {
-                return Err(located(name, format!("{{{name}}} is already a placeholder; choose another name")));
+                return Err(mistake_in(name, format!("{{{name}}} is already a placeholder; choose another name")));
             }
             for condition in variant.needs.iter().chain(&variant.not_with) {
-                self.check_condition(condition).map_err(|why| located(name, why))?;
+                self.check_condition(condition).map_err(|why| mistake_in(name, why))?;
             }
         }
 
@@ -175,7 +178,7 @@ impl Description {
         let has_choices = !self.drawn.is_empty() || self.background_tests().next().is_some();
         match self.variant.keys().find(|name| has_choices && name.contains('=')) {
             Some(name) => {
-                Err(located(name, "with drawn variants or `kinds`, a variant's name can't contain =".to_owned()))
+                Err(mistake_in(name, "with drawn variants or `kinds`, a variant's name can't contain =".to_owned()))
             }
             None => Ok(()),
         }
@@ -232,21 +235,21 @@ impl Description {
     }
 
     /// The size of the main role that a variant sets, if any.
-    fn size_in(&self, variant: &str) -> Option<&Value> {
+    fn size_set_by(&self, variant: &str) -> Option<&Value> {
         let table = self.variant.get(variant)?;
         table.get("nodes").or_else(|| table.get("role")?.get(&self.roles[0].name)?.get("nodes"))
     }
 
     /// Whether a variant sets the size of the main role.
     pub(crate) fn sets_size(&self, variant: &str) -> bool {
-        self.size_in(variant).is_some()
+        self.size_set_by(variant).is_some()
     }
 
     /// The drawn variant whose value is the size of the main role, if any.
     pub(crate) fn size_variant(&self) -> Option<&str> {
         // Such a variant has `nodes = "{NAME}"`, with its own name.
         let mut names = self.drawn.keys().map(String::as_str);
-        names.find(|name| self.size_in(name).and_then(Value::as_str) == Some(&format!("{{{name}}}")))
+        names.find(|name| self.size_set_by(name).and_then(Value::as_str) == Some(&format!("{{{name}}}")))
     }
 
     /// The variants that a search may draw: not pinned, not retired, and not setting a size that is already chosen.
@@ -261,8 +264,8 @@ impl Description {
     /// Returns `choices` with one more, and with all that it needs, transitively; `None` if they don't go together.
     fn with_choice(&self, choices: &Choices, (name, value): (&str, &str), has_fixed_size: bool) -> Option<Choices> {
         let mut choices = choices.clone();
-        let mut missing = vec![(name, value)];
-        while let Some((name, value)) = missing.pop() {
+        let mut to_add = vec![(name, value)];
+        while let Some((name, value)) = to_add.pop() {
             // Give up if the variant may not be drawn, or already has a value.
             let (_, variant) = self.drawable_variants(has_fixed_size).find(|(drawable, _)| *drawable == name)?;
             if choices.insert(name.to_owned(), value.to_owned()).is_some() {
@@ -276,7 +279,7 @@ impl Description {
                     // Any value but the default will do, so use the first of them.
                     None => (needed.as_str(), self.drawn.get(needed)?.values[1].as_str()),
                 };
-                missing.push(choice);
+                to_add.push(choice);
             }
         }
 
@@ -286,7 +289,8 @@ impl Description {
         Some(choices)
     }
 
-    /// For each value that a search can draw, the choices that try it alone.
+    /// One set of choices for each non-default value that a search can draw: the pinned choices, that value, and
+    /// whatever it needs.
     pub(crate) fn single_values(&self, has_fixed_size: bool) -> Vec<Choices> {
         let mut choices = Vec::new();
         for (name, variant) in self.drawable_variants(has_fixed_size) {
@@ -307,15 +311,15 @@ impl Description {
         // Each variant has three independent hashes: whether it is drawn (0), its order (1), and its value (2).
         let hash = |name: &str, index: u64| mix(seed, &[SALT, of_bytes(name.as_bytes()), index]);
         let mut drawn = Vec::from_iter(
-            self.drawable_variants(has_fixed_size).filter(|(name, _)| hash(name, 0).is_multiple_of(ODDS)),
+            self.drawable_variants(has_fixed_size).filter(|(name, _)| hash(name, 0).is_multiple_of(NON_DEFAULT_ONE_IN)),
         );
         // Shuffle them, so that either of two variants that exclude each other may win.
         drawn.sort_by_key(|(name, _)| hash(name, 1));
 
         let mut choices = self.selection.choices.clone();
         for (name, variant) in drawn {
-            let others = &variant.values[1..];
-            let value = &others[(hash(name, 2) % others.len() as u64) as usize];
+            let non_default_values = &variant.values[1..];
+            let value = &non_default_values[(hash(name, 2) % non_default_values.len() as u64) as usize];
             if let Some(extended) = self.with_choice(&choices, (name, value), has_fixed_size)
                 && !is_avoided(&extended)
             {

@@ -64,7 +64,7 @@ impl RealSystem {
 
     /// The environment of an operator or a test on a node of this role.
     pub(super) fn client_environment(&self, role: &Role, logs: &Path) -> io::Result<BTreeMap<String, String>> {
-        let renamed = self.link_renamed(logs)?.map(|folder| seen_inside(logs, &folder));
+        let renamed = self.link_replacements(logs)?.map(|folder| seen_inside(logs, &folder));
         Ok(prepend_to_path(self.environment_of(role), renamed.as_deref()))
     }
 

@@ -155,8 +155,11 @@ impl Description {
         };
         let name = claim.get_ref();
         let known = Vec::from_iter(known);
-        let meant = suggested(name, known.iter().copied());
-        Err(Mistake::at(claim, format!("{name} is not a disk or clock fault{meant} (known: {})", known.join(", "))))
+        let suggestion = suggested(name, known.iter().copied());
+        Err(Mistake::at(
+            claim,
+            format!("{name} is not a disk or clock fault{suggestion} (known: {})", known.join(", ")),
+        ))
     }
 
     /// Checks the optional keys. `text` is the source of the description, in which a mistake is located.
@@ -186,12 +189,12 @@ impl Description {
     fn check_action_names_and_targets(&self) -> Result<(), Mistake> {
         // An action may use the name of an opt-in fault, because its description may be older than that fault.
         let faults = FAULTS.iter().filter(|fault| !fault.is_opt_in());
-        let mut taken: BTreeSet<&str> = faults.flat_map(|fault| [fault.name, fault.class]).collect();
-        taken.extend(["all", "none"]);
-        let mut seen = BTreeSet::new();
+        let mut reserved_names: BTreeSet<&str> = faults.flat_map(|fault| [fault.name, fault.class]).collect();
+        reserved_names.extend(["all", "none"]);
+        let mut role_and_action_names = BTreeSet::new();
         for action in &self.action {
             let name = check_name(&action.name)?;
-            if taken.contains(name) || !seen.insert((&action.role, name)) {
+            if reserved_names.contains(name) || !role_and_action_names.insert((&action.role, name)) {
                 return Err(Mistake::at(&action.name, format!("{name} is already the name of a fault or an action")));
             }
             if action.on != Role::Any
@@ -205,8 +208,8 @@ impl Description {
     }
 
     fn check_event_names_and_texts(&self) -> Result<(), Mistake> {
-        let of_adapters = self.adapters().flat_map(|adapter| &adapter.events);
-        for (event, texts) in self.process.iter().flat_map(|process| &process.events).chain(of_adapters) {
+        let adapter_events = self.adapters().flat_map(|adapter| &adapter.events);
+        for (event, texts) in self.process.iter().flat_map(|process| &process.events).chain(adapter_events) {
             let name = check_name(event)?;
             if EVENTS.contains(&name) {
                 return Err(Mistake::at(event, format!("{name} is a built-in event; choose another name")));

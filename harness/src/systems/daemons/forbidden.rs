@@ -16,7 +16,7 @@ use crate::store::stack_traces::{Diagnosis, EXCERPT_LINES, Heading, Trace, is_so
 /// The placeholder in `forbidden` that stands for the crashes in [`CRASH_TEXTS`].
 const CRASHES_PLACEHOLDER: &str = "<crashes>";
 /// How many characters of each line go to the history.
-const WIDTH: usize = 300;
+const LINE_CHARS_MAX: usize = 300;
 
 /// The rules for the log of one program: its `forbidden` and `allowed` texts.
 #[derive(Clone, Debug, Default)]
@@ -80,19 +80,19 @@ impl ForbiddenMatch {
 }
 
 impl Forbidden {
-    /// Builds a program's rules from its keys `forbidden` and `allowed`. `values` fills in their placeholders.
+    /// Builds a program's rules from its keys `forbidden` and `allowed`. `placeholders` fills in their placeholders.
     pub(super) fn new(
         process: &str,
         forbidden: &[Spanned<String>],
         allowed: &[Spanned<String>],
-        values: &Placeholders,
+        placeholders: &Placeholders,
     ) -> Self {
         let listed = forbidden.iter().map(Spanned::get_ref).filter(|text| *text != CRASHES_PLACEHOLDER);
         Self {
             process: process.to_owned(),
-            texts: listed.map(|text| values.fill(text)).collect(),
+            texts: listed.map(|text| placeholders.fill(text)).collect(),
             forbids_crashes: forbidden.iter().any(|text| text.get_ref() == CRASHES_PLACEHOLDER),
-            allowed: allowed.iter().map(|text| values.fill(text.get_ref())).collect(),
+            allowed: allowed.iter().map(|text| placeholders.fill(text.get_ref())).collect(),
         }
     }
 
@@ -161,7 +161,7 @@ impl Forbidden {
     pub(super) fn match_trace(&self, trace: &Trace) -> Option<ForbiddenMatch> {
         match &trace.heading {
             Some(heading) => self.dead_thread(heading, trace),
-            // Behind a launcher's prefix, only the stack shows where Go's message begins.
+            // If a launcher prefixes each line, only the stack trace shows where Go's message begins.
             None if trace.runtime == Runtime::Go && !self.is_forbidden_or_crash(&trace.excerpt[0]) => {
                 self.match_line(&[trace.exception()?]).filter(ForbiddenMatch::is_crash)
             }
@@ -177,7 +177,7 @@ impl Forbidden {
         {
             return None;
         }
-        // The description may already follow the advice.
+        // The report would advise adding `sign` to `forbidden`, which is pointless if it is already covered.
         if self.forbidden_text_in(sign).is_some() {
             return None;
         }
@@ -191,6 +191,7 @@ impl Forbidden {
         })
     }
 
+    /// Matches the stack trace of a thread that has died of an exception. `heading` is the line that announces it.
     fn dead_thread(&self, heading: &Heading, trace: &Trace) -> Option<ForbiddenMatch> {
         let excuse = match trace.diagnosis() {
             Some(Diagnosis::LostConnection(_)) => Some(Excuse::LostConnection),
@@ -201,7 +202,7 @@ impl Forbidden {
                 return None;
             }
             Some(_) => None,
-            // No logger writes this heading, so it needs no trace.
+            // Only the runtime writes this heading, so it proves the thread's death even without a trace.
             None if heading.line.starts_with("Exception in thread ") && !trace.is_incomplete() => None,
             None => Some(Excuse::UnreadableTrace),
         };
@@ -244,9 +245,9 @@ impl Forbidden {
     }
 }
 
-/// The first [`WIDTH`] characters of a line, with spaces for control characters.
+/// The first [`LINE_CHARS_MAX`] characters of a line, with spaces for control characters.
 fn printable(line: &str) -> String {
-    line.chars().map(|c| if c.is_control() { ' ' } else { c }).take(WIDTH).collect()
+    line.chars().map(|c| if c.is_control() { ' ' } else { c }).take(LINE_CHARS_MAX).collect()
 }
 
 #[cfg(test)]

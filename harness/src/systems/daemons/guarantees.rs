@@ -67,6 +67,7 @@ impl Description {
             FAULTS.iter().filter(|fault| fault.is_of_machines() && (is_claimed(fault.name) || is_claimed(fault.class)));
         let mut guarantees = Guarantees::default();
         guarantees.survives = survived.map(|fault| fault.name.to_owned()).collect();
+
         // A full disk damages nothing, so a system that survives it must also recover from it.
         let survives_full_disk = guarantees.survives.iter().any(|name| name == "disk-full");
         let errors = [
@@ -78,6 +79,7 @@ impl Description {
             |error| self.recovers_from.contains(&error) || (error == DiskError::DiskFull && survives_full_disk);
         guarantees.recovers_from =
             errors.into_iter().filter(|(error, _)| recovers(*error)).map(|(_, name)| name.to_owned()).collect();
+
         guarantees.leader_overlap_us = self.leadership.map(|leadership| leadership.overlap);
         guarantees.memory_safe = self.memory_safe;
         guarantees.serves_within_us = self.majority.as_ref().map(|majority| majority.serves_within);
@@ -97,17 +99,19 @@ impl Description {
                 format!("{MAJORITY} needs a time limit; add [majority] with serves-within = \"10s\""),
             ));
         }
-        let misses_step_downs =
+
+        let lacks_step_down_pattern =
             self.has_pattern("leader") && !self.has_pattern("steps-down") && !self.has_pattern("follows");
-        let needs_step_downs = find_promise("one-leader-in-the-end")
+        let promise_needing_step_downs = find_promise("one-leader-in-the-end")
             .or(find_promise("one-leader-at-a-time").filter(|_| !self.has_pattern("works")));
-        if misses_step_downs && let Some(promise) = needs_step_downs {
+        if lacks_step_down_pattern && let Some(promise) = promise_needing_step_downs {
             return Err(Mistake::at(
                 promise,
                 "this property needs to know when a leader steps down; add a `steps-down` or `follows` pattern next \
                  to `leader`",
             ));
         }
+
         if self.has_pattern("leader")
             && !self.has_pattern("follows")
             && let Some(promise) = find_promise("all-follow-the-leader")

@@ -1,5 +1,7 @@
 //! Identifies the system under test for `run.json`: the version that it prints, and a hash of each file that takes
 //! part.
+//!
+//! `RealSystem::identity` computes this once, from the description and the files that it names, and caches it.
 
 use std::path::Path;
 use std::process::Command;
@@ -52,14 +54,14 @@ impl RealSystem {
             "version": self.version(),
             "programs": programs,
             "description": info::hash(self.text.as_bytes()),
-            "adapter": self.adapter(),
-            "notable": self.notable(),
+            "adapter": self.adapter_hashes(),
+            "notable": self.notable_texts(),
         });
         if self.description.has_images() {
             identity["images"] = json!(self.image_identities());
         }
 
-        let scripts = self.scripts();
+        let scripts = self.script_hashes();
         if !scripts.is_empty() {
             identity["scripts"] = scripts.into();
         }
@@ -67,7 +69,7 @@ impl RealSystem {
     }
 
     /// The hashes of the programs and scripts that the commands of daemons name, beyond `programs`.
-    fn scripts(&self) -> serde_json::Map<String, Value> {
+    fn script_hashes(&self) -> serde_json::Map<String, Value> {
         let mut scripts = serde_json::Map::new();
         for process in &self.description.process {
             for name in &named_files(&process.command) {
@@ -90,7 +92,7 @@ impl RealSystem {
         if self.folder.is_none()
             && let Some(bundled) = name.strip_prefix("{here}/")
         {
-            return self.hash_of(bundled);
+            return self.hash_of_own_file(bundled);
         }
 
         // A relative path is below the node's data directory.
@@ -99,7 +101,7 @@ impl RealSystem {
     }
 
     /// For each daemon, the texts whose lines help to explain a violation.
-    fn notable(&self) -> Value {
+    fn notable_texts(&self) -> Value {
         let mut by_daemon = serde_json::Map::new();
         for process in &self.description.process {
             let patterns = process.notable.iter().chain(process.events.values().flatten());
@@ -144,17 +146,18 @@ impl RealSystem {
     }
 
     /// The hashes of the adapter's files: the files that client commands name, and the modules that adapters share.
-    fn adapter(&self) -> Value {
+    fn adapter_hashes(&self) -> Value {
         let adapters = self.description.adapters().map(|adapter| &adapter.command);
         let words = adapters.chain(self.description.commands_of_clients()).flatten();
-        let named = words.filter_map(|word| word.strip_prefix("{here}/"));
+        let named_in_commands = words.filter_map(|word| word.strip_prefix("{here}/"));
         let shared = ["adapter.py", "clients.py", "transactions.py"];
-        let files = named.chain(shared).filter_map(|name| Some((name.to_owned(), self.hash_of(name)?)));
+        let files =
+            named_in_commands.chain(shared).filter_map(|name| Some((name.to_owned(), self.hash_of_own_file(name)?)));
         files.collect::<serde_json::Map<String, Value>>().into()
     }
 
     /// The hash of a file beside the description, if it can be read.
-    fn hash_of(&self, name: &str) -> Option<Value> {
+    fn hash_of_own_file(&self, name: &str) -> Option<Value> {
         let bytes = match &self.folder {
             Some(folder) => std::fs::read(folder.join(Path::new(name))).ok()?,
             None => super::catalogue::text(name)?.as_bytes().to_vec(),
@@ -163,32 +166,37 @@ impl RealSystem {
     }
 }
 
-/// The words of a command that may name a program or a script, also within a line for a shell.
+/// The words of a command that may name a program or a script, also within a line for a shell. This guesses generously:
+/// the caller ignores names that lead to no file.
 fn named_files(command: &[String]) -> Vec<String> {
     const BEFORE_PROGRAMS: [&str; 10] = ["-c", "-ec", "exec", "env", "nice", "nohup", "setsid", "then", "else", "do"];
 
     let mut names = Vec::new();
     let mut expects_program = true;
     let mut previous = "";
-    let mut folder = None;
+    let mut current_folder = None;
     for argument in command {
         // A path may have spaces.
         if argument.starts_with(['/', '{']) {
             names.push(argument.clone());
         }
 
-        for (nth, statement) in argument.split([';', '&', '|', '(', ')', '\n']).enumerate() {
-            expects_program |= nth > 0;
+        for (index, statement) in argument.split([';', '&', '|', '(', ')', '\n']).enumerate() {
+            // A program comes first in each statement.
+            expects_program |= index > 0;
             for word in statement.split([' ', '\t', '"', '\'']).filter(|word| !word.is_empty()) {
                 names
                     .extend(word.split(['=', ':', ',']).filter(|part| part.starts_with(['/', '{'])).map(str::to_owned));
+
+                // After `cd`, any word may be a path relative to that folder.
                 if previous == "cd" {
-                    folder = Some(word);
-                } else if let Some(folder) = folder {
-                    names.push(format!("{folder}/{word}"));
+                    current_folder = Some(word);
+                } else if let Some(current_folder) = current_folder {
+                    names.push(format!("{current_folder}/{word}"));
                 }
                 previous = word;
 
+                // A bare name counts only in the place of a program. Assignments such as `A=1` may come before it.
                 let is_assignment = word.contains('=');
                 if expects_program && !is_assignment && !word.contains('/') {
                     names.push(word.to_owned());

@@ -3,6 +3,8 @@
 //!
 //! If the description has images, the new image replaces some of them. If it has none, the commands that start one of
 //! its `programs` are rewritten to run in the new image.
+//!
+//! All this happens before the first run. `with_image` returns a copy of the system with an edited description.
 
 use std::collections::BTreeMap;
 use std::path::{Path, absolute};
@@ -49,6 +51,7 @@ impl RealSystem {
         for reference in description.images() {
             self.image(reference)?;
         }
+
         let daemons = Vec::from_iter(description.all_daemons());
         let mut files = Vec::from_iter(&description.file);
         for (placement, command) in commands_that_may_have_images(description, &daemons) {
@@ -61,6 +64,7 @@ impl RealSystem {
                 self.check_start(&image, &placement, command)?;
             }
         }
+
         for source in files.into_iter().filter_map(|file| file.source.as_ref()) {
             let source = self.static_placeholders().fill(source);
             // Placeholders other than `{here}` get their values only in a run.
@@ -97,25 +101,29 @@ impl RealSystem {
     /// it replaces the main image. `option` is the command-line option, for messages.
     pub(crate) fn with_image(&self, option: &str, name: Option<&str>, value: &Path) -> Result<Self> {
         let path = if is_image_file(value) { absolute(value)? } else { value.to_owned() };
-        let new = Spanned::new(0..0, path.to_string_lossy().into_owned());
+        let new_image = Spanned::new(0..0, path.to_string_lossy().into_owned());
         let mut real = Self { identity: OnceLock::new(), ..self.clone() };
         real.replacement_images.push((name.map(str::to_owned), path));
+
+        // If the description has no images, its programs move into this one.
         let daemons = Vec::from_iter(self.description.all_daemons().filter(|daemon| daemon.image.is_some()));
-        let Some(main) = daemons.first() else {
-            real.run_programs_from(&new)?;
+        let Some(main_daemon) = daemons.first() else {
+            real.run_programs_from(&new_image)?;
             return Ok(real);
         };
+
+        // Otherwise choose the daemons whose image is replaced.
         let is_selected = |daemon: &str, role: &str, image: &Option<Spanned<String>>| match name {
             Some(name) => name == daemon || name == role,
-            None => *image == main.image || (daemon == main.name && role == main.role),
+            None => *image == main_daemon.image || (daemon == main_daemon.name && role == main_daemon.role),
         };
         let selected = daemons.iter().filter(|daemon| is_selected(&daemon.name, &daemon.role, &daemon.image));
-        let old = Vec::from_iter(selected.map(|daemon| &daemon.image));
-        if old.is_empty() {
+        let old_images = Vec::from_iter(selected.map(|daemon| &daemon.image));
+        if old_images.is_empty() {
             let name = name.unwrap_or_default();
             return Err(usage(format!(
-                "{name} is not a process or role with an image; try {option} {}={new}",
-                main.name
+                "{name} is not a process or role with an image; try {option} {}={new_image}",
+                main_daemon.name
             )));
         }
 
@@ -126,22 +134,23 @@ impl RealSystem {
             let first_name = first_daemon.map_or("", |daemon| &daemon.name);
             for node in &mut role.listed {
                 if node.image.is_some() && is_selected(first_name, &role.name, &node.image) {
-                    node.image = Some(new.clone());
+                    node.image = Some(new_image.clone());
                 }
             }
         }
         for daemon in &mut description.process {
             if daemon.image.is_some() && is_selected(&daemon.name, &daemon.role, &daemon.image) {
-                daemon.image = Some(new.clone());
+                daemon.image = Some(new_image.clone());
             }
         }
+
         // Other commands follow the daemons whose image they share.
         let preparations = description.prepare.iter_mut().map(|prepare| &mut prepare.image);
         let steps = description.setup.iter_mut().map(|step| &mut step.image);
         let tests = description.test.iter_mut().map(|test| &mut test.image);
         for image in preparations.chain(steps).chain(tests) {
-            if old.contains(&&*image) {
-                *image = Some(new.clone());
+            if old_images.contains(&&*image) {
+                *image = Some(new_image.clone());
             }
         }
         Ok(real)
@@ -192,12 +201,16 @@ impl ImagePrograms<'_> {
     fn move_daemons(&self, description: &mut Description) -> Result<()> {
         let reference = self.image;
         for daemon in &mut description.process {
-            let first = daemon.command.first().map_or("", |first| file_name(first)).to_owned();
+            let program_name = daemon.command.first().map_or("", |program_name| file_name(program_name)).to_owned();
             if self.redirect(&mut daemon.command) {
                 self.set_container_keys(&mut daemon.image, &mut daemon.entrypoint, &mut daemon.folder);
-            } else if description.programs.iter().any(|program| file_name(program) == first && !program.contains('{')) {
+            } else if description
+                .programs
+                .iter()
+                .any(|program| file_name(program) == program_name && !program.contains('{'))
+            {
                 return Err(usage(format!(
-                    "the image {reference} has no {first} in its PATH or next to its entrypoint"
+                    "the image {reference} has no {program_name} in its PATH or next to its entrypoint"
                 )));
             }
         }

@@ -27,13 +27,15 @@ pub(crate) use keys::Wait;
 pub(super) use keys::{Launcher, OnRestart, StartedAs};
 
 /// The variable with the paths that the launcher names, so that each node's machine sees them too.
-const PATHS: &str = "TEMBLOR_PATHS";
+const PATHS_VARIABLE: &str = "TEMBLOR_PATHS";
 
 /// The server that a launcher has started on a node.
 #[derive(Clone, Debug)]
 pub(crate) struct LaunchedServer {
     pub command: ServerCommand,
+    /// The files that the server gets on its disk.
     pub files: NodeFiles,
+    /// The folders of the host of which the launcher has a private copy.
     pub roots: Roots,
     /// Whether the launcher is done, so that any further start is a restart.
     pub has_run: bool,
@@ -143,6 +145,7 @@ impl RealSystem {
         for process in self.description.process.iter().filter(|process| process.is_launched()) {
             let removed = &process.on_restart.remove;
             let role_servers = servers.iter().filter(|(node, _)| self.role(node).name == process.role);
+            // The second result of `edited` says, for each entry of `removed`, whether it matched.
             let matches =
                 Vec::from_iter(role_servers.map(|(_, server)| edited(&server.command.arguments[1..], removed, &[]).1));
             if let Some(unmatched) = (0..removed.len()).find(|at| !matches.iter().any(|matched| matched[*at])) {
@@ -175,13 +178,14 @@ impl RealSystem {
             .extend(variables.iter().map(|(name, value)| (name.clone(), context.placeholders.fill(value))));
         command.environment.extend(self.sdk_environment(context.logs, context.node, &process.name));
 
+        // Make the server flush its log after each line. `enable` works on a `Program`, so build a temporary one.
         let path = command.folder.join(&command.program).display().to_string();
         let mut buffered = Program { name: String::new(), command: vec![path], environment: command.environment };
         line_buffering::enable(context, process, &mut buffered)?;
         command.environment = buffered.environment;
 
         // These variables are for the machine.
-        let mut environment = BTreeMap::from([(PATHS.to_owned(), self.paths_of_launcher())]);
+        let mut environment = BTreeMap::from([(PATHS_VARIABLE.to_owned(), self.paths_of_launcher())]);
         environment
             .extend(command.environment.get(SDK_VARIABLE).map(|folder| (SDK_VARIABLE.to_owned(), folder.clone())));
         environment.extend(process.restart_variable());
@@ -189,6 +193,8 @@ impl RealSystem {
             environment.insert(STDOUT_VARIABLE.to_owned(), "1".to_owned());
         }
 
+        // The daemon is temblor itself: it mounts the node's files, and then executes the server that this variable
+        // describes.
         let OnRestart { remove, add } = &process.on_restart;
         let (restart_arguments, _) = edited(&command.arguments[1..], remove, &fill_all(add));
         let background_marker = (!server.has_run).then(|| Workspace::background_marker(context.logs, context.node));
@@ -200,10 +206,12 @@ impl RealSystem {
         Ok(Program { name: process.name.clone(), command, environment })
     }
 
+    /// The process with `started-as` that runs on this node.
     pub(super) fn launched_on(&self, node: &str) -> &Process {
         self.description.launched_in(self.role(node)).expect("only such a node gets a server").0
     }
 
+    /// The view of the file system that the launcher gets, or with `copy` a server on its node.
     fn view(&self, logs: &Path, roots: &Roots, copy: Option<NodeCopy>) -> View {
         View { logs: logs.to_owned(), roots: roots.clone(), kept: self.kept_paths(), copy }
     }
@@ -213,6 +221,7 @@ impl RealSystem {
         self.folder.iter().chain(self.replacement_files()).cloned().collect()
     }
 
+    /// The launcher's arguments and variables as one text, in which a machine looks for the paths to keep visible.
     fn paths_of_launcher(&self) -> String {
         let Launcher { command, environment, .. } = self.launcher();
         let words = Vec::from_iter(

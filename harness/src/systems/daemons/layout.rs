@@ -12,7 +12,7 @@ use super::antithesis::Antithesis;
 use super::roles::{NodeSubset, Role};
 use super::test_commands::{Test, TestLayout};
 use super::{Description, LaunchedServer, ReplicaLayout, Upgrade};
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 
 /// The cluster of one run, as the conductor sees it. Nodes are given by their positions in the plan.
 #[derive(Clone, Debug)]
@@ -26,12 +26,13 @@ pub(crate) struct Layout {
     pub refuses_downgrades: bool,
     /// The commands around an upgrade.
     pub upgrade: Upgrade,
+    /// The user's test commands.
     pub tests: Vec<TestLayout>,
     /// The tests that send background requests in this run.
     pub background: Vec<TestLayout>,
-    /// Whether the description has several background tests, so that the name of a kind is not enough.
+    /// Whether the description has several background tests. If so, the name of a kind of request alone is ambiguous.
     pub has_several_background_tests: bool,
-    /// Whether a drawn variant has left its default.
+    /// Whether a drawn variant has another value than its default.
     pub has_drawn_values: bool,
     /// The nodes whose copies are compared. The run sets this, because it knows the time to settle.
     pub replicas: ReplicaLayout,
@@ -43,7 +44,7 @@ pub(crate) struct Layout {
     pub has_launcher: bool,
     /// Whether the test starts the servers.
     pub has_suite: bool,
-    /// Whether the suite's kills become power failures.
+    /// Whether a SIGKILL with which the test ends a server is turned into a power failure.
     pub converts_kills: bool,
     /// Whether all machines have one localhost.
     pub shares_localhost: bool,
@@ -88,6 +89,7 @@ pub(crate) struct RoleLayout {
     pub promotes: bool,
     /// The time limit of each action that has one, in us.
     pub action_limits: BTreeMap<String, u64>,
+    /// The names of the role's actions.
     pub actions: Vec<String>,
 }
 
@@ -164,7 +166,7 @@ impl Description {
     pub(crate) fn node_names(&self, count: u16) -> Vec<String> {
         let mut roles: Vec<(usize, &Role)> = self.roles.iter().enumerate().collect();
         // Roles without daemons come last.
-        roles.sort_cold_by_key(|(_, role)| (self.processes_of(role).next().is_none(), role.depth));
+        roles.stable_sort_by_key(|(_, role)| (self.processes_of(role).next().is_none(), role.depth));
         let mut names = Vec::new();
         for (position, role) in roles {
             let size = if position == 0 { count } else { role.nodes.unwrap_or(3) };
@@ -180,11 +182,13 @@ impl Description {
 
     /// The roles of these nodes, for the planner.
     pub(crate) fn role_settings(&self, names: &[String]) -> Vec<RoleSetting> {
-        let servers = self.servers();
-        (0..self.roles.len()).map(|position| self.role_setting(position, names, &servers)).collect()
+        // For each role: whether other nodes call it.
+        let is_server_by_role = self.servers();
+        (0..self.roles.len()).map(|position| self.role_setting(position, names, &is_server_by_role)).collect()
     }
 
-    fn role_setting(&self, position: usize, names: &[String], servers: &[bool]) -> RoleSetting {
+    /// What the planner needs to know about the role at this position.
+    fn role_setting(&self, position: usize, names: &[String], is_server_by_role: &[bool]) -> RoleSetting {
         let role = &self.roles[position];
         let mut setting = RoleSetting::default();
         setting.name.clone_from(&role.name);
@@ -201,10 +205,10 @@ impl Description {
         setting.events = self.events_of(role).into_iter().collect();
         setting.min_members = role.membership.as_ref().map(|commands| commands.min_members);
 
-        setting.is_client = !servers[position];
+        setting.is_client = !is_server_by_role[position];
         setting.is_of_suite = self.has_suite();
         setting.is_checked = self.reports_events(role);
-        setting.calls = self.roles_called_by(position, servers);
+        setting.calls = self.roles_called_by(position, is_server_by_role);
         setting
     }
 
@@ -232,6 +236,7 @@ impl Description {
         }
     }
 
+    /// The tests that send background requests in this plan, each with the kinds that its seed selects.
     fn background_layouts(&self, plan: &Plan) -> Vec<TestLayout> {
         if plan.surroundings.closed_loop {
             return Vec::new();

@@ -3,6 +3,9 @@
 //!
 //! temblor learns the leader from logs because a status request would be answered late, and some daemons return an
 //! older term. The executor polls each [`LogReader`], and acts on the [`LogEvent`]s in the new lines.
+//!
+//! A log is read in pieces of up to 1 MiB. The reader also notes how the lines of a piece arrived (a [`Batch`]),
+//! because a program that buffers its output loses the end of its log when it is killed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,14 +29,15 @@ use crate::testbed::disk::served::ServedDisk;
 /// How much of a line a fault can wait for, in characters.
 const LINE_MAX: usize = 2_000;
 /// The size of a read, in bytes.
-const PIECE: u64 = 1 << 20;
+const PIECE_BYTES: u64 = 1 << 20;
 
 /// Follows one log. It reports the program's claims to lead, and whatever else the description looks for.
 #[derive(Debug)]
 pub struct Claims {
+    /// The file, and the position up to which it has been read (`at`).
     tail: Tail,
     /// Matches the description's patterns, such as `leader`.
-    reader: LineReader,
+    patterns: LineReader,
     /// The name of each event, with its texts.
     events: Vec<(String, LineReader)>,
     forbidden: Option<Forbidden>,
@@ -43,11 +47,13 @@ pub struct Claims {
     is_unbuffered: bool,
     /// Whether the previous poll found new lines.
     was_growing: bool,
-    /// Set once lines have come in a burst. Other logs need none, and inotify instances are scarce.
+    /// Counts the writes to the file, with inotify. It is created only once lines have come in a burst, because inotify
+    /// instances are scarce.
     write_counter: Option<io::Result<WriteCounter>>,
     /// The number of lines before the read position.
-    lines: u64,
-    traces: TraceReader,
+    lines_read: u64,
+    /// Collects stack traces, which span several lines.
+    stack_traces: TraceReader,
 }
 
 /// The name that the code uses for [`Claims`].
@@ -81,7 +87,7 @@ pub(crate) struct MatchedLine {
     pub line: u64,
     /// The text of the line, cut to a maximum length.
     pub text: String,
-    /// How the line arrived, if it is the first with its key in a piece of the log.
+    /// How the lines of this pattern arrived. Only the pattern's first match in each piece of the log has this.
     pub batch: Option<Batch>,
 }
 
@@ -104,22 +110,22 @@ impl LogReader {
     pub fn new(path: PathBuf, patterns: Vec<String>) -> Self {
         Self {
             tail: Tail::new(path),
-            reader: pattern_reader(&patterns, &Placeholders::default()),
+            patterns: pattern_reader(&patterns, &Placeholders::default()),
             events: Vec::new(),
             forbidden: None,
             end_marker: None,
             is_unbuffered: false,
             was_growing: false,
             write_counter: None,
-            lines: 0,
-            traces: TraceReader::default(),
+            lines_read: 0,
+            stack_traces: TraceReader::default(),
         }
     }
 
     /// Watches a log for all texts of a daemon, from its current end. `placeholders` fills in their placeholders.
     pub(super) fn of_daemon(path: PathBuf, daemon: &Process, placeholders: &Placeholders) -> Self {
         Self {
-            reader: LineReader::new(&daemon.texts(), |text| placeholders.fill(text)),
+            patterns: LineReader::new(&daemon.texts(), |text| placeholders.fill(text)),
             forbidden: Some(Forbidden::new(&daemon.name, &daemon.forbidden, &daemon.allowed, placeholders)),
             ..Self::new(path, Vec::new()).with_events(&daemon.events, placeholders)
         }
@@ -152,7 +158,7 @@ impl LogReader {
         Self { forbidden: Some(forbidden), ..self }
     }
 
-    /// Stops looking for forbidden texts at the first line that contains `last`.
+    /// Stops looking for forbidden texts at the first line that contains `end_marker`.
     pub(super) fn until(self, end_marker: &'static str) -> Self {
         Self { end_marker: Some(end_marker), ..self }
     }
@@ -164,10 +170,10 @@ impl LogReader {
     /// Skips to the current end of the log, because the program is about to start.
     pub(crate) fn skip(&mut self, disk: Option<&ServedDisk>) {
         self.tail.skip(disk);
-        self.reader.reset();
-        self.traces = TraceReader::default();
-        if !self.reader.is_empty() {
-            self.lines = self.tail.count_lines(disk);
+        self.patterns.reset();
+        self.stack_traces = TraceReader::default();
+        if !self.patterns.is_empty() {
+            self.lines_read = self.tail.count_lines(disk);
         }
     }
 
@@ -192,26 +198,28 @@ impl LogReader {
             log_events.push(LogEvent::Rotated);
         }
         if self.tail.at == 0 {
-            self.lines = 0;
+            self.lines_read = 0;
         }
-        let length = self.tail.length(disk);
-        let is_growing = self.tail.at < length;
+
+        // Search the new text piece by piece.
+        let file_length = self.tail.length(disk);
+        let is_growing = self.tail.at < file_length;
         if let Some(Ok(counter)) = &mut self.write_counter {
             counter.poll();
         }
-        while self.tail.at < length
+        while self.tail.at < file_length
             && let Some(text) = self.next_piece(extent, disk)
         {
-            let first = log_events.len();
+            let first_new_event = log_events.len();
             self.search(&text, extent, now, &mut log_events);
             let piece = Piece {
                 bytes: text.len(),
                 writes: self.write_counter.iter_mut().flatten().map(WriteCounter::take).sum(),
                 is_last: extent >= Extent::All,
                 is_of_stderr: self.is_unbuffered,
-                continues_stream: self.was_growing && self.tail.at >= length,
+                continues_stream: self.was_growing && self.tail.at >= file_length,
             };
-            if mark_batches(&mut log_events[first..], piece) {
+            if mark_batches(&mut log_events[first_new_event..], piece) {
                 self.write_counter.get_or_insert_with(|| WriteCounter::new(&self.tail.path));
             }
             if extent == Extent::Piece {
@@ -219,14 +227,16 @@ impl LogReader {
             }
         }
         // A log that ends within a line is never read to its end, so it is not seen to grow.
-        self.was_growing = is_growing && self.tail.at >= length;
+        self.was_growing = is_growing && self.tail.at >= file_length;
 
-        let traces = if extent == Extent::Piece { self.traces.take_finished(now) } else { self.traces.take_all() };
-        log_events.extend(self.events_of_traces(&traces));
+        let traces =
+            if extent == Extent::Piece { self.stack_traces.take_finished(now) } else { self.stack_traces.take_all() };
+        log_events.extend(self.events_of_stack_traces(&traces));
         log_events
     }
 
-    fn events_of_traces(&self, traces: &[Trace]) -> Vec<LogEvent> {
+    /// Classifies each stack trace as forbidden, as a logged error, or as neither.
+    fn events_of_stack_traces(&self, traces: &[Trace]) -> Vec<LogEvent> {
         let Some(forbidden) = &self.forbidden else { return Vec::new() };
         let event_of = |trace| match forbidden.match_trace(trace) {
             Some(matched) => Some(LogEvent::ForbiddenMatch(matched)),
@@ -237,13 +247,14 @@ impl LogReader {
 
     /// Reads the next piece of the log, and advances past the part that is ready to be searched. Returns that part.
     fn next_piece(&mut self, extent: Extent, disk: Option<&ServedDisk>) -> Option<String> {
-        let bytes = self.tail.read(self.tail.at, PIECE, disk);
-        let is_full = bytes.len() as u64 == PIECE;
+        let bytes = self.tail.read(self.tail.at, PIECE_BYTES, disk);
+        let is_full = bytes.len() as u64 == PIECE_BYTES;
         let mut end = after_last_newline(&bytes);
         let may_continue = extent == Extent::Piece || is_full;
         if may_continue && let Some(start) = self.line_awaiting_message(&bytes[..end]) {
             end = start;
         }
+
         // A line that is longer than one read is taken in parts.
         let is_overlong = is_full && end == 0;
         let is_end_of_log = !is_full && extent >= Extent::All;
@@ -270,16 +281,17 @@ impl LogReader {
         let raw_lines = Vec::from_iter(text.lines());
         let text = &*without_colours(text);
         let lines = Vec::from_iter(text.lines());
-        let may_match = self.forbidden.as_ref().is_some_and(|forbidden| forbidden.may_match(text));
+        let may_be_forbidden = self.forbidden.as_ref().is_some_and(|forbidden| forbidden.may_match(text));
         let is_last_line_cut = extent != Extent::Finished && !text.ends_with('\n');
         let complete_lines = raw_lines.len() - usize::from(is_last_line_cut);
-        for (at, line) in lines.iter().enumerate() {
+
+        for (index, line) in lines.iter().enumerate() {
             let mut is_message = false;
-            let facts = line.split('\r').flat_map(|part| self.reader.read(part));
+            let facts = line.split('\r').flat_map(|part| self.patterns.read(part));
             // A match that reaches the end of a cut line may be missing a part of its value.
-            for fact in facts.filter(|fact| at < complete_lines || !fact.is_open_ended) {
+            for fact in facts.filter(|fact| index < complete_lines || !fact.is_open_ended) {
                 is_message |= fact.key.is_of_messages();
-                let number = self.lines + at as u64 + 1;
+                let number = self.lines_read + index as u64 + 1;
                 log_events.push(LogEvent::LineMatch(Box::new(MatchedLine {
                     fact,
                     line: number,
@@ -287,45 +299,51 @@ impl LogReader {
                     batch: None,
                 })));
             }
+
+            // Look for named events.
             for (name, reader) in &mut self.events {
                 if !reader.read(line).is_empty() {
                     log_events.push(LogEvent::Event(name.clone()));
                 }
             }
+
+            // Look for stack traces and forbidden texts, up to the end marker.
             if self.end_marker.is_some_and(|end_marker| line.contains(end_marker)) {
-                let traces = self.traces.take_all();
-                log_events.extend(self.events_of_traces(&traces));
+                let traces = self.stack_traces.take_all();
+                log_events.extend(self.events_of_stack_traces(&traces));
                 self.forbidden = None;
             }
             if self.forbidden.is_some() {
-                self.traces.read(line, now);
+                self.stack_traces.read(line, now);
             }
-            if may_match
+            if may_be_forbidden
                 && let Some(forbidden) = &self.forbidden
-                && let Some(matched) = forbidden.match_line(&lines[at..])
+                && let Some(matched) = forbidden.match_line(&lines[index..])
             {
                 log_events.push(LogEvent::ForbiddenMatch(matched));
             }
+
+            // A fault may wait for any line, except those about single messages.
             if !is_message {
-                log_events.push(LogEvent::Line(shortened(raw_lines[at])));
+                log_events.push(LogEvent::Line(shortened(raw_lines[index])));
             }
         }
-        self.lines += memchr::memchr_iter(b'\n', text.as_bytes()).count() as u64;
+        self.lines_read += memchr::memchr_iter(b'\n', text.as_bytes()).count() as u64;
     }
 }
 
 /// Notes how the lines of each key arrived, in the first match with that key among the events of one piece. Returns
 /// whether some came in a burst.
 fn mark_batches(log_events: &mut [LogEvent], piece: Piece) -> bool {
-    let mut firsts: BTreeMap<PatternKey, (&mut MatchedLine, usize)> = BTreeMap::new();
+    let mut first_match_and_count: BTreeMap<PatternKey, (&mut MatchedLine, usize)> = BTreeMap::new();
     for event in log_events {
         if let LogEvent::LineMatch(matched) = event {
-            firsts.entry(matched.fact.key).or_insert((matched, 0)).1 += 1;
+            first_match_and_count.entry(matched.fact.key).or_insert((matched, 0)).1 += 1;
         }
     }
 
     let mut has_burst = false;
-    for (key, (matched, lines)) in firsts {
+    for (key, (matched, lines)) in first_match_and_count {
         let batch = piece.batch(key, lines);
         has_burst |= matches!(batch, Batch::Burst { .. } | Batch::Block { .. });
         matched.batch = Some(batch);

@@ -1,8 +1,11 @@
 //! Builds the machine of one node of a real system.
 //!
 //! The result is a [`MachineSpec`], which the testbed starts: the node's preparations, its daemons and its adapter.
-//! This file also builds the admin commands, and the [`LogReader`]s of the node's
-//! logs. A [`NodeContext`] turns each command of the description into a [`Program`].
+//! This file also builds the admin commands, and the [`LogReader`]s of the node's logs. A [`NodeContext`] turns each
+//! command of the description into a [`Program`].
+//!
+//! The executor calls these methods whenever it starts a node. They only read the description. A machine sees the run's
+//! folder at another path than the host does, and `seen_inside` translates a host's path to that view.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -102,8 +105,9 @@ impl RealSystem {
         let description_folder = self.unpack(&logs)?;
         // The first of a role's current members founds the cluster. A node that joins sees itself last.
         let is_first = self.members(role, names, view, node).first() == Some(&node);
-        let placeholders =
-            self.placeholders(cluster, view, &seen_inside(&logs, &data), &seen_inside(&logs, &description_folder));
+        let data_inside = seen_inside(&logs, &data);
+        let description_folder_inside = seen_inside(&logs, &description_folder);
+        let placeholders = self.placeholders(cluster, view, &data_inside, &description_folder_inside);
         let context = NodeContext {
             real: self,
             node: &names[node],
@@ -114,9 +118,10 @@ impl RealSystem {
             is_new,
         };
 
-        let launched = view.launched.get(&node);
+        // If a launcher starts this node's server, its recorded command and files are used.
+        let launched_server = view.launched.get(&node);
         if is_new {
-            if let Some(server) = launched {
+            if let Some(server) = launched_server {
                 server.files.copy(&logs, &data, &NodeFiles::default())?;
             }
             // temblor writes the files from outside the machine, so their paths need the host's folders.
@@ -128,34 +133,38 @@ impl RealSystem {
         }
 
         // This folder has links to the replacement programs that `PATH` would not lead to.
-        let renamed = self.link_renamed(&logs)?.map(|folder| seen_inside(&logs, &folder));
-        let environment = || prepend_to_path(self.environment(), renamed.as_deref());
+        let links_folder = self.link_replacements(&logs)?.map(|folder| seen_inside(&logs, &folder));
+        let environment = || prepend_to_path(self.environment(), links_folder.as_deref());
 
         let processes = self.daemons_on(names, node);
         let mut daemons = Vec::new();
         for process in &processes {
             if process.is_launched() {
-                let server = launched.ok_or_else(|| io::Error::other("the launcher has not started its server"))?;
+                let server =
+                    launched_server.ok_or_else(|| io::Error::other("the launcher has not started its server"))?;
                 daemons.push(self.server_program(&context, process, server)?);
                 continue;
             }
-            let joined: &[String] = if view.joined.contains_key(&node) { &process.joined } else { &[] };
-            daemons.push(self.daemon_program(&context, process, joined, environment())?);
+            let join_arguments: &[String] = if view.joined.contains_key(&node) { &process.joined } else { &[] };
+            daemons.push(self.daemon_program(&context, process, join_arguments, environment())?);
         }
         // One more container runs the test commands written for Antithesis, if this node has them.
         daemons.extend(self.test_container(&context, names)?);
 
         // A first node that has lost its data is prepared as a joining member, with the placeholders of one.
         let first_daemon = processes.first().map_or("", |process| &process.name);
-        let joining_placeholders = self.view_for_rejoining(cluster, view).map(|view| {
-            self.placeholders(cluster, &view, &seen_inside(&logs, &data), &seen_inside(&logs, &description_folder))
-        });
+        let joining_placeholders = self
+            .view_for_rejoining(cluster, view)
+            .map(|view| self.placeholders(cluster, &view, &data_inside, &description_folder_inside));
         let joining_context =
             joining_placeholders.as_ref().map(|placeholders| NodeContext { placeholders, is_first: false, ..context });
         let preparations = self.preparations(&context, joining_context.as_ref(), first_daemon, &environment())?;
 
-        let adapter =
-            self.adapter_program(&context, cluster, prepend_to_path(self.environment_of(role), renamed.as_deref()))?;
+        let adapter = self.adapter_program(
+            &context,
+            cluster,
+            prepend_to_path(self.environment_of(role), links_folder.as_deref()),
+        )?;
         let hosts = names.iter().enumerate().map(|(at, name)| (name.clone(), address(at))).collect();
         Ok(MachineSpec { name: names[node].clone(), hosts, preparations, daemons, adapter, data, logs })
     }
@@ -181,12 +190,12 @@ impl RealSystem {
         Some(joining)
     }
 
-    /// The program of one daemon. `joined` has the extra arguments of a node that joins a running cluster.
+    /// The program of one daemon. `join_arguments` has the extra arguments of a node that joins a running cluster.
     fn daemon_program(
         &self,
         context: &NodeContext<'_>,
         process: &Process,
-        joined: &[String],
+        join_arguments: &[String],
         mut environment: BTreeMap<String, String>,
     ) -> io::Result<Program> {
         // These variables make the Antithesis SDK log its assertions, if the system uses it.
@@ -195,7 +204,7 @@ impl RealSystem {
         if process.has_ordered_events() {
             environment.insert(STDOUT_VARIABLE.to_owned(), "1".to_owned());
         }
-        let command = [&process.command[..], joined].concat();
+        let command = [&process.command[..], join_arguments].concat();
         let spec = CommandSpec {
             name: &process.name,
             command: &command,
@@ -256,8 +265,8 @@ impl RealSystem {
         }
         let preparations = self.description.prepare.iter().filter(|prepare| prepare.role == role.name);
         let mut programs = Vec::new();
-        for (at, prepare) in preparations.enumerate() {
-            let name = format!("prepare-{}", at + 1);
+        for (index, prepare) in preparations.enumerate() {
+            let name = format!("prepare-{}", index + 1);
             for command in prepare.commands(joining.unwrap_or(context).is_first) {
                 let context = match joining {
                     Some(joining) if *command == prepare.others => joining,
@@ -304,14 +313,14 @@ impl RealSystem {
             placeholders = placeholders.with("peer.generation", view.generation(peer).to_string());
         }
 
-        // The description's variables override those that temblor provides in `base`.
-        let mut base = self.client_environment(role, logs)?;
+        // The description's variables override those that temblor provides in `base_environment`.
+        let mut base_environment = self.client_environment(role, logs)?;
         let mut overrides = match &role.adapter {
             Some(adapter) if placement.is_on_host() => adapter.environment.clone(),
             _ => BTreeMap::new(),
         };
         if let AdminCommand::Setup(at) = kind {
-            base.extend(self.sdk_environment(logs, node, &name));
+            base_environment.extend(self.sdk_environment(logs, node, &name));
             overrides.extend(self.description.setup[*at].environment.clone());
         }
         if *kind == AdminCommand::PrintCopy
@@ -330,8 +339,10 @@ impl RealSystem {
             is_first: true,
             is_new: false,
         };
-        let program = context
-            .program(&CommandSpec { environment: &overrides, ..CommandSpec::once(&name, command, placement) }, base)?;
+        let program = context.program(
+            &CommandSpec { environment: &overrides, ..CommandSpec::once(&name, command, placement) },
+            base_environment,
+        )?;
         // `limited` wraps the check so that it ends at its timeout.
         if *kind == AdminCommand::Ready { ready.limited(program) } else { Ok(program) }
     }
@@ -432,10 +443,10 @@ impl RealSystem {
         });
 
         let mut readers = Vec::new();
-        for (at, daemon) in self.description.processes_of(self.role(node)) {
+        for (position, daemon) in self.description.processes_of(self.role(node)) {
             let log = logs.join(format!("{node}.{}.log", daemon.name));
             for reader in daemon_log_readers(daemon, log, &data, &placeholders) {
-                readers.push((Some(at), reader));
+                readers.push((Some(position), reader));
             }
         }
         if let Some(reader) = adapter_reader {

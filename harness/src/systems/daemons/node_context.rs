@@ -82,18 +82,20 @@ impl NodeContext<'_> {
         if placement.is_on_host() {
             return Ok(self.real.program(name, command, base, environment, self.placeholders));
         }
-        let inside = self.container_environment(&base, environment);
+
+        // The program is temblor itself, which creates or joins the container and then runs the command in it.
+        let container_environment = self.container_environment(&base, environment);
         let mut command = self.expand(command);
         let invocation = if let Some(image) = placement.image {
             let image = self.real.image(image).map_err(to_io_error)?;
             let entrypoint = placement.entrypoint.map(|entrypoint| self.expand(entrypoint));
             command = with_entrypoint(&image, entrypoint, command);
-            let container = self.build_container(&image, spec, inside, &command).map_err(to_io_error)?;
+            let container = self.build_container(&image, spec, container_environment, &command).map_err(to_io_error)?;
             Invocation::New(Box::new(container))
         } else {
             let daemon = placement.within.expect("it is not on the host").get_ref().clone();
             let folder = placement.folder.map(|folder| self.placeholders.fill(folder));
-            Invocation::Exec(Exec { daemon, environment: inside, folder, is_known: true })
+            Invocation::Exec(Exec { daemon, environment: container_environment, folder, is_known: true })
         };
         let command = invocation.command(&std::env::current_exe()?, &command);
         Ok(Program { name: name.to_owned(), command, environment: base })
@@ -133,8 +135,8 @@ impl NodeContext<'_> {
     ) -> Result<Container> {
         let CommandSpec { name, placement, retention, .. } = *spec;
         let description = &self.real.description;
-        let data = Vec::from_iter(placement.data.iter().map(|path| self.placeholders.fill(path)));
-        let account = image.account(placement.user, image.config.volumes.iter().chain(&data))?;
+        let data_paths = Vec::from_iter(placement.data.iter().map(|path| self.placeholders.fill(path)));
+        let account = image.account(placement.user, image.config.volumes.iter().chain(&data_paths))?;
         let mut container = Container::of(image, account);
         container.environment.extend(environment);
         if let Some(folder) = placement.folder {
@@ -144,19 +146,26 @@ impl NodeContext<'_> {
             container.stop_signal = signal.to_owned();
         }
         container.has_init = placement.has_init;
-        container.mounts.extend(self.prepare_mounts(image, spec, &data)?);
+        container.mounts.extend(self.prepare_mounts(image, spec, &data_paths)?);
+
+        // A lasting container has a name, and keeps its writable layer between starts.
         if matches!(retention, Retention::Daemon | Retention::TestContainer) {
             let layer = WritableLayers::of(self.logs, self.node).layer(name, image, &container.mounts)?;
             container.name = Some(name.to_owned());
-            container.layer = Some(self.inside(&layer));
+            container.layer = Some(self.machine_path(&layer));
             container.stays = retention == Retention::TestContainer;
         }
+
+        // The Antithesis SDKs only log their assertions if they don't find their native library, libvoidstar.so.
         if description.antithesis.is_some() {
             container.move_voidstar(image);
         }
-        // Commands with `in` get no mounts of their own, so the container that they join must have what they need.
-        let is_joined = description.test.iter().any(|test| test.within.is_some()) || description.antithesis.is_some();
-        container.has_control = is_joined || container.environment.contains_key("TEMBLOR_SOCKET");
+
+        // `has_control` mounts the control socket and `temblor` itself. Commands with `in` get no mounts of their own,
+        // so the container that they join must have these.
+        let may_be_joined =
+            description.test.iter().any(|test| test.within.is_some()) || description.antithesis.is_some();
+        container.has_control = may_be_joined || container.environment.contains_key("TEMBLOR_SOCKET");
         if container.has_control {
             container.environment.entry("PATH".to_owned()).and_modify(|path| *path += &format!(":{OWN_PROGRAMS}"));
         }
@@ -171,8 +180,9 @@ impl NodeContext<'_> {
     fn prepare_mounts(&self, image: &Image, spec: &CommandSpec<'_>, data: &[String]) -> Result<Vec<Mount>> {
         let CommandSpec { name, placement, .. } = *spec;
         let mut mounts = Vec::new();
-        let in_memory = Vec::from_iter(placement.tmpfs.iter().map(|path| PathBuf::from(self.placeholders.fill(path))));
-        for path in &in_memory {
+        let tmpfs_paths =
+            Vec::from_iter(placement.tmpfs.iter().map(|path| PathBuf::from(self.placeholders.fill(path))));
+        for path in &tmpfs_paths {
             mounts.push(self.mount(Path::new(""), path, MountKind::Memory));
         }
         for volume in placement.volumes {
@@ -180,15 +190,16 @@ impl NodeContext<'_> {
         }
 
         let owner = self.volume_owner(spec);
-        let root = self.data.join(owner.unwrap_or(name));
+        let volumes_folder = self.data.join(owner.unwrap_or(name));
         let mut volumes: BTreeSet<PathBuf> = BTreeSet::new();
         if owner.is_some() {
             let paths = image.config.volumes.iter().chain(data).map(PathBuf::from);
-            volumes.extend(paths.filter(|path| !in_memory.contains(path)));
+            volumes.extend(paths.filter(|path| !tmpfs_paths.contains(path)));
         }
         for path in &volumes {
-            self.fill_volume(image, path, &root).with_context(|| format!("failed to populate {}", path.display()))?;
-            mounts.push(self.mount(&root, path, MountKind::Volume));
+            self.fill_volume(image, path, &volumes_folder)
+                .with_context(|| format!("failed to populate {}", path.display()))?;
+            mounts.push(self.mount(&volumes_folder, path, MountKind::Volume));
         }
 
         let layers = WritableLayers::of(self.logs, self.node);
@@ -202,7 +213,7 @@ impl NodeContext<'_> {
                 mounts.push(self.mount(&copy, &path, MountKind::Writable));
             } else if self.is_new {
                 // The path is itself a volume, so this entry provides the volume's initial content.
-                self.write(file, &resolve(&root, &path)?)?;
+                self.write(file, &resolve(&volumes_folder, &path)?)?;
             }
         }
         Ok(mounts)
@@ -223,18 +234,18 @@ impl NodeContext<'_> {
 
     /// Mounts the run's folder and the description's folder, each only if the container's commands may refer to it.
     fn mount_mentioned_folders(&self, container: &mut Container, command: &[String]) {
-        let logs = self.inside(self.logs);
+        let logs = self.machine_path(self.logs);
         let description_folder = PathBuf::from(self.placeholders.fill("{here}"));
         // The run's folder may lie below the description's. Mask it with NUL, so that it doesn't count as both.
         let texts = command.iter().chain(container.environment.values()).chain([&container.folder]);
         let texts = Vec::from_iter(texts.map(|text| text.replace(&*logs.to_string_lossy(), "\0")));
         let is_mentioned = |path: &str| texts.iter().any(|text| text.contains(path));
-        let others_use = |placeholder: &str| self.real.description.is_used_in_containers(placeholder);
-        if is_mentioned("\0") || container.has_control || others_use("{data}") {
+        let is_used_by_joining_commands = |placeholder: &str| self.real.description.is_used_in_containers(placeholder);
+        if is_mentioned("\0") || container.has_control || is_used_by_joining_commands("{data}") {
             container.mounts.push(Mount { source: logs.clone(), target: logs.clone(), kind: MountKind::Writable });
         }
         if !description_folder.starts_with(&logs)
-            && (is_mentioned(&format!("{}/", description_folder.display())) || others_use("{here}"))
+            && (is_mentioned(&format!("{}/", description_folder.display())) || is_used_by_joining_commands("{here}"))
         {
             container.mounts.push(Mount {
                 source: description_folder.clone(),
@@ -283,11 +294,11 @@ impl NodeContext<'_> {
 
     /// A mount of the host's path `source` at the container's path `target`.
     fn mount(&self, source: &Path, target: &Path, kind: MountKind) -> Mount {
-        Mount { source: self.inside(source), target: target.to_owned(), kind }
+        Mount { source: self.machine_path(source), target: target.to_owned(), kind }
     }
 
     /// The name under which the machine's programs see a path of the host.
-    fn inside(&self, path: &Path) -> PathBuf {
+    fn machine_path(&self, path: &Path) -> PathBuf {
         seen_inside(self.logs, path)
     }
 }

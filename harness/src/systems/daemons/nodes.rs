@@ -44,7 +44,7 @@ pub(crate) struct ListedNode {
 
 impl ListedNode {
     /// Returns the role's first daemon, `shared`, with this node's settings applied.
-    fn applied(&self, shared: &Process) -> Process {
+    fn apply_to(&self, shared: &Process) -> Process {
         let entry = self.clone();
         let mut daemon = shared.clone();
         daemon.restart = entry.restart.or(daemon.restart);
@@ -95,7 +95,7 @@ impl Description {
         if let Some(node) = node
             && let Some(first) = daemons.first_mut()
         {
-            *first = node.applied(first);
+            *first = node.apply_to(first);
         }
         daemons
     }
@@ -117,11 +117,12 @@ impl Description {
                 known.push(role.node(number));
             }
         }
-        let meant = suggested(node.get_ref(), known.iter().map(String::as_str));
-        Err(Mistake::at(node, format!("unknown server {node}{meant} (known: {})", known.join(", "))))
+        let suggestion = suggested(node.get_ref(), known.iter().map(String::as_str));
+        Err(Mistake::at(node, format!("unknown server {node}{suggestion} (known: {})", known.join(", "))))
     }
 
-    /// The daemons of a role in every form: as on each listed node, and unchanged if the role can have unlisted nodes.
+    /// Every version of a role's daemons that some node may run: as each `[[node]]` entry changes them, and unchanged
+    /// if the role can have further nodes.
     pub(super) fn daemons_in_all_forms(&self, role: &Role) -> Vec<Process> {
         let mut daemons = Vec::new();
         for node in &role.listed {

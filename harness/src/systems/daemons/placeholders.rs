@@ -55,7 +55,7 @@ impl Description {
         if let Some(mistake) = find_misspelt(text, &known, &roles) {
             return Err(mistake);
         }
-        match self.roles.iter().find_map(|role| self.find_foreign_list(role, text)) {
+        match self.roles.iter().find_map(|role| self.find_list_of_other_role(role, text)) {
             Some(mistake) => Err(mistake),
             None => Ok(()),
         }
@@ -72,7 +72,8 @@ impl Description {
         for changes in self.variant.values() {
             roles.extend(role_tables(changes).map(|(role, _)| role).filter(|role| *role != TOP));
         }
-        // An older description without roles may use a text such as `{node.majority}` for its own purposes.
+        // Without roles, no prefix is reserved: the description may use a text such as `{node.majority}` for its own
+        // purposes.
         let has_roles = roles.len() > 1 || self.has_roles();
         if !has_roles {
             roles.clear();
@@ -144,10 +145,10 @@ impl Description {
     }
 
     /// Finds the first place where `role` uses another role's list without that role's name as a prefix.
-    fn find_foreign_list(&self, role: &Role, text: &str) -> Option<Mistake> {
+    fn find_list_of_other_role(&self, role: &Role, source: &str) -> Option<Mistake> {
         for template in self.templates_of_role(role) {
-            for (at, name) in in_braces(template) {
-                let is_shell_variable = template[..at].ends_with('$');
+            for (position, name) in in_braces(template) {
+                let is_shell_variable = template[..position].ends_with('$');
                 let key = name.trim_end_matches(SPREAD);
                 let is_in_scope = role.each.contains_key(key) || self.each.contains_key(key) || is_built_in(name);
                 if is_shell_variable || is_in_scope {
@@ -155,11 +156,13 @@ impl Description {
                 }
                 let owner = self.roles.iter().find(|other| other.each.contains_key(key) && other.name != TOP);
                 let Some(owner) = owner else { continue };
+
+                // Find the placeholder in the description's source, if possible within the same line.
                 let placeholder = format!("{{{name}}}");
                 let Some(line) = template.lines().find(|line| line.contains(&placeholder)) else { continue };
-                let start = match text.rfind(line) {
+                let start = match source.rfind(line) {
                     Some(line_start) => Some(line_start + line.find(&placeholder).unwrap_or(0)),
-                    None => text.find(&placeholder),
+                    None => source.find(&placeholder),
                 };
                 let message = format!("{} has no list {key}; did you mean {{{}.{name}}}?", role.name, owner.name);
                 return Some(Mistake { message, span: start.map(|start| start..start + placeholder.len()) });

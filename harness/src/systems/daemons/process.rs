@@ -181,6 +181,7 @@ impl Process {
         if self.flushed.is_some() && self.texts().is_empty() {
             return Some(("flushed", "`flushed` is about the lines of events, but this process has no pattern"));
         }
+
         let why = if self.probe.is_empty() {
             return None;
         } else if !self.has_pattern(PatternKey::Broadcast) && !self.has_pattern(PatternKey::Deliver) {
@@ -209,8 +210,8 @@ impl Process {
 
     /// The path of the daemon's `log-file`, relative to the node's data directory.
     pub(super) fn log_path(&self, placeholders: &Placeholders) -> Option<PathBuf> {
-        let written = self.log_file.as_ref()?.get_ref();
-        let path = PathBuf::from(placeholders.fill(written.strip_prefix("{data}/").unwrap_or(written)));
+        let spelling = self.log_file.as_ref()?.get_ref();
+        let path = PathBuf::from(placeholders.fill(spelling.strip_prefix("{data}/").unwrap_or(spelling)));
         match path.strip_prefix("/") {
             // An absolute path is in a volume of the image. Volumes are stored under the daemon's name.
             Ok(in_image) => Some(Path::new(&self.name).join(in_image)),
@@ -249,6 +250,8 @@ impl Description {
         if self.has_suite() {
             return false;
         }
+
+        // Without an adapter or tests, the logs are all that can be checked.
         let has_only_logs = self.adapters().next().is_none() && (!self.has_tests() || self.script.is_some());
         self.process.iter().any(|daemon| {
             let logs_leader = !daemon.leader.is_empty();
@@ -279,6 +282,7 @@ impl Roles for Description {
         self.messaging(nodes)
     }
 
+    /// Whether a pattern belongs only to other roles than that of `node`, and so must not be applied to its log.
     fn excludes(&self, node: &str, key: PatternKey, pattern: &str) -> bool {
         // A file that is not named after a node may be the log of any role.
         let number = node.trim_start_matches(node.trim_end_matches(|c: char| c.is_ascii_digit())).parse();
@@ -297,13 +301,16 @@ impl RealSystem {
         if !description.reads_logs_to_the_end() {
             return None;
         }
+
         let naming = Naming::of(&description.texts()).expect("the description was checked");
         let mut logs = EventLogs::new(names, naming, description.settled);
         logs.subscriptions = description.subscriptions;
         let acknowledging = names.iter().filter(|name| self.has_pattern_on(name, PatternKey::Acknowledged));
         logs.expect_acknowledgements(&Vec::from_iter(acknowledging.cloned()));
-        // Each role counts from 1, so a number in a log is ambiguous. The last alias wins: with the keys reversed, a
-        // number means a node that broadcasts, or else one that has any texts.
+
+        // Register the names by which logs may refer to each node. A bare number is ambiguous, because each role counts
+        // from 1. A later alias replaces an earlier one, so the keys are reversed: a number then means a node that logs
+        // broadcasts, or else one that has any pattern.
         for key in PatternKey::ALL.into_iter().rev() {
             for node in (0..names.len()).filter(|node| self.has_pattern_on(&names[*node], key)) {
                 logs.alias(node, &self.number(names, node).to_string());

@@ -2,6 +2,9 @@
 //!
 //! To test another version, the user can replace entries of the description's `programs` with other files (`--bin`).
 //! This file also substitutes those replacements into commands and texts.
+//!
+//! The checks run before a command's first run. They read the description, and `RealSystem::replacements`, which maps
+//! an entry of `programs` to the user's file.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -42,8 +45,8 @@ impl RealSystem {
         for (name, file) in files {
             let program = self.program_named("--bin", name, file)?;
             for other in programs {
-                if let Some(beside) = beside(name, file, file_name(other)) {
-                    replacements.entry(other.clone()).or_insert(beside);
+                if let Some(sibling) = sibling_program(name, file, file_name(other)) {
+                    replacements.entry(other.clone()).or_insert(sibling);
                 }
             }
             replacements.insert(program.clone(), file.clone());
@@ -96,7 +99,7 @@ impl RealSystem {
         texts.extend(description.adapters().flat_map(|adapter| adapter.environment.values()));
         texts.extend(description.file.iter().flat_map(|file| [&file.text, &file.others]));
         let listed = description.programs.iter().map(String::as_str).filter(|program| file_name(program) == name);
-        listed.chain([name]).any(|program| texts.iter().any(|text| mention(text, program).is_some()))
+        listed.chain([name]).any(|program| texts.iter().any(|text| find_mention(text, program).is_some()))
     }
 
     /// Whether a program is mentioned in a script that a command names, or that lies beside the description.
@@ -108,7 +111,7 @@ impl RealSystem {
         let neighbours = entries.map(|entry| entry.path().display().to_string()).filter(|path| !is_description(path));
 
         let paths = arguments.chain(started).chain(neighbours);
-        paths.filter_map(|path| self.script(&path)).any(|script| mention(&script, name).is_some())
+        paths.filter_map(|path| self.script_text(&path)).any(|script| find_mention(&script, name).is_some())
     }
 
     /// The path of a program or file that the system needs: in its image, among the replacement files, or on the host.
@@ -118,7 +121,7 @@ impl RealSystem {
         }
 
         let name = self.static_placeholders().fill(name);
-        search(&name, &self.environment()).or_else(|| self.library_in_path(&name))
+        find_in_path(&name, &self.environment()).or_else(|| self.library_in_path(&name))
     }
 
     /// A file in the description's `path` that need not be executable, such as a jar.
@@ -146,7 +149,8 @@ impl RealSystem {
         missing.filter(|name| !(name.starts_with('/') && Path::new(name).exists())).collect()
     }
 
-    /// Why one of the system's commands can't start, as far as files show. The text follows the name of the system.
+    /// Why one of the system's commands can't start, judging by files alone. The text continues a sentence that begins
+    /// with the system's name, as in "etcd needs ...".
     pub(crate) fn obstacle(&self) -> Option<String> {
         self.obstacle_to_venvs()
             .or_else(|| self.obstacle_to_preparations())
@@ -257,18 +261,18 @@ impl RealSystem {
 
     /// Why a program can't start: it is missing or not executable, or it is a script whose interpreter is missing.
     fn obstacle_to_program(&self, program: &str, environment: &BTreeMap<String, String>) -> Option<String> {
-        let script = match search(program, environment) {
+        let script = match find_in_path(program, environment) {
             Some(file) if file.metadata().ok()?.permissions().mode() & 0o111 == 0 => {
                 return Some(format!("needs {program}, which is not executable; try chmod +x {}", quoted_path(&file)));
             }
-            Some(file) => self.script(&file.to_string_lossy())?,
+            Some(file) => self.script_text(&file.to_string_lossy())?,
             // A placeholder is left, so the program is bundled, or differs from node to node.
-            None if program.contains('{') => self.script(program)?,
+            None if program.contains('{') => self.script_text(program)?,
             None if !program.contains('/') => {
                 let listed = self.description.programs.iter().map(|listed| file_name(listed));
                 let line = self.line_of(program);
-                let meant = suggested(program, listed);
-                return Some(format!("needs {program}{line}, which is not in PATH{meant}"));
+                let suggestion = suggested(program, listed);
+                return Some(format!("needs {program}{line}, which is not in PATH{suggestion}"));
             }
             // A `[[prepare]]` command may build the program.
             None if !self.description.prepare.is_empty() => return None,
@@ -276,14 +280,14 @@ impl RealSystem {
         };
 
         let interpreter = interpreter_of(&script)?;
-        if self.replacements.contains_key(interpreter) || search(interpreter, environment).is_some() {
+        if self.replacements.contains_key(interpreter) || find_in_path(interpreter, environment).is_some() {
             return None;
         }
         Some(format!("needs {interpreter} to run {}, but it is not installed", file_name(program)))
     }
 
     /// The text of the file that an argument names; `None` if there is no such file, or it is a compiled program.
-    fn script(&self, argument: &str) -> Option<String> {
+    fn script_text(&self, argument: &str) -> Option<String> {
         // A bundled system has no folder: its files are compiled into temblor.
         if self.folder.is_none()
             && let Some(name) = argument.strip_prefix("{here}/")
@@ -323,7 +327,7 @@ impl RealSystem {
     /// user's replacements.
     pub(super) fn fill_with_replacements(&self, text: &str, placeholders: &Placeholders) -> String {
         let paths = self.replacements.iter().filter(|(program, _)| program.contains('/'));
-        let mentions = paths.filter_map(|(program, file)| Some((mention(text, program)?, program.len(), file)));
+        let mentions = paths.filter_map(|(program, file)| Some((find_mention(text, program)?, program.len(), file)));
         let Some((at, length, file)) = mentions.min() else { return placeholders.fill(text) };
         let before = placeholders.fill(&text[..at]);
         let after = self.fill_with_replacements(&text[at + length..], placeholders);
@@ -332,11 +336,11 @@ impl RealSystem {
 
     /// Creates a folder in `logs` with links to the replacement files that scripts would not find in `PATH` under their
     /// old names. Returns that folder, or `None` if no link is needed.
-    pub(super) fn link_renamed(&self, logs: &Path) -> io::Result<Option<PathBuf>> {
+    pub(super) fn link_replacements(&self, logs: &Path) -> io::Result<Option<PathBuf>> {
         let environment = self.environment();
         let replacements = self.replacements.iter().map(|(program, file)| (file_name(program), file));
         let links: Vec<_> =
-            replacements.filter(|(name, file)| search(name, &environment).as_ref() != Some(*file)).collect();
+            replacements.filter(|(name, file)| find_in_path(name, &environment).as_ref() != Some(*file)).collect();
         if links.is_empty() {
             return Ok(None);
         }
@@ -359,8 +363,8 @@ impl RealSystem {
         }
         let mentions_program = |argument: &String| {
             file_name(argument) == name
-                || mention(argument, name).is_some()
-                || self.script(argument).is_some_and(|script| mention(&script, name).is_some())
+                || find_mention(argument, name).is_some()
+                || self.script_text(argument).is_some_and(|script| find_mention(&script, name).is_some())
         };
         let starts_program = |role: &&Role| {
             description.processes_of(role).any(|(_, daemon)| daemon.command.iter().any(mentions_program))
@@ -388,13 +392,13 @@ fn interpreter_of(script: &str) -> Option<&str> {
 }
 
 /// Finds a file by its absolute path, or by its name in the `PATH` of `environment`.
-fn search(name: &str, environment: &BTreeMap<String, String>) -> Option<PathBuf> {
+fn find_in_path(name: &str, environment: &BTreeMap<String, String>) -> Option<PathBuf> {
     file_in(name.as_ref(), environment.get("PATH")?.as_ref())
 }
 
 /// Finds the program `other` beside the file that replaces `name`. If redis-server becomes valkey-server,
 /// redis-sentinel becomes valkey-sentinel.
-fn beside(name: &str, file: &Path, other: &str) -> Option<PathBuf> {
+fn sibling_program(name: &str, file: &Path, other: &str) -> Option<PathBuf> {
     let renamed = || {
         let (old, _) = name.split_once('-')?;
         let (new, _) = file.file_name()?.to_str()?.split_once('-')?;
@@ -404,7 +408,7 @@ fn beside(name: &str, file: &Path, other: &str) -> Option<PathBuf> {
 }
 
 /// The first position at which a text has `name` as a whole, and not as a part of a longer name or path.
-fn mention(text: &str, name: &str) -> Option<usize> {
+fn find_mention(text: &str, name: &str) -> Option<usize> {
     let continues_name = |c: char| c.is_alphanumeric() || "/._-".contains(c);
     let mut positions = text.match_indices(name).map(|(at, _)| at);
     positions.find(|at| !text[..*at].ends_with(continues_name) && !text[at + name.len()..].starts_with(continues_name))

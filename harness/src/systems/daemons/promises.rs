@@ -79,12 +79,13 @@ impl Description {
     }
 
     /// The line of `[promises]` that would add these properties to a workload.
-    pub(crate) fn line_promising(&self, workload: &str, more: &[&str]) -> String {
-        let is_of_logs = self.is_test_workload(workload)
+    pub(crate) fn line_promising(&self, workload: &str, added: &[&str]) -> String {
+        // `promises.logs` holds in every workload, so it suits a run that has no entry of its own.
+        let uses_logs_key = self.is_test_workload(workload)
             && self.promised(TESTS).next().is_none()
             && (!self.has_tests() || self.script.is_some());
-        let key = if is_of_logs || self.own_workload(workload).is_some() { LOGS } else { workload };
-        format!("{key} = {:?}", Vec::from_iter(self.promised(key).chain(more.iter().copied())))
+        let key = if uses_logs_key || self.own_workload(workload).is_some() { LOGS } else { workload };
+        format!("{key} = {:?}", Vec::from_iter(self.promised(key).chain(added.iter().copied())))
     }
 
     /// Whether some promise is checked from this kind of report, such as `deliver` or `leader`.

@@ -45,7 +45,7 @@ pub(crate) struct Ready {
     /// Whether the last argument of the command is a script. In an image, that image's shell runs it.
     is_script: bool,
     /// Whether omitted settings come from the image's health check, and then from Docker's defaults.
-    inherits: bool,
+    inherits_from_image: bool,
     /// The port that has to accept a connection, if there is no command.
     port: Option<u16>,
     timing: Timing,
@@ -77,7 +77,7 @@ struct Table {
 impl Ready {
     /// Whether the description asks for any check.
     pub(super) fn is_given(&self) -> bool {
-        !self.command.is_empty() || self.inherits || self.port.is_some()
+        !self.command.is_empty() || self.inherits_from_image || self.port.is_some()
     }
 
     /// Whether the check is that a port accepts connections.
@@ -97,9 +97,11 @@ impl Ready {
             program.command = ["/bin/sh", "-c", READY_AT_ONCE, "ready"].map(str::to_owned).into();
             return Ok(program);
         }
-        // A node that has data initialises nothing, so its first success can be trusted.
+        // The intervals keep a check from succeeding against a temporary server that only initialises the data. A node
+        // that has its data starts no such server, so it needs only the timeout.
         let timing =
             if context.is_new { self.timing } else { Timing { timeout: self.timing.timeout, ..Timing::default() } };
+
         let arguments = Vec::from_iter(
             self.command.iter().map(|argument| quoted(&context.placeholders.fill(argument).replace('\n', " "))),
         );
@@ -137,11 +139,11 @@ impl RealSystem {
     }
 
     /// Completes a check with the shell or health check of its daemon's image, and turns a `port` into a command.
-    fn with_image_defaults(&self, written: &Ready, daemons: &[Process]) -> Ready {
-        let mut ready = written.clone();
+    fn with_image_defaults(&self, declared: &Ready, daemons: &[Process]) -> Ready {
+        let mut ready = declared.clone();
         // An image that can't be opened is ignored here, because the daemon's own start reports it.
-        if (written.is_script || written.inherits)
-            && let Some(name) = &written.within
+        if (declared.is_script || declared.inherits_from_image)
+            && let Some(name) = &declared.within
             && let Some(daemon) = daemons.iter().find(|daemon| daemon.name == *name.get_ref())
             && let Some(reference) = &daemon.image
             && let Ok(image) = self.image(reference)
@@ -150,15 +152,16 @@ impl RealSystem {
             // Braces in the image's commands are not placeholders.
             let literal =
                 |command: &[String]| Vec::from_iter(command.iter().map(|argument| argument.replace('{', "{brace}")));
-            if written.is_script {
-                ready.command.splice(..written.command.len() - 1, literal(&health.shell));
+            if declared.is_script {
+                ready.command.splice(..declared.command.len() - 1, literal(&health.shell));
             } else if ready.command.is_empty() {
                 ready.command = literal(&health.command);
             }
-            if written.inherits && !ready.command.is_empty() {
-                ready.timing = written.timing.or(health.timing).or(DOCKER_TIMING);
+            if declared.inherits_from_image && !ready.command.is_empty() {
+                ready.timing = declared.timing.or(health.timing).or(DOCKER_TIMING);
             }
         }
+
         if let Some(port) = ready.port
             && ready.command.is_empty()
         {
@@ -191,13 +194,14 @@ impl Table {
         if port == Some(0) {
             return Err("the port must be between 1 and 65535");
         }
+
         let script = self.shell.map(|script| vec!["/bin/sh".to_owned(), "-c".to_owned(), script]);
         Ok(Ready {
             is_script: script.is_some(),
             command: script.or(self.command).unwrap_or_default(),
             within: self.within,
             limit,
-            inherits: self.healthcheck,
+            inherits_from_image: self.healthcheck,
             port,
             timing: Timing { interval, timeout, retries, start_period, start_interval },
         })

@@ -92,7 +92,7 @@ impl Description {
     }
 
     pub(super) fn check_replicas(&self) -> Result<(), Mistake> {
-        let mut taken = Vec::new();
+        let mut roles_with_table = Vec::new();
         for table in &self.replica_tables {
             if table.command.get_ref().first().is_none_or(String::is_empty) {
                 return Err(Mistake::at(&table.command, "the command that prints a node's copy is empty"));
@@ -102,10 +102,10 @@ impl Description {
             }
             for role in &table.roles {
                 let position = self.find_role(role.get_ref()).map_err(|message| Mistake::at(role, message))?;
-                if taken.contains(&position) {
+                if roles_with_table.contains(&position) {
                     return Err(Mistake::at(role, format!("the role {role} has two commands that print its copies")));
                 }
-                taken.push(position);
+                roles_with_table.push(position);
             }
         }
         match self.promises.values().flatten().find(|name| name.get_ref() == PROPERTY) {
@@ -127,14 +127,15 @@ impl Description {
         !self.replica_tables.is_empty() && self.script.is_none()
     }
 
-    /// The time to agree in a run that has this time to settle, in us. A longer wait than the model's prolongs both
-    /// alike.
+    /// How long the replicas may take to agree, in us, in a run whose settle time is `settle_us`. If that is longer
+    /// than the description's, `within` grows by the same factor.
     pub(crate) fn agreement_us(&self, settle_us: u64) -> u64 {
-        let usual_us = self.model.settle.max(1);
-        let scaled = |us: u64| u128::from(us) * u128::from(settle_us.max(usual_us)) / u128::from(usual_us);
-        let of_table =
+        let default_settle_us = self.model.settle.max(1);
+        let scaled =
+            |us: u64| u128::from(us) * u128::from(settle_us.max(default_settle_us)) / u128::from(default_settle_us);
+        let time_of_table =
             |table: &Replicas| table.within.map_or(settle_us, |us| scaled(us).min(u128::from(*TIMES_US.end())) as u64);
-        self.replica_tables.iter().map(of_table).max().unwrap_or(0)
+        self.replica_tables.iter().map(time_of_table).max().unwrap_or(0)
     }
 }
 

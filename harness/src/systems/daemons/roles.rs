@@ -186,11 +186,11 @@ pub(crate) fn node_name(role: &str, number: usize) -> String {
 
 /// The part of a node's name that comes before its number.
 fn prefix_of(role: &str) -> String {
-    let is_client = |rest: &str| rest.is_empty() || rest.starts_with(|c: char| c.is_ascii_digit());
+    let looks_like_client_id = |rest: &str| rest.is_empty() || rest.starts_with(|c: char| c.is_ascii_digit());
     match role {
         TOP => "n".to_owned(),
         // Node names such as c1 would clash with the ids of the workload's clients, so role `c` gets node-c-1.
-        name if name.strip_prefix('c').is_some_and(is_client) => format!("node-{name}-"),
+        name if name.strip_prefix('c').is_some_and(looks_like_client_id) => format!("node-{name}-"),
         // The node's number must stand apart from the digits of the role's name.
         name if name.ends_with(|c: char| c.is_ascii_digit()) => format!("{name}-"),
         name => name.to_owned(),

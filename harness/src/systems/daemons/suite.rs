@@ -1,5 +1,8 @@
 //! A description whose servers are started by its test (`harness/docs/suites.md`): it has `started-as`, but no
 //! `launcher`.
+//!
+//! Such a test is called a suite. This file validates the description, and builds the commands of the suite and of its
+//! servers.
 
 use std::io;
 use std::path::Path;
@@ -20,6 +23,7 @@ use crate::testbed::launcher::{DataFolder, ServerCommand, edited};
 const POWER_FAILURE: &str = "power-failure";
 
 impl Description {
+    /// Whether the test starts the servers.
     pub(crate) fn has_suite(&self) -> bool {
         self.launcher.is_none() && self.process.iter().any(Process::is_launched)
     }
@@ -29,8 +33,8 @@ impl Description {
         self.has_suite() && self.guarantees().survives.iter().any(|name| name == POWER_FAILURE)
     }
 
-    /// A suite is load, so that is the default of its `when`.
-    pub(super) fn make_suite_load(&mut self, text: &str) {
+    /// Makes a suite run during the faults, unless the source `text` of the description has a `when` key.
+    pub(super) fn default_suite_to_during(&mut self, text: &str) {
         let has_when = regex_lite::Regex::new(r"(?m)^[^#\n]*\bwhen\s*=").expect("it is a constant").is_match(text);
         if self.has_suite() && !has_when {
             self.test.iter_mut().for_each(|test| test.when = When::During);
@@ -81,6 +85,7 @@ impl Description {
     }
 }
 
+/// Refuses the keys of `[[test]]` that a suite can't have.
 fn check_test(test: &Test) -> Result<(), Mistake> {
     let why = if test.when != When::During {
         "starts its own servers, so it can only have when = \"during\"; its control runs before the faults anyway"
@@ -94,6 +99,7 @@ fn check_test(test: &Test) -> Result<(), Mistake> {
     Err(Mistake::at(&test.name, format!("the test {} {why}", test.name.get_ref())))
 }
 
+/// Refuses the keys of `[[process]]` that a server of a suite can't have.
 fn check_server(process: &Process, text: &str) -> Result<(), Mistake> {
     let refused = |key: &str, why: &str| Err(mistake_near(text, &format!(r"{}\s*=", escape(key)), why.to_owned()));
     if let Some(Err(why)) = process.data_folder.as_deref().map(DataFolder::parse) {
@@ -141,20 +147,23 @@ impl RealSystem {
         let replacement =
             self.replacements.iter().find(|(program, _)| file_name(program) == file_name(&command.program));
         let arguments = [command.arguments.clone(), placeholders.fill_all(&process.command)].concat();
-        let (name, rest) = arguments.split_at(arguments.len().min(1));
-        let (restart, _) = edited(rest, &process.on_restart.remove, &placeholders.fill_all(&process.on_restart.add));
+
+        // The first argument is the program's name, which `on-restart` does not edit.
+        let (argv0, rest) = arguments.split_at(arguments.len().min(1));
+        let (on_restart, _) = edited(rest, &process.on_restart.remove, &placeholders.fill_all(&process.on_restart.add));
         let environment = self.environment_for_version(process);
         ServerSetup {
             log: logs.join(format!("{node}.{}.log", process.name)),
             program: replacement.map_or(command.program.clone(), |(_, file)| file.display().to_string()),
-            restart_arguments: [name, &restart].concat(),
+            restart_arguments: [argv0, &on_restart].concat(),
             arguments,
             environment: environment.iter().map(|(name, value)| (name.clone(), placeholders.fill(value))).collect(),
             has_disk,
         }
     }
 
-    /// All that the result of a control depends on, besides the plan's nodes and disk.
+    /// A cache key for the suite's run without faults: all that its result depends on, besides the plan's nodes and
+    /// disk.
     pub(crate) fn identity_of_suite(&self) -> String {
         format!("{:?}", (&self.folder, &self.replacements, &self.description.process, &self.description.test))
     }

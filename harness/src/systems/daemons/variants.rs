@@ -100,12 +100,12 @@ impl Description {
         if let Some(why) = self.conflict(&variants_only) {
             return Err(without_span(why));
         }
-        let mut varied = self.apply_variants(text, &variants_only)?;
+        let mut merged = self.apply_variants(text, &variants_only)?;
 
         // A variant may add background tests, so only the result knows them.
         for (name, value) in selection.choices.iter_mut().filter(|(name, _)| !variants_only.choices.contains_key(*name))
         {
-            let test = varied.background_test(name).ok_or_else(|| without_span(varied.unknown_variant(name)))?;
+            let test = merged.background_test(name).ok_or_else(|| without_span(merged.unknown_variant(name)))?;
             // A test's bare name means a random subset of its kinds, unless one kind is called `on`.
             if value == ON && test.check_choice(ON).is_err() {
                 SOME.clone_into(value);
@@ -113,8 +113,8 @@ impl Description {
             test.check_choice(value).map_err(without_span)?;
         }
 
-        varied.selection = selection;
-        Ok(varied)
+        merged.selection = selection;
+        Ok(merged)
     }
 
     /// Splits the argument of `--variant`. A name without a value is turned on, and an exact name of a variant is never
@@ -124,13 +124,14 @@ impl Description {
         let parts = Vec::from_iter(variant.into_iter().flat_map(|text| text.split(Selection::SEPARATOR)));
 
         // An ordinary variant's name may contain a +, so look for the longest prefix that is such a name.
-        let length =
-            (1..=parts.len()).rfind(|length| self.is_ordinary_variant(&parts[..*length].join("+"))).unwrap_or(0);
-        if length > 0 {
-            selection.base = Some(parts[..length].join("+"));
+        let base_length = (1..=parts.len())
+            .rfind(|base_length| self.is_ordinary_variant(&parts[..*base_length].join("+")))
+            .unwrap_or(0);
+        if base_length > 0 {
+            selection.base = Some(parts[..base_length].join("+"));
         }
 
-        for part in parts[length..].iter().filter(|part| **part != NO_VARIANT) {
+        for part in parts[base_length..].iter().filter(|part| **part != NO_VARIANT) {
             let (name, value) = part.split_once('=').unwrap_or((part, ON));
             if selection.base.is_none() && self.is_ordinary_variant(part) {
                 selection.base = Some((*part).to_owned());
@@ -154,9 +155,9 @@ impl Description {
         }
         let tests = self.background_tests().map(|test| test.name.get_ref());
         let known: Vec<&str> = self.variant.keys().chain(tests).map(String::as_str).collect();
-        let meant = suggested(name, known.iter().copied());
+        let suggestion = suggested(name, known.iter().copied());
         let known = if known.is_empty() { "the description has no variants".to_owned() } else { known.join(", ") };
-        format!("unknown variant {name}{meant} ({known})")
+        format!("unknown variant {name}{suggestion} ({known})")
     }
 
     /// Applies the defaults of the variants with values, then the ordinary variant, and then the chosen drawn ones.
@@ -167,7 +168,7 @@ impl Description {
             self.drawn.keys().partition(|name| self.drawn[*name].is_default(value_of(name)));
         let defaults = defaults.into_iter().filter(|name| self.drawn[*name].has_values);
         let applied = Vec::from_iter(defaults.chain(&selection.base).chain(chosen));
-        let Some(&last) = applied.last() else { return Ok(self) };
+        let Some(&last_applied) = applied.last() else { return Ok(self) };
 
         let mut table: Table = toml::from_str(text).expect("it has been read before");
         for name in &applied {
@@ -181,16 +182,20 @@ impl Description {
         let with_values = self.drawn.iter().filter(|(_, variant)| variant.has_values);
         fill_values(&mut table, &with_values.map(|(name, _)| (name.as_str(), value_of(name).as_str())).collect());
 
-        let varied = toml::to_string(&table)
-            .map_err(|error| Mistake { message: format!("variant {last}: {error}"), span: None })?;
-        Self::read(&varied).map_err(|mistake| {
+        let merged_text = toml::to_string(&table)
+            .map_err(|error| Mistake { message: format!("variant {last_applied}: {error}"), span: None })?;
+        Self::read(&merged_text).map_err(|mistake| {
             // The user never sees the merged text, so blame the last variant that contains the offending word.
-            let word =
-                mistake.span.clone().and_then(|span| varied.get(span)).unwrap_or_default().trim_matches(['"', '\'']);
+            let word = mistake
+                .span
+                .clone()
+                .and_then(|span| merged_text.get(span))
+                .unwrap_or_default()
+                .trim_matches(['"', '\'']);
             let culprit =
                 applied.iter().rfind(|name| !word.is_empty() && self.variant[**name].to_string().contains(word));
             // Move the error's span from the merged text to that variant in the user's text.
-            within_variant(&mistake, &varied, culprit.unwrap_or(&last), text)
+            within_variant(&mistake, &merged_text, culprit.unwrap_or(&last_applied), text)
         })
     }
 }
@@ -231,7 +236,7 @@ fn fill(value: &mut Value, key: &str, placeholders: &Placeholders) {
 /// same name, and other tests to the existing tests.
 fn merge(table: &mut Table, changes: &Table, mode: MergeMode) {
     extend_node_commands(table, changes);
-    // `fixed-in` is about the `breaks` beside it.
+    // `fixed-in` names the version that fixes the promises in `breaks`, so it doesn't carry over to a new list.
     if changes.contains_key("breaks") {
         table.remove("fixed-in");
     }
@@ -239,7 +244,7 @@ fn merge(table: &mut Table, changes: &Table, mode: MergeMode) {
         match (table.get_mut(key), change) {
             (Some(Value::Table(old)), Value::Table(new)) if key == "role" => merge_roles(old, new, mode),
             (Some(Value::Table(old)), Value::Table(new)) => {
-                new.iter().for_each(|(key, value)| replace(old, key, value, mode));
+                new.iter().for_each(|(key, value)| set_key(old, key, value, mode));
             }
             (Some(Value::Array(old)), Value::Array(new)) if key == "process" || key == "action" => {
                 merge_entries(old, new, ("name", "command"), mode)
@@ -262,7 +267,7 @@ fn merge(table: &mut Table, changes: &Table, mode: MergeMode) {
 }
 
 /// Sets a key of a table. A drawn variant adds to the table `environment` instead of replacing it.
-fn replace(table: &mut Table, key: &str, value: &Value, mode: MergeMode) {
+fn set_key(table: &mut Table, key: &str, value: &Value, mode: MergeMode) {
     match (table.get_mut(key), value) {
         (Some(Value::Table(old)), Value::Table(new)) if key == "environment" && mode == MergeMode::Extend => {
             old.extend(new.clone());
@@ -327,7 +332,7 @@ fn merge_entries(old: &mut Vec<Value>, new: &[Value], (id_key, appended_key): (&
             match (entry.get_mut(key), value) {
                 (Some(Value::Array(items)), Value::Array(more)) if key == appended_key => items.extend(more.clone()),
                 (Some(Value::String(text)), Value::String(more)) if key == appended_key => text.push_str(more),
-                _ => replace(entry, key, value, mode),
+                _ => set_key(entry, key, value, mode),
             }
         }
     }

@@ -27,7 +27,7 @@ use crate::store::checker::{HERE, HISTORY, LIMIT_MAX_US, Program};
 use request::Request;
 
 /// The variable that tells the adapter which requests only read.
-const READS: &str = "TEMBLOR_READS";
+const READS_VARIABLE: &str = "TEMBLOR_READS";
 /// The most requests of a workload.
 const REQUESTS_MAX: usize = 64;
 /// How long a client of a slow store waits for a reply, in us.
@@ -88,21 +88,21 @@ impl OwnWorkload {
 
     /// Validates the checker's command.
     fn check_command(&self) -> Result<(), Mistake> {
-        let wrong = |message: String| Err(Mistake::at(&self.check, message));
+        let refuse = |message: String| Err(Mistake::at(&self.check, message));
         let command = self.check.get_ref();
         let program = command.first().map_or("", String::as_str);
         if program.is_empty() {
-            return wrong(format!("the command is empty; write [\"{HERE}/check.py\", \"{HISTORY}\"]"));
+            return refuse(format!("the command is empty; write [\"{HERE}/check.py\", \"{HISTORY}\"]"));
         }
         if is_relative(program) {
-            return wrong(format!("{program} is a relative path; use {HERE}/... or an absolute path"));
+            return refuse(format!("{program} is a relative path; use {HERE}/... or an absolute path"));
         }
         for argument in command {
             for (at, name) in in_braces(argument) {
                 let is_shell_variable = argument[..at].ends_with('$');
                 let needs_node = is_built_in(name) && !["here", "history"].contains(&name);
                 if needs_node && !is_shell_variable {
-                    return wrong(format!(
+                    return refuse(format!(
                         "a checker does not run on a node, so it can't use {{{name}}}, only {HERE} and {HISTORY}"
                     ));
                 }
@@ -127,14 +127,14 @@ impl Description {
     /// Sets the variable that tells the adapter which requests of this workload only read, if their names don't show
     /// that.
     pub(crate) fn declare_reads(&mut self, workload: &str) {
-        let only_read = |table: &OwnWorkload| {
+        let read_only_types = |table: &OwnWorkload| {
             request_types(&table.templates(), |templates| templates.iter().all(|template| template.reads))
         };
-        let reads = self.own_workload(workload).map(only_read);
+        let reads = self.own_workload(workload).map(read_only_types);
         for adapter in self.roles.iter_mut().filter_map(|role| role.adapter.as_mut()) {
             match &reads {
-                Some(reads) => adapter.environment.insert(READS.to_owned(), reads.join(",")),
-                None => adapter.environment.remove(READS),
+                Some(reads) => adapter.environment.insert(READS_VARIABLE.to_owned(), reads.join(",")),
+                None => adapter.environment.remove(READS_VARIABLE),
             };
         }
     }
@@ -167,8 +167,8 @@ impl Description {
         let known = request_types(&workload.templates(), |_| true);
         for name in workload.on.keys().chain(workload.timeout.keys()) {
             if !known.contains(name.get_ref()) {
-                let meant = suggested(name.get_ref(), known.iter().map(String::as_str));
-                let message = format!("no request has the type {name}{meant} (known: {})", known.join(", "));
+                let suggestion = suggested(name.get_ref(), known.iter().map(String::as_str));
+                let message = format!("no request has the type {name}{suggestion} (known: {})", known.join(", "));
                 return Err(Mistake::at(name, message));
             }
         }
@@ -210,9 +210,9 @@ impl Description {
         for promise in self.promises.get(name).into_iter().flatten() {
             let promised = promise.get_ref().as_str();
             if !possible.contains(&promised) {
-                let meant = suggested(promised, possible.iter().copied());
+                let suggestion = suggested(promised, possible.iter().copied());
                 let known = possible.join(", ");
-                let message = format!("{promised} can't check the requests of {name}{meant} (possible: {known})");
+                let message = format!("{promised} can't check the requests of {name}{suggestion} (possible: {known})");
                 return Err(Mistake::at(promise, message));
             }
         }
@@ -220,17 +220,17 @@ impl Description {
     }
 
     /// Checks that each workload that the description defines is in an adapter's `asks`, at least in a variant.
-    pub(super) fn check_asked(&self) -> Result<(), Mistake> {
-        let mut asked: Vec<&str> = self.adapter.asks.iter().map(|name| name.get_ref().as_str()).collect();
+    pub(super) fn check_workloads_supported(&self) -> Result<(), Mistake> {
+        let mut supported: Vec<&str> = self.adapter.asks.iter().map(|name| name.get_ref().as_str()).collect();
         for changes in self.variant.values() {
             let roles =
                 changes.get("role").and_then(toml::Value::as_table).into_iter().flat_map(|roles| roles.values());
             let adapters = roles.filter_map(|role| role.get("adapter")).chain(changes.get("adapter"));
             for asks in adapters.filter_map(|adapter| adapter.get("asks")?.as_array()) {
-                asked.extend(asks.iter().filter_map(toml::Value::as_str));
+                supported.extend(asks.iter().filter_map(toml::Value::as_str));
             }
         }
-        match self.workload.keys().find(|name| !asked.contains(&name.get_ref().as_str())) {
+        match self.workload.keys().find(|name| !supported.contains(&name.get_ref().as_str())) {
             Some(name) => Err(Mistake::at(name, format!("{name} would never run; add it to adapter.asks"))),
             None => Ok(()),
         }
@@ -244,16 +244,20 @@ impl RealSystem {
     pub(crate) fn checker(&self, workload: &str, requests: &[RequestTemplate]) -> Result<Option<OwnChecker>, String> {
         let Some(table) = self.description.own_workload(workload) else { return Ok(None) };
         let Some(property) = self.description.custom_property(workload) else { return Ok(None) };
+
         let mut checker = OwnChecker::default();
         checker.property = property.to_owned();
         checker.limit_us = table.check_limit;
         checker.folder = self.folder.as_ref().map(|folder| folder.to_string_lossy().into_owned()).unwrap_or_default();
         checker.command.clone_from(table.check.get_ref());
         self.pin_checker_program(&mut checker);
+
+        // A template with weight 0 is only sent at the end, so it does not keep its type from counting as a read.
         checker.reads = request_types(requests, |templates| {
             templates.iter().all(|template| template.reads || template.weight() == 0)
         });
         checker.finals = request_types(requests, |templates| templates.iter().any(|template| template.is_final));
+
         checker.hashes =
             Program::of(&checker).hashes().map_err(|why| format!("the checker for {workload} can't start: {why}"))?;
         Ok(Some(checker))
@@ -276,12 +280,12 @@ impl RealSystem {
     }
 }
 
-/// The sorted names of the request types for which `fit` holds. `fit` gets all templates of one type.
-fn request_types(requests: &[RequestTemplate], fit: impl Fn(&[&RequestTemplate]) -> bool) -> Vec<String> {
+/// The sorted names of the request types for which `is_wanted` holds. `is_wanted` gets all templates of one type.
+fn request_types(requests: &[RequestTemplate], is_wanted: impl Fn(&[&RequestTemplate]) -> bool) -> Vec<String> {
     let mut names: Vec<String> = requests.iter().map(|request| request.name.clone()).collect();
     names.sort_unstable();
     names.dedup();
-    names.retain(|name| fit(&Vec::from_iter(requests.iter().filter(|request| request.name == *name))));
+    names.retain(|name| is_wanted(&Vec::from_iter(requests.iter().filter(|request| request.name == *name))));
     names
 }
 

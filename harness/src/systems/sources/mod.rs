@@ -22,7 +22,7 @@ use crate::host::exit::usage;
 use crate::host::files::{PLAN_MAX, open_regular, read_text};
 use crate::host::paths::normalized;
 use crate::host::size::shown;
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::store::manifest::{FORMAT, Manifest};
 
 /// The most files to pack, and their total size in bytes.
@@ -78,8 +78,10 @@ pub(crate) struct Sources {
     files: BTreeSet<PathBuf>,
     /// The added files whose references are still to be followed.
     unscanned: Vec<PathBuf>,
-    /// The absolute paths in the description that lead to these files and folders, as they are written.
+    /// The absolute paths in the description that lead to packed files and folders: each as it is spelled there, with
+    /// the path that it resolves to.
     absolute: BTreeMap<String, PathBuf>,
+    /// The files and folders that were found but left out, each with the reason.
     pub omitted: BTreeMap<PathBuf, Omission>,
     /// The folders of the host in which tests start.
     test_folders: BTreeSet<PathBuf>,
@@ -111,7 +113,7 @@ impl Sources {
         Ok(sources)
     }
 
-    /// Runs one search, which takes only the explicitly named files from the `oversized_folders` folders.
+    /// Runs one search. From `oversized_folders`, it takes only the files that are explicitly named.
     fn collect_limited(
         description: Option<&Path>,
         script: Option<&[String]>,
@@ -161,16 +163,16 @@ impl Sources {
         let programs = self.omitted.iter().filter(|(_, why)| **why == Omission::Program).map(|(path, _)| path);
         let parents = self.files.iter().chain(programs.clone()).filter_map(|file| file.parent());
         let root = parents.chain(self.folders.iter().map(PathBuf::as_path)).fold(&*self.start_folder, common_ancestor);
-        let below = |path: &PathBuf| path.strip_prefix(root).expect("the root is above all").to_owned();
+        let relative_to_root = |path: &PathBuf| path.strip_prefix(root).expect("the root is above all").to_owned();
 
         Manifest {
             format: FORMAT,
             root: root.to_owned(),
-            description: self.description.as_ref().map(below),
-            start: below(&self.start_folder),
-            files: self.files.iter().map(below).collect(),
-            folders: self.folders.iter().map(below).collect(),
-            programs: programs.map(below).collect(),
+            description: self.description.as_ref().map(relative_to_root),
+            start: relative_to_root(&self.start_folder),
+            files: self.files.iter().map(relative_to_root).collect(),
+            folders: self.folders.iter().map(relative_to_root).collect(),
+            programs: programs.map(relative_to_root).collect(),
             projects: self.projects(root),
         }
     }
@@ -182,10 +184,10 @@ impl Sources {
         let mut rest = self.text.as_str();
         while let Some(next) = rest.chars().next() {
             let starts_path = next == '/' && !text.ends_with(is_path_character);
-            if starts_path && let Some((written, path)) = self.absolute_path_at(rest) {
+            if starts_path && let Some((spelling, path)) = self.absolute_path_at(rest) {
                 let portable = Path::new("{here}").join(relative(&self.description_folder, path));
                 text.push_str(portable.to_string_lossy().trim_end_matches('/'));
-                rest = &rest[written.len()..];
+                rest = &rest[spelling.len()..];
             } else {
                 text.push(next);
                 rest = &rest[next.len_utf8()..];
@@ -196,8 +198,8 @@ impl Sources {
 
     /// The longest entry of `absolute` that stands as a whole path at the start of `text`.
     fn absolute_path_at(&self, text: &str) -> Option<(&String, &PathBuf)> {
-        self.absolute.iter().rfind(|(written, _)| {
-            text.strip_prefix(written.as_str()).is_some_and(|after| !after.starts_with(is_path_character))
+        self.absolute.iter().rfind(|(spelling, _)| {
+            text.strip_prefix(spelling.as_str()).is_some_and(|after| !after.starts_with(is_path_character))
         })
     }
 
@@ -267,25 +269,26 @@ impl Sources {
     fn exclusion(&self, path: &Path) -> Option<(PathBuf, Omission)> {
         // `description_folder`, `start_folder` and their ancestors are exempt, because the description may lie in a
         // hidden folder.
-        let mut parts = path
-            .ancestors()
-            .take_while(|part| !self.description_folder.starts_with(part) && !self.start_folder.starts_with(part));
+        let mut ancestors = path.ancestors().take_while(|ancestor| {
+            !self.description_folder.starts_with(ancestor) && !self.start_folder.starts_with(ancestor)
+        });
 
-        let environment =
-            parts.clone().find(|part| part.join("pyvenv.cfg").is_file() || part.join("conda-meta").is_dir());
+        let environment = ancestors
+            .clone()
+            .find(|ancestor| ancestor.join("pyvenv.cfg").is_file() || ancestor.join("conda-meta").is_dir());
         if let Some(folder) = environment {
             return Some((folder.to_owned(), Omission::Environment));
         }
-        parts.any(is_hidden).then(|| (path.to_owned(), Omission::Hidden))
+        ancestors.any(is_hidden).then(|| (path.to_owned(), Omission::Hidden))
     }
 
-    /// Adds the files below a folder that have fitting names, without those that tools have made.
-    fn add_tree(&mut self, folder: &Path, fits: &dyn Fn(&str) -> bool) {
+    /// Adds the files below a folder whose names `is_wanted` accepts, without those that tools have generated.
+    fn add_tree(&mut self, folder: &Path, is_wanted: &dyn Fn(&str) -> bool) {
         if self.is_in_oversized_folder(folder) {
             return;
         }
         for path in files_below(folder, &mut self.visits) {
-            if fits(&path.file_name().unwrap_or_default().to_string_lossy()) && !self.is_over_limits() {
+            if is_wanted(&path.file_name().unwrap_or_default().to_string_lossy()) && !self.is_over_limits() {
                 self.add_unnamed(&path);
             }
         }
@@ -295,7 +298,7 @@ impl Sources {
 /// Lists the files below a folder that are neither hidden nor generated. Stops once `visits` exceeds its limit.
 fn files_below(folder: &Path, visits: &mut usize) -> Vec<PathBuf> {
     let mut entries = Vec::from_iter(fs::read_dir(folder).into_iter().flatten().flatten());
-    entries.sort_cold_by_key(fs::DirEntry::file_name);
+    entries.stable_sort_by_key(fs::DirEntry::file_name);
     *visits += entries.len();
 
     let mut files = Vec::new();

@@ -5,18 +5,20 @@
 //! only listed as omitted. Imports are followed later within the named folders.
 //!
 //! For example, a `[[test]]` with `command = ["pytest", "{here}/tests"]` packs the whole folder `tests`.
+//!
+//! `Sources::collect` calls `add_described` once. These methods fill the `files`, `folders` and `omitted` of `Sources`.
 
 use std::path::{Path, PathBuf};
 
 use toml::{Table, Value};
 
 use super::{Omission, Sources, normalized, text_of};
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::host::wildcard::Wildcard;
 use crate::store::checker::HERE;
 
 /// The keys whose values are not paths of the host.
-const NO_PATHS: [&str; 12] = [
+const KEYS_WITHOUT_PATHS: [&str; 12] = [
     "started-as",
     "on-restart",
     "about",
@@ -33,7 +35,7 @@ const NO_PATHS: [&str; 12] = [
 /// The keys of the system's own programs.
 const SYSTEM_KEYS: [&str; 5] = ["programs", "process", "node", "prepare", "version"];
 /// The folders of the operating system and its packages.
-const INSTALLED: [&str; 14] = [
+const SYSTEM_FOLDERS: [&str; 14] = [
     "/bin", "/boot", "/dev", "/etc", "/lib", "/lib64", "/nix", "/opt", "/proc", "/run", "/sbin", "/sys", "/usr", "/var",
 ];
 /// The characters that may end a path in a longer text.
@@ -55,9 +57,12 @@ const RUNNERS: [(&[&str], &[&str]); 8] = [
 /// What a path is for, according to its key. Paths are added in the order of these variants.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Purpose {
-    /// Programs and modules are looked up in such a folder.
+    /// A folder in which programs and modules are looked up, as in `PATH`. Only the files that are referred to are
+    /// packed.
     Lookup,
+    /// A container image, which is never packed.
     Image,
+    /// A virtual environment, which is never packed.
     Environment,
     /// A server of the system needs the path. Only scripts and other text files are packed.
     System,
@@ -89,10 +94,10 @@ impl Sources {
     pub(super) fn add_described(&mut self, description: &Table) {
         let mut texts = Vec::new();
         let mut commands = Vec::new();
-        gather(description, &mut Vec::new(), &mut texts, &mut commands);
+        collect_texts_and_commands(description, &mut Vec::new(), &mut texts, &mut commands);
 
         // Lookup folders and the system's programs come first, because they decide what else may be packed.
-        texts.sort_cold_by_key(|(purpose, _)| *purpose);
+        texts.stable_sort_by_key(|(purpose, _)| *purpose);
         for (purpose, text) in texts {
             self.add_text(text, purpose);
         }
@@ -123,7 +128,7 @@ impl Sources {
 
         // An argument may be a path, or contain some, as `--config=a.toml` does.
         let words = Vec::from_iter(command.iter().flat_map(|word| word.split(is_delimiter).chain([&**word])));
-        let mut names_files = false;
+        let mut has_named_files = false;
         for word in words.iter().filter(|word| may_be_path(word, command)) {
             let path = normalized(&folder.join(self.expand_here(word)));
             // Skip the system's files, and words such as `.` and `..`, which name `folder` or a folder above it.
@@ -131,9 +136,9 @@ impl Sources {
                 continue;
             }
             if is_test {
-                names_files |= self.add_path(&path, Purpose::WholeFolder);
+                has_named_files |= self.add_path(&path, Purpose::WholeFolder);
             } else if path.is_file() {
-                names_files |= self.add_path(&path, Purpose::Client);
+                has_named_files |= self.add_path(&path, Purpose::Client);
             }
         }
 
@@ -145,8 +150,9 @@ impl Sources {
         if !is_test {
             return;
         }
-        // Add the files that a test runner discovers. Only Python's runners, listed first, make do with named files.
-        let runners = if names_files { &RUNNERS[1..] } else { &RUNNERS[..] };
+        // Add the files that a test runner discovers. Python's runners, the first entry, discover nothing once the
+        // command names its files.
+        let runners = if has_named_files { &RUNNERS[1..] } else { &RUNNERS[..] };
         for (programs, patterns) in runners {
             if words.iter().any(|word| programs.contains(&word.rsplit('/').next().unwrap_or(word))) {
                 self.add_tree(folder, &|name| patterns.iter().any(|pattern| Wildcard::new(pattern).matches(name)));
@@ -158,10 +164,10 @@ impl Sources {
     fn add_text(&mut self, text: &str, purpose: Purpose) {
         let absolute = text.match_indices('/').filter(|(at, _)| *at == 0 || text[..*at].ends_with(is_delimiter));
         for (begin, _) in text.match_indices(HERE).chain(absolute) {
-            let Some((written, paths)) = self.longest_existing_prefix(&text[begin..]) else { continue };
+            let Some((spelling, paths)) = self.longest_existing_prefix(&text[begin..]) else { continue };
             for path in paths {
-                if written.starts_with('/') {
-                    self.add_absolute(written, &path, purpose);
+                if spelling.starts_with('/') {
+                    self.add_absolute(spelling, &path, purpose);
                 } else {
                     self.add_path(&path, purpose);
                 }
@@ -176,8 +182,8 @@ impl Sources {
         prefixes.into_iter().rev().find_map(|prefix| Some((prefix, self.existing_paths(prefix)?)))
     }
 
-    /// Adds a path that the description spells as the absolute path `written`, if it seems to be the user's own.
-    fn add_absolute(&mut self, written: &str, path: &Path, purpose: Purpose) {
+    /// Adds a path that the description spells as the absolute path `spelling`, if it seems to be the user's own.
+    fn add_absolute(&mut self, spelling: &str, path: &Path, purpose: Purpose) {
         let is_in_description_folder = path.starts_with(&self.description_folder);
         // An unexpected folder may be anything, such as /tmp or the data of a daemon.
         let is_unexpected_folder =
@@ -189,16 +195,16 @@ impl Sources {
         }
 
         // Remember the paths that move with the archive, so that the packed description can use `{here}` for them.
-        let is_moved = self.add_path(path, purpose) || self.is_omitted_program(path);
-        if is_moved || purpose == Purpose::Environment && is_in_description_folder {
-            self.absolute.insert(written.to_owned(), normalized(Path::new(written)));
+        let moves_with_archive = self.add_path(path, purpose) || self.is_omitted_program(path);
+        if moves_with_archive || purpose == Purpose::Environment && is_in_description_folder {
+            self.absolute.insert(spelling.to_owned(), normalized(Path::new(spelling)));
         }
     }
 
-    /// The existing paths that `written` stands for, if any. A placeholder such as `{name}` in its last component
+    /// The existing paths that `spelling` stands for, if any. A placeholder such as `{name}` in its last component
     /// matches any text, unless it is the whole component.
-    fn existing_paths(&self, written: &str) -> Option<Vec<PathBuf>> {
-        let path = normalized(Path::new(&self.expand_here(written)));
+    fn existing_paths(&self, spelling: &str) -> Option<Vec<PathBuf>> {
+        let path = normalized(Path::new(&self.expand_here(spelling)));
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let Some(((before, _), (_, after))) = name.split_once('{').zip(name.rsplit_once('}')) else {
             return path.exists().then(|| vec![path]);
@@ -253,14 +259,15 @@ impl Sources {
 
     /// Whether a path belongs to the operating system or its packages, rather than to the user's project.
     fn is_installed(&self, path: &Path) -> bool {
-        // A project may lie in /opt or /var/lib, beside others.
+        // The project may itself lie in a system folder, such as /opt or /var/lib. So the folder above the description
+        // is exempt, unless it is as broad as /opt.
         let project = self
             .description_folder
             .parent()
             .filter(|parent| parent.components().count() > 2)
             .unwrap_or(&self.description_folder);
         !path.starts_with(project)
-            && (path == Path::new("/") || INSTALLED.iter().any(|folder| path.starts_with(folder)))
+            && (path == Path::new("/") || SYSTEM_FOLDERS.iter().any(|folder| path.starts_with(folder)))
     }
 }
 
@@ -284,7 +291,7 @@ fn may_be_path(word: &str, command: &[String]) -> bool {
 }
 
 /// Collects the strings and commands of a table, recursively. `keys` are the keys that lead to the table.
-fn gather<'a>(
+fn collect_texts_and_commands<'a>(
     table: &'a Table,
     keys: &mut Vec<&'a str>,
     texts: &mut Vec<(Purpose, &'a str)>,
@@ -292,7 +299,7 @@ fn gather<'a>(
 ) {
     // `in` names a server in whose container the command runs.
     let is_in_image = table.contains_key("image") || table.contains_key("in");
-    for (key, value) in table.iter().filter(|(key, _)| !NO_PATHS.contains(&key.as_str())) {
+    for (key, value) in table.iter().filter(|(key, _)| !KEYS_WITHOUT_PATHS.contains(&key.as_str())) {
         // Skip the paths that are not the host's: where a file is put, and whatever is inside an image.
         let is_destination = key == "path" && keys.last() == Some(&"file");
         if is_destination || is_in_image && !["image", "file"].contains(&key.as_str()) {
@@ -312,7 +319,7 @@ fn gather<'a>(
         for value in values {
             match value {
                 Value::String(text) => texts.push((Purpose::from_keys(keys), text)),
-                Value::Table(table) => gather(table, keys, texts, commands),
+                Value::Table(table) => collect_texts_and_commands(table, keys, texts, commands),
                 _ => {}
             }
         }

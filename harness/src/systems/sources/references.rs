@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 use super::{Sources, normalized, text_of};
 
 /// The words that mark an import, in languages other than Python.
-const IMPORTS: [&str; 4] = ["import", "require", "from", "load"];
+const IMPORT_WORDS: [&str; 4] = ["import", "require", "from", "load"];
 /// The suffixes that turn the name of such an imported module into that of its file.
 const ENDINGS: [&str; 9] = [".js", ".mjs", ".cjs", ".ts", ".json", "/index.js", ".rb", ".lua", ".pm"];
 /// How a script refers to its own folder. A subfolder named on such a line is taken for data, and packed whole.
-const OWN_FOLDER: [&str; 3] = ["__file__", "__dirname", "__dir__"];
+const OWN_FOLDER_WORDS: [&str; 3] = ["__file__", "__dirname", "__dir__"];
 /// The most quoted texts of a line that may be the parts of a path.
 const PARTS_MAX: usize = 8;
 /// The files that Python and its tools read beside a module or above it.
@@ -34,7 +34,7 @@ struct ReferencedPaths {
 impl ReferencedPaths {
     /// Notes the paths that consecutive string literals of a line form, as in `here / "data" / "keys.json"`.
     fn scan_literals(&mut self, line: &str, script_folder: &Path) {
-        let parts = Vec::from_iter(quoted(line).take(PARTS_MAX));
+        let parts = Vec::from_iter(string_literals(line).take(PARTS_MAX));
         for from in 0..parts.len() {
             for to in from..parts.len() {
                 let name = parts[from..=to].join("/");
@@ -44,7 +44,7 @@ impl ReferencedPaths {
             }
         }
 
-        if OWN_FOLDER.iter().any(|word| line.contains(word)) && !parts.is_empty() {
+        if OWN_FOLDER_WORDS.iter().any(|word| line.contains(word)) && !parts.is_empty() {
             self.data_folders.insert(normalized(&script_folder.join(parts.join("/"))));
         }
     }
@@ -58,7 +58,7 @@ impl ReferencedPaths {
         let words = Vec::from_iter(words.filter(|word| !word.starts_with('/')));
         self.names.extend(words.iter().filter(|word| word.contains(['.', '/'])).map(|word| (*word).to_owned()));
 
-        if extension != "py" && IMPORTS.iter().any(|verb| words.iter().any(|word| word.starts_with(verb))) {
+        if extension != "py" && IMPORT_WORDS.iter().any(|verb| words.iter().any(|word| word.starts_with(verb))) {
             self.names.extend(words.iter().flat_map(|word| ENDINGS.map(|ending| format!("{word}{ending}"))));
         }
     }
@@ -135,9 +135,10 @@ impl Sources {
 
     /// The folders to which the names in a script in `folder` may be relative.
     fn search_path(&self, folder: &Path) -> BTreeSet<PathBuf> {
-        let above = folder.ancestors().take_while(|path| self.is_in_folders(path)).chain([folder]).map(Path::to_owned);
+        let ancestors =
+            folder.ancestors().take_while(|path| self.is_in_folders(path)).chain([folder]).map(Path::to_owned);
         let named = self.folders.iter().flat_map(|named| [named.clone(), named.join("src"), named.join("lib")]);
-        above.chain(named).filter(|candidate| candidate.is_dir()).collect()
+        ancestors.chain(named).filter(|candidate| candidate.is_dir()).collect()
     }
 
     /// Adds the files beside or above a Python script that Python and its tools read without an import.
@@ -161,7 +162,7 @@ impl Sources {
 }
 
 /// The contents of the string literals in a line.
-fn quoted(line: &str) -> impl Iterator<Item = &str> {
+fn string_literals(line: &str) -> impl Iterator<Item = &str> {
     line.split(['"', '\'']).skip(1).step_by(2)
 }
 
@@ -192,7 +193,7 @@ fn python_imports(text: &str) -> BTreeSet<String> {
             } else if let Some(names) = statement.strip_prefix("import ") {
                 modules.extend(names.split(',').filter_map(|name| dotted_names(name).next()));
             } else if ["import_module(", "__import__(", "pytest_plugins"].iter().any(|call| statement.contains(call)) {
-                modules.extend(quoted(statement).flat_map(dotted_names));
+                modules.extend(string_literals(statement).flat_map(dotted_names));
             }
         }
     }

@@ -1,4 +1,7 @@
 //! The controller's side of a machine's wall clock, which begins and ends faults.
+//!
+//! The clock is a file that each program of the machine maps. It has the code that reads the time, and a slot for each
+//! active fault, which that code adds to the true time.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -73,28 +76,31 @@ impl WallClock {
     /// Adds the skew of a fault to those of the others.
     pub fn begin(&mut self, fault: u32, skew: Skew) -> io::Result<()> {
         let mut slots = (0..SLOT_COUNT).map(|step| (self.next_slot + step) % SLOT_COUNT);
-        let slot = slots.find(|slot| self.active() & (1 << slot) == 0);
+        let slot = slots.find(|slot| self.active_slots() & (1 << slot) == 0);
         let slot = slot.ok_or_else(|| io::Error::other(format!("a clock can have {SLOT_COUNT} faults at once")))?;
+
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(io::Error::other)?;
         for (field, word) in [
             (BEGUN, now.as_nanos() as u64),
             (OFFSET, skew.offset_us.saturating_mul(1_000).cast_unsigned()),
+            // A fixed-point number with 32 bits after the point.
             (RATE, ((i128::from(skew.rate_ppm) << 32) / 1_000_000) as u64),
             (PERIOD, skew.period_us.saturating_mul(1_000)),
             (READS, 0),
         ] {
             layout::write(&self.file, SLOTS + slot * SLOT_SIZE + field, word)?;
         }
+
         self.next_slot = slot + 1;
         self.faults.insert(fault, Fault { slot, skew, begun: Instant::now() });
-        layout::write(&self.file, ACTIVE, self.active())
+        layout::write(&self.file, ACTIVE, self.active_slots())
     }
 
     /// Removes the skew of a fault, and returns its effect.
     pub fn end(&mut self, fault: u32) -> io::Result<Effect> {
         let Fault { slot, skew, begun } =
             self.faults.remove(&fault).ok_or_else(|| io::Error::other("it never began"))?;
-        layout::write(&self.file, ACTIVE, self.active())?;
+        layout::write(&self.file, ACTIVE, self.active_slots())?;
         let gained_us = begun.elapsed().as_micros() as i128 * i128::from(skew.rate_ppm) / 1_000_000;
         Ok(Effect {
             reads: layout::read(&self.file, SLOTS + slot * SLOT_SIZE + READS)?,
@@ -103,7 +109,8 @@ impl WallClock {
         })
     }
 
-    fn active(&self) -> u64 {
+    /// A bit mask of the slots that faults use.
+    fn active_slots(&self) -> u64 {
         self.faults.values().map(|fault| 1 << fault.slot).sum()
     }
 }

@@ -106,16 +106,17 @@ pub fn inflict(kind: &Kind, disk: &mut dyn Disk, syncs: Syncs<'_>) -> Vec<Value>
 
 /// The evidence for the first files, and the number of the others.
 pub(super) fn truncate_evidence(mut evidence: Vec<Value>) -> Vec<Value> {
-    let unnamed = evidence.len().saturating_sub(NAMED_MAX);
+    let omitted = evidence.len().saturating_sub(NAMED_MAX);
     evidence.truncate(NAMED_MAX);
-    if unnamed > 0 {
-        evidence.push(json!({ "more": unnamed }));
+    if omitted > 0 {
+        evidence.push(json!({ "more": omitted }));
     }
     evidence
 }
 
 /// The damage of a fault to a file of this length, with its durable part; `synced` is `None` if that is unknown.
 fn damage_of(kind: &Kind, length: u64, synced: Option<u64>) -> Option<Damage> {
+    // Only a power failure has `keep_ppm`, the share of the unsynced data that survives.
     if let Some(keep_ppm) = kind.keep_ppm() {
         return Some(Damage::Truncate(appended(synced?.min(length), length, keep_ppm)));
     }
@@ -140,32 +141,39 @@ fn apply_damage(disk: &mut dyn Disk, file: &str, length: u64, damage: Damage) ->
             disk.remove(file)?;
             0
         }
-        Damage::Zeroes(from) => return zero(disk, file, length, from),
+        Damage::Zeroes(from) => return zero_tail(disk, file, length, from),
         Damage::Flip(at) => {
             let at = disk.next_data(file, at);
             let mut byte = [0];
             disk.read(file, at, &mut byte)?;
             let flipped = [byte[0] ^ (1 << (at % 8))];
             disk.write(file, at, &flipped)?;
-            return Ok(Some(changed(file, length, at, [&byte, &flipped])));
+            return Ok(Some(change_evidence(file, length, at, [&byte, &flipped])));
         }
     };
     Ok(Some(json!({ "file": file, "bytes": [length, new_length] })))
 }
 
 /// Overwrites the end of a file with zeros; no evidence if it already had only zeros there.
-fn zero(disk: &mut dyn Disk, file: &str, length: u64, from: u64) -> io::Result<Option<Value>> {
+fn zero_tail(disk: &mut dyn Disk, file: &str, length: u64, from: u64) -> io::Result<Option<Value>> {
     let mut from = from;
     let end = disk.end_of_data(file, length);
     let mut file_evidence = None;
     while from < end {
         let size = usize::try_from(end - from).unwrap_or(usize::MAX).min(CHUNK_SIZE);
-        let (mut before, after) = (vec![0; size], vec![0; size]);
+        let mut before = vec![0; size];
+        let after = vec![0; size];
         disk.read(file, from, &mut before)?;
-        if let Some(first) = before.iter().position(|byte| *byte != 0) {
+        if let Some(first_nonzero) = before.iter().position(|byte| *byte != 0) {
             disk.write(file, from, &after)?;
-            file_evidence
-                .get_or_insert_with(|| changed(file, length, from + first as u64, [&before[first..], &after[first..]]));
+            file_evidence.get_or_insert_with(|| {
+                change_evidence(
+                    file,
+                    length,
+                    from + first_nonzero as u64,
+                    [&before[first_nonzero..], &after[first_nonzero..]],
+                )
+            });
         }
         from += size as u64;
     }
@@ -173,7 +181,7 @@ fn zero(disk: &mut dyn Disk, file: &str, length: u64, from: u64) -> io::Result<O
 }
 
 /// The evidence that a file has changed from a position on.
-fn changed(file: &str, length: u64, at: u64, versions: [&[u8]; 2]) -> Value {
+fn change_evidence(file: &str, length: u64, at: u64, versions: [&[u8]; 2]) -> Value {
     let hash = versions.map(|bytes| format!("{:016x}", of_bytes(bytes)));
     json!({ "file": file, "bytes": [length, length], "at": at, "hash": hash })
 }

@@ -26,7 +26,8 @@ use crate::testbed::machines::interception::DISK_VARIABLE;
 pub(crate) const VIEWS_VARIABLE: &str = "TEMBLOR_VIEWS";
 /// The device through which the kernel sends requests to a FUSE server.
 pub(super) const DEVICE: &str = "/dev/fuse";
-/// A sync of a directory that was opened with these flags, which no program has a use for, stands for `sync`.
+/// FUSE does not pass `sync` on. So an fsync of a directory that was opened with these flags, which no program uses,
+/// asks the server to sync the whole disk.
 pub(super) const WHOLE_DISK: i32 = O_APPEND | O_SYNC;
 
 /// Mounts the disk on the data directory, if this machine has one, and those that it reads on the data directories

@@ -13,6 +13,7 @@ use temblor_workloads::chance::{happens, mix};
 /// The unit that a disk writes whole or not at all, in bytes.
 pub(super) const SECTOR: usize = 512;
 const ALL_PPM: u32 = 1_000_000;
+/// How many random outcomes are tried to find one that tears a file.
 const TEAR_DRAWS: u64 = 256;
 
 /// The choices of one failure on one disk, or for one file, page or journal entry on it.
@@ -62,6 +63,7 @@ impl Survival {
     pub(super) fn share_ppm(self) -> u32 {
         let hash = mix(self.seed, &[1]);
         let spread = self.keep_ppm.min(ALL_PPM - self.keep_ppm);
+        // Half of the time, all or nothing. Otherwise a uniform share whose mean is `keep_ppm`.
         match hash % 2 {
             0 => ALL_PPM * u32::from(self.keeps()),
             _ => self.keep_ppm - spread + (hash / 2 % (2 * u64::from(spread) + 1)) as u32,

@@ -129,7 +129,7 @@ pub(super) fn of_file(path: &Path) -> Result<(Config, Entry)> {
 }
 
 /// Removes the images that nobody uses, and that `is_old` chooses by their last use. Returns their folders.
-pub(crate) fn prune(is_old: impl Fn(SystemTime) -> bool, is_dry: bool) -> Result<Vec<PathBuf>> {
+pub(crate) fn prune(is_old: impl Fn(SystemTime) -> bool, is_dry_run: bool) -> Result<Vec<PathBuf>> {
     let writer = Writer::begin()?;
     let mut pruned = Vec::new();
     for path in images(&writer.folder)? {
@@ -137,7 +137,7 @@ pub(crate) fn prune(is_old: impl Fn(SystemTime) -> bool, is_dry: bool) -> Result
         if !is_old(lock.metadata()?.modified()?) {
             continue;
         }
-        if !is_dry {
+        if !is_dry_run {
             let trash = writer.scratch().join("image");
             let removed = fs::rename(&path, &trash).and_then(|()| remove(&trash));
             removed.with_context(|| format!("failed to remove {}", path.display()))?;

@@ -58,8 +58,11 @@ impl Call {
             .args(&self.words[1..])
             .stdin(Stdio::null())
             .current_dir(self.folder.as_deref().unwrap_or(Path::new(".")));
-        self.output.as_ref().map(|file| File::create(file).map(|file| _ = command.stdout(file))).transpose()?;
+        if let Some(path) = &self.output {
+            command.stdout(File::create(path)?);
+        }
         end_with_parent(&mut command);
+
         let output = match command.output() {
             Err(error) if error.kind() == ErrorKind::NotFound => bail!("it is not installed"),
             output => output?,

@@ -69,6 +69,7 @@ pub(crate) struct Account {
 impl Config {
     /// Reads the JSON of an image's configuration, or of `docker image inspect`.
     pub(super) fn of(json: &Value) -> Result<Self> {
+        // The two formats spell their keys differently.
         let key = |names: [&str; 2]| names.iter().find_map(|name| json.get(name)).unwrap_or(&Value::Null);
         let platform =
             [key(["os", "Os"]), key(["architecture", "Architecture"])].map(|value| value.as_str().unwrap_or(""));
@@ -134,28 +135,34 @@ pub(crate) fn stop_signal(text: &str) -> Option<Signal> {
 }
 
 impl Image {
-    /// The user that was asked for, or else the image's. In place of root, that is the owner of one of these data
-    /// paths, or a new user.
-    pub fn account<'a>(&self, requested: Option<&str>, data: impl Iterator<Item = &'a String>) -> Result<Account> {
+    /// The account as which a container runs: the `requested` one, or else the image's. If the image's is root, the
+    /// owner of one of the data paths replaces it, or else a new user.
+    pub fn account<'a>(
+        &self,
+        requested: Option<&str>,
+        data_paths: impl Iterator<Item = &'a String>,
+    ) -> Result<Account> {
         let spec = requested.unwrap_or(&self.config.user);
         let (mut user, mut group) = spec.split_once(':').unwrap_or((spec, ""));
         // The user that replaces root gets root's home.
-        let home = self.row("/etc/passwd", if user.is_empty() { "0" } else { user }).into_iter().nth(5);
+        let home = self.account_fields("/etc/passwd", if user.is_empty() { "0" } else { user }).into_iter().nth(5);
 
+        // Replace root, unless the user has asked for it.
         let ids: [String; 2];
         if requested.is_none() && matches!(user, "" | "0" | "root") {
-            let owner = data.filter_map(|path| self.find(path)).find_map(|folder| self.entry.owner(&folder));
+            let owner = data_paths.filter_map(|path| self.find(path)).find_map(|folder| self.entry.owner(&folder));
             ids = owner.unwrap_or([UNPRIVILEGED_ID; 2]).map(|id| id.to_string());
             (user, group) = (&ids[0], &ids[1]);
         }
 
-        let number = |text: &str| text.parse::<u32>().ok().filter(|id| *id < u32::MAX);
-        let row = self.row("/etc/passwd", user);
-        let uid = number(user).or_else(|| number(row.get(2)?)).or((user == "root").then_some(0));
+        // Resolve the user and the group. Each is a number, or a name in the image's files.
+        let parse_id = |text: &str| text.parse::<u32>().ok().filter(|id| *id < u32::MAX);
+        let passwd = self.account_fields("/etc/passwd", user);
+        let uid = parse_id(user).or_else(|| parse_id(passwd.get(2)?)).or((user == "root").then_some(0));
         let gid = match group {
-            "" => Some(row.get(3).and_then(|gid| number(gid)).unwrap_or(0)),
-            _ => number(group)
-                .or_else(|| number(self.row("/etc/group", group).get(2)?))
+            "" => Some(passwd.get(3).and_then(|gid| parse_id(gid)).unwrap_or(0)),
+            _ => parse_id(group)
+                .or_else(|| parse_id(self.account_fields("/etc/group", group).get(2)?))
                 .or((group == "root").then_some(0)),
         };
 
@@ -166,8 +173,9 @@ impl Image {
         })
     }
 
-    /// The fields of the line with this name or number in a file of names; none if there is no such line.
-    fn row(&self, file: &str, key: &str) -> Vec<String> {
+    /// The fields of the line with this name or id in `/etc/passwd` or `/etc/group`; empty if there is none. The id is
+    /// field 2. In `/etc/passwd`, the group is field 3 and the home field 5.
+    fn account_fields(&self, file: &str, key: &str) -> Vec<String> {
         let text = self.find(file).and_then(|file| read_text(&file, RECORD_MAX).ok()).unwrap_or_default();
         let mut rows = text.lines().map(|line| Vec::from_iter(line.split(':').map(str::to_owned)));
         rows.find(|row| row[0] == key || row.get(2).is_some_and(|id| id == key)).unwrap_or_default()

@@ -41,12 +41,12 @@ use crate::testbed::seccomp::ignore_changes_of_identity;
 /// The hidden verb.
 pub(super) const VERB: &str = "container";
 /// The folder of a machine in which each daemon's container is recorded.
-const RECORDS: &str = "/tmp/temblor-containers";
+const JOIN_RECORDS: &str = "/tmp/temblor-containers";
 /// What the machine sets for the Antithesis SDK at each start of a program.
 const SDK_VARIABLES: [&str; 2] = ["ANTITHESIS_SDK_LOCAL_OUTPUT", "ANTITHESIS_OUTPUT_DIR"];
 /// How long a daemon's container may take to appear. Without overlayfs, it copies its image first.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
-/// The most open files. Some programs take memory for each that they may open.
+/// The highest limit on open files. Some programs allocate memory for each file that they may open.
 const FILES_MAX: u64 = 1 << 20;
 /// The end of the output in which the cause of a failure is looked for, in bytes.
 const TAIL_MAX: usize = 1_000;
@@ -128,7 +128,7 @@ pub(crate) struct Exec {
 
 /// What a command needs to join a container.
 #[derive(Serialize, Deserialize)]
-struct Record {
+struct JoinRecord {
     pid: i32,
     environment: BTreeMap<String, String>,
     folder: String,
@@ -174,14 +174,15 @@ pub(super) fn main(mut words: impl Iterator<Item = String>) {
     let Some(invocation) = words.next().and_then(|json| serde_json::from_str(&json).ok()) else { return };
     close_inherited();
     let command = Vec::from_iter(words);
-    let ended = match invocation {
-        Invocation::New(container) => run(*container, &command),
-        Invocation::Exec(beside) => join(beside, &command),
+    let result = match invocation {
+        Invocation::New(container) => run_new(*container, &command),
+        Invocation::Exec(exec) => join_running(exec, &command),
     };
-    ended.map_or_else(|error| fail(&error, PROVISIONING_FAILED.into()), |status| end_as(status))
+    result.map_or_else(|error| fail(&error, PROVISIONING_FAILED.into()), |status| end_as(status))
 }
 
-fn run(mut container: Container, command: &[String]) -> Result<ExitStatus> {
+/// Creates a container, and runs the command in it. Returns the command's exit status.
+fn run_new(mut container: Container, command: &[String]) -> Result<ExitStatus> {
     container.environment.entry("HOSTNAME".to_owned()).or_insert(gethostname()?.to_string_lossy().into_owned());
     container.environment.extend(sdk_variables());
     become_user((container.account.uid, container.account.gid), CloneFlags::CLONE_NEWPID)
@@ -190,41 +191,55 @@ fn run(mut container: Container, command: &[String]) -> Result<ExitStatus> {
     let _ = getrlimit(Resource::RLIMIT_NOFILE)
         .and_then(|(_, hard)| setrlimit(Resource::RLIMIT_NOFILE, hard.min(FILES_MAX), hard));
 
-    let watched = SigSet::from_iter([Signal::SIGTERM, Signal::SIGCHLD]);
-    watched.thread_block()?;
+    let watched_signals = SigSet::from_iter([Signal::SIGTERM, Signal::SIGCHLD]);
+    watched_signals.thread_block()?;
     // A program that opens its stdout by name would empty a log file. So it gets a pipe.
-    let (output, pipe) = pipe2(OFlag::O_CLOEXEC)?;
-    let (entered, entering) = pipe2(OFlag::O_CLOEXEC)?;
-    let (reported, report) = pipe2(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK)?;
+    let (output_reader, output_writer) = pipe2(OFlag::O_CLOEXEC)?;
+    // Process 1 closes this pipe once it has entered its root.
+    let (ready_reader, ready_writer) = pipe2(OFlag::O_CLOEXEC)?;
+    // With `has_init`, process 1 sends the command's exit status through this pipe.
+    let (status_reader, status_writer) = pipe2(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK)?;
 
-    let Some(first) = fork()? else {
-        let built = prctl::set_pdeathsig(Signal::SIGKILL).and(dup2_stdout(&pipe)).and(dup2_stderr(&pipe));
-        if let Err(error) = built.map_err(Into::into).and_then(|()| root::enter(&container)) {
+    let Some(process_1) = fork()? else {
+        // This is process 1 of the container.
+        let redirected =
+            prctl::set_pdeathsig(Signal::SIGKILL).and(dup2_stdout(&output_writer)).and(dup2_stderr(&output_writer));
+        if let Err(error) = redirected.map_err(Into::into).and_then(|()| root::enter(&container)) {
             fail(&error, PROVISIONING_FAILED.into());
         }
         if container.has_init {
-            init::fork_command(report, entering)?;
+            init::fork_command(status_writer, ready_writer)?;
         } else {
-            drop(entering);
+            drop(ready_writer);
         }
+
+        // A container that outlives its command keeps process 1, and runs the command as its child.
         if container.stays && fork()?.is_some() {
-            linger();
+            reap_until_sigterm();
         }
-        start(command, &container.environment, &container.folder);
+        exec_command(command, &container.environment, &container.folder);
     };
 
-    drop((pipe, entering));
-    File::from(entered).read_to_end(&mut Vec::new())?;
+    // Wait until the container is ready, and then record how other commands can join it.
+    drop((output_writer, ready_writer));
+    File::from(ready_reader).read_to_end(&mut Vec::new())?;
     if let Some(name) = &container.name {
-        let record = Record { pid: first.as_raw(), environment: container.environment, folder: container.folder };
-        fs::create_dir_all(RECORDS)?;
-        replace(&Path::new(RECORDS).join(name), &serde_json::to_vec(&record)?)?;
+        let record =
+            JoinRecord { pid: process_1.as_raw(), environment: container.environment, folder: container.folder };
+        fs::create_dir_all(JOIN_RECORDS)?;
+        replace(&Path::new(JOIN_RECORDS).join(name), &serde_json::to_vec(&record)?)?;
     }
 
-    let signals = SignalFd::with_flags(&watched, SfdFlags::SFD_NONBLOCK)?;
-    let (status, tail) =
-        supervise(first, output.into(), &signals, stop_signal(&container.stop_signal).unwrap_or(Signal::SIGTERM))?;
-    let status = init::reported(reported).unwrap_or(status);
+    let signals = SignalFd::with_flags(&watched_signals, SfdFlags::SFD_NONBLOCK)?;
+    let (status, tail) = supervise(
+        process_1,
+        output_reader.into(),
+        &signals,
+        stop_signal(&container.stop_signal).unwrap_or(Signal::SIGTERM),
+    )?;
+    let status = init::reported(status_reader).unwrap_or(status);
+
+    // A daemon may have failed because the container has only one user. If its output suggests that, print a hint.
     if container.name.is_some() && status.code().is_some_and(|code| code != 0) {
         one_user_hints::hint(container.account.uid, &tail).into_iter().for_each(note);
     }
@@ -232,13 +247,13 @@ fn run(mut container: Container, command: &[String]) -> Result<ExitStatus> {
 }
 
 /// Passes the output and SIGTERM on, until process 1 has ended. Returns its status, and the end of the output.
-fn supervise(first: Pid, output: File, signals: &SignalFd, stop: Signal) -> Result<(ExitStatus, Vec<u8>)> {
+fn supervise(process_1: Pid, output: File, signals: &SignalFd, stop_signal: Signal) -> Result<(ExitStatus, Vec<u8>)> {
     let mut log = unfiltered().0;
     let mut chunk = vec![0; 64 << 10];
     let mut output = Some(output);
     let mut tail = Vec::new();
-    let mut pass_on = |bytes: &[u8]| {
-        // A daemon does not end because its log is full.
+    let mut forward = |bytes: &[u8]| {
+        // Errors are ignored, so that a full log doesn't end the daemon.
         let _ = log.write_all(bytes).and_then(|()| log.flush());
         tail.extend_from_slice(bytes);
         tail.drain(..tail.len().saturating_sub(TAIL_MAX));
@@ -252,17 +267,17 @@ fn supervise(first: Pid, output: File, signals: &SignalFd, stop: Signal) -> Resu
         if let (Some(true), Some(mut pipe)) = (polled.get(1).and_then(PollFd::any), output.as_ref()) {
             match pipe.read(&mut chunk)? {
                 0 => output = None,
-                count => pass_on(&chunk[..count]),
+                count => forward(&chunk[..count]),
             }
         }
 
         while let Some(signal) = signals.read_signal()? {
             if signal.ssi_signo == Signal::SIGTERM as u32 {
                 // Process 1 may have just ended.
-                let _ = kill(first, stop);
-            } else if let Some((_, status)) = reap(first, Wait::Poll) {
-                while let Some(Ok(count @ 1..)) = output.as_mut().map(|rest| rest.read(&mut chunk)) {
-                    pass_on(&chunk[..count]);
+                let _ = kill(process_1, stop_signal);
+            } else if let Some((_, status)) = reap(process_1, Wait::Poll) {
+                while let Some(Ok(count @ 1..)) = output.as_mut().map(|pipe| pipe.read(&mut chunk)) {
+                    forward(&chunk[..count]);
                 }
                 return Ok((status, tail));
             }
@@ -271,7 +286,7 @@ fn supervise(first: Pid, output: File, signals: &SignalFd, stop: Signal) -> Resu
 }
 
 /// The main loop of a process 1 that outlives its command.
-fn linger() -> ! {
+fn reap_until_sigterm() -> ! {
     loop {
         while reap(ANY, Wait::Poll).is_some() {}
         if SigSet::from_iter([Signal::SIGTERM, Signal::SIGCHLD]).wait() == Ok(Signal::SIGTERM) {
@@ -280,24 +295,27 @@ fn linger() -> ! {
     }
 }
 
-fn join(Exec { daemon, environment, folder, is_known }: Exec, command: &[String]) -> Result<ExitStatus> {
-    let path = Path::new(RECORDS).join(&daemon);
+/// Runs the command in the namespaces of a running daemon's container.
+fn join_running(Exec { daemon, environment, folder, is_known }: Exec, command: &[String]) -> Result<ExitStatus> {
+    let path = Path::new(JOIN_RECORDS).join(&daemon);
     let begun = Instant::now();
     while is_known && !path.exists() && begun.elapsed() < START_TIMEOUT {
         std::thread::sleep(Duration::from_millis(5));
     }
-    let Some(mut record) = fs::read(path).ok().and_then(|json| serde_json::from_slice::<Record>(&json).ok()) else {
-        let names = fs::read_dir(RECORDS).into_iter().flatten().flatten();
+    let Some(mut record) = fs::read(path).ok().and_then(|json| serde_json::from_slice::<JoinRecord>(&json).ok()) else {
+        let names = fs::read_dir(JOIN_RECORDS).into_iter().flatten().flatten();
         let names = Vec::from_iter(names.map(|entry| entry.file_name().to_string_lossy().into_owned()));
         bail!("{daemon} is not a daemon with an image on this node (known: {})", names.join(", "));
     };
+
     let entered =
         open_pid(Pid::from_raw(record.pid)).and_then(|first| setns(first, CloneFlags::CLONE_NEWUSER | NAMESPACES));
     entered.with_context(|| format!("the container of {daemon} is not running"))?;
+
     record.environment.extend(environment.into_iter().chain(sdk_variables()));
     let Some(child) = fork()? else {
         prctl::set_pdeathsig(Signal::SIGKILL)?;
-        start(command, &record.environment, &folder.unwrap_or(record.folder));
+        exec_command(command, &record.environment, &folder.unwrap_or(record.folder));
     };
     // A terminal sends these to the command too, which decides what they mean.
     SigSet::from_iter([Signal::SIGINT, Signal::SIGQUIT]).thread_block()?;
@@ -305,7 +323,7 @@ fn join(Exec { daemon, environment, folder, is_known }: Exec, command: &[String]
 }
 
 /// Executes the command in place of this process.
-fn start(command: &[String], environment: &BTreeMap<String, String>, folder: &str) -> ! {
+fn exec_command(command: &[String], environment: &BTreeMap<String, String>, folder: &str) -> ! {
     let Some((program, arguments)) = command.split_first() else { exit(0) };
     let prepared = SigSet::all().thread_unblock().map_err(io::Error::from).and_then(|()| ignore_changes_of_identity());
     if let Err(error) = prepared.and_then(|()| std::env::set_current_dir(folder)) {
@@ -315,6 +333,7 @@ fn start(command: &[String], environment: &BTreeMap<String, String>, folder: &st
     fail(&anyhow!("failed to start {program} in its image: {error}"), NOT_FOUND)
 }
 
+/// The variables that tell the Antithesis SDK where to log, if the machine has set them.
 fn sdk_variables() -> impl Iterator<Item = (String, String)> {
     let names = SDK_VARIABLES.into_iter().filter(|_| std::env::var_os(SDK_VARIABLE).is_some());
     names.filter_map(|name| Some((name.to_owned(), std::env::var(name).ok()?)))
@@ -325,7 +344,7 @@ fn sdk_variables() -> impl Iterator<Item = (String, String)> {
 fn close_inherited() {
     let names = fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
     let numbers = Vec::from_iter(names.filter_map(|entry| entry.file_name().to_str()?.parse::<RawFd>().ok()));
-    // One of them was that of the listing.
+    // Errors are ignored, because the descriptor of the listing itself is already closed.
     numbers.into_iter().filter(|number| *number > 2).for_each(|number| _ = close(number));
 }
 

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use super::tree::remove;
 use super::{Image, Mount, MountKind, top};
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::testbed::disk::directory::entries;
 
 /// What a layer has: the changes, with the work folder of overlayfs; or a whole copy of the image.
@@ -42,11 +42,11 @@ impl WritableLayers {
 
     /// The layer of a daemon with these mounts. With another image it gets an empty one, as a new container does.
     pub fn layer(&self, daemon: &str, image: &Image, mounts: &[Mount]) -> io::Result<PathBuf> {
-        let all = self.0.join("daemons").join(daemon);
-        let layer = all.join(image.config.key());
+        let daemon_folder = self.0.join("daemons").join(daemon);
+        let layer = daemon_folder.join(image.config.key());
         if !layer.exists() {
-            list(all.clone()).for_each(|old| top::release(&old));
-            remove(&all)?;
+            list(daemon_folder.clone()).for_each(|old| top::release(&old));
+            remove(&daemon_folder)?;
             fs::create_dir_all(&layer)?;
             if mounts.iter().any(|mount| mount.kind == MountKind::Volume) {
                 top::create(&layer)?;
@@ -57,26 +57,27 @@ impl WritableLayers {
 
     /// The path for a copy of a file or a folder. Its parent exists.
     pub fn copy(&self, key: u64) -> io::Result<PathBuf> {
-        let all = self.0.join("files");
-        fs::create_dir_all(&all).map(|()| all.join(format!("{key:016x}")))
+        let files_folder = self.0.join("files");
+        fs::create_dir_all(&files_folder).map(|()| files_folder.join(format!("{key:016x}")))
     }
 
     /// What the daemons have written, the fullest folder first.
     pub fn written(&self) -> Vec<Written> {
-        let mut all: BTreeMap<(String, String), u64> = BTreeMap::new();
+        let mut sizes: BTreeMap<(String, String), u64> = BTreeMap::new();
         for daemon in list(self.0.join("daemons")) {
             let name = daemon.file_name().unwrap_or_default().to_string_lossy().into_owned();
             for (file, bytes) in
-                list(daemon).flat_map(|layer| [UPPER, COPY, TOP].map(|part| changed(&layer, part)).concat())
+                list(daemon).flat_map(|layer| [UPPER, COPY, TOP].map(|part| changed_files(&layer, part)).concat())
             {
                 let folder = Path::new("/").join(file.parent().unwrap_or(Path::new("")));
-                *all.entry((name.clone(), folder.display().to_string())).or_default() += bytes;
+                *sizes.entry((name.clone(), folder.display().to_string())).or_default() += bytes;
             }
         }
-        let all = all.into_iter().filter(|(_, bytes)| *bytes > 0);
-        let mut all = Vec::from_iter(all.map(|((daemon, folder), bytes)| Written { daemon, folder, bytes }));
-        all.sort_cold_by_key(|written| std::cmp::Reverse(written.bytes));
-        all
+
+        let sizes = sizes.into_iter().filter(|(_, bytes)| *bytes > 0);
+        let mut folders = Vec::from_iter(sizes.map(|((daemon, folder), bytes)| Written { daemon, folder, bytes }));
+        folders.stable_sort_by_key(|written| std::cmp::Reverse(written.bytes));
+        folders
     }
 
     pub fn erase(&self) -> io::Result<()> {
@@ -90,7 +91,7 @@ fn list(folder: PathBuf) -> impl Iterator<Item = PathBuf> {
 }
 
 /// The files that programs have written in a part of a layer, with their lengths.
-fn changed(layer: &Path, part: &str) -> Vec<(PathBuf, u64)> {
+fn changed_files(layer: &Path, part: &str) -> Vec<(PathBuf, u64)> {
     let Ok(marker) = layer.join(READY_MARKER).metadata() else { return Vec::new() };
     let root = layer.join(part);
     let is_new =

@@ -96,9 +96,9 @@ impl Image {
 
     /// The path in the image of the program with this name: in its `PATH`, or beside its entrypoint.
     pub fn program(&self, name: &str) -> Option<String> {
-        let first = self.config.entrypoint.iter().chain(&self.config.command).next();
-        let beside = first.and_then(|program| Some(program.rsplit_once('/')?.0));
-        let folders = self.config.environment["PATH"].split(':').chain(beside).chain([""]);
+        let entrypoint = self.config.entrypoint.iter().chain(&self.config.command).next();
+        let entrypoint_folder = entrypoint.and_then(|program| Some(program.rsplit_once('/')?.0));
+        let folders = self.config.environment["PATH"].split(':').chain(entrypoint_folder).chain([""]);
         let paths = folders.map(|folder| format!("{}/{name}", folder.trim_end_matches('/')));
         let files = paths
             .filter(|path| path.starts_with('/'))

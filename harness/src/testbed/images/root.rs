@@ -24,7 +24,7 @@ use super::container::{Container, Mount, MountKind};
 use super::layers::{COPY, READY_MARKER, UPPER, WORK};
 use super::tree::{copy, grant_owner_access, remove, resolve, resolve_parent};
 use super::{top, voidstar};
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::host::text::quoted;
 use crate::testbed::machines::control::{CONTROL_INSIDE, SOCKET, STOP_FAULTS};
 use crate::testbed::machines::{BOOT_ID, RESOLV_CONF};
@@ -36,12 +36,13 @@ pub(super) const COPY_VARIABLE: &str = "TEMBLOR_COPY_IMAGES";
 /// What a container gets of the machine's `/dev`.
 const DEVICES: [&str; 7] = ["null", "zero", "full", "random", "urandom", "tty", "shm"];
 /// An omitted argument of `mount(source, target, type, flags, options)`.
-const NONE: Option<&str> = None;
+const OMITTED: Option<&str> = None;
 
 /// Builds the root, and makes it that of this process.
 pub(super) fn enter(container: &Container) -> Result<()> {
     unshare(CloneFlags::CLONE_NEWNS).context("failed to create a mount namespace")?;
-    mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_SLAVE, NONE).context("failed to make the mounts private")?;
+    mount(OMITTED, "/", OMITTED, MsFlags::MS_REC | MsFlags::MS_SLAVE, OMITTED)
+        .context("failed to make the mounts private")?;
 
     let scratch = &container.mount_point;
     mount_new("tmpfs", scratch, "mode=700")?;
@@ -63,7 +64,7 @@ pub(super) fn enter(container: &Container) -> Result<()> {
 
     // Parents come first, so that they don't cover the mounts below them.
     let mut mounts = Vec::from_iter(&container.mounts);
-    mounts.sort_cold_by_key(|mount| mount.target.components().count());
+    mounts.stable_sort_by_key(|mount| mount.target.components().count());
     for mount in mounts {
         add_mount(mount, root)?;
     }
@@ -101,7 +102,7 @@ fn add_mount(Mount { source, target, kind }: &Mount, root: &Path) -> Result<()> 
     let mount_path = match source {
         Some(source) => bind(&source, root, target)?,
         None => {
-            mount_empty(root, target).with_context(|| format!("failed to mount {} in the image", target.display()))?
+            mount_tmpfs(root, target).with_context(|| format!("failed to mount {} in the image", target.display()))?
         }
     };
     if matches!(kind, MountKind::ReadOnly | MountKind::Shared(_)) {
@@ -111,7 +112,7 @@ fn add_mount(Mount { source, target, kind }: &Mount, root: &Path) -> Result<()> 
 }
 
 /// Mounts a tmpfs at a path of the image, with the mode of the folder that it covers. Returns where that lies.
-fn mount_empty(root: &Path, target: &Path) -> Result<PathBuf> {
+fn mount_tmpfs(root: &Path, target: &Path) -> Result<PathBuf> {
     let mount_path = resolve(root, target)?;
     ensure!(mount_path != root, "it is a link to /");
     if !mount_path.exists() {
@@ -264,12 +265,14 @@ fn add_own_programs(root: &Path) -> Result<()> {
     // Both commands are scripts that start temblor through that loader. The libraries are preloaded by path, since
     // their file names may differ from the names that the loader looks for.
     let options = format!("--library-path {OWN_PROGRAMS}/lib --preload {}", quoted(&preloaded.join(":")));
-    let start = loader.map(|loader| format!("{loader} {options} ")).unwrap_or_default() + OWN_PROGRAMS + "/lib/temblor";
-    // `stop-faults` sends the request `quiet`, which heals all faults and begins no planned one for the time `$1`.
-    let quiet = format!("ctl --socket {CONTROL_INSIDE}/{SOCKET} quiet \"$1\" >/dev/null");
-    for (name, arguments) in [("temblor", "\"$@\""), (STOP_FAULTS, &quiet)] {
+    let temblor_command =
+        loader.map(|loader| format!("{loader} {options} ")).unwrap_or_default() + OWN_PROGRAMS + "/lib/temblor";
+    // `stop-faults` sends the request `quiet_arguments`, which heals all faults and begins no planned one for the time
+    // `$1`.
+    let quiet_arguments = format!("ctl --socket {CONTROL_INSIDE}/{SOCKET} quiet \"$1\" >/dev/null");
+    for (name, arguments) in [("temblor", "\"$@\""), (STOP_FAULTS, &quiet_arguments)] {
         let script = resolve(root, &programs.join(name))?;
-        fs::write(&script, format!("#!/bin/sh\nexec {start} {arguments}\n"))?;
+        fs::write(&script, format!("#!/bin/sh\nexec {temblor_command} {arguments}\n"))?;
         fs::set_permissions(&script, Permissions::from_mode(0o755))?;
     }
     Ok(())
@@ -298,24 +301,24 @@ fn create_and_bind(source: &Path, root: &Path, target: &Path) -> Result<PathBuf>
     }
 
     ensure!(source.is_dir() == mount_path.is_dir(), "that path is a directory in the image");
-    mount(Some(source), &mount_path, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?;
+    mount(Some(source), &mount_path, OMITTED, MsFlags::MS_BIND | MsFlags::MS_REC, OMITTED)?;
     Ok(mount_path)
 }
 
 /// Makes a mount read-only. It has to keep the flags that it came with.
 fn make_read_only(mount_path: &Path) -> nix::Result<()> {
     let current = statvfs(mount_path)?.flags();
-    let locked = [
+    let inherited_flags = [
         (FsFlags::ST_NOSUID, MsFlags::MS_NOSUID),
         (FsFlags::ST_NODEV, MsFlags::MS_NODEV),
         (FsFlags::ST_NOEXEC, MsFlags::MS_NOEXEC),
     ];
-    let retained = locked.into_iter().filter(|(flag, _)| current.contains(*flag)).map(|(_, flag)| flag);
+    let retained = inherited_flags.into_iter().filter(|(flag, _)| current.contains(*flag)).map(|(_, flag)| flag);
     mount(
-        NONE,
+        OMITTED,
         mount_path,
-        NONE,
+        OMITTED,
         MsFlags::from_iter(retained) | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY,
-        NONE,
+        OMITTED,
     )
 }

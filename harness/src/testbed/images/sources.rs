@@ -48,7 +48,7 @@ pub(super) struct Source {
 /// The bytes of a layer or a JSON document: a whole file, or a range of an archive.
 pub(super) struct Blob {
     file: File,
-    from: u64,
+    offset: u64,
     length: u64,
     /// The SHA-256 that its name promises, if it has such a name.
     pub digest: Option<String>,
@@ -100,7 +100,7 @@ pub(crate) fn without_tag(path: &Path) -> (&Path, Option<&str>) {
 impl Blob {
     /// A reader of the blob. It keeps its own offset, since the blobs of an archive share one file.
     pub fn bytes(&self) -> impl Read + Send + '_ {
-        FromStart { file: &self.file, at: self.from }.take(self.length)
+        FromStart { file: &self.file, at: self.offset }.take(self.length)
     }
 }
 
@@ -112,7 +112,7 @@ impl Source {
 
         // Prefer the manifest: every version of Docker writes it, and some have written a wrong index.
         let Manifest { config, layers } =
-            if files.has(MANIFEST) { files.by_manifest(tag)? } else { files.by_index(tag)? };
+            if files.has(MANIFEST) { files.find_in_manifest(tag)? } else { files.find_in_index(tag)? };
         let config = Config::of(&files.json(&config)?)?;
         ensure!(
             layers.len() == config.layers.len(),
@@ -146,13 +146,13 @@ impl Files {
                 "the archive has more than {MEMBERS_MAX} files, so it is not from `docker save`"
             );
 
-            let name = cleaned(&entry.path()?);
-            let from = entry.raw_file_position();
-            ensure!(from.saturating_add(entry.size()) <= length, "the archive is truncated in {}", name.display());
+            let name = member_name(&entry.path()?);
+            let offset = entry.raw_file_position();
+            ensure!(offset.saturating_add(entry.size()) <= length, "the archive is truncated in {}", name.display());
             let member = match entry.link_name()? {
                 Some(target) if entry.header().entry_type().is_symlink() => Member::Link(name.with_file_name(&*target)),
                 Some(target) => Member::Link(target.into_owned()),
-                None => Member::File(from, entry.size()),
+                None => Member::File(offset, entry.size()),
             };
             members.insert(name, member);
             budget.set(HEADER_MAX);
@@ -161,10 +161,10 @@ impl Files {
     }
 
     /// Finds the image with this tag, or the only one, in Docker's `manifest.json`.
-    fn by_manifest(&self, tag: Option<&str>) -> Result<Manifest> {
+    fn find_in_manifest(&self, tag: Option<&str>) -> Result<Manifest> {
         let list = self.json(MANIFEST)?;
         let images = list.as_array().with_context(|| format!("its {MANIFEST} is not in `docker save` format"))?;
-        let images = tagged(images, tag)?;
+        let images = with_tag(images, tag)?;
         let [image] = &images[..] else { bail!(ambiguity_message(&images)) };
 
         let layers = image["Layers"].as_array().into_iter().flatten().map(file_name).collect::<Result<_>>()?;
@@ -172,7 +172,7 @@ impl Files {
     }
 
     /// Finds the image with this tag, or the only one, in the `index.json` of an OCI layout.
-    fn by_index(&self, mut tag: Option<&str>) -> Result<Manifest> {
+    fn find_in_index(&self, mut tag: Option<&str>) -> Result<Manifest> {
         ensure!(
             self.has(INDEX),
             "it has neither {MANIFEST} nor {INDEX}: it is truncated, or not from `docker save` or an OCI layout"
@@ -185,7 +185,7 @@ impl Files {
                 let layers = json["layers"].as_array().into_iter().flatten().map(blob_name).collect::<Result<_>>()?;
                 return Ok(Manifest { config: blob_name(&json["config"])?, layers });
             };
-            let entry = choose_by_platform(&tagged(all, tag.take())?)?;
+            let entry = choose_by_platform(&with_tag(all, tag.take())?)?;
             json = self.json(&blob_name(entry)?)?;
         }
         bail!("its indexes are nested more than {DEPTH_MAX} levels deep")
@@ -197,7 +197,7 @@ impl Files {
 
     /// Locates the file with this name, following links.
     fn blob(&self, name: &str) -> Result<Blob> {
-        let mut path = cleaned(Path::new(name));
+        let mut path = member_name(Path::new(name));
         // Older archives name a configuration DIGEST.json, and a layer ID/layer.tar.
         let digest = path.file_stem().and_then(|stem| stem.to_str()).filter(|stem| is_sha256(stem)).map(str::to_owned);
 
@@ -205,14 +205,16 @@ impl Files {
             Self::Archive(file, members) => (file, members),
             Self::Folder(folder) => {
                 let file = open_regular(&resolve(folder, &path)?).with_context(|| format!("it is missing {name}"))?;
-                return Ok(Blob { length: file.metadata()?.len(), file, from: 0, digest });
+                return Ok(Blob { length: file.metadata()?.len(), file, offset: 0, digest });
             }
         };
 
         for _ in 0..DEPTH_MAX {
             match members.get(&path) {
-                Some(Member::Link(target)) => path = cleaned(target),
-                Some(&Member::File(from, length)) => return Ok(Blob { file: file.try_clone()?, from, length, digest }),
+                Some(Member::Link(target)) => path = member_name(target),
+                Some(&Member::File(offset, length)) => {
+                    return Ok(Blob { file: file.try_clone()?, offset, length, digest });
+                }
                 None => break,
             }
         }
@@ -254,18 +256,19 @@ fn blob_name(descriptor: &Value) -> Result<String> {
 
 /// Chooses the entry of an index that runs on this host. Fails if none does, or several different images do.
 fn choose_by_platform<'a>(all: &[&'a Value]) -> Result<&'a Value> {
-    let ours = format!("linux/{ARCHITECTURE}");
-    let fitting = Vec::from_iter(all.iter().copied().filter(|entry| platform(entry).is_none_or(|name| name == ours)));
-    let Some(first) = fitting.first() else {
+    let host_platform = format!("linux/{ARCHITECTURE}");
+    let runnable =
+        Vec::from_iter(all.iter().copied().filter(|entry| platform(entry).is_none_or(|name| name == host_platform)));
+    let Some(first) = runnable.first() else {
         let platforms = Vec::from_iter(all.iter().copied().filter_map(platform));
         ensure!(!platforms.is_empty(), "its index lists no image");
-        bail!("it is for {}, but this host is {ours}", platforms.join(", "));
+        bail!("it is for {}, but this host is {host_platform}", platforms.join(", "));
     };
 
     // The first entry wins if each other one is the same image under another tag, or is for a processor `variant`.
     let is_ambiguous =
-        fitting.iter().any(|entry| entry["digest"] != first["digest"] && entry["platform"]["variant"].is_null());
-    ensure!(!is_ambiguous, ambiguity_message(&fitting));
+        runnable.iter().any(|entry| entry["digest"] != first["digest"] && entry["platform"]["variant"].is_null());
+    ensure!(!is_ambiguous, ambiguity_message(&runnable));
     Ok(first)
 }
 
@@ -281,7 +284,7 @@ fn tags(image: &Value) -> impl Iterator<Item = &str> {
 }
 
 /// The images with this tag, or all.
-fn tagged<'a>(images: &'a [Value], tag: Option<&str>) -> Result<Vec<&'a Value>> {
+fn with_tag<'a>(images: &'a [Value], tag: Option<&str>) -> Result<Vec<&'a Value>> {
     let Some(tag) = tag else { return Ok(images.iter().collect()) };
     let matching =
         Vec::from_iter(images.iter().filter(|image| tags(image).any(|reference| matches_tag(reference, tag))));
@@ -300,6 +303,6 @@ fn ambiguity_message(images: &[&Value]) -> String {
 }
 
 /// A name within an archive, without `.` and `..`.
-fn cleaned(name: &Path) -> PathBuf {
+fn member_name(name: &Path) -> PathBuf {
     normalized(name.strip_prefix("/").unwrap_or(name))
 }

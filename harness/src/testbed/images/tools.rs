@@ -41,6 +41,7 @@ pub(super) fn fetch(reference: &str) -> Result<(Config, Entry)> {
             return Ok((config, entry));
         }
 
+        // Another process may have fetched the image while this one waited for the lock.
         let writer = Writer::begin()?;
         if let Some(entry) = Entry::find(&config) {
             return Ok((config, entry));
@@ -90,12 +91,12 @@ fn save(tool: &str, reference: &str, folder: &Path) -> Result<PathBuf> {
 }
 
 /// A call of skopeo. As for Docker, a registry on loopback needs no TLS.
-fn skopeo(verb: &str, without_tls: &str, reference: &str, last: &str) -> Call {
+fn skopeo(verb: &str, no_tls_flag: &str, reference: &str, last_argument: &str) -> Call {
     let host = reference.split_once('/').and_then(|(host, _)| host.split(':').next()).unwrap_or_default();
     let is_local = host == "localhost" || host.parse::<std::net::Ipv4Addr>().is_ok_and(|address| address.is_loopback());
     // skopeo refuses a tag beside a digest.
     let source = format!("docker://{}", Regex::new(r":[^:/@]+@").expect("it is a pattern").replace(reference, "@"));
-    Call::of(["skopeo", verb].into_iter().chain(is_local.then_some(without_tls)).chain([&*source, last]))
+    Call::of(["skopeo", verb].into_iter().chain(is_local.then_some(no_tls_flag)).chain([&*source, last_argument]))
 }
 
 #[cfg(test)]

@@ -18,9 +18,9 @@ const LINKS_MAX: usize = 40;
 pub(crate) fn resolve(root: &Path, path: &Path) -> io::Result<PathBuf> {
     let parts = |path: &Path| Vec::from_iter(path.components().rev().map(|part| part.as_os_str().to_owned()));
     let mut resolved = root.to_owned();
-    let mut rest: Vec<OsString> = parts(path);
-    let mut links = 0;
-    while let Some(part) = rest.pop() {
+    let mut unresolved: Vec<OsString> = parts(path);
+    let mut links_followed = 0;
+    while let Some(part) = unresolved.pop() {
         if part == "/" {
             root.clone_into(&mut resolved);
         } else if part == ".." {
@@ -30,12 +30,12 @@ pub(crate) fn resolve(root: &Path, path: &Path) -> io::Result<PathBuf> {
         } else if part != "." {
             resolved.push(part);
             let Ok(target) = fs::read_link(&resolved) else { continue };
-            links += 1;
-            if links > LINKS_MAX {
+            links_followed += 1;
+            if links_followed > LINKS_MAX {
                 return Err(Errno::ELOOP.into());
             }
             resolved.pop();
-            rest.extend(parts(&target));
+            unresolved.extend(parts(&target));
         }
     }
     assert!(resolved.starts_with(root), "{} has left {}", resolved.display(), root.display());
@@ -62,7 +62,7 @@ pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
     let metadata = from.metadata()?;
     let below = if metadata.is_dir() { entries(from)? } else { Vec::new() };
 
-    let mut copied: BTreeMap<(u64, u64), PathBuf> = BTreeMap::new();
+    let mut copies_by_inode: BTreeMap<(u64, u64), PathBuf> = BTreeMap::new();
     for (source, metadata) in [(from.to_owned(), metadata)].into_iter().chain(below) {
         let rest = source.strip_prefix(from).expect("it lies below");
         let target = if rest.as_os_str().is_empty() { to.to_owned() } else { to.join(rest) };
@@ -79,7 +79,7 @@ pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
 
         if metadata.is_symlink() {
             symlink(fs::read_link(&source)?, &target)?;
-        } else if let Some(first) = copied.get(&(metadata.dev(), metadata.ino())) {
+        } else if let Some(first) = copies_by_inode.get(&(metadata.dev(), metadata.ino())) {
             fs::hard_link(first, &target)?;
         } else if metadata.is_file() {
             let mut file = File::create_new(&target)?;
@@ -87,7 +87,7 @@ pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
             file.set_permissions(Permissions::from_mode(metadata.mode() & 0o777 | 0o600))?;
             file.set_modified(metadata.modified()?)?;
             if metadata.nlink() > 1 {
-                copied.insert((metadata.dev(), metadata.ino()), target);
+                copies_by_inode.insert((metadata.dev(), metadata.ino()), target);
             }
         }
     }

@@ -30,7 +30,7 @@ use crate::store::history::unpacked_from;
 
 /// The variable with another limit for the bytes of an image.
 const LIMIT_VARIABLE: &str = "TEMBLOR_IMAGE_LIMIT";
-const LIMIT: &str = "20GB";
+const DEFAULT_LIMIT: &str = "20GB";
 /// The limit on entries is the limit on bytes divided by this.
 const BYTES_PER_ENTRY: u64 = 20_000;
 /// The most bytes between two files of an archive. The reader keeps long names in memory.
@@ -55,7 +55,7 @@ pub(super) struct Limits {
 
 impl Limits {
     pub fn of_environment() -> Result<Self> {
-        let text = std::env::var(LIMIT_VARIABLE).unwrap_or_else(|_| LIMIT.to_owned());
+        let text = std::env::var(LIMIT_VARIABLE).unwrap_or_else(|_| DEFAULT_LIMIT.to_owned());
         let bytes = parse_size(&text).with_context(|| format!("{LIMIT_VARIABLE}={text} is not a size such as 50GB"))?;
         Ok(Self { bytes, entries: bytes / BYTES_PER_ENTRY })
     }
@@ -87,12 +87,12 @@ impl<R: Seek> Seek for LimitedReader<'_, R> {
 }
 
 /// A reader that hashes what passes, if it has a hash.
-struct Hashed<R> {
+struct HashingReader<R> {
     inner: R,
     hash: Option<Sha256>,
 }
 
-impl<R: Read> Read for Hashed<R> {
+impl<R: Read> Read for HashingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
         if let Some(hash) = &mut self.hash {
@@ -103,12 +103,12 @@ impl<R: Read> Read for Hashed<R> {
 }
 
 /// The chunks that another thread sends, as a reader.
-struct Received {
+struct ChannelReader {
     receiver: Receiver<Vec<u8>>,
     chunk: io::Cursor<Vec<u8>>,
 }
 
-impl Read for Received {
+impl Read for ChannelReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.chunk.fill_buf()?.is_empty() {
             self.chunk = io::Cursor::new(self.receiver.recv().unwrap_or_default());
@@ -126,9 +126,9 @@ struct Unpacker<'a> {
     entries: u64,
     owners: Owners,
     /// What the current layer has written, with the folders above it. Its whiteouts leave that alone.
-    written: HashSet<PathBuf>,
+    written_by_layer: HashSet<PathBuf>,
     /// Caches the folder of the last entry: its name in the archive, and its resolved path.
-    last: Option<(PathBuf, PathBuf)>,
+    last_folder: Option<(PathBuf, PathBuf)>,
     buffer: Vec<u8>,
 }
 
@@ -140,8 +140,8 @@ pub(super) fn unpack(source: &Source, root: &Path) -> Result<Owners> {
         bytes: 0,
         entries: 0,
         owners: Owners::new(),
-        written: HashSet::new(),
-        last: None,
+        written_by_layer: HashSet::new(),
+        last_folder: None,
         buffer: vec![0; CHUNK_SIZE],
     };
 
@@ -150,7 +150,7 @@ pub(super) fn unpack(source: &Source, root: &Path) -> Result<Owners> {
         // Inflating and hashing a layer takes about as long as writing its files, so another thread does that.
         let done = std::thread::scope(|scope| {
             let reader = scope.spawn(|| inflate_layer(blob, digest, sender));
-            let applied = unpacker.apply(Received { receiver, chunk: io::Cursor::default() });
+            let applied = unpacker.apply(ChannelReader { receiver, chunk: io::Cursor::default() });
             reader.join().expect("a panic ends the process").and(applied)
         });
         done.with_context(|| format!("layer {number} (sha256:{digest:.12})"))?;
@@ -161,14 +161,16 @@ pub(super) fn unpack(source: &Source, root: &Path) -> Result<Owners> {
 /// Sends the uncompressed bytes of a layer, whose digest must be `expected`. If the receiver stops early, nothing is
 /// checked.
 fn inflate_layer(blob: &Blob, expected: &str, sender: SyncSender<Vec<u8>>) -> Result<()> {
-    // The name of a compressed layer promises a second digest, that of the compressed bytes.
-    let named = blob.digest.as_deref().filter(|named| *named != expected);
-    let mut packed =
-        BufReader::with_capacity(CHUNK_SIZE / 4, Hashed { inner: blob.bytes(), hash: named.map(|_| Sha256::new()) });
-    let mut plain = Hashed { inner: unpacked_from(&mut packed)?, hash: Some(Sha256::new()) };
+    // A compressed layer is stored under a second digest, that of its compressed bytes. Check that one too.
+    let compressed_digest = blob.digest.as_deref().filter(|compressed_digest| *compressed_digest != expected);
+    let mut compressed = BufReader::with_capacity(
+        CHUNK_SIZE / 4,
+        HashingReader { inner: blob.bytes(), hash: compressed_digest.map(|_| Sha256::new()) },
+    );
+    let mut uncompressed = HashingReader { inner: unpacked_from(&mut compressed)?, hash: Some(Sha256::new()) };
 
     loop {
-        let chunk = read_chunk(&mut plain).context("it is truncated or damaged")?;
+        let chunk = read_chunk(&mut uncompressed).context("it is truncated or damaged")?;
         if chunk.is_empty() {
             break;
         }
@@ -178,12 +180,12 @@ fn inflate_layer(blob: &Blob, expected: &str, sender: SyncSender<Vec<u8>>) -> Re
     }
 
     // The decompressor may stop before the end of the blob, but the digest covers all of it.
-    let plain_hash = plain.hash.take();
-    drop(plain);
-    io::copy(&mut packed, &mut io::sink())?;
+    let uncompressed_hash = uncompressed.hash.take();
+    drop(uncompressed);
+    io::copy(&mut compressed, &mut io::sink())?;
 
-    check_digest(plain_hash, Some(expected))?;
-    check_digest(packed.into_inner().hash, named)
+    check_digest(uncompressed_hash, Some(expected))?;
+    check_digest(compressed.into_inner().hash, compressed_digest)
 }
 
 /// Reads [`CHUNK_SIZE`] bytes, or fewer at the end.
@@ -211,7 +213,7 @@ fn check_digest(hash: Option<Sha256>, expected: Option<&str>) -> Result<()> {
 impl Unpacker<'_> {
     /// Applies one layer, given as an uncompressed tar archive.
     fn apply(&mut self, bytes: impl Read) -> Result<()> {
-        self.written.clear();
+        self.written_by_layer.clear();
         let budget = Cell::new(HEADER_MAX);
         let mut archive = tar::Archive::new(LimitedReader { inner: bytes, left: &budget });
         for entry in archive.entries()? {
@@ -246,14 +248,14 @@ impl Unpacker<'_> {
         if kind.is_pax_global_extensions() {
             return Ok(());
         }
-        let Some((parent, base)) = name.parent().zip(name.file_name()) else { return Ok(()) };
+        let Some((parent, file_name)) = name.parent().zip(name.file_name()) else { return Ok(()) };
 
-        let folder = self.folder(parent)?;
-        if base.as_bytes().starts_with(WHITEOUT) {
-            return self.white_out(&folder, base);
+        let folder = self.resolve_folder(parent)?;
+        if file_name.as_bytes().starts_with(WHITEOUT) {
+            return self.apply_whiteout(&folder, file_name);
         }
 
-        let path = folder.join(base);
+        let path = folder.join(file_name);
         let mode = entry.header().mode().unwrap_or(0);
         match kind {
             EntryType::Directory => self.add_folder(&path, entry.header(), mode)?,
@@ -264,9 +266,9 @@ impl Unpacker<'_> {
             EntryType::Link => {
                 let target = entry.link_name()?.context("this link has no target")?;
                 ensure!(stays_inside(&target), "this link points outside the image");
-                let first = resolve_parent(self.root, &target)?;
-                if first != path {
-                    self.replace(&path, |path| fs::hard_link(&first, path))
+                let original = resolve_parent(self.root, &target)?;
+                if original != path {
+                    self.replace(&path, |path| fs::hard_link(&original, path))
                         .with_context(|| format!("a link to {}", target.display()))?;
                 }
             }
@@ -280,13 +282,13 @@ impl Unpacker<'_> {
     }
 
     /// Resolves a folder of the image to its path on the host, and creates it if need be.
-    fn folder(&mut self, name: &Path) -> io::Result<PathBuf> {
-        if let Some((_, resolved)) = self.last.as_ref().filter(|(last, _)| last == name) {
+    fn resolve_folder(&mut self, name: &Path) -> io::Result<PathBuf> {
+        if let Some((_, resolved)) = self.last_folder.as_ref().filter(|(cached, _)| cached == name) {
             return Ok(resolved.clone());
         }
         let resolved = resolve(self.root, name)?;
         fs::create_dir_all(&resolved)?;
-        self.last = Some((name.to_owned(), resolved.clone()));
+        self.last_folder = Some((name.to_owned(), resolved.clone()));
         Ok(resolved)
     }
 
@@ -335,21 +337,21 @@ impl Unpacker<'_> {
 
     fn remove(&mut self, path: &Path) -> io::Result<()> {
         // The cached folder may have been resolved through this path.
-        self.last = None;
+        self.last_folder = None;
         remove(path)
     }
 
     /// Protects a path and the folders above it from the whiteouts of the current layer.
     fn mark_written(&mut self, path: &Path) {
         for folder in path.ancestors().take_while(|folder| *folder != self.root) {
-            if !self.written.insert(folder.to_owned()) {
+            if !self.written_by_layer.insert(folder.to_owned()) {
                 break;
             }
         }
     }
 
     /// Applies the whiteout with this name in `folder`.
-    fn white_out(&mut self, folder: &Path, name: &OsStr) -> Result<()> {
+    fn apply_whiteout(&mut self, folder: &Path, name: &OsStr) -> Result<()> {
         self.mark_written(folder);
         let mut hidden = match &name.as_bytes()[WHITEOUT.len()..] {
             _ if name.as_bytes() == OPAQUE => list(folder)?,
@@ -359,7 +361,7 @@ impl Unpacker<'_> {
 
         // What this layer has written stays, but its folders may still have files of lower layers.
         while let Some(path) = hidden.pop() {
-            if !self.written.contains(&path) {
+            if !self.written_by_layer.contains(&path) {
                 self.remove(&path)?;
             } else if path.symlink_metadata().is_ok_and(|metadata| metadata.is_dir()) {
                 hidden.extend(list(&path)?);

@@ -1,8 +1,10 @@
 //! Chooses and copies the files that a server gets on its node's disk, as the launcher has left them.
 //!
-//! A project may have gigabytes, and a served disk is in memory. So a node gets what the launcher has written, and the
-//! top of the project. Everything else is shared: it stays in the workspace, where no disk fault reaches it. Programs
-//! always are, because a read error in a program's own code says nothing about that program.
+//! A launcher is the user's script that starts the servers. It runs in the workspace, a private copy of the project. A
+//! project may have gigabytes, and a served disk is in memory. So a node gets what the launcher has written, and a
+//! small optional share of the rest, breadth first. Everything else is shared: it stays in the workspace, where no disk
+//! fault reaches it. Programs are always shared, because a read error in a program's own code says nothing about that
+//! program.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File, Metadata, Permissions};
@@ -38,7 +40,7 @@ pub(crate) struct NodeFiles(BTreeMap<PathBuf, Entry>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Entry {
     Folder,
-    /// A file or a link, with the time of its last change.
+    /// A file or a link that is copied, with its ctime in seconds and nanoseconds, which shows later changes.
     Copy(i64, i64),
     /// A shared folder or program. A program may look for other files beside its true path.
     Mount,
@@ -56,19 +58,24 @@ pub(crate) struct FileChooser<'a> {
     pub is_secret: fn(&Path) -> bool,
 }
 
+/// The state of the walk through the workspace. All paths are relative to the workspace.
 struct Walk<'a> {
-    choice: &'a FileChooser<'a>,
+    chooser: &'a FileChooser<'a>,
     /// The server's working directory.
-    folder: Option<PathBuf>,
+    working_directory: Option<PathBuf>,
     /// The working directory, and the paths in the server's arguments.
-    named: Vec<PathBuf>,
+    named_paths: Vec<PathBuf>,
+    /// The paths that the description wants on the disk.
     data: Vec<PathBuf>,
     /// The path of the workspace itself, if it lies within the project.
     workspace_path: Option<PathBuf>,
     files: NodeFiles,
+    /// The folders that are still to be visited.
     queue: VecDeque<PathBuf>,
+    /// What remains of the budget for files that are copied without being needed.
     optional_entries_left: usize,
     optional_bytes_left: u64,
+    /// The total size of the files to copy.
     bytes: u64,
 }
 
@@ -79,16 +86,16 @@ impl FileChooser<'_> {
             Some(Path::new(PROJECT).join(path.strip_prefix(&self.workspace.roots.project).ok()?))
         };
         let words = self.command.arguments.iter().skip(1).flat_map(|word| word.split(['=', ',', ':', ' ']));
-        let tops = TEMPORARY.map(|(name, _)| name).into_iter().chain([PROJECT]).map(PathBuf::from);
+        let top_folders = TEMPORARY.map(|(name, _)| name).into_iter().chain([PROJECT]).map(PathBuf::from);
 
         let mut walk = Walk {
-            choice: self,
-            folder: in_project(Path::new(".")),
-            named: words.chain(["."]).filter_map(|word| in_project(Path::new(word))).collect(),
+            chooser: self,
+            working_directory: in_project(Path::new(".")),
+            named_paths: words.chain(["."]).filter_map(|word| in_project(Path::new(word))).collect(),
             data: self.data.iter().filter_map(|path| in_project(path)).collect(),
             workspace_path: in_project(&self.workspace.folder.canonicalize()?),
-            files: NodeFiles(tops.clone().map(|top| (top, Entry::Folder)).collect()),
-            queue: tops.collect(),
+            files: NodeFiles(top_folders.clone().map(|top| (top, Entry::Folder)).collect()),
+            queue: top_folders.collect(),
             optional_entries_left: OPTIONAL_ENTRIES_MAX,
             optional_bytes_left: OPTIONAL_BYTES_MAX,
             bytes: 0,
@@ -107,16 +114,17 @@ impl FileChooser<'_> {
 }
 
 impl Walk<'_> {
+    /// Decides about each entry of a folder. Small files come first, so that the optional budget covers the most.
     fn visit(&mut self, folder: &Path) -> io::Result<()> {
         // The launcher goes on meanwhile, so any file may vanish.
-        let listed = fs::read_dir(self.choice.workspace.folder.join(folder)).into_iter().flatten().flatten();
-        let listed = listed.filter_map(|entry| Some((folder.join(entry.file_name()), entry.metadata().ok()?)));
-        let mut listed = Vec::from_iter(listed);
-        listed.sort_by(|(path, metadata), (other, other_metadata)| {
+        let entries = fs::read_dir(self.chooser.workspace.folder.join(folder)).into_iter().flatten().flatten();
+        let entries = entries.filter_map(|entry| Some((folder.join(entry.file_name()), entry.metadata().ok()?)));
+        let mut entries = Vec::from_iter(entries);
+        entries.sort_by(|(path, metadata), (other, other_metadata)| {
             (metadata.is_dir(), metadata.len(), path).cmp(&(other_metadata.is_dir(), other_metadata.len(), other))
         });
 
-        for (path, metadata) in listed {
+        for (path, metadata) in entries {
             let entry = match metadata.file_type() {
                 kind if kind.is_dir() => self.choose_folder(&path),
                 kind if kind.is_file() => self.choose_file(&path, &metadata),
@@ -131,9 +139,11 @@ impl Walk<'_> {
         Ok(())
     }
 
+    /// Decides whether to descend into a folder, or to share it whole.
     fn choose_folder(&mut self, path: &Path) -> Entry {
-        let source = self.choice.workspace.folder.join(path);
-        if self.named.iter().chain(&self.data).any(|named| named.starts_with(path)) && !self.is_tool_folder(path) {
+        let source = self.chooser.workspace.folder.join(path);
+        if self.named_paths.iter().chain(&self.data).any(|named| named.starts_with(path)) && !self.is_tool_folder(path)
+        {
             // Its files get the first share of the optional bytes.
             self.queue.push_front(path.to_owned());
             return Entry::Folder;
@@ -146,7 +156,7 @@ impl Walk<'_> {
         if !self.is_needed(path) {
             let count =
                 fs::read_dir(source).map_or(usize::MAX, |listed| listed.take(self.optional_entries_left + 1).count());
-            if count > self.optional_entries_left || (self.choice.is_secret)(path) {
+            if count > self.optional_entries_left || (self.chooser.is_secret)(path) {
                 return Entry::Mount;
             }
             self.optional_entries_left -= count;
@@ -155,14 +165,15 @@ impl Walk<'_> {
         Entry::Folder
     }
 
+    /// Decides whether to copy a file or to share it.
     fn choose_file(&mut self, path: &Path, metadata: &Metadata) -> Entry {
         let mut header = [0; 4];
-        let Ok(mut file) = File::open(self.choice.workspace.folder.join(path)) else { return Entry::Link };
+        let Ok(mut file) = File::open(self.chooser.workspace.folder.join(path)) else { return Entry::Link };
         if file.read_exact(&mut header).is_ok() && header == ELF || path.extension().is_some_and(|end| end == "jar") {
             return Entry::Mount;
         }
         if !self.is_needed(path) {
-            if metadata.len() > self.optional_bytes_left || (self.choice.is_secret)(path) {
+            if metadata.len() > self.optional_bytes_left || (self.chooser.is_secret)(path) {
                 return Entry::Link;
             }
             self.optional_bytes_left -= metadata.len();
@@ -174,17 +185,20 @@ impl Walk<'_> {
     /// Whether the launcher has written this path, or the description or the server's arguments ask for it.
     fn is_needed(&self, path: &Path) -> bool {
         let Ok(below) = path.strip_prefix(PROJECT) else { return true };
-        // A folder around the working directory may be the whole project.
-        let mut named =
-            self.named.iter().filter(|named| self.folder.as_ref().is_none_or(|folder| !folder.starts_with(named)));
-        self.choice.workspace.changes(PROJECT).join(below).symlink_metadata().is_ok()
+        // Ignore named folders that contain the working directory, since such a folder may be the whole project.
+        let mut named_paths = self
+            .named_paths
+            .iter()
+            .filter(|named| self.working_directory.as_ref().is_none_or(|folder| !folder.starts_with(named)));
+        self.chooser.workspace.changes(PROJECT).join(below).symlink_metadata().is_ok()
             || self.data.iter().any(|data| path.starts_with(data))
-            || named.any(|named| named != Path::new(PROJECT) && path.starts_with(named))
-                && !(self.choice.is_secret)(path)
+            || named_paths.any(|named| named != Path::new(PROJECT) && path.starts_with(named))
+                && !(self.chooser.is_secret)(path)
     }
 
+    /// Whether a folder holds programs or their sources, such as a virtual environment, and is not listed in `data`.
     fn is_tool_folder(&self, path: &Path) -> bool {
-        let source = self.choice.workspace.folder.join(path);
+        let source = self.chooser.workspace.folder.join(path);
         let is_wanted = self.data.iter().any(|data| data.starts_with(path));
         !is_wanted
             && (TOOL_FOLDERS.iter().any(|name| path.ends_with(name))

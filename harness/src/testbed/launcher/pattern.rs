@@ -48,6 +48,7 @@ impl Pattern {
     /// has one.
     pub fn find(&self, program: &str, arguments: &[String]) -> Option<Option<usize>> {
         let mut arguments = arguments;
+        // Under an interpreter, the script takes the place of the program.
         if !self.program.is_match(program) {
             let script =
                 arguments.iter().position(|word| !word.starts_with('-')).filter(|_| is_interpreter(program))?;
@@ -83,10 +84,10 @@ pub(crate) fn edited(arguments: &[String], removed: &[String], added: &[String])
 
     let mut rest = arguments;
     while let Some(first) = rest.first() {
-        let matched = patterns.iter().enumerate().find_map(|(at, words)| Some((at, match_length(words, rest)?)));
+        let matched = patterns.iter().enumerate().find_map(|(index, words)| Some((index, match_length(words, rest)?)));
         match matched {
-            Some((at, length)) => {
-                has_matched[at] = true;
+            Some((index, length)) => {
+                has_matched[index] = true;
                 result.extend_from_slice(added.take().unwrap_or_default());
                 rest = &rest[length..];
             }
@@ -124,6 +125,7 @@ pub(crate) fn is_interpreter(program: &str) -> bool {
     INTERPRETERS.contains(&file_name(program).trim_end_matches(|c: char| c.is_ascii_digit() || c == '.'))
 }
 
+/// Turns a word of a pattern into a regex, which also allows a directory before it. `<number>` becomes group 1.
 fn compile(word: &str) -> Result<Regex, String> {
     let mut expression = "(?s)^(?:.*/)?".to_owned();
     let mut rest = word;

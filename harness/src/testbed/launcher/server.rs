@@ -1,7 +1,9 @@
 //! `temblor server`: the daemon of a node whose server a launcher has started.
 //!
-//! It enters the node's [`View`], runs the launcher's command, and ends as the server does. A server that goes into the
-//! background counts as running until its last process ends.
+//! A launcher is a user's command that starts servers. temblor runs each of them on a node instead.
+//!
+//! The daemon enters the node's [`View`], runs the launcher's command, and ends as the server does. A server that goes
+//! into the background counts as running until its last process ends.
 
 use std::fs::{self, File};
 use std::io::{self, Seek as _, Write as _};
@@ -35,7 +37,8 @@ const MACHINE_VARIABLES: [&str; 3] = ["TEMBLOR_DATA_DIR", "ANTITHESIS_SDK_LOCAL_
 const HAS_RUN_MARKER: &str = "/dev/shm/.temblor-server";
 /// The exit code of a shell for a command that it can't start.
 const NOT_FOUND: i32 = 127;
-const PIDS_TRIED: i32 = 4_096;
+/// How many pids after the first child's are searched for processes that it has left behind.
+const PID_SEARCH_RANGE: i32 = 4_096;
 
 /// What a node has to run.
 #[derive(Debug, Serialize, Deserialize)]
@@ -61,8 +64,9 @@ pub(super) fn main(view: &View) -> Result<()> {
     let is_restart = File::create_new(HAS_RUN_MARKER).is_err() || start.background_marker.is_none();
     view.enter()?;
 
+    // Adopt the processes of a server that goes into the background.
     prctl::set_child_subreaper(true)?;
-    let Some(first) = fork()? else {
+    let Some(first_child) = fork()? else {
         signals.thread_unblock()?;
         let error = match command(&start, is_restart) {
             Ok(mut command) => command.exec().into(),
@@ -72,12 +76,13 @@ pub(super) fn main(view: &View) -> Result<()> {
         exit(NOT_FOUND);
     };
 
+    // Reap children and forward signals until the server has ended.
     loop {
         while let Some((pid, status)) = reap(ANY, Wait::Poll) {
-            if ends_server(pid, first, status) {
+            if ends_server(pid, first_child, status) {
                 end_as(status);
             }
-            if pid == first
+            if pid == first_child
                 && let Some(marker) = &start.background_marker
             {
                 // The launcher may be done already.
@@ -87,7 +92,7 @@ pub(super) fn main(view: &View) -> Result<()> {
         match signals.wait()? {
             Signal::SIGCHLD => {}
             // A child may have ended in this moment.
-            signal => children(first).into_iter().for_each(|child| _ = kill(child, signal)),
+            signal => children(first_child).into_iter().for_each(|child| _ = kill(child, signal)),
         }
     }
 }
@@ -115,18 +120,19 @@ fn command(start: &ServerStart, is_restart: bool) -> Result<Command> {
 }
 
 /// Whether the exit of this child ends the server.
-fn ends_server(child: Pid, first: Pid, status: ExitStatus) -> bool {
-    let has_failed = if child == first { !status.success() } else { crash_signal(&status_text(status)).is_some() };
+fn ends_server(child: Pid, first_child: Pid, status: ExitStatus) -> bool {
+    let has_failed =
+        if child == first_child { !status.success() } else { crash_signal(&status_text(status)).is_some() };
     has_failed || !has_child(Id::All)
 }
 
 /// The processes that stand for the server: the first one, or else those that it has left behind.
-fn children(first: Pid) -> Vec<Pid> {
-    if has_child(Id::Pid(first)) {
-        return vec![first];
+fn children(first_child: Pid) -> Vec<Pid> {
+    if has_child(Id::Pid(first_child)) {
+        return vec![first_child];
     }
     // A daemon forks soon after its start, so a machine without a /proc of its own can try the next pids.
-    let next_pids = || (1..PIDS_TRIED).map(|later| Pid::from_raw(first.as_raw() + later)).collect();
+    let next_pids = || (1..PID_SEARCH_RANGE).map(|later| Pid::from_raw(first_child.as_raw() + later)).collect();
     other_processes().unwrap_or_else(next_pids).into_iter().filter(|pid| has_child(Id::Pid(*pid))).collect()
 }
 

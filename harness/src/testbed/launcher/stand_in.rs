@@ -1,5 +1,7 @@
 //! `temblor stand-in`: the process that a launcher gets in place of a server.
 //!
+//! A launcher is a user's command that starts servers. Each server really runs on a machine of its own.
+//!
 //! Until the launcher is done, the stand-in passes on signals, prints the server's output, and ends as the server does.
 //! After that it only waits, so that the launcher never reacts to a fault.
 
@@ -37,6 +39,7 @@ const INPUT_MAX: u64 = 32 << 10;
 /// A log of the server.
 struct Log {
     path: PathBuf,
+    /// How many bytes have been printed.
     position: u64,
 }
 
@@ -50,8 +53,8 @@ pub(super) fn main(matched: Match, mut words: Vec<String>) -> Result<()> {
     let signals = SignalFd::with_flags(&forwarded, SfdFlags::SFD_NONBLOCK)?;
 
     let start = Request::Start(matched, Box::new(server_command(program, words)?));
-    // Every error of the connection means that the controller no longer listens to the launcher.
-    if let Ok(status) = stand_in(&start, &signals) {
+    // An error means that the controller has closed the connection, because the launcher is done. Then only wait.
+    if let Ok(status) = relay_until_exit(&start, &signals) {
         end_as(status);
     }
     loop {
@@ -59,9 +62,10 @@ pub(super) fn main(matched: Match, mut words: Vec<String>) -> Result<()> {
     }
 }
 
+/// Captures all that the server would have inherited from the launcher.
 fn server_command(program: String, arguments: Vec<String>) -> Result<ServerCommand> {
     let mut input = None;
-    if arguments.iter().any(|word| word == "-" || word.ends_with("/dev/stdin")) && !has_endless_input() {
+    if arguments.iter().any(|word| word == "-" || word.ends_with("/dev/stdin")) && !has_launcher_stdin() {
         let mut text = String::new();
         io::stdin().take(INPUT_MAX + 1).read_to_string(&mut text).context("failed to read the server's input")?;
         anyhow::ensure!(text.len() as u64 <= INPUT_MAX, "a server can get at most {} KiB on stdin", INPUT_MAX >> 10);
@@ -80,12 +84,13 @@ fn server_command(program: String, arguments: Vec<String>) -> Result<ServerComma
 }
 
 /// Whether stdin is the launcher's own, on which nothing ever comes. The tracer has given that pipe a mode of its own.
-fn has_endless_input() -> bool {
+fn has_launcher_stdin() -> bool {
     fstat(io::stdin().as_fd()).is_ok_and(|metadata| metadata.st_mode & 0o777 == super::tracer::INPUT_MODE)
 }
 
-/// Returns the status with which the server has ended.
-fn stand_in(start: &Request, signals: &SignalFd) -> io::Result<ExitStatus> {
+/// Asks the controller to start the server, and relays signals and output. Returns the status with which the server
+/// ends.
+fn relay_until_exit(start: &Request, signals: &SignalFd) -> io::Result<ExitStatus> {
     let mut controller = UnixStream::connect_addr(&SocketAddr::from_abstract_name(SOCKET)?)?;
     controller.write_all(&line(start))?;
     let mut replies = BufReader::new(controller.try_clone()?);
@@ -123,11 +128,11 @@ impl Log {
             return;
         }
         let (mut out, mut err) = unfiltered();
-        let [first, second] =
+        let [stdout_file, stderr_file] =
             [1, 2].map(|number| stat(&*format!("/proc/self/fd/{number}")).map(|file| (file.st_dev, file.st_ino)));
         // The launcher may have stopped reading.
         let _ = out.write_all(&output).and_then(|()| out.flush());
-        if first != second {
+        if stdout_file != stderr_file {
             let _ = err.write_all(&output);
         }
     }

@@ -32,6 +32,7 @@ const SCRATCH_SIZE: u64 = 16 << 10;
 
 pub(super) struct Tracee {
     pid: Pid,
+    /// The stack pointer.
     stack: u64,
     argument_count: u64,
 }
@@ -44,16 +45,17 @@ impl Tracee {
 
     /// The path that was passed to `exec`.
     pub fn program(&self) -> io::Result<String> {
-        let mut at = self.environment();
-        while read(self.pid, at)? != 0 {
-            at += WORD_SIZE;
+        // Skip the environment's pointers, to get to the auxiliary vector.
+        let mut address = self.environment_address();
+        while read(self.pid, address)? != 0 {
+            address += WORD_SIZE;
         }
-        at += WORD_SIZE;
+        address += WORD_SIZE;
         loop {
-            match read(self.pid, at)? {
-                libc::AT_EXECFN => return self.text(read(self.pid, at + WORD_SIZE)?),
+            match read(self.pid, address)? {
+                libc::AT_EXECFN => return self.read_string(read(self.pid, address + WORD_SIZE)?),
                 libc::AT_NULL => return Err(io::ErrorKind::NotFound.into()),
-                _ => at += 2 * WORD_SIZE,
+                _ => address += 2 * WORD_SIZE,
             }
         }
     }
@@ -61,7 +63,7 @@ impl Tracee {
     /// The arguments that were passed to `exec`, from the program's name on. The kernel has put a script's interpreter
     /// before them.
     pub fn arguments(&self, program: &str) -> io::Result<Vec<String>> {
-        let all = (0..self.argument_count).map(|at| self.text(read(self.pid, self.argument(at))?));
+        let all = (0..self.argument_count).map(|at| self.read_string(read(self.pid, self.argument_slot(at))?));
         let mut all = all.collect::<io::Result<Vec<_>>>()?;
         all.drain(..all.iter().take(3).position(|word| word == program).unwrap_or(0));
         Ok(all)
@@ -85,21 +87,25 @@ impl Tracee {
 
     /// Makes the process run another command once it continues: `words`, followed by the last `kept` of its arguments.
     pub fn redirect(&self, words: &[String], kept: usize) -> io::Result<()> {
-        let arguments = self.argument(self.argument_count - kept as u64) - words.len() as u64 * WORD_SIZE;
-        let texts = self.stack - SCRATCH_SIZE;
-        write_words(self.pid, words, arguments, texts)?;
-        processor::call_execve(self.pid, [texts, arguments, self.environment()])
+        // The pointers to the new words go directly before those of the kept arguments.
+        let argv = self.argument_slot(self.argument_count - kept as u64) - words.len() as u64 * WORD_SIZE;
+        let strings = self.stack - SCRATCH_SIZE;
+        write_words(self.pid, words, argv, strings)?;
+        processor::call_execve(self.pid, [strings, argv, self.environment_address()])
     }
 
-    fn argument(&self, position: u64) -> u64 {
+    /// The address of the pointer to an argument.
+    fn argument_slot(&self, position: u64) -> u64 {
         self.stack + (1 + position) * WORD_SIZE
     }
 
-    fn environment(&self) -> u64 {
-        self.argument(self.argument_count + 1)
+    /// The address of the environment's pointers, which follow the null after the arguments.
+    fn environment_address(&self) -> u64 {
+        self.argument_slot(self.argument_count + 1)
     }
 
-    fn text(&self, address: u64) -> io::Result<String> {
+    /// Reads a NUL-terminated string from the process.
+    fn read_string(&self, address: u64) -> io::Result<String> {
         let mut bytes = Vec::new();
         // Aligned words never reach beyond the end of the stack.
         let mut skipped = (address % WORD_SIZE) as usize;
@@ -121,10 +127,11 @@ pub(super) fn start_traced(
     options: Options,
     prepare: impl FnOnce() -> io::Result<()>,
 ) -> Result<Pid> {
-    let (traced, tracing) = pipe2(OFlag::O_CLOEXEC)?;
+    // The child waits for a byte on this pipe, so that it runs nothing before it is traced.
+    let (go_reader, go_writer) = pipe2(OFlag::O_CLOEXEC)?;
     let Some(root) = fork()? else {
-        drop(tracing);
-        if File::from(traced).read(&mut [0])? == 1 {
+        drop(go_writer);
+        if File::from(go_reader).read(&mut [0])? == 1 {
             let error = prepare().err().unwrap_or_else(|| command.exec());
             note(&format!("error: failed to start {}: {error}", command.get_program().display()));
         }
@@ -134,29 +141,30 @@ pub(super) fn start_traced(
     let children = Options::PTRACE_O_TRACEFORK | Options::PTRACE_O_TRACEVFORK | Options::PTRACE_O_TRACECLONE;
     ptrace::seize(root, options | children | Options::PTRACE_O_TRACEEXEC)
         .with_context(|| format!("failed to trace {}", command.get_program().display()))?;
-    File::from(tracing).write_all(b"!")?;
+    File::from(go_writer).write_all(b"!")?;
     Ok(root)
 }
 
 /// Makes any stopped thread execute a command without an environment, once it continues. That destroys its program.
 pub(super) fn replace(thread: Pid, words: &[String]) -> io::Result<()> {
-    // The thread's own stack may be tiny, so the words go on the first one of its process.
+    // The thread's own stack may be tiny, so the words go on the stack of the main thread.
     let stat = fs::read(format!("/proc/{thread}/stat"))?;
     let fields = String::from_utf8_lossy(stat.rsplit(|byte| *byte == b')').next().unwrap_or_default());
     let stack = fields.split_whitespace().nth(START_OF_STACK).and_then(|field| field.parse::<u64>().ok());
-    let arguments = stack.and_then(|stack| stack.checked_sub(SCRATCH_SIZE)).ok_or(io::ErrorKind::NotFound)?;
+    let argv = stack.and_then(|stack| stack.checked_sub(SCRATCH_SIZE)).ok_or(io::ErrorKind::NotFound)?;
 
-    let end = arguments + words.len() as u64 * WORD_SIZE;
-    write(thread, end, 0)?;
-    write_words(thread, words, arguments, end + WORD_SIZE)?;
-    processor::call_execve(thread, [end + WORD_SIZE, arguments, end])
+    let argv_end = argv + words.len() as u64 * WORD_SIZE;
+    // The null that ends the arguments also serves as the empty environment.
+    write(thread, argv_end, 0)?;
+    write_words(thread, words, argv, argv_end + WORD_SIZE)?;
+    processor::call_execve(thread, [argv_end + WORD_SIZE, argv, argv_end])
 }
 
-/// Writes texts from the address `texts` on, and the list of their addresses to `list`.
-fn write_words(pid: Pid, words: &[String], list: u64, texts: u64) -> io::Result<()> {
-    let mut next = texts;
+/// Writes texts from the address `strings` on, and the list of their addresses to `argv`.
+fn write_words(pid: Pid, words: &[String], argv: u64, strings: u64) -> io::Result<()> {
+    let mut next = strings;
     for (at, word) in (0..).zip(words) {
-        write(pid, list + at * WORD_SIZE, next)?;
+        write(pid, argv + at * WORD_SIZE, next)?;
         let mut bytes = word.as_bytes().to_vec();
         bytes.resize((bytes.len() + 1).next_multiple_of(WORD_SIZE as usize), 0);
         for chunk in bytes.as_chunks().0 {

@@ -46,23 +46,31 @@ pub(crate) struct LauncherSpec {
 }
 
 struct Tracer {
+    /// The launcher's first process.
     root: Pid,
     patterns: Vec<Pattern>,
+    /// The stand-ins that are alive.
     stand_ins: BTreeSet<Pid>,
+    /// The number of stand-ins so far, including those that have ended.
     stand_in_count: usize,
     /// Whether a process has begun or ended since the last sample.
     has_changed: bool,
+    /// Whether the previous sample found the launcher running.
     was_running: bool,
-    reported: Option<(Activity, usize)>,
+    /// The activity and the number of stand-ins that were last reported.
+    last_report: Option<(Activity, usize)>,
     survey: Option<Survey>,
 }
 
 /// Where the launcher's processes come from. A daemon loses its parent, and may overwrite its arguments.
 #[derive(Default)]
 struct Survey {
+    /// The process that forked each process.
     creators: BTreeMap<Pid, Pid>,
+    /// The command that each process last executed.
     commands: BTreeMap<Pid, Vec<String>>,
-    seen: BTreeSet<Vec<String>>,
+    known_commands: BTreeSet<Vec<String>>,
+    /// The listeners that were last reported.
     listeners: Vec<Listener>,
 }
 
@@ -100,7 +108,7 @@ pub(super) fn main(spec: &LauncherSpec) -> Result<()> {
         stand_in_count: 0,
         has_changed: true,
         was_running: true,
-        reported: None,
+        last_report: None,
         survey,
     }
     .run()
@@ -125,7 +133,7 @@ impl Tracer {
         loop {
             while children.read_signal()?.is_some() {}
             while let Some((pid, status)) = reap(ANY, Wait::Poll) {
-                self.handle(pid, status);
+                self.handle_status(pid, status);
             }
             if next_sample.is_some_and(|time| time <= Instant::now()) {
                 self.sample_activity();
@@ -137,13 +145,15 @@ impl Tracer {
                 Some(_) => poll(&mut polled, POLL_MS),
                 None => poll(&mut polled[..1], PollTimeout::NONE),
             };
+            // The controller closes stdin once it needs no more samples.
             if polled[1].any() == Some(true) {
                 next_sample = None;
             }
         }
     }
 
-    fn handle(&mut self, pid: Pid, status: ExitStatus) {
+    /// Handles the exit or the ptrace stop of a process.
+    fn handle_status(&mut self, pid: Pid, status: ExitStatus) {
         let Some(signal) = status.stopped_signal() else {
             self.has_changed = true;
             self.stand_ins.remove(&pid);
@@ -153,6 +163,7 @@ impl Tracer {
             return;
         };
 
+        // The upper bits have the ptrace event; 0 is an ordinary signal.
         match status.into_raw() >> 16 {
             0 => return resume(pid, signal),
             libc::PTRACE_EVENT_STOP if signal != libc::SIGTRAP => return keep_stopped(pid),
@@ -197,25 +208,27 @@ impl Tracer {
         if let Some(processes) = &mut processes {
             processes.retain(|pid| !self.stand_ins.contains(pid));
             if let Some(survey) = &mut self.survey {
-                survey.take_servers(processes);
+                survey.report_and_remove_listeners(processes);
             }
         }
 
-        let seen = processes.map_or(Activity::Busy, |processes| Activity::of(&processes));
+        let sampled = processes.map_or(Activity::Busy, |processes| Activity::of(&processes));
         let has_changed = std::mem::take(&mut self.has_changed);
-        let is_running = seen == Activity::Running || has_changed;
-        // A launcher that only polls is runnable now and then.
+        let is_running = sampled == Activity::Running || has_changed;
+        // A launcher that only polls is runnable now and then, so it counts as running only after two samples in a row.
         let was_running = std::mem::replace(&mut self.was_running, is_running);
         if has_changed || is_running && was_running {
             self.report_activity(Activity::Running);
         } else if !is_running {
-            self.report_activity(seen);
+            self.report_activity(sampled);
         }
     }
 
+    /// Reports the activity and the number of stand-ins, if either has changed.
     fn report_activity(&mut self, activity: Activity) {
-        let now = Some((activity, self.stand_in_count));
-        if std::mem::replace(&mut self.reported, now) != now {
+        let current = Some((activity, self.stand_in_count));
+        if self.last_report != current {
+            self.last_report = current;
             report(&Report::Activity { activity, stand_ins: self.stand_in_count });
         }
     }
@@ -223,24 +236,24 @@ impl Tracer {
 
 impl Survey {
     fn record_command(&mut self, pid: Pid, command: Vec<String>) {
-        if self.seen.insert(command.clone()) {
+        if self.known_commands.insert(command.clone()) {
             report(&Report::NewCommand);
         }
         self.commands.insert(pid, command);
     }
 
     /// Reports the programs that listen, and removes their processes from the list.
-    fn take_servers(&mut self, processes: &mut Vec<Pid>) {
+    fn report_and_remove_listeners(&mut self, processes: &mut Vec<Pid>) {
         let mut listeners: BTreeMap<i32, Listener> = BTreeMap::new();
         for (pid, addresses) in activity::listening(processes) {
             let lineage = self.lineage(pid);
-            let Some((first, _)) = lineage.first() else { continue };
-            let listener = listeners.entry(*first).or_insert(Listener { lineage, addresses: Vec::new() });
+            let Some((owner, _)) = lineage.first() else { continue };
+            let listener = listeners.entry(*owner).or_insert(Listener { lineage, addresses: Vec::new() });
             listener.addresses.extend(addresses);
             listener.addresses.sort_by_key(|address| (address.port(), address.ip()));
             listener.addresses.dedup();
         }
-        processes.retain(|pid| self.lineage(*pid).first().is_none_or(|(first, _)| !listeners.contains_key(first)));
+        processes.retain(|pid| self.lineage(*pid).first().is_none_or(|(owner, _)| !listeners.contains_key(owner)));
 
         let listeners = Vec::from_iter(listeners.into_values());
         if listeners != self.listeners {
@@ -249,7 +262,7 @@ impl Survey {
         }
     }
 
-    /// The processes that have executed the program of this one, and the programs before that.
+    /// This process and its ancestors, nearest first, each with its command. Those that only forked are left out.
     fn lineage(&self, pid: Pid) -> Vec<(i32, Vec<String>)> {
         let creators = std::iter::successors(Some(pid), |pid| self.creators.get(pid).copied());
         let creators = creators.take(self.creators.len() + 1);

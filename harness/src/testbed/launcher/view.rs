@@ -61,15 +61,16 @@ impl View {
             }
         }
 
-        // Later mounts cover earlier ones.
+        // List the pairs of source and target. Later mounts cover earlier ones.
         let mut mounts = Vec::new();
         for (name, path) in TEMPORARY.into_iter().filter(|(_, path)| Path::new(path).is_dir()) {
             mounts.push((files_root.join(name), PathBuf::from(path)));
         }
-        // The machine's own /tmp has only what its programs need of the host's.
-        let needed = fs::read_dir("/tmp")?.flatten().map(|entry| entry.path());
-        let kept = self.kept.iter().cloned().chain(std::env::current_exe()).filter(|path| path.starts_with("/var/tmp"));
-        mounts.extend(needed.chain(kept).filter(|path| path.exists()).map(|path| (path.clone(), path)));
+        // The temporary folders are now the workspace's. Mount back what the programs need of the old ones.
+        let tmp_entries = fs::read_dir("/tmp")?.flatten().map(|entry| entry.path());
+        let var_tmp_paths =
+            self.kept.iter().cloned().chain(std::env::current_exe()).filter(|path| path.starts_with("/var/tmp"));
+        mounts.extend(tmp_entries.chain(var_tmp_paths).filter(|path| path.exists()).map(|path| (path.clone(), path)));
         mounts.extend(self.roots.home.clone().map(|home| (workspace.join(HOME), home)));
         mounts.push((files_root.join(PROJECT), self.roots.project.clone()));
         mounts.push((self.logs.clone(), self.logs.clone()));
@@ -85,6 +86,7 @@ impl View {
         self.protect_host().context("failed to make the host's files read-only")
     }
 
+    /// Remounts everything read-only, except for the workspace and the machine's own folders.
     fn protect_host(&self) -> io::Result<()> {
         let mut writable = Vec::from(MACHINE_FOLDERS.map(PathBuf::from));
         writable.extend([self.roots.project.clone(), self.logs.canonicalize()?, seen_inside(&self.logs, &self.logs)]);
@@ -101,9 +103,10 @@ impl View {
 
             // A mount has to keep the flags that it came with. One that another mount covers can't be reached, and
             // needs no change.
-            let locked = [("nosuid", MsFlags::MS_NOSUID), ("nodev", MsFlags::MS_NODEV), ("noexec", MsFlags::MS_NOEXEC)];
-            let kept = locked.into_iter().filter(|(name, _)| options.contains(name)).map(|(_, flag)| flag);
-            let flags = MsFlags::from_iter(kept) | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY;
+            let locked_flags =
+                [("nosuid", MsFlags::MS_NOSUID), ("nodev", MsFlags::MS_NODEV), ("noexec", MsFlags::MS_NOEXEC)];
+            let kept_flags = locked_flags.into_iter().filter(|(name, _)| options.contains(name)).map(|(_, flag)| flag);
+            let flags = MsFlags::from_iter(kept_flags) | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY;
             let _ = mount(None::<&str>, &path, None::<&str>, flags, None::<&str>);
         }
         Ok(())
@@ -114,6 +117,7 @@ fn open(path: &Path) -> io::Result<File> {
     File::options().read(true).custom_flags(O_PATH).open(path)
 }
 
+/// Bind-mounts a file or a folder, and creates the mount point if it is missing.
 fn bind(source: &File, target: &Path) -> Result<()> {
     let bind = || -> io::Result<()> {
         if source.metadata()?.is_dir() {

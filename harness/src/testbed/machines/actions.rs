@@ -25,7 +25,7 @@ const TEST_TAIL_BYTES: u64 = 4_000;
 const FAILED_TEST_TAIL_BYTES: u64 = 60_000;
 /// The most output of one command. Beyond that size a log only gets the end of the output.
 const OUTPUT_MAX: u64 = 64 << 20;
-/// The most that a node may print as its copy, in bytes.
+/// The most bytes that a command may print as a replica's data.
 pub(super) const COPY_MAX: u64 = 1 << 20;
 /// The most kinds of background requests that are counted, and the longest part of a line that is looked at, in bytes.
 const KINDS_MAX: usize = 1_000;
@@ -39,12 +39,13 @@ pub(super) struct Action {
     /// The command's output, which goes to the log when it has ended: another run of the action may write at the same
     /// time.
     output: File,
-    /// The command's stdout, if that is data and so is kept apart.
-    data: Option<File>,
+    /// The stdout of a command that prints a replica's data. It must not be mixed with stderr.
+    separate_stdout: Option<File>,
     is_test: bool,
     /// The texts that make a failure of this test count.
     fail_on: Vec<String>,
-    has_flooded: bool,
+    /// Whether the command was killed for writing more than [`OUTPUT_MAX`].
+    has_exceeded_limit: bool,
 }
 
 impl Action {
@@ -66,17 +67,17 @@ impl Action {
             None => _ = command.process_group(0),
         }
 
-        let data =
+        let separate_stdout =
             matches!(job, CommandId::Copy(_)).then(|| tempfile::tempfile_in("/tmp")).transpose().map_err(failed)?;
-        if let Some(data) = &data {
-            command.stdout(data.try_clone().map_err(failed)?);
+        if let Some(separate_stdout) = &separate_stdout {
+            command.stdout(separate_stdout.try_clone().map_err(failed)?);
         }
 
         command.env_remove(FAIL_ON_VARIABLE);
         let fail_on = program.environment.get(FAIL_ON_VARIABLE).and_then(|texts| serde_json::from_str(texts).ok());
 
-        let pid = match &data {
-            Some(data) => resident::ask_or_spawn(program, keep_true_clock(command), data)?,
+        let pid = match &separate_stdout {
+            Some(separate_stdout) => resident::ask_or_spawn(program, keep_true_clock(command), separate_stdout)?,
             None => spawn(program, keep_true_clock(command))?,
         };
         Ok(Self {
@@ -84,10 +85,10 @@ impl Action {
             pid,
             log: machine_spec.log(program),
             output,
-            data,
+            separate_stdout,
             is_test: folder.is_some(),
             fail_on: fail_on.unwrap_or_default(),
-            has_flooded: false,
+            has_exceeded_limit: false,
         })
     }
 
@@ -99,36 +100,32 @@ impl Action {
     /// Kills the command if it has written too much, because its output is in memory.
     pub fn limit_output(&mut self) {
         if self
-            .data
+            .separate_stdout
             .iter()
             .chain([&self.output])
             .any(|file| file.metadata().is_ok_and(|metadata| metadata.len() > OUTPUT_MAX))
         {
-            self.has_flooded = true;
+            self.has_exceeded_limit = true;
             self.kill();
         }
     }
 
     /// Logs the output of a command that has ended, and builds the response for the controller.
     pub fn end(self, status: ExitStatus) -> Response {
+        // End whatever the test has left running.
         if self.is_test {
             self.kill();
         }
         let has_failed = !status.success();
-        let status = if self.has_flooded { FLOODED.to_owned() } else { status_text(status) };
+        let status = if self.has_exceeded_limit { FLOODED.to_owned() } else { status_text(status) };
         let tail = self.log_output(&self.output, has_failed).unwrap_or_default();
 
-        let output = match (&self.data, self.job) {
-            (Some(data), _) => {
-                let data_tail = self.log_output(data, has_failed).unwrap_or_default();
-                match read_copy(data) {
-                    _ if has_failed => {
-                        if tail.is_empty() {
-                            data_tail
-                        } else {
-                            tail
-                        }
-                    }
+        let output = match (&self.separate_stdout, self.job) {
+            (Some(separate_stdout), _) => {
+                let stdout_tail = self.log_output(separate_stdout, has_failed).unwrap_or_default();
+                match read_copy(separate_stdout) {
+                    _ if has_failed && tail.is_empty() => stdout_tail,
+                    _ if has_failed => tail,
                     Ok(copy) => copy,
                     Err(error) => return Response::Ran { job: self.job, status: None, output: error.to_string() },
                 }
@@ -147,10 +144,12 @@ impl Action {
         let length = output.metadata()?.len();
         let tail_bytes = if self.is_test { TEST_TAIL_BYTES } else { TAIL_BYTES };
         let mut log = File::options().append(true).create(true).open(&self.log)?;
-        let kept = if log.metadata()?.len() + length > OUTPUT_MAX { length.min(tail_bytes) } else { length };
-        output.seek(SeekFrom::Start(length - kept))?;
-        io::copy(&mut output.take(kept), &mut log)?;
+        // Once the log is full, it gets only the tail.
+        let logged_bytes = if log.metadata()?.len() + length > OUTPUT_MAX { length.min(tail_bytes) } else { length };
+        output.seek(SeekFrom::Start(length - logged_bytes))?;
+        io::copy(&mut output.take(logged_bytes), &mut log)?;
 
+        // A failure returns more, because the controller searches it for the cause.
         let tail_bytes = if self.is_test && has_failed { FAILED_TEST_TAIL_BYTES } else { tail_bytes };
         let tail_bytes = if has_failed && length > tail_bytes && contains_any(output, &self.fail_on)? {
             OUTPUT_MAX
@@ -178,20 +177,22 @@ fn contains_any(mut output: &File, texts: &[String]) -> io::Result<bool> {
     Ok(texts.iter().any(|text| contains(&plain, text)))
 }
 
-fn read_copy(mut data: &File) -> io::Result<String> {
-    if data.metadata()?.len() > COPY_MAX {
+/// Reads the replica's data that a command has printed.
+fn read_copy(mut separate_stdout: &File) -> io::Result<String> {
+    if separate_stdout.metadata()?.len() > COPY_MAX {
         return Err(io::Error::other(format!(
             "it printed more than {} MiB; print a hash in place of the data",
             COPY_MAX >> 20
         )));
     }
     let mut text = String::new();
-    data.rewind()?;
+    separate_stdout.rewind()?;
     // Replacing invalid bytes could make different copies look the same.
-    data.read_to_string(&mut text).map_err(|_| io::Error::other("its output is not UTF-8"))?;
+    separate_stdout.read_to_string(&mut text).map_err(|_| io::Error::other("its output is not UTF-8"))?;
     Ok(text)
 }
 
+/// Counts the lines `ok KIND` in the output of a command that sends background requests.
 fn count_successes(mut output: &File) -> io::Result<Successes> {
     output.rewind()?;
     let mut reader = BufReader::new(output);

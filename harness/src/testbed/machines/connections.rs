@@ -22,23 +22,25 @@ const CLOSING_NS: u64 = 20_000_000;
 /// All connections between machines.
 #[derive(Debug, Default)]
 pub struct Connections {
-    all: BTreeMap<Ends, Connection>,
-    /// When a connection on each route was last opened, in ns, until [`Connections::take_used`].
-    opened: BTreeMap<Route, u64>,
-    resuming: BTreeMap<Ends, Resumption>,
+    all: BTreeMap<ConnectionKey, Connection>,
+    /// When a connection on each route was last opened, in ns, until [`Connections::take_used_routes`].
+    opened_ns: BTreeMap<Route, u64>,
+    /// The connections that carry packets again after a loss, but may yet turn out to be closing.
+    resuming: BTreeMap<ConnectionKey, Resumption>,
 }
 
 /// A connection whose packets pass again after a loss. It counts as resumed if it stays open.
 #[derive(Debug)]
 struct Resumption {
     route: Route,
+    /// When the first packet after the loss was sent, in ns.
     sent_ns: u64,
-    /// Until when it has to stay open, once a report has begun to wait for that.
+    /// Until when the connection has to stay open, in ns. The first report after the resumption sets this.
     until_ns: Option<u64>,
 }
 
 /// The key of a connection: its protocol, its lower end and its higher end.
-type Ends = (u8, Endpoint, Endpoint);
+type ConnectionKey = (u8, Endpoint, Endpoint);
 
 /// The state of one connection.
 #[derive(Debug)]
@@ -72,7 +74,7 @@ struct Direction {
     /// When this end last sent a packet, in ns.
     last_ns: u64,
     /// The sequence number after the last byte that has passed.
-    next: Option<u32>,
+    next_sequence: Option<u32>,
     /// The sequence number that this end expects from the other one.
     acknowledgement: Option<u32>,
     /// The acknowledgement that this end waits for. Until that passes, TCP retransmits at growing intervals.
@@ -112,14 +114,14 @@ impl Connections {
             self.forget_older_half();
         }
 
-        let (ends, at) = ends(packet);
+        let (key, side) = key_and_sender(packet);
         let is_initial_syn = packet.segment.is_some_and(|segment| segment.is_initial_syn);
-        let connection = self.all.entry(ends).or_insert_with(|| Connection::new(packet.from));
+        let connection = self.all.entry(key).or_insert_with(|| Connection::new(packet.from));
         if is_initial_syn {
             connection.reopen(packet.from);
         }
 
-        let direction = &mut connection.directions[at];
+        let direction = &mut connection.directions[side];
         direction.last_ns = now_ns;
         if let Some(segment) = packet.segment {
             direction.record_sent(segment);
@@ -129,22 +131,24 @@ impl Connections {
 
     /// Records that a packet passes.
     pub fn record_passed(&mut self, packet: &PacketHeaders) {
-        let (ends, at) = ends(packet);
-        let Some(connection) = self.all.get_mut(&ends) else { return };
-        if connection.usage != Usage::InUse && connection.is_used_by(packet) {
+        let (key, side) = key_and_sender(packet);
+        let Some(connection) = self.all.get_mut(&key) else { return };
+
+        // Note when the opener first uses the connection, or uses it again after a loss.
+        if connection.usage != Usage::InUse && connection.is_use_by_opener(packet) {
             let port = packet.segment.map(|_| packet.to.port);
             let route = Route { client: packet.from.machine, server: packet.to.machine, port };
-            let sent_ns = connection.directions[at].last_ns;
+            let sent_ns = connection.directions[side].last_ns;
             if connection.usage == Usage::Unused {
-                self.opened.insert(route, sent_ns);
+                self.opened_ns.insert(route, sent_ns);
             } else {
-                self.resuming.entry(ends).or_insert(Resumption { route, sent_ns, until_ns: None });
+                self.resuming.entry(key).or_insert(Resumption { route, sent_ns, until_ns: None });
             }
             connection.usage = Usage::InUse;
         }
 
         let directions = &mut connection.directions;
-        let direction = &mut directions[at];
+        let direction = &mut directions[side];
         direction.lost_control = None;
         let Some(segment) = packet.segment else { return };
 
@@ -156,29 +160,33 @@ impl Connections {
             direction.has_ended = true;
             direction.lost_fin_or_reset = None;
         }
-        direction.next = later(direction.next, Some(segment.sequence.wrapping_add(segment.length)));
+        direction.next_sequence =
+            later_sequence(direction.next_sequence, Some(segment.sequence.wrapping_add(segment.length)));
         if segment.resets {
             direction.awaited_ack = None;
         }
 
         // The other end stops retransmitting after a reset, or once all its data is acknowledged.
-        let other = &mut directions[1 - at];
+        let other = &mut directions[1 - side];
         other.has_ended |= segment.resets;
         other.is_blocked = segment.has_zero_window && !segment.resets;
-        if segment.resets || later(other.awaited_ack, segment.acknowledgement) == segment.acknowledgement {
+        if segment.resets || later_sequence(other.awaited_ack, segment.acknowledgement) == segment.acknowledgement {
             other.awaited_ack = None;
         }
     }
 
     /// When a connection on each route was last opened or resumed, in ns, for those since the last call.
-    pub(super) fn take_used(&mut self, now_ns: u64) -> BTreeMap<Route, u64> {
-        let mut used = std::mem::take(&mut self.opened);
+    pub(super) fn take_used_routes(&mut self, now_ns: u64) -> BTreeMap<Route, u64> {
+        let mut used = std::mem::take(&mut self.opened_ns);
+
+        // A socket that was closed during the loss also resumes, but only to send the rest of its data. So a resumption
+        // counts only if the connection is still open after `CLOSING_NS`.
         let stays_open = |connection: &Connection| {
             !connection.is_reset && !connection.directions.iter().any(|direction| direction.has_ended)
         };
-        self.resuming.retain(|ends, Resumption { route, sent_ns, until_ns }| {
+        self.resuming.retain(|key, Resumption { route, sent_ns, until_ns }| {
             let is_decided = now_ns >= *until_ns.get_or_insert(now_ns + CLOSING_NS);
-            if is_decided && self.all.get(ends).is_some_and(stays_open) {
+            if is_decided && self.all.get(key).is_some_and(stays_open) {
                 let latest_ns = used.entry(*route).or_default();
                 *latest_ns = (*latest_ns).max(*sent_ns);
             }
@@ -187,32 +195,32 @@ impl Connections {
         used
     }
 
-    /// Whether a packet has data of the programs, and not only of a handshake.
+    /// Whether a packet carries application data, as opposed to a handshake or a bare ACK or FIN.
     pub(super) fn has_data(&self, packet: &PacketHeaders) -> bool {
         let has_bytes =
             packet.segment.is_some_and(|segment| !segment.is_initial_syn && segment.length > u32::from(segment.is_fin));
-        has_bytes && self.all.get(&ends(packet).0).is_some_and(Connection::is_established)
+        has_bytes && self.all.get(&key_and_sender(packet).0).is_some_and(Connection::is_established)
     }
 
     /// Whether an open connection on this link has unacknowledged data; only one with one of `ports`, if any are
     /// listed.
     pub(super) fn has_data_in_flight(&self, ports: &[u16], link: (usize, usize)) -> bool {
-        self.all.iter().any(|(ends, connection)| {
+        self.all.iter().any(|(key, connection)| {
             let is_waiting =
                 connection.directions.iter().any(|direction| direction.awaited_ack.is_some() && !direction.has_ended);
-            is_waiting && connection.is_open() && connection.is_on(ends, ports, link)
+            is_waiting && connection.is_open() && connection.matches_link(key, ports, link)
         })
     }
 
     /// Records that a fault drops a packet.
     pub fn record_lost(&mut self, packet: &PacketHeaders, frame: &[u8]) {
-        let (ends, at) = ends(packet);
-        let Some(connection) = self.all.get_mut(&ends) else { return };
+        let (key, side) = key_and_sender(packet);
+        let Some(connection) = self.all.get_mut(&key) else { return };
         if connection.usage == Usage::InUse {
             connection.usage = Usage::Interrupted;
         }
 
-        let direction = &mut connection.directions[at];
+        let direction = &mut connection.directions[side];
         if packet.segment.is_some_and(|segment| segment.is_fin || segment.resets) {
             direction.lost_fin_or_reset = Some(frame.to_vec());
         }
@@ -231,7 +239,9 @@ impl Connections {
     pub fn resend_lost(&mut self, from: usize, to: usize) -> Vec<RouterFrame> {
         let mut frames = Vec::new();
         // Skip idle connections that were dropped silently: a resent frame would draw a reset, and so reveal the drop.
-        for ((_, low, high), connection) in self.all.iter_mut().filter(|(_, connection)| !connection.stays_silent()) {
+        for ((_, low, high), connection) in
+            self.all.iter_mut().filter(|(_, connection)| !connection.is_dropped_and_idle())
+        {
             for (direction, (sender, receiver)) in connection.directions.iter_mut().zip([(low, high), (high, low)]) {
                 if (sender.machine, receiver.machine) == (from, to) {
                     frames.extend([direction.lost_data.take(), direction.lost_control.take()].into_iter().flatten());
@@ -248,45 +258,45 @@ impl Connections {
     /// Resets all connections from `from` to `to`. Returns the frames to send, and the number of connections.
     #[cfg(test)]
     fn reset_all(&mut self, from: usize, to: usize, target: ResetTarget) -> (Vec<RouterFrame>, u64) {
-        self.reset_on(&[], (from, to), target)
+        self.reset_on_link(&[], (from, to), target)
     }
 
     /// Resets the connections that `from` has opened to `to`; only those with one of `ports`, if any are listed.
     /// Returns the frames to send, and how many of the connections had not ended by themselves.
-    pub(super) fn reset_on(
+    pub(super) fn reset_on_link(
         &mut self,
         ports: &[u16],
         link: (usize, usize),
         target: ResetTarget,
     ) -> (Vec<RouterFrame>, u64) {
-        let mut sent = Vec::new();
-        let mut count = 0;
-        for (ends, connection) in &mut self.all {
+        let mut resets = Vec::new();
+        let mut broken_count = 0;
+        for (key, connection) in &mut self.all {
             let can_reset = match target {
                 ResetTarget::Opener => connection.is_reset && !connection.is_silently_dropped,
                 ResetTarget::AccepterSilently => connection.is_open() && !connection.has_ended(),
                 ResetTarget::Both | ResetTarget::Accepter => connection.is_open(),
             };
-            if can_reset && connection.is_on(ends, ports, link) {
-                sent.extend(connection.reset(ends, target));
+            if can_reset && connection.matches_link(key, ports, link) {
+                resets.extend(connection.reset(key, target));
                 if !connection.has_ended() {
-                    count += 1;
+                    broken_count += 1;
                 }
             }
         }
-        (sent, count)
+        (resets, broken_count)
     }
 
     /// Resets the connection of a dropped packet. Returns the frames to send, and whether the connection was open.
     pub fn reset(&mut self, packet: &PacketHeaders) -> (Vec<RouterFrame>, bool) {
         let Some(segment) = packet.segment.filter(|segment| !segment.resets) else { return (Vec::new(), false) };
-        let (ends, at) = ends(packet);
-        let Some(connection) = self.all.get_mut(&ends) else { return (Vec::new(), false) };
+        let (key, side) = key_and_sender(packet);
+        let Some(connection) = self.all.get_mut(&key) else { return (Vec::new(), false) };
 
         let was_open = connection.is_open();
-        let mut sent = if was_open { connection.reset(&ends, ResetTarget::Both) } else { Vec::new() };
+        let mut sent = if was_open { connection.reset(&key, ResetTarget::Both) } else { Vec::new() };
         connection.is_reset = true;
-        connection.directions[at].awaited_ack = None;
+        connection.directions[side].awaited_ack = None;
 
         // Also answer the packet itself, as a host without this connection would.
         let next_sequence = segment.sequence.wrapping_add(segment.length);
@@ -296,7 +306,7 @@ impl Connections {
     }
 
     /// Forgets the lost FINs and resets of a machine that has lost its power, since its kernel can't send them again.
-    pub(super) fn forget_ends(&mut self, machine: usize) {
+    pub(super) fn forget_lost_fins_and_resets(&mut self, machine: usize) {
         for ((_, low, high), connection) in &mut self.all {
             for (direction, _) in
                 connection.directions.iter_mut().zip([low, high]).filter(|(_, end)| end.machine == machine)
@@ -311,15 +321,16 @@ impl Connections {
     /// process, and would send it again.
     pub fn forget(&mut self, machine: usize) {
         self.all.retain(|(_, low, high), connection| {
-            let Some(at) = [low, high].iter().position(|end| end.machine == machine) else { return true };
-            let lost_fin_or_reset = connection.directions[at].lost_fin_or_reset.take();
-            connection.directions[at] =
+            let Some(side) = [low, high].iter().position(|end| end.machine == machine) else { return true };
+            let lost_fin_or_reset = connection.directions[side].lost_fin_or_reset.take();
+            connection.directions[side] =
                 Direction { lost_control: lost_fin_or_reset.clone(), lost_fin_or_reset, ..Direction::default() };
             connection.is_reset = false;
             connection.is_silently_dropped = false;
 
-            let peer = &connection.directions[1 - at];
-            let peer_lacks_end = connection.directions[at].lost_fin_or_reset.is_some() && peer.next.is_some();
+            let peer = &connection.directions[1 - side];
+            let peer_lacks_end =
+                connection.directions[side].lost_fin_or_reset.is_some() && peer.next_sequence.is_some();
             peer.awaited_ack.is_some() || peer.is_blocked || peer_lacks_end
         });
     }
@@ -366,10 +377,10 @@ impl Direction {
         self.acknowledgement = segment.acknowledgement.or(self.acknowledgement);
         let end = segment.sequence.wrapping_add(segment.length);
         if segment.length > 0 {
-            self.awaited_ack = later(self.awaited_ack, Some(end));
-        } else if self.is_blocked && self.next == Some(end.wrapping_add(1)) {
+            self.awaited_ack = later_sequence(self.awaited_ack, Some(end));
+        } else if self.is_blocked && self.next_sequence == Some(end.wrapping_add(1)) {
             // A window probe: at least one more byte waits to be sent.
-            self.awaited_ack = later(self.awaited_ack, self.next.map(|next| next.wrapping_add(1)));
+            self.awaited_ack = later_sequence(self.awaited_ack, self.next_sequence.map(|next| next.wrapping_add(1)));
         }
     }
 }
@@ -405,7 +416,7 @@ impl Connection {
 
     /// Whether packets of both ends have passed.
     fn is_established(&self) -> bool {
-        self.directions.iter().all(|direction| direction.next.is_some())
+        self.directions.iter().all(|direction| direction.next_sequence.is_some())
     }
 
     fn is_open(&self) -> bool {
@@ -413,25 +424,25 @@ impl Connection {
     }
 
     /// Whether the connection was opened over this link, and has one of `ports`, if any are listed.
-    fn is_on(&self, (_, low, high): &Ends, ports: &[u16], link: (usize, usize)) -> bool {
+    fn matches_link(&self, (_, low, high): &ConnectionKey, ports: &[u16], link: (usize, usize)) -> bool {
         let accepter = if self.opener == *low { high } else { low };
         (self.opener.machine, accepter.machine) == link
             && (ports.is_empty() || ports.contains(&accepter.port) || ports.contains(&self.opener.port))
     }
 
     /// Whether a packet shows that the opener uses the connection.
-    fn is_used_by(&self, packet: &PacketHeaders) -> bool {
-        let goes_on = match packet.segment {
+    fn is_use_by_opener(&self, packet: &PacketHeaders) -> bool {
+        let is_traffic = match packet.segment {
             Some(segment) => {
                 self.is_opener_known && self.is_open() && !segment.is_initial_syn && !segment.resets && !segment.is_fin
             }
             None => i32::from(packet.protocol) == IPPROTO_UDP,
         };
-        goes_on && packet.from == self.opener
+        is_traffic && packet.from == self.opener
     }
 
     /// Whether the connection was dropped silently, and nobody retransmits on it.
-    fn stays_silent(&self) -> bool {
+    fn is_dropped_and_idle(&self) -> bool {
         self.is_silently_dropped && self.directions.iter().all(|direction| direction.awaited_ack.is_none())
     }
 
@@ -441,12 +452,12 @@ impl Connection {
     }
 
     /// Marks the connection as reset. Returns a forged reset for each end that `target` selects.
-    fn reset(&mut self, (_, low, high): &Ends, target: ResetTarget) -> Vec<RouterFrame> {
+    fn reset(&mut self, (_, low, high): &ConnectionKey, target: ResetTarget) -> Vec<RouterFrame> {
         self.is_reset = true;
         self.is_silently_dropped = target == ResetTarget::AccepterSilently;
 
         let mut frames = Vec::new();
-        for (at, end, peer) in [(0, *low, *high), (1, *high, *low)] {
+        for (side, end, peer) in [(0, *low, *high), (1, *high, *low)] {
             let is_selected = match target {
                 ResetTarget::Both => true,
                 ResetTarget::Accepter | ResetTarget::AccepterSilently => end != self.opener,
@@ -454,23 +465,25 @@ impl Connection {
             };
             if is_selected {
                 // An end accepts only the sequence number that it expects next, which may be ahead of its last ACK.
-                let sequence = later(self.directions[at].acknowledgement, self.directions[1 - at].next).unwrap_or(0);
+                let sequence =
+                    later_sequence(self.directions[side].acknowledgement, self.directions[1 - side].next_sequence)
+                        .unwrap_or(0);
                 frames.push((end.machine, reset(peer, end, sequence, 0)));
-                self.directions[at].awaited_ack = None;
+                self.directions[side].awaited_ack = None;
             }
         }
         frames
     }
 }
 
-/// The key of a packet's connection, and the index of its sender in `ways`.
-fn ends(packet: &PacketHeaders) -> (Ends, usize) {
+/// The key of a packet's connection, and the index of its sender in `Connection::directions`.
+fn key_and_sender(packet: &PacketHeaders) -> (ConnectionKey, usize) {
     let PacketHeaders { from, to, protocol, .. } = *packet;
     if from <= to { ((protocol, from, to), 0) } else { ((protocol, to, from), 1) }
 }
 
 /// The later of two sequence numbers, which wrap around.
-fn later(one: Option<u32>, other: Option<u32>) -> Option<u32> {
+fn later_sequence(one: Option<u32>, other: Option<u32>) -> Option<u32> {
     match (one, other) {
         (Some(one), Some(other)) => Some(if other.wrapping_sub(one).cast_signed() > 0 { other } else { one }),
         _ => one.or(other),

@@ -19,29 +19,31 @@ use crate::host::proc_stat::ProcStat;
 /// The daemons that run, and the signals whose effects are still awaited.
 pub(super) struct Daemons<'a> {
     pub running: Vec<(Pid, &'a Program)>,
-    awaited: Vec<Signalled>,
+    unconfirmed: Vec<SentSignal>,
     /// The processes that each fault has stopped.
     stopped: BTreeMap<u32, Vec<Pid>>,
 }
 
-struct Signalled {
+/// A fault's signal to a daemon, whose effect the kernel has yet to confirm.
+struct SentSignal {
     fault: u32,
     signal: Signal,
     /// The daemon, and then its descendants.
     processes: Vec<Pid>,
+    /// The daemon's exit status, once it has been reaped.
     status: Option<ExitStatus>,
 }
 
 impl<'a> Daemons<'a> {
     pub fn new(running: Vec<(Pid, &'a Program)>) -> Self {
-        Self { running, awaited: Vec::new(), stopped: BTreeMap::new() }
+        Self { running, unconfirmed: Vec::new(), stopped: BTreeMap::new() }
     }
 
     /// Sends SIGKILL or SIGSTOP. The response comes when the kernel has confirmed it.
     pub fn signal(&mut self, fault: u32, name: &str, signal: Signal) -> Result<(), String> {
-        let at = self.running.iter().position(|(_, daemon)| daemon.name == name).ok_or("it is not running")?;
-        let mut processes = vec![self.running[at].0];
-        // A stopped process makes no more children, so this ends.
+        let index = self.running.iter().position(|(_, daemon)| daemon.name == name).ok_or("it is not running")?;
+        let mut processes = vec![self.running[index].0];
+        // Stop the whole tree first, level by level. A stopped process creates no more children, so this ends.
         let mut stopped_count = 0;
         while stopped_count < processes.len() {
             send(&processes[stopped_count..], Signal::SIGSTOP);
@@ -52,11 +54,11 @@ impl<'a> Daemons<'a> {
         }
         if signal == Signal::SIGKILL {
             send(&processes, signal);
-            self.running.remove(at);
+            self.running.remove(index);
         } else {
             self.stopped.insert(fault, processes.clone());
         }
-        self.awaited.push(Signalled { fault, signal, processes, status: None });
+        self.unconfirmed.push(SentSignal { fault, signal, processes, status: None });
         Ok(())
     }
 
@@ -81,30 +83,32 @@ impl<'a> Daemons<'a> {
 
     /// Handles the end of a process. Returns the daemon, if it is one that no fault has killed.
     pub fn ended(&mut self, pid: Pid, status: ExitStatus) -> Option<&'a Program> {
-        self.awaited
-            .iter_mut()
-            .filter(|signalled| signalled.processes[0] == pid)
-            .for_each(|signalled| signalled.status = Some(status));
-        self.running.iter().position(|(daemon_pid, _)| *daemon_pid == pid).map(|at| self.running.remove(at).1)
+        for sent in &mut self.unconfirmed {
+            if sent.processes[0] == pid {
+                sent.status = Some(status);
+            }
+        }
+        self.running.iter().position(|(daemon_pid, _)| *daemon_pid == pid).map(|index| self.running.remove(index).1)
     }
 
     pub fn is_waiting(&self) -> bool {
-        !self.awaited.is_empty()
+        !self.unconfirmed.is_empty()
     }
 
     /// The responses for the signals that have had their effects.
     pub fn confirmed(&mut self) -> Vec<Response> {
         let mut responses = Vec::new();
-        self.awaited.retain(|signalled| {
-            let effect = signalled.effect();
-            responses.extend(effect.clone().map(|effect| Response::Done { fault: signalled.fault, effect }));
+        self.unconfirmed.retain(|sent| {
+            let effect = sent.effect();
+            responses.extend(effect.clone().map(|effect| Response::Done { fault: sent.fault, effect }));
             effect.is_none()
         });
         responses
     }
 }
 
-impl Signalled {
+impl SentSignal {
+    /// The evidence that the signal has worked, or why it has not; `None` while that is still open.
     fn effect(&self) -> Option<Result<String, String>> {
         if self.signal == Signal::SIGKILL {
             // A descendant may still hold the daemon's port.
@@ -130,6 +134,7 @@ pub(super) fn send<'a>(processes: impl IntoIterator<Item = &'a Pid>, signal: Sig
 /// The parent of each living process of the machine. Empty if /proc shows those of the host, whose numbers mean nothing
 /// here.
 pub(super) fn parents() -> BTreeMap<Pid, Pid> {
+    // The supervisor is process 1 in the machine's own /proc.
     let is_ours = fs::read_link("/proc/self").is_ok_and(|target| target.as_os_str() == "1");
     if !is_ours {
         return BTreeMap::new();

@@ -23,6 +23,13 @@ const INTERNET: u16 = 1;
 const MALFORMED: u8 = 1;
 const UNKNOWN_NAME: u8 = 3;
 const UNSUPPORTED: u8 = 4;
+/// The flags in the third byte of a header.
+const IS_REPLY: u8 = 0x80;
+const OPCODE: u8 = 0x78;
+const AUTHORITATIVE: u8 = 0x04;
+const RECURSION_DESIRED: u8 = 0x01;
+/// A flag in the fourth byte, which also has the code.
+const RECURSION_AVAILABLE: u8 = 0x80;
 
 /// Each address with its names, the main one first.
 #[derive(Debug, Default)]
@@ -57,28 +64,30 @@ impl Zone {
 
     /// The reply to a message; `None` if that is no query.
     pub(super) fn answer(&self, query: &[u8]) -> Option<Vec<u8>> {
-        let header = query.first_chunk::<HEADER>().filter(|header| header[2] & 0x80 == 0)?;
+        let header = query.first_chunk::<HEADER>().filter(|header| header[2] & IS_REPLY == 0)?;
         // An authoritative reply with the query's id and opcode. It offers recursion, or resolvers would try another
         // server.
-        let head = |code: u8, questions| {
-            vec![header[0], header[1], header[2] & 0x79 | 0x84, 0x80 | code, 0, questions, 0, 0, 0, 0, 0, 0]
+        let reply_header = |code: u8, questions| {
+            let flags = header[2] & (OPCODE | RECURSION_DESIRED) | IS_REPLY | AUTHORITATIVE;
+            vec![header[0], header[1], flags, RECURSION_AVAILABLE | code, 0, questions, 0, 0, 0, 0, 0, 0]
         };
-        if header[2] & 0x78 != 0 {
-            return Some(head(UNSUPPORTED, 0));
+        if header[2] & OPCODE != 0 {
+            return Some(reply_header(UNSUPPORTED, 0));
         }
 
-        let Some(question) = Question::read(query) else { return Some(head(MALFORMED, 0)) };
+        let Some(question) = Question::read(query) else { return Some(reply_header(MALFORMED, 0)) };
         let records = self.records(&question.name);
-        let mut reply = head(if records.is_empty() { UNKNOWN_NAME } else { 0 }, 1);
+        let mut reply = reply_header(if records.is_empty() { UNKNOWN_NAME } else { 0 }, 1);
         reply.extend(&query[HEADER..question.end]);
 
         for (kind, data) in records.iter().filter(|(kind, _)| [*kind, ANY].contains(&question.kind)) {
-            // Its name points to that of the question.
+            // The record's name is a compression pointer to the question's, which follows the header.
             let fixed = [0xC000 | HEADER as u16, *kind, INTERNET].map(u16::to_be_bytes);
             let record =
                 [fixed.as_flattened(), &TTL_S.to_be_bytes(), &(data.len() as u16).to_be_bytes(), data].concat();
             if reply.len() + record.len() <= MESSAGE_MAX {
                 reply.extend(record);
+                // Raise the header's count of answers.
                 reply[7] += 1;
             }
         }
@@ -114,6 +123,7 @@ impl Question {
             labels.push(String::from_utf8_lossy(query.get(at + 1..=at + length)?).to_ascii_lowercase());
             at += 1 + length;
         }
+        // The name ends with a zero. The type and the class follow, with two bytes each.
         let [0, high, low, _, _] = *query[at..].first_chunk()? else { return None };
         let is_valid = query[4..6] == [0, 1] && at - HEADER < NAME_MAX;
         is_valid.then(|| Self { name: labels.join("."), kind: u16::from_be_bytes([high, low]), end: at + 5 })

@@ -48,7 +48,7 @@ pub(crate) const EXITED: &str = " exited by itself ";
 /// Runs the machine in this file, and returns its exit code; without a file, runs one that does nothing. Call this
 /// before there is any other thread.
 pub fn run(file: Option<&Path>) -> u8 {
-    let machine_spec = match file.map_or_else(|| Ok(trial()), MachineSpec::read) {
+    let machine_spec = match file.map_or_else(|| Ok(trial_machine()), MachineSpec::read) {
         Ok(machine_spec) => machine_spec,
         Err(error) => return failed(&error),
     };
@@ -60,7 +60,7 @@ pub fn run(file: Option<&Path>) -> u8 {
 }
 
 /// The machine that tests whether machines work here, and their clocks if it has one.
-fn trial() -> MachineSpec {
+fn trial_machine() -> MachineSpec {
     let mut machine_spec = MachineSpec::of_nothing();
     if has_own_clock() {
         machine_spec.adapter.command = TRIAL_COMMAND.map(str::to_owned).into();
@@ -68,6 +68,7 @@ fn trial() -> MachineSpec {
     machine_spec
 }
 
+/// Prints why the machine could not be set up, and returns the exit code for that.
 fn failed(why: &str) -> u8 {
     note(&format!("error: {why}"));
     PROVISIONING_FAILED
@@ -80,32 +81,37 @@ fn outer_main(machine_spec: &MachineSpec, channel: Option<Channel>) -> Result<u8
         mount(&machine_spec.data).map_err(|error| Refusal::of("mount a disk", error))?;
     }
     let interceptor = Interceptor::install(&machine_spec.data).map_err(Refusal::of_interception)?;
-    let failed = |error| Refusal::of("start the first process", error);
-    let (parent_pipe, writer) = pipe2(OFlag::O_CLOEXEC).map_err(failed)?;
-    let Some(first) = fork().map_err(failed)? else {
-        drop((writer, interceptor));
+
+    let fork_refusal = |error| Refusal::of("start the first process", error);
+    // This process holds the write end for as long as it lives, so that the supervisor can see whether it has died.
+    let (parent_pipe, alive_writer) = pipe2(OFlag::O_CLOEXEC).map_err(fork_refusal)?;
+    let Some(supervisor) = fork().map_err(fork_refusal)? else {
+        drop((alive_writer, interceptor));
         exit(supervisor_main(machine_spec, &parent_pipe, channel).into());
     };
     let _ = release_stdio();
+
     let status = match interceptor {
-        Some(interceptor) => Some(interceptor.serve(first).map_err(Refusal::of_interception)?),
-        None => reap(first, Wait::Block).map(|(_, status)| status),
+        Some(interceptor) => Some(interceptor.serve(supervisor).map_err(Refusal::of_interception)?),
+        None => reap(supervisor, Wait::Block).map(|(_, status)| status),
     };
-    drop(writer);
+    drop(alive_writer);
     Ok(status.map_or(PROVISIONING_FAILED, code))
 }
 
 /// The main function of the supervisor. `parent_pipe` shows whether its parent is alive.
 fn supervisor_main(machine_spec: &MachineSpec, parent_pipe: &OwnedFd, channel: Option<Channel>) -> u8 {
-    // A parent that died before this call sends no signal, but its end is closed.
+    // A parent that died before this call sends no signal, but its end of the pipe is closed.
     if prctl::set_pdeathsig(Signal::SIGKILL).is_err() || is_closed(parent_pipe) {
         return PROVISIONING_FAILED;
     }
+
     let _ = prctl::set_name(c"temblor-machine");
     if let Err(refusal) = provision(machine_spec) {
         return failed(&refusal.to_string());
     }
     match channel {
+        // A reusable machine starts its programs again and again, each time on another disk state.
         Some(channel) if reuse::is_wanted() => {
             reuse::run(machine_spec, channel).map_or_else(|error| failed(&error.to_string()), |()| 0)
         }
@@ -124,10 +130,13 @@ fn run_programs(machine_spec: &MachineSpec, channel: Option<Channel>) -> Result<
             return Ok(if is_crash { code(status) } else { usual_code });
         }
     }
+
     if has_disk() && !machine_spec.preparations.is_empty() {
-        // A power failure must not undo the set-up. But what a killed incarnation has left unsynced stays so.
+        // A power failure must not undo the preparations. A restart has none, so what a killed incarnation has left
+        // unsynced stays unsynced.
         sync();
     }
+    // Remove the marker that tells the controller that the node is still being prepared.
     let _ = std::fs::remove_file(machine_spec.logs.join(super::preparing(&machine_spec.name)));
 
     let daemons: Result<Vec<(Pid, &Program)>, String> =
@@ -183,7 +192,7 @@ pub(super) fn logged(program: &Program, output: &File) -> io::Result<Command> {
     let mut command = command(program);
     command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output.try_clone()?);
     if let Some(prefix) = program.environment.get(SDK_VARIABLE) {
-        // Some SDKs empty their file at each start.
+        // Give each start its own folder for the Antithesis SDK, because some SDKs empty their file when they start.
         let mut folders = (1..).map(|incarnation| PathBuf::from(format!("{prefix}@{incarnation}")));
         let folder = folders.find(|folder| !folder.exists()).expect("there is a number for each start");
         std::fs::create_dir_all(&folder)?;
@@ -192,6 +201,7 @@ pub(super) fn logged(program: &Program, output: &File) -> io::Result<Command> {
     Ok(command)
 }
 
+/// The command of a program, without the variables that are only meant for the machine itself.
 pub(super) fn command(program: &Program) -> Command {
     let (name, arguments) = program.command.split_first().map_or(("", &[][..]), |(name, rest)| (name.as_str(), rest));
     let mut command = Command::new(name);

@@ -1,5 +1,7 @@
 //! Intercepts the system calls of a machine that the kernel would get wrong. The machine's outer process answers them.
 //!
+//! These are `sync` and its kin on a served disk, which FUSE does not pass on, and the calls that a fake clock needs.
+//!
 //! The outer process has one thread, and must never wait for a program of the machine or touch its data directory.
 
 use std::fs::File;
@@ -56,18 +58,20 @@ impl<'a> Interceptor<'a> {
 
     /// Answers calls until the machine's first process ends. Returns its status.
     pub fn serve(mut self, first: Pid) -> io::Result<ExitStatus> {
-        let children = watch_children()?;
+        let child_signals = watch_children()?;
         loop {
             while let Some((pid, status)) = reap(ANY, Wait::Poll) {
                 if pid == first {
                     return Ok(status);
                 }
                 self.syncs.ended(&self.listener, pid, status);
-                self.clock.iter_mut().for_each(|clock| clock.changed(pid, status));
+                if let Some(clock) = &mut self.clock {
+                    clock.changed(pid, status);
+                }
             }
 
             let mut polled =
-                [children.as_fd(), self.listener.as_fd()].map(|input| PollFd::new(input, PollFlags::POLLIN));
+                [child_signals.as_fd(), self.listener.as_fd()].map(|input| PollFd::new(input, PollFlags::POLLIN));
             // A pause of the machine interrupts the call, which does no harm.
             let _ = if self.clock.as_ref().is_none_or(Tracer::is_ready) {
                 poll(&mut polled, PollTimeout::NONE)
@@ -76,8 +80,8 @@ impl<'a> Interceptor<'a> {
             };
 
             let has_call = polled[1].any() == Some(true);
-            while children.read_signal()?.is_some() {}
-            if let Some(call) = has_call.then(|| self.listener.receive()).flatten() {
+            while child_signals.read_signal()?.is_some() {}
+            if has_call && let Some(call) = self.listener.receive() {
                 self.handle(call);
             }
         }

@@ -11,7 +11,7 @@ use crate::testbed::proxy::policy::{FaultEffects, Policy, Ports};
 use crate::testbed::proxy::queue::{Disposition, Gate};
 
 /// The capacity of a link's queue, in bytes. Further packets are lost, as in any router.
-const WAITING_MAX: usize = 4 << 20;
+const QUEUED_BYTES_MAX: usize = 4 << 20;
 
 /// One ordered pair of machines.
 #[derive(Debug, Default)]
@@ -20,7 +20,8 @@ pub struct MachineLink {
     pub policy: Policy,
     /// The link's counters.
     pub counters: LinkCounters,
-    /// Waiting frames, in their order. Those of a port that a fault names don't hold the others up.
+    /// The waiting frames, in order. Ports that a fault names have their own queues, so that they hold up no other
+    /// traffic.
     queues: BTreeMap<Ports, VecDeque<QueuedFrame>>,
     /// Frames that a reordering fault delays, so that others overtake them.
     reordered: Vec<QueuedFrame>,
@@ -28,7 +29,7 @@ pub struct MachineLink {
     pub(super) dropped: Vec<Vec<u8>>,
     queued_bytes: usize,
     /// The number of frames so far.
-    count: u64,
+    frames_admitted: u64,
 }
 
 /// What a link does with a new frame.
@@ -48,7 +49,9 @@ pub enum Forwarding {
 #[derive(Debug)]
 struct QueuedFrame {
     frame: Vec<u8>,
+    /// When the frame reached the switch, in ns.
     in_ns: u64,
+    /// What the frame waits for: a time, the heal of a fault, or only the frames before it.
     gate: Gate,
     ports: Ports,
     /// The frame's position among all frames of the link.
@@ -59,8 +62,10 @@ struct QueuedFrame {
 
 /// What a waiting frame must do now.
 enum QueueAction {
-    Go,
-    Stay(Option<u64>),
+    Send,
+    /// The frame waits; until this time, in ns, if known.
+    Wait(Option<u64>),
+    /// The fault with this id drops the frame.
     Lost(u32),
 }
 
@@ -90,7 +95,7 @@ impl MachineLink {
     pub(super) fn admit_between(&mut self, seed: u64, on_link: Frame<'_>, ports: Ports, frame: &[u8]) -> Forwarding {
         self.counters.tally.frames_in += 1;
         self.counters.tally.bytes_in += on_link.bytes;
-        self.count += 1;
+        self.frames_admitted += 1;
         if self.policy.is_clear() && !self.is_waiting() {
             return Forwarding::Passes(1);
         }
@@ -98,6 +103,7 @@ impl MachineLink {
         self.apply_decision(decision, on_link.at_ns, (self.policy.named_ports(ports), frame))
     }
 
+    /// Drops, queues or passes a frame, as the faults have decided.
     fn apply_decision(&mut self, decision: Decision, in_ns: u64, (ports, frame): (Ports, &[u8])) -> Forwarding {
         let tally = &mut self.counters.tally;
         let gate = match (decision.blocked, decision.delayed_by) {
@@ -120,8 +126,14 @@ impl MachineLink {
             (None, None) => Gate::Open,
         };
 
-        let copies = 1 + u32::from(decision.blocked.is_none() && decision.doubled_by.is_some());
-        self.counters.tally.doubled += u64::from(copies - 1);
+        // Held frames are not duplicated.
+        let mut copies = 1;
+        if decision.blocked.is_none() && decision.doubled_by.is_some() {
+            copies = 2;
+            self.counters.tally.doubled += 1;
+        }
+
+        // Even a frame that no fault delays must queue behind earlier ones.
         if gate == Gate::Open && !self.queues.contains_key(&ports) {
             return Forwarding::Passes(copies);
         }
@@ -146,13 +158,14 @@ impl MachineLink {
         gate: Gate,
         reordered_by: Option<u32>,
     ) -> Option<u32> {
-        if self.queued_bytes + frame.len() > WAITING_MAX {
+        if self.queued_bytes + frame.len() > QUEUED_BYTES_MAX {
             let fault = self.queues.values().flatten().chain(&self.reordered).find_map(QueuedFrame::fault);
             self.counters.tally.dropped += 1;
             return Some(fault.unwrap_or(0));
         }
         self.queued_bytes += frame.len();
-        let queued = QueuedFrame { frame: frame.to_vec(), in_ns, gate, ports, sequence: self.count, reordered_by };
+        let queued =
+            QueuedFrame { frame: frame.to_vec(), in_ns, gate, ports, sequence: self.frames_admitted, reordered_by };
         if reordered_by.is_some() {
             self.reordered.push(queued)
         } else {
@@ -165,10 +178,12 @@ impl MachineLink {
     pub fn release(&mut self, now_ns: u64, mut send: impl FnMut(&[u8])) -> Option<u64> {
         let mut due_ns = None;
         let mut queues = std::mem::take(&mut self.queues);
+
+        // A queue is blocked by its first frame that has to wait.
         for queue in queues.values_mut() {
             while let Some(first) = queue.front_mut() {
                 let action = first.action(&mut self.policy, now_ns);
-                if let QueueAction::Stay(until_ns) = action {
+                if let QueueAction::Wait(until_ns) = action {
                     due_ns = due_ns.into_iter().chain(until_ns).min();
                     break;
                 }
@@ -179,9 +194,10 @@ impl MachineLink {
         queues.retain(|_, queue| !queue.is_empty());
         self.queues = queues;
 
+        // Reordered frames leave independently of each other.
         for mut queued in std::mem::take(&mut self.reordered) {
             match queued.action(&mut self.policy, now_ns) {
-                QueueAction::Stay(until_ns) => {
+                QueueAction::Wait(until_ns) => {
                     due_ns = due_ns.into_iter().chain(until_ns).min();
                     self.reordered.push(queued);
                 }
@@ -200,6 +216,8 @@ impl MachineLink {
             return self.policy.count_hits(*id, 1);
         }
         send(&queued.frame);
+
+        // Add the wait to the delays of its fault, and to `kept`, the total that faults have caused on this link.
         let queueing_delay_ns = now_ns.saturating_sub(queued.in_ns);
         if let Some(id) = queued.fault() {
             self.policy.kept(id, queueing_delay_ns, 1);
@@ -211,7 +229,7 @@ impl MachineLink {
     /// Records that a frame has passed immediately.
     pub fn record_passed(&mut self, length: usize, queueing_delay_ns: u64) {
         self.counters.own.add(queueing_delay_ns, 1);
-        self.record_departure(length, self.count);
+        self.record_departure(length, self.frames_admitted);
     }
 
     /// Records that the frame at this position has left, and has overtaken the earlier frames in `reordered`.
@@ -239,14 +257,14 @@ impl QueuedFrame {
     /// What this frame must do now, with the current faults.
     fn action(&mut self, policy: &mut Policy, now_ns: u64) -> QueueAction {
         match (policy.after_between(self.gate, self.ports), self.gate) {
-            (Disposition::Stay, Gate::Until(_, until_ns)) if until_ns <= now_ns => QueueAction::Go,
-            (Disposition::Stay, Gate::Until(_, until_ns)) => QueueAction::Stay(Some(until_ns)),
-            (Disposition::Stay, _) => QueueAction::Stay(None),
-            (Disposition::Go, _) => QueueAction::Go,
+            (Disposition::Stay, Gate::Until(_, until_ns)) if until_ns <= now_ns => QueueAction::Send,
+            (Disposition::Stay, Gate::Until(_, until_ns)) => QueueAction::Wait(Some(until_ns)),
+            (Disposition::Stay, _) => QueueAction::Wait(None),
+            (Disposition::Go, _) => QueueAction::Send,
             (Disposition::Held(id), _) => {
                 self.gate = Gate::UntilHeal(id);
                 policy.count_hits(id, 1);
-                QueueAction::Stay(None)
+                QueueAction::Wait(None)
             }
             (Disposition::Lost, _) => QueueAction::Lost(policy.cut_between(self.ports).map_or(0, |(id, _)| id)),
         }
@@ -347,7 +365,7 @@ mod tests {
     #[test]
     fn a_fault_of_one_port_neither_meets_nor_holds_up_the_packets_of_another() {
         let mut link = link(&[cut(PartitionMode::Hold), Kind::Delay { delay_us: 1, links: vec![] }]);
-        link.policy.limit(1, &[7000]);
+        link.policy.limit_to_ports(1, &[7000]);
         for (name, ports) in [(b'a', [40_000, 7000]), (b'b', [40_000, 7001]), (b'c', [7000, 40_001])] {
             let frame = [&[0; HEADERS][..], &[name]].concat();
             link.admit_between(7, Frame { from: 0, to: 1, key: b"", bytes: 1, at_ns: 0 }, ports, &frame);

@@ -81,23 +81,29 @@ impl MachineSpec {
     pub(super) fn paths_in(&self, folder: &Path) -> Vec<PathBuf> {
         let programs = self.preparations.iter().chain(&self.daemons).chain([&self.adapter]);
         let words = programs.flat_map(|program| program.command.iter().chain(program.environment.values()));
-        let paths = [&self.data, &self.logs].map(|path| path.to_string_lossy().into_owned());
+        let own_paths = [&self.data, &self.logs].map(|path| path.to_string_lossy().into_owned());
         let prefix = format!("{}/", folder.display());
         let is_separator = |c: char| ":,;= '\"".contains(c);
+
         // A link from elsewhere may lead into the folder.
-        let targets = words.clone().filter(|word| word.starts_with('/')).filter_map(|word| fs::canonicalize(word).ok());
-        let targets: Vec<String> = targets.map(|target| target.to_string_lossy().into_owned()).collect();
-        let rests = words.chain(&paths).chain(&targets).flat_map(|word| {
+        let link_targets =
+            words.clone().filter(|word| word.starts_with('/')).filter_map(|word| fs::canonicalize(word).ok());
+        let link_targets: Vec<String> = link_targets.map(|target| target.to_string_lossy().into_owned()).collect();
+
+        // Find the folder at the start of a word or after a separator, as in `--config=FOLDER/a.conf`.
+        let suffixes = words.chain(&own_paths).chain(&link_targets).flat_map(|word| {
             let starts = word.match_indices(&prefix).filter(|(at, _)| *at == 0 || word[..*at].ends_with(is_separator));
             starts.map(|(at, _)| &word[at + prefix.len()..])
         });
-        // A separator may end the path, or be a part of a name.
-        let named = rests.flat_map(|rest| rest.match_indices(is_separator).map(|(at, _)| &rest[..at]).chain([rest]));
-        let mut entries: Vec<PathBuf> = named.map(|entry| folder.join(entry)).collect();
-        entries.sort_unstable();
-        entries.dedup();
-        entries.retain(|entry| entry != folder);
-        entries
+        // A separator may end the path or be part of a name, so `a,b` gives both `a` and `a,b`.
+        let candidates =
+            suffixes.flat_map(|rest| rest.match_indices(is_separator).map(|(at, _)| &rest[..at]).chain([rest]));
+
+        let mut paths: Vec<PathBuf> = candidates.map(|entry| folder.join(entry)).collect();
+        paths.sort_unstable();
+        paths.dedup();
+        paths.retain(|entry| entry != folder);
+        paths
     }
 }
 

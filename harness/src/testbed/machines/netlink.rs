@@ -15,18 +15,19 @@ pub const MAC: [u8; 6] = [2, 0, 0, 0, 0, 1];
 /// The index of `lo`, in every namespace.
 pub const LOOPBACK: u32 = 1;
 
-/// struct nlmsghdr, bytes.
-const HEADER: usize = 16;
+/// The size of struct nlmsghdr, in bytes.
+const HEADER_LENGTH: usize = 16;
 /// `VETH_INFO_PEER` of linux/veth.h.
 const VETH_INFO_PEER: u16 = 1;
 /// `IFLA_INFO_KIND` and `IFLA_INFO_DATA` of linux/if_link.h.
-const LINK_INFO: (u16, u16) = (1, 2);
+const INFO_KIND: u16 = 1;
+const INFO_DATA: u16 = 2;
 /// `IFLA_INET_CONF` of linux/if_link.h, and `IPV4_DEVCONF_ACCEPT_LOCAL` and `IPV4_DEVCONF_ROUTE_LOCALNET` of
 /// linux/ip.h.
 const INET_CONF: u16 = 1;
 const LOOPBACK_SETTINGS: [u16; 2] = [23, 26];
-/// `SOCK_DIAG_BY_FAMILY` of linux/sock_diag.h.
-const FIND_SOCKET: u16 = 20;
+/// The request that looks up a socket, from linux/sock_diag.h.
+const SOCK_DIAG_BY_FAMILY: u16 = 20;
 
 /// A connection to the kernel.
 #[derive(Debug)]
@@ -81,8 +82,8 @@ impl Netlink {
         body.extend([[0; 4], [u8::MAX; 4], [u8::MAX; 4]].as_flattened());
 
         // struct nlmsghdr begins with the length and the type. Without such a socket, the reply is an error.
-        let reply = self.exchange(FIND_SOCKET, libc::NLM_F_REQUEST, &body);
-        reply.is_ok_and(|reply| reply.get(4..6) == Some(&FIND_SOCKET.to_ne_bytes()))
+        let reply = self.exchange(SOCK_DIAG_BY_FAMILY, libc::NLM_F_REQUEST, &body);
+        reply.is_ok_and(|reply| reply.get(4..6) == Some(&SOCK_DIAG_BY_FAMILY.to_ne_bytes()))
     }
 
     /// Creates a pair of interfaces, both down: `local`, and `peer_end` in another network namespace.
@@ -95,7 +96,7 @@ impl Netlink {
         };
         let target_namespace = attribute(libc::IFLA_NET_NS_FD, &namespace.as_raw_fd().to_ne_bytes());
         let peer = attribute(VETH_INFO_PEER, &[describe(peer_end), target_namespace].concat());
-        let kind = [attribute(LINK_INFO.0, b"veth"), attribute(LINK_INFO.1, &peer)].concat();
+        let kind = [attribute(INFO_KIND, b"veth"), attribute(INFO_DATA, &peer)].concat();
         let body = [describe(local), attribute(libc::IFLA_LINKINFO, &kind)].concat();
         self.request(libc::RTM_NEWLINK, libc::NLM_F_CREATE | libc::NLM_F_EXCL, &body)
     }
@@ -148,8 +149,12 @@ impl Netlink {
     /// too.
     pub fn allow_loopback_addresses(&self, index: u32) -> io::Result<()> {
         let settings = LOOPBACK_SETTINGS.map(|setting| attribute(setting, &1_u32.to_ne_bytes())).concat();
-        let of_v4 = attribute(libc::AF_INET as u16, &attribute(INET_CONF, &settings));
-        self.request(libc::RTM_NEWLINK, 0, &[interface(index, 0), attribute(libc::IFLA_AF_SPEC, &of_v4)].concat())
+        let ipv4_settings = attribute(libc::AF_INET as u16, &attribute(INET_CONF, &settings));
+        self.request(
+            libc::RTM_NEWLINK,
+            0,
+            &[interface(index, 0), attribute(libc::IFLA_AF_SPEC, &ipv4_settings)].concat(),
+        )
     }
 
     fn route(&self, index: u32, prefix: u8, [table, scope]: [u8; 2], target: &[u8]) -> io::Result<()> {
@@ -164,7 +169,7 @@ impl Netlink {
     fn request(&self, kind: u16, flags: i32, body: &[u8]) -> io::Result<()> {
         let reply = self.exchange(kind, libc::NLM_F_REQUEST | libc::NLM_F_ACK | flags, body)?;
         // struct nlmsgerr: the error, and the request.
-        let error = reply.get(HEADER..HEADER + 4).and_then(|bytes| bytes.try_into().ok());
+        let error = reply.get(HEADER_LENGTH..HEADER_LENGTH + 4).and_then(|bytes| bytes.try_into().ok());
         match error.map(i32::from_ne_bytes) {
             Some(0) => Ok(()),
             Some(error) => Err(io::Error::from_raw_os_error(-error)),
@@ -174,7 +179,7 @@ impl Netlink {
 
     /// Sends a message, and returns the reply.
     fn exchange(&self, kind: u16, flags: i32, body: &[u8]) -> io::Result<Vec<u8>> {
-        let length = u32::try_from(HEADER + body.len()).expect("requests are short");
+        let length = u32::try_from(HEADER_LENGTH + body.len()).expect("requests are short");
         let head = [&length.to_ne_bytes()[..], &kind.to_ne_bytes(), &(flags as u16).to_ne_bytes(), &[0; 8]].concat();
         send(self.socket.as_raw_fd(), &[&head, body].concat(), MsgFlags::empty())?;
         let mut reply = [0; 4 << 10];

@@ -29,7 +29,8 @@ pub struct MachineNetwork {
     /// The namespace of each machine; `None` while it is unplugged.
     namespaces: RefCell<Vec<Option<MachineNamespace>>>,
     clock: RunClock,
-    calls: OnceCell<CallProxy>,
+    /// The proxy for faults of single remote calls, once a run needs it.
+    call_proxy: OnceCell<CallProxy>,
 }
 
 /// The network of one machine. It outlives the processes: a machine with a crashed daemon refuses connections, but is
@@ -58,7 +59,7 @@ impl MachineNetwork {
         let machines = settings.names.len();
         let router = Router::start(Switch::new(settings), clock).map_err(refused)?;
         let namespaces = RefCell::new((0..machines).map(|_| None).collect());
-        let network = Self { router, router_namespace, services, namespaces, clock, calls: OnceCell::new() };
+        let network = Self { router, router_namespace, services, namespaces, clock, call_proxy: OnceCell::new() };
         (0..machines).try_for_each(|machine| network.plug_in(machine, None)).map_err(refused)?;
         Ok(network)
     }
@@ -82,10 +83,13 @@ impl MachineNetwork {
         self.plug_in(machine, Some(namespace))
     }
 
-    fn plug_in(&self, machine: usize, given: Option<&OwnedFd>) -> io::Result<()> {
-        let Veth { namespace, tap } = Veth::create_in(given, machine, &self.router_namespace, &self.services)?;
+    /// Connects a machine to the router, in a new network namespace unless one is given.
+    fn plug_in(&self, machine: usize, existing_namespace: Option<&OwnedFd>) -> io::Result<()> {
+        let Veth { namespace, tap } =
+            Veth::create_in(existing_namespace, machine, &self.router_namespace, &self.services)?;
         self.router.with(|switch| switch.plug(machine, Some(tap)));
-        self.namespaces.borrow_mut()[machine] = Some(MachineNamespace { namespace, is_fresh: given.is_none() });
+        self.namespaces.borrow_mut()[machine] =
+            Some(MachineNamespace { namespace, is_fresh: existing_namespace.is_none() });
         Ok(())
     }
 
@@ -149,12 +153,12 @@ impl MachineNetwork {
     }
 
     /// Passes new connections on these links through the proxy, which may report all their calls.
-    pub(crate) fn divert(&self, links: &[(usize, usize)], records: bool) -> io::Result<()> {
-        if self.calls.get().is_none() {
+    pub(crate) fn divert(&self, links: &[(usize, usize)], reports_all_calls: bool) -> io::Result<()> {
+        if self.call_proxy.get().is_none() {
             let veths = (0..self.namespaces.borrow().len())
                 .map(|machine| Veth::create(machine, &self.router_namespace, &NetworkServices::default()));
             let (proxy, diversion) = CallProxy::start(veths.collect::<io::Result<_>>()?, self.clock)?;
-            self.calls.get_or_init(|| proxy).registry().records = records;
+            self.call_proxy.get_or_init(|| proxy).registry().records = reports_all_calls;
             self.router.with(|switch| switch.diversion = Some(diversion));
         }
         self.router.with(|switch| switch.diversion.as_mut().expect("it was started").links.extend(links));
@@ -166,18 +170,18 @@ impl MachineNetwork {
         if let CallOrder::Arm { links, .. } = &order {
             self.divert(links, false)?;
         }
-        self.calls.get().inspect(|proxy| proxy.registry().execute(id, order));
+        self.call_proxy.get().inspect(|proxy| proxy.registry().execute(id, order));
         Ok(())
     }
 
     /// Notifies the proxy, if there is one, that an adapter gets a request of this type.
     pub(crate) fn begin_operation(&self, kind: &str) {
-        self.calls.get().inspect(|proxy| proxy.registry().begin_operation(kind));
+        self.call_proxy.get().inspect(|proxy| proxy.registry().begin_operation(kind));
     }
 
     /// What the proxy has seen since the last call.
     pub(crate) fn call_notices(&self) -> Vec<CallNotice> {
-        self.calls.get().map(|proxy| proxy.registry().take_notices()).unwrap_or_default()
+        self.call_proxy.get().map(|proxy| proxy.registry().take_notices()).unwrap_or_default()
     }
 
     /// The use of each link since the last call.

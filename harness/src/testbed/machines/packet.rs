@@ -84,7 +84,7 @@ struct Header {
     ends: (usize, usize),
     protocol: u8,
     /// The offset of that protocol's own header; `None` in all fragments of a packet but the first.
-    begin: Option<usize>,
+    payload_offset: Option<usize>,
     /// Where the packet ends.
     end: usize,
 }
@@ -99,7 +99,7 @@ impl PacketHeaders {
             [0x86, 0xDD] => Header::read_v6(ip)?,
             _ => return None,
         };
-        let Header { version, ends: (from, to), protocol, begin, end } = header;
+        let Header { version, ends: (from, to), protocol, payload_offset, end } = header;
 
         // Ignore multicasts other than UDP. Kernels announce their groups by IGMP and MLD, and a fault that hit only
         // those would seem to have had an effect.
@@ -107,11 +107,11 @@ impl PacketHeaders {
             return None;
         }
 
-        let transport = match begin {
-            Some(begin) if matches!(protocol, TCP | UDP) => ip.get(begin..).unwrap_or_default(),
+        let transport = match payload_offset {
+            Some(payload_offset) if matches!(protocol, TCP | UDP) => ip.get(payload_offset..).unwrap_or_default(),
             _ => &[],
         };
-        let length = end.saturating_sub(begin.unwrap_or(end));
+        let length = end.saturating_sub(payload_offset.unwrap_or(end));
         Some(Self {
             from: Endpoint { machine: from, version, port: port_at(transport, 0) },
             to: Endpoint { machine: to, version, port: port_at(transport, 2) },
@@ -143,12 +143,12 @@ impl Header {
             if to.is_multicast() || to.is_broadcast() || to == BROADCAST { EVERYONE } else { position(to.octets())? };
 
         // If a packet is fragmented, only the first fragment has ports.
-        let is_first = u16::from_be_bytes([fixed[6], fixed[7]]) & 0x1FFF == 0;
+        let is_first_fragment = u16::from_be_bytes([fixed[6], fixed[7]]) & 0x1FFF == 0;
         Some(Self {
             version: IpVersion::V4,
             ends: (from, to),
             protocol: fixed[9],
-            begin: is_first.then_some(usize::from(fixed[0] & 15) * 4),
+            payload_offset: is_first_fragment.then_some(usize::from(fixed[0] & 15) * 4),
             end: u16::from_be_bytes([fixed[2], fixed[3]]).into(),
         })
     }
@@ -163,14 +163,14 @@ impl Header {
         let end = 40 + usize::from(u16::from_be_bytes([fixed[4], fixed[5]]));
 
         // A fragment has an extension header of 8 bytes, with the actual protocol and the fragment's offset.
-        let (protocol, begin) = match (fixed[6], ip.get(40..48)) {
+        let (protocol, payload_offset) = match (fixed[6], ip.get(40..48)) {
             (FRAGMENT, Some(fragment)) => {
-                let is_first = u16::from_be_bytes([fragment[2], fragment[3]]) & 0xFFF8 == 0;
-                (fragment[0], is_first.then_some(48))
+                let is_first_fragment = u16::from_be_bytes([fragment[2], fragment[3]]) & 0xFFF8 == 0;
+                (fragment[0], is_first_fragment.then_some(48))
             }
             (protocol, _) => (protocol, Some(40)),
         };
-        Some(Self { version: IpVersion::V6, ends: (from, to), protocol, begin, end })
+        Some(Self { version: IpVersion::V6, ends: (from, to), protocol, payload_offset, end })
     }
 }
 

@@ -19,8 +19,9 @@ pub struct PacketTrace {
     /// The part of a line with the link, by sender and receiver.
     links: Vec<Box<[u8]>>,
     machines: usize,
-    open: BTreeMap<Flow, Burst>,
-    swept_ns: u64,
+    /// The burst of each flow that has not been written yet.
+    open_bursts: BTreeMap<Flow, Burst>,
+    last_sweep_ns: u64,
 }
 
 /// What became of a packet.
@@ -51,16 +52,16 @@ impl PacketTrace {
     /// Writes to this trace, for machines with these names.
     pub fn new(trace: Trace, names: &[String]) -> Self {
         let links = names.iter().flat_map(|from| names.iter().map(move |to| ends(from, to))).collect();
-        Self { trace, links, machines: names.len(), open: BTreeMap::new(), swept_ns: 0 }
+        Self { trace, links, machines: names.len(), open_bursts: BTreeMap::new(), last_sweep_ns: 0 }
     }
 
     /// Records a packet.
     pub fn add(&mut self, packet: &PacketHeaders, in_ns: u64, bytes: u64, outcome: PacketOutcome) {
-        if in_ns.saturating_sub(self.swept_ns) > BURST_MAX_NS {
+        if in_ns.saturating_sub(self.last_sweep_ns) > BURST_MAX_NS {
             self.sweep(in_ns);
         }
         let flow = (packet.protocol, packet.from, packet.to);
-        if let Some(burst) = self.open.get_mut(&flow) {
+        if let Some(burst) = self.open_bursts.get_mut(&flow) {
             if (burst.outcome.what, burst.outcome.fault) == (outcome.what, outcome.fault) {
                 burst.bytes += bytes;
                 return;
@@ -68,13 +69,13 @@ impl PacketTrace {
             let finished = std::mem::replace(burst, Burst { in_ns, outcome, bytes });
             return self.write(flow, &finished);
         }
-        self.open.insert(flow, Burst { in_ns, outcome, bytes });
+        self.open_bursts.insert(flow, Burst { in_ns, outcome, bytes });
     }
 
     /// Writes all remaining lines.
     pub fn finish(&mut self) {
         self.sweep(u64::MAX);
-        self.swept_ns = 0;
+        self.last_sweep_ns = 0;
         self.trace.flush();
     }
 
@@ -85,9 +86,9 @@ impl PacketTrace {
 
     /// Writes the lines whose time is over, in their order.
     fn sweep(&mut self, now_ns: u64) {
-        self.swept_ns = now_ns;
+        self.last_sweep_ns = now_ns;
         let mut finished = Vec::new();
-        self.open.retain(|flow, burst| {
+        self.open_bursts.retain(|flow, burst| {
             let is_open = now_ns - burst.in_ns < BURST_MAX_NS / 2;
             if !is_open {
                 finished.push((*flow, *burst));

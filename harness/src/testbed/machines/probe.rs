@@ -72,9 +72,9 @@ pub(crate) enum Probe {
 /// A check that has failed.
 struct Failure {
     /// The end of a sentence that begins with the command, such as "times out after 3 s and no output".
-    how: String,
+    description: String,
     /// Whether the command's program is missing or not executable.
-    is_broken: bool,
+    cannot_run: bool,
 }
 
 impl Timing {
@@ -120,7 +120,7 @@ pub(crate) fn main(mut words: impl Iterator<Item = String>) {
     let Some(probe) = words.next().and_then(|json| serde_json::from_str(&json).ok()) else { return };
     let command = Vec::from_iter(words);
     let ended = match probe {
-        Probe::Once(timeout_us) => once(&command, Duration::from_micros(timeout_us)),
+        Probe::Once(timeout_us) => run_once(&command, Duration::from_micros(timeout_us)),
         Probe::Repeated { timing, shown } => act_as_adapter(&command, &timing, &shown).map(|()| 0),
     };
 
@@ -132,7 +132,7 @@ pub(crate) fn main(mut words: impl Iterator<Item = String>) {
 }
 
 /// Runs the command once, and returns its exit code.
-fn once(command: &[String], timeout: Duration) -> io::Result<u8> {
+fn run_once(command: &[String], timeout: Duration) -> io::Result<u8> {
     // "ready" is the shell's `$0`, which appears in its error messages.
     let mut child = Command::new("/bin/sh").args(["-c", r#"exec "$@""#, "ready"]).args(command).spawn()?;
     let status = wait(&mut child, timeout)?;
@@ -160,36 +160,38 @@ fn wait_until_ready(command: &[String], timing: &Timing, shown: &str) -> io::Res
     let first_pause = timing.pause(Duration::ZERO).unwrap_or_default();
     if first_pause > 5 * EARLY_REPORT {
         sleep(EARLY_REPORT);
-        if let Some(failure) = check(command, timing.timeout, shown)? {
-            report(NOT_READY, shown, &failure.how)?;
+        if let Some(failure) = run_check(command, timing.timeout, shown)? {
+            report(NOT_READY, shown, &failure.description)?;
         }
     }
     sleep(first_pause.saturating_sub(begun.elapsed()));
 
     let mut failures = 0;
     loop {
-        let counts = !timing.is_starting(begun.elapsed());
-        let Some(Failure { how, is_broken }) = check(command, timing.timeout, shown)? else { return Ok(()) };
-        if counts {
+        let is_after_start_period = !timing.is_starting(begun.elapsed());
+        let Some(Failure { description, cannot_run }) = run_check(command, timing.timeout, shown)? else {
+            return Ok(());
+        };
+        if is_after_start_period {
             failures += 1;
         }
 
         let is_unhealthy = match timing.retries {
-            Some(0) => is_broken && failures >= RETRIES,
+            Some(0) => cannot_run && failures >= RETRIES,
             retries => retries.is_some_and(|max| failures >= max),
         };
-        report(if is_unhealthy { UNHEALTHY } else { NOT_READY }, shown, &how)?;
+        report(if is_unhealthy { UNHEALTHY } else { NOT_READY }, shown, &description)?;
         sleep(timing.pause(begun.elapsed()).unwrap_or(PAUSE));
     }
 }
 
 /// Sends the controller a message of this type about the command.
-fn report(kind: &str, shown: &str, how: &str) -> io::Result<()> {
-    send(&json!({ "type": kind, "text": format!("`{shown}` {how}; {}", open_ports()) }))
+fn report(kind: &str, shown: &str, description: &str) -> io::Result<()> {
+    send(&json!({ "type": kind, "text": format!("`{shown}` {description}; {}", open_ports()) }))
 }
 
 /// Runs the command in the data directory, and reports if it takes long. Returns `None` if it succeeds.
-fn check(command: &[String], timeout_us: Option<u64>, shown: &str) -> io::Result<Option<Failure>> {
+fn run_check(command: &[String], timeout_us: Option<u64>, shown: &str) -> io::Result<Option<Failure>> {
     let output = tempfile::tempfile_in("/tmp")?;
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", r#"cd "$TEMBLOR_DATA_DIR" && exec "$@""#, "ready"]).args(command).process_group(0);
@@ -207,7 +209,7 @@ fn check(command: &[String], timeout_us: Option<u64>, shown: &str) -> io::Result
     }
 
     let last_lines = log_output(output)?;
-    let how = match status {
+    let description = match status {
         Some(status) if status.success() => return Ok(None),
         Some(status) => format!("ends with {}", status_text(status)),
         None => format!("times out after {} s", seconds(timeout_us.unwrap_or(0))),
@@ -216,13 +218,13 @@ fn check(command: &[String], timeout_us: Option<u64>, shown: &str) -> io::Result
     // A shell exits with 126 or 127 if it can't run a program. Many checks hide that with `|| exit 1`, so also look for
     // the shell's message.
     let is_missing = last_lines.contains("sh: ") && last_lines.ends_with(" not found");
-    let is_broken = is_missing || matches!(status.map(code), Some(126 | 127));
-    let how = if last_lines.is_empty() {
-        format!("{how} and no output")
+    let cannot_run = is_missing || matches!(status.map(code), Some(126 | 127));
+    let description = if last_lines.is_empty() {
+        format!("{description} and no output")
     } else {
-        format!("{how}: {}", abridged(&last_lines, 300))
+        format!("{description}: {}", abridged(&last_lines, 300))
     };
-    Ok(Some(Failure { how, is_broken }))
+    Ok(Some(Failure { description, cannot_run }))
 }
 
 /// Waits for a child to exit; `None` if it still runs after `limit`.

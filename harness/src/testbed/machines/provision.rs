@@ -47,7 +47,8 @@ pub(crate) fn boot_id(bits: u128) -> String {
 pub fn seen_inside(logs: &Path, path: &Path) -> PathBuf {
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"/._-".contains(byte);
     let bytes = logs.as_os_str().as_encoded_bytes();
-    // A search starts nodes elsewhere on the files of its runs, and those files may contain their own paths.
+    // A search starts nodes on copies of a run's files, which may contain their own paths. So its runs all use the
+    // alias.
     let is_in_campaign = logs.ancestors().nth(2).is_some_and(|folder| folder.ends_with("runs"));
     match path.strip_prefix(logs) {
         Ok(below) if is_in_campaign || bytes.len() > LOGS_PATH_MAX || !bytes.iter().all(is_plain) => {
@@ -67,7 +68,8 @@ pub fn enter_namespaces() -> Result<(), Refusal> {
 
 /// Moves this process into these new namespaces, and into one that has only this user and group.
 pub(crate) fn become_user(inside: (u32, u32), namespaces: CloneFlags) -> Result<(), Refusal> {
-    let (uid, gid) = (geteuid().as_raw(), getegid().as_raw());
+    let uid = geteuid().as_raw();
+    let gid = getegid().as_raw();
     unshare(CloneFlags::CLONE_NEWUSER | namespaces).map_err(|error| Refusal::of("create a user namespace", error))?;
     let write = |file: &str, text: String| {
         let path = format!("/proc/self/{file}");
@@ -98,16 +100,17 @@ fn unprivileged(id: u32) -> u32 {
 /// Mounts the machine's own /run, /tmp, /dev/shm, /proc with a boot id, /etc/hosts, and an /etc/passwd with the user.
 /// An error has the path that failed.
 fn mount_private_files(machine_spec: &MachineSpec) -> Result<(), (PathBuf, io::Error)> {
-    let at = |path: &str| {
+    let failed_at = |path: &str| {
         let path = PathBuf::from(path);
         move |error: nix::Error| (path, error.into())
     };
     let none: Option<&str> = None;
     // Makes mounts private, so that they don't reach the outside.
-    mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_SLAVE, none).map_err(at("/"))?;
+    mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_SLAVE, none).map_err(failed_at("/"))?;
 
     let tmp = Path::new("/tmp");
-    // The machine's paths must stay valid, and the run's folder may be inside this one.
+    // The new /tmp and /dev/shm will cover whatever the machine needs there, perhaps the run's folder. Open those paths
+    // now, to mount them again afterwards.
     let mut visible = machine_spec.named_in(tmp);
     visible.extend(std::env::current_dir().ok().and_then(|folder| entry_of(tmp, &folder)));
     visible.extend(std::env::current_exe().ok().and_then(|program| entry_of(tmp, &program)));
@@ -118,8 +121,8 @@ fn mount_private_files(machine_spec: &MachineSpec) -> Result<(), (PathBuf, io::E
         visible.into_iter().filter_map(|path| Some((path.clone(), File::open(path).ok()?))).collect();
 
     runtime_dir::mount_own(machine_spec).map_err(|error| (runtime_dir::RUN.into(), error))?;
-    // A program with a sandbox may mount /proc only while the machine has one in which no file is replaced. This one
-    // gets covered.
+    // The kernel lets a program with its own sandbox mount /proc only while some /proc is visible in which no file is
+    // replaced. So mount an intact one here, which the next step covers.
     if mount(Some("tmpfs"), SHARED_MEMORY, Some("tmpfs"), MsFlags::empty(), none).is_ok() {
         let intact_proc = Path::new(SHARED_MEMORY).join("proc");
         fs::create_dir(&intact_proc).map(|()| mount_proc(&intact_proc)).map_err(|error| (intact_proc, error))?;
@@ -127,15 +130,17 @@ fn mount_private_files(machine_spec: &MachineSpec) -> Result<(), (PathBuf, io::E
 
     for folder in ["/tmp", SHARED_MEMORY] {
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-        mount(Some("tmpfs"), folder, Some("tmpfs"), flags, Some("mode=1777")).map_err(at(folder))?;
+        mount(Some("tmpfs"), folder, Some("tmpfs"), flags, Some("mode=1777")).map_err(failed_at(folder))?;
     }
     for (path, file) in visible {
         bind_again(&path, &file).map_err(|error| (path, error))?;
     }
 
-    let plain = seen_inside(&machine_spec.logs, &machine_spec.logs);
-    if plain != machine_spec.logs {
-        File::open(&machine_spec.logs).and_then(|logs| bind_again(&plain, &logs)).map_err(|error| (plain, error))?;
+    let logs_alias = seen_inside(&machine_spec.logs, &machine_spec.logs);
+    if logs_alias != machine_spec.logs {
+        File::open(&machine_spec.logs)
+            .and_then(|logs| bind_again(&logs_alias, &logs))
+            .map_err(|error| (logs_alias, error))?;
     }
     if let Ok(control) = File::open(machine_spec.logs.join(CONTROL_FOLDER)) {
         bind_again(Path::new(CONTROL_INSIDE), &control).map_err(|error| (CONTROL_INSIDE.into(), error))?;
@@ -168,13 +173,13 @@ fn mount_proc(folder: &Path) {
 }
 
 /// Restores `path` after another mount has covered it.
-pub(super) fn bind_again(path: &Path, before: &File) -> io::Result<()> {
-    if before.metadata()?.is_dir() {
+pub(super) fn bind_again(path: &Path, opened_earlier: &File) -> io::Result<()> {
+    if opened_earlier.metadata()?.is_dir() {
         fs::create_dir_all(path)?;
     } else {
         File::create(path)?;
     }
-    let source = format!("/proc/self/fd/{}", before.as_raw_fd());
+    let source = format!("/proc/self/fd/{}", opened_earlier.as_raw_fd());
     let none: Option<&str> = None;
     Ok(mount(Some(source.as_str()), path, none, MsFlags::MS_BIND | MsFlags::MS_REC, none)?)
 }

@@ -1,7 +1,6 @@
 //! Restart policies: which exits of a daemon its machine survives, and when that daemon starts again.
 //!
-//! The delays are those of Docker's restart manager: 100 ms, doubled after each exit, until the daemon has run for 10
-//! s.
+//! The delays are those of Docker: 100 ms, doubled after each exit, until the daemon has run for 10 s.
 
 use std::collections::BTreeMap;
 use std::process::ExitStatus;
@@ -22,8 +21,8 @@ const FIRST_DELAY: Duration = Duration::from_millis(100);
 const STABLE_UPTIME: Duration = Duration::from_secs(10);
 /// Longer delays would only use up the time to settle.
 const DELAY_MAX: Duration = Duration::from_secs(1);
-/// Limited attempts have to last as long as they do in Docker.
-const DELAY_MAX_OF_ATTEMPTS: Duration = Duration::from_secs(60);
+/// With a limit on attempts, the delays grow as in Docker, so that the attempts aren't used up sooner.
+const DELAY_MAX_WITH_ATTEMPTS: Duration = Duration::from_secs(60);
 
 /// When a daemon is started again.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -45,12 +44,16 @@ pub(super) struct Restarts<'a> {
     pending: Vec<Pending<'a>>,
 }
 
+/// One daemon's restarts so far.
 struct History {
+    /// When it last started, or is due to.
     started: Instant,
     count: u32,
+    /// The delay before its last restart.
     delay: Duration,
 }
 
+/// A daemon that waits for its restart.
 struct Pending<'a> {
     program: &'a Program,
     /// The process group of the daemon's last run. A member may still hold its port.
@@ -78,12 +81,13 @@ impl<'a> Restarts<'a> {
     pub fn schedule(&mut self, program: &'a Program, pid: Pid, status: ExitStatus) -> bool {
         let policy = program.environment.get(RESTART_VARIABLE).and_then(|json| serde_json::from_str(json).ok());
         let policy: RestartPolicy = policy.unwrap_or_default();
-        let first = History { started: self.booted, count: 0, delay: Duration::ZERO };
-        let history = self.daemons.entry(&program.name).or_insert(first);
+        let empty_history = History { started: self.booted, count: 0, delay: Duration::ZERO };
+        let history = self.daemons.entry(&program.name).or_insert(empty_history);
         if !policy.covers(status) || policy.attempts.is_some_and(|max| history.count >= max) {
             return false;
         }
-        let max = if policy.attempts.is_some() { DELAY_MAX_OF_ATTEMPTS } else { DELAY_MAX };
+
+        let max = if policy.attempts.is_some() { DELAY_MAX_WITH_ATTEMPTS } else { DELAY_MAX };
         history.delay = match policy.delay_us {
             Some(delay_us) => Duration::from_micros(delay_us),
             None if history.started.elapsed() >= STABLE_UPTIME => FIRST_DELAY,
@@ -91,7 +95,8 @@ impl<'a> Restarts<'a> {
         };
         history.count += 1;
         history.started = Instant::now() + history.delay;
-        // Most daemons leave nothing.
+
+        // This fails if the daemon has left no process behind.
         let _ = killpg(pid, Signal::SIGKILL);
         self.pending.push(Pending { program, group: pid, due: history.started, is_released: false });
         true
@@ -107,10 +112,12 @@ impl<'a> Restarts<'a> {
 
     /// Takes out the daemons that have to start now.
     pub fn due(&mut self) -> Vec<&'a Program> {
-        let is_clear = |pending: &Pending| killpg(pending.group, None).is_err() || pending.due.elapsed() > DELAY_MAX;
+        // Wait for the old process group to vanish, but not for ever.
+        let is_group_gone =
+            |pending: &Pending| killpg(pending.group, None).is_err() || pending.due.elapsed() > DELAY_MAX;
         let due = self
             .pending
-            .extract_if(.., |pending| pending.is_released && pending.due <= Instant::now() && is_clear(pending));
+            .extract_if(.., |pending| pending.is_released && pending.due <= Instant::now() && is_group_gone(pending));
         due.map(|pending| pending.program).collect()
     }
 

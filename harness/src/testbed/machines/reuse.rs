@@ -51,17 +51,18 @@ pub(super) fn run(machine_spec: &MachineSpec, channel: Channel) -> io::Result<()
     let socket = std::env::var(DISK_VARIABLE).unwrap_or_default().parse().map_err(io::Error::other)?;
     let data = seen_inside(&machine_spec.logs, &machine_spec.data);
     let initial_files = temporary_files();
-    let children = watch_children()?;
+    let child_signals = watch_children()?;
     let mut requests = BufReader::new(File::from(channel.input));
     let mut adapter = None;
 
     loop {
-        while children.read_signal()?.is_some() {}
+        // Wait for a request. The machine ends if the adapter has exited.
+        while child_signals.read_signal()?.is_some() {}
         if std::iter::from_fn(|| reap(ANY, Wait::Poll)).any(|(pid, _)| Some(pid) == adapter) {
             return Ok(());
         }
         let mut polled =
-            [requests.get_ref().as_fd(), children.as_fd()].map(|input| PollFd::new(input, PollFlags::POLLIN));
+            [requests.get_ref().as_fd(), child_signals.as_fd()].map(|input| PollFd::new(input, PollFlags::POLLIN));
         if poll(&mut polled, PollTimeout::NONE).is_err() || polled[0].any() != Some(true) {
             continue;
         }
@@ -73,6 +74,7 @@ pub(super) fn run(machine_spec: &MachineSpec, channel: Channel) -> io::Result<()
         let RestartRequest { boot_id, fork_server } = serde_json::from_str(&line)?;
         let fork_server = fork_server.map(Pid::from_raw);
 
+        // Remove all traces of the previous incarnation.
         if adapter.is_some() {
             kill_all_except(fork_server);
             umount2(&data, MntFlags::MNT_DETACH)?;
@@ -81,6 +83,7 @@ pub(super) fn run(machine_spec: &MachineSpec, channel: Channel) -> io::Result<()
             }
         }
 
+        // Start the next one.
         fs::write(BOOT_ID, boot_id + "\n")?;
         mount_and_send(&data, socket, MsFlags::empty())?;
         if let Some(pid) = fork_server {
@@ -90,7 +93,9 @@ pub(super) fn run(machine_spec: &MachineSpec, channel: Channel) -> io::Result<()
 
         let mut command = command(&machine_spec.adapter);
         // Without a /proc of its own, the machine could not find the forks.
-        command.envs((adapter.is_none() && !parents().is_empty()).then_some((FORK_VARIABLE, "1")));
+        if adapter.is_none() && !parents().is_empty() {
+            command.env(FORK_VARIABLE, "1");
+        }
         adapter = Some(unblocked(|| spawn(&machine_spec.adapter, &mut command))?.map_err(io::Error::other)?);
     }
 }

@@ -79,6 +79,7 @@ impl Shared {
 fn route(shared: &Shared) {
     let mut buffer = vec![0; FRAME_MAX];
     while !shared.is_stopped.load(Ordering::Relaxed) {
+        // Deliver the delayed packets that are due, and learn when the next one is.
         let (taps, next_ns) = {
             let mut switch = shared.lock();
             let next_ns = switch.release();
@@ -88,8 +89,10 @@ fn route(shared: &Shared) {
         for (machine, tap) in ready(shared, &taps, wait) {
             let mut switch = shared.lock();
             // It may have been disconnected in the meantime; then its packets are lost.
-            let batch = if switch.has_plugged(machine, tap) { BATCH_MAX } else { 0 };
-            for _ in 0..batch {
+            if !switch.has_plugged(machine, tap) {
+                continue;
+            }
+            for _ in 0..BATCH_MAX {
                 let Some(length) = tap.read(&mut buffer) else { break };
                 switch.carry(machine, &buffer[..length]);
             }

@@ -28,7 +28,7 @@ pub(super) fn mount_own(machine_spec: &MachineSpec) -> io::Result<()> {
     // Look at the host's files first. Once they are covered, only open descriptors can reach them.
     let entries = skeleton(&run, DEPTH);
     let mut opened = Vec::new();
-    for path in visible(machine_spec, &run) {
+    for path in paths_to_keep(machine_spec, &run) {
         if let Ok(file) = File::options().read(true).custom_flags(O_PATH).open(&path) {
             opened.push((file, path));
         }
@@ -71,13 +71,13 @@ fn skeleton(folder: &Path, depth: usize) -> Vec<(PathBuf, Option<PathBuf>)> {
 }
 
 /// What the machine needs of the host's `/run`. No path lies below another.
-fn visible(machine_spec: &MachineSpec, run: &Path) -> Vec<PathBuf> {
+fn paths_to_keep(machine_spec: &MachineSpec, run: &Path) -> Vec<PathBuf> {
     // The paths that the machine's commands name.
-    let mut all = BTreeSet::new();
+    let mut paths = BTreeSet::new();
     let named = [RUN, VAR_RUN].into_iter().flat_map(|folder| machine_spec.paths_in(Path::new(folder)));
     for path in named.filter_map(|path| resolve_below(&path, run)).filter(|path| !is_daemon_state(path, run)) {
         // A script needs the files beside it, so take a file's whole folder.
-        all.insert(match path.parent() {
+        paths.insert(match path.parent() {
             Some(folder) if folder != run && path.is_file() => folder.to_owned(),
             _ => path,
         });
@@ -87,9 +87,9 @@ fn visible(machine_spec: &MachineSpec, run: &Path) -> Vec<PathBuf> {
     let mut needed = vec![machine_spec.data.clone(), machine_spec.logs.clone(), "/etc/resolv.conf".into()];
     needed.extend(env::current_dir().into_iter().chain(env::current_exe()));
     needed.extend(env::split_paths(&env::var_os("PATH").unwrap_or_default()));
-    all.extend(needed.iter().filter_map(|path| resolve_below(path, run)));
+    paths.extend(needed.iter().filter_map(|path| resolve_below(path, run)));
 
-    all.iter().filter(|path| !path.ancestors().skip(1).any(|above| all.contains(above))).cloned().collect()
+    paths.iter().filter(|path| !path.ancestors().skip(1).any(|above| paths.contains(above))).cloned().collect()
 }
 
 /// Resolves the links in a path; `None` unless it exists and lies strictly below `run`.

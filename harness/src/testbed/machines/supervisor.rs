@@ -1,4 +1,7 @@
 //! The loop of a machine's supervisor: it reaps the programs that end, and serves the control channel.
+//!
+//! The controller sends one JSON `Request` per line: to run a command, to signal a daemon, or to shut the daemons down
+//! gracefully. The machine ends when its adapter or a daemon exits, unless that daemon is restarted or being shut down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -35,22 +38,26 @@ pub(super) struct Supervisor<'a> {
     machine_spec: &'a MachineSpec,
     adapter: Pid,
     daemons: Daemons<'a>,
+    /// The daemons that have exited and wait to be restarted.
     restarts: Restarts<'a>,
+    /// The running commands of actions and tests.
     actions: Vec<Action>,
     shutdown: Option<Shutdown>,
-    /// The ends of the control channel, while the controller has the others.
+    /// The pipes for requests and for responses; `None` once the controller has closed its ends.
     channel: Option<(File, File)>,
-    unread: Vec<u8>,
+    /// The bytes of a request whose line is not complete yet.
+    partial_request: Vec<u8>,
 }
 
 /// The progress of a graceful shutdown, from its SIGTERM on.
 struct Shutdown {
-    /// The fault, until it has its response.
-    fault: Option<u32>,
+    /// The fault that asked for the shutdown; `None` once `Response::Terminated` has been sent.
+    unanswered_fault: Option<u32>,
     begun: Instant,
+    /// The exit status of each daemon that has ended, by its name.
     statuses: BTreeMap<String, String>,
     /// The names of the daemons' processes at its beginning.
-    names: BTreeMap<Pid, String>,
+    process_names: BTreeMap<Pid, String>,
     /// Whether the daemons' own processes have ended, and those that they left behind got SIGTERM.
     has_signalled_orphans: bool,
     /// Whether the adapter is still closing its store.
@@ -74,7 +81,7 @@ impl<'a> Supervisor<'a> {
             actions: Vec::new(),
             shutdown: None,
             channel,
-            unread: Vec::new(),
+            partial_request: Vec::new(),
         }
     }
 
@@ -84,8 +91,9 @@ impl<'a> Supervisor<'a> {
         loop {
             while let Some((pid, status)) = reap(ANY, Wait::Poll) {
                 let daemon = self.daemons.ended(pid, status);
-                if let Some(daemon) =
-                    daemon.filter(|daemon| self.shutdown.is_none() && self.restarts.schedule(daemon, pid, status))
+                if let Some(daemon) = daemon
+                    && self.shutdown.is_none()
+                    && self.restarts.schedule(daemon, pid, status)
                 {
                     self.respond(&Response::Exited { daemon: daemon.name.clone(), status: status_text(status) });
                     continue;
@@ -95,26 +103,33 @@ impl<'a> Supervisor<'a> {
                 {
                     self.report_end(name, status);
                 }
-                // An adapter need not expect to outlive its daemon.
+
+                // Outside a shutdown, the whole machine ends with a daemon, so an adapter never has to outlive it.
                 if self.shutdown.is_none() && (daemon.is_some() || pid == self.adapter) {
                     return Ok((status, daemon));
                 }
-                self.shutdown.iter_mut().for_each(|shutdown| shutdown.awaits_adapter &= pid != self.adapter);
-                self.ended(pid, status);
+                if pid == self.adapter
+                    && let Some(shutdown) = &mut self.shutdown
+                {
+                    shutdown.awaits_adapter = false;
+                }
+                self.finish_action(pid, status);
             }
 
-            // The signal of a child that ends during a start is lost.
+            // SIGCHLD is unblocked during a start, and so may be lost. Look for exited children again before sleeping.
             if self.restart_daemons()? {
                 continue;
             }
             self.advance_shutdown();
+            // Answer the orders whose signals have taken effect.
             self.daemons.confirmed().iter().for_each(|response| self.respond(response));
             self.actions.iter_mut().for_each(Action::limit_output);
 
+            // Sleep until a child exits or a request arrives, but only briefly if something has to be polled.
             let is_waiting = !self.actions.is_empty()
                 || self.daemons.is_waiting()
                 || self.restarts.is_waiting()
-                || self.shutdown.as_ref().is_some_and(|shutdown| shutdown.fault.is_some());
+                || self.shutdown.as_ref().is_some_and(|shutdown| shutdown.unanswered_fault.is_some());
             let inputs = [Some(child_exits.as_fd()), self.channel.as_ref().map(|(requests, _)| requests.as_fd())];
             let mut polled: Vec<PollFd<'_>> =
                 inputs.into_iter().flatten().map(|input| PollFd::new(input, PollFlags::POLLIN)).collect();
@@ -124,7 +139,7 @@ impl<'a> Supervisor<'a> {
             let has_request = polled.get(1).and_then(PollFd::any) == Some(true);
             while child_exits.read_signal()?.is_some() {}
             if has_request {
-                self.serve()?;
+                self.serve_requests()?;
             }
         }
     }
@@ -141,6 +156,7 @@ impl<'a> Supervisor<'a> {
         Ok(!due.is_empty())
     }
 
+    /// Tells the controller that a daemon has ended for good.
     fn report_end(&mut self, daemon: String, status: ExitStatus) {
         let status = status_text(status);
         if let Some(shutdown) = &mut self.shutdown {
@@ -151,23 +167,24 @@ impl<'a> Supervisor<'a> {
 
     /// The name of a process that a daemon left behind at SIGTERM, if it has crashed.
     fn crashed_orphan(&self, pid: Pid, status: ExitStatus) -> Option<String> {
-        let name = self.shutdown.as_ref()?.names.get(&pid)?;
+        let name = self.shutdown.as_ref()?.process_names.get(&pid)?;
         let is_action = self.actions.iter().any(|action| action.pid == pid);
         (crash_signal(&status_text(status)).is_some() && !is_action).then(|| format!("child {name}"))
     }
 
-    fn serve(&mut self) -> io::Result<()> {
+    /// Reads from the control channel, and executes each complete request.
+    fn serve_requests(&mut self) -> io::Result<()> {
         let mut chunk = [0; 4096];
         match self.channel.as_mut().map_or(Ok(0), |(requests, _)| requests.read(&mut chunk))? {
             0 => self.channel = None,
-            count => self.unread.extend(&chunk[..count]),
+            count => self.partial_request.extend(&chunk[..count]),
         }
 
-        while let Some(end) = memchr::memchr(b'\n', &self.unread) {
-            let request: Vec<u8> = self.unread.drain(..=end).collect();
+        while let Some(end) = memchr::memchr(b'\n', &self.partial_request) {
+            let request: Vec<u8> = self.partial_request.drain(..=end).collect();
             match serde_json::from_slice(&request)? {
-                Request::Run { job, program } => self.begin(job, &program, None)?,
-                Request::Test { job, program, folder } => self.begin(job, &program, Some(&folder))?,
+                Request::Run { job, program } => self.begin_action(job, &program, None)?,
+                Request::Test { job, program, folder } => self.begin_action(job, &program, Some(&folder))?,
                 Request::Cancel { job } => {
                     self.actions.iter().filter(|action| action.job == job).for_each(Action::kill);
                 }
@@ -181,9 +198,9 @@ impl<'a> Supervisor<'a> {
                     send(running.map(|(pid, _)| pid), Signal::try_from(signal)?);
                 }
                 Request::Release { daemon } => self.restarts.release(&daemon),
-                Request::Terminate { fault } => self.terminate(fault, false),
+                Request::Terminate { fault } => self.begin_shutdown(fault, false),
                 Request::Close { fault, by_signal } => {
-                    self.terminate(fault, true);
+                    self.begin_shutdown(fault, true);
                     send(by_signal.then_some(&self.adapter), Signal::SIGTERM);
                 }
             }
@@ -191,16 +208,17 @@ impl<'a> Supervisor<'a> {
         Ok(())
     }
 
-    fn terminate(&mut self, fault: u32, awaits_adapter: bool) {
+    /// Sends SIGTERM to the daemons. With `awaits_adapter`, the shutdown also waits for the adapter to close its store.
+    fn begin_shutdown(&mut self, fault: u32, awaits_adapter: bool) {
         self.restarts.cancel();
         let name = |pid: Pid| Some((pid, fs::read_to_string(format!("/proc/{pid}/comm")).ok()?.trim().to_owned()));
-        let names = self.daemon_processes().into_iter().filter_map(name).collect();
+        let process_names = self.daemon_processes().into_iter().filter_map(name).collect();
         self.send_sigterm(fault, &Vec::from_iter(self.daemons.running.iter().map(|(pid, _)| *pid)));
         self.shutdown = Some(Shutdown {
-            fault: Some(fault),
+            unanswered_fault: Some(fault),
             begun: Instant::now(),
             statuses: BTreeMap::new(),
-            names,
+            process_names,
             has_signalled_orphans: false,
             awaits_adapter,
         });
@@ -215,7 +233,7 @@ impl<'a> Supervisor<'a> {
         if fault == END_OF_RUN || !self.machine_spec.daemons.iter().any(logs_events) {
             return send(processes, Signal::SIGTERM);
         }
-        let stopped = StoppedProcesses::of(&entries(self.daemon_processes()));
+        let stopped = StoppedProcesses::of(&proc_entries(self.daemon_processes()));
         send(processes, Signal::SIGTERM);
         self.respond(&Response::Interrupted { busy_threads: stopped.busy_threads });
         stopped.end();
@@ -235,7 +253,7 @@ impl<'a> Supervisor<'a> {
             (_, None) => Some(Err("its node has no such daemon".to_owned())),
             (DaemonOrder::Kill, Some(program)) => {
                 if logs_events(program) {
-                    let busy_threads = StoppedProcesses::of(&entries(self.daemons.family_of(name))).busy_threads;
+                    let busy_threads = StoppedProcesses::of(&proc_entries(self.daemons.family_of(name))).busy_threads;
                     self.respond(&Response::Interrupted { busy_threads });
                 }
                 self.daemons.signal(fault, name, Signal::SIGKILL).err().map(Err)
@@ -250,7 +268,7 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Begins the command of an action, or a test in its folder.
-    fn begin(&mut self, job: CommandId, program: &Program, folder: Option<&Path>) -> io::Result<()> {
+    fn begin_action(&mut self, job: CommandId, program: &Program, folder: Option<&Path>) -> io::Result<()> {
         match unblocked(|| Action::begin(self.machine_spec, job, program, folder))? {
             Ok(action) => self.actions.push(action),
             Err(why) => self.respond(&Response::Ran { job, status: None, output: why }),
@@ -258,15 +276,17 @@ impl<'a> Supervisor<'a> {
         Ok(())
     }
 
-    /// Handles the end of a process that is no daemon.
-    fn ended(&mut self, pid: Pid, status: ExitStatus) {
+    /// Reports the result of an action or a test, if this process was one.
+    fn finish_action(&mut self, pid: Pid, status: ExitStatus) {
         let Some(at) = self.actions.iter().position(|action| action.pid == pid) else { return };
         let response = self.actions.remove(at).end(status);
         self.respond(&response);
     }
 
+    /// Signals the processes that daemons have left behind, and reports the end of the shutdown once all are gone or
+    /// the grace period is over.
     fn advance_shutdown(&mut self) {
-        let Some(mut shutdown) = self.shutdown.take_if(|shutdown| shutdown.fault.is_some()) else { return };
+        let Some(mut shutdown) = self.shutdown.take_if(|shutdown| shutdown.unanswered_fault.is_some()) else { return };
         if shutdown.awaits_adapter && shutdown.begun.elapsed() < ADAPTER_GRACE_PERIOD {
             self.shutdown = Some(shutdown);
             return;
@@ -274,16 +294,19 @@ impl<'a> Supervisor<'a> {
 
         let remaining = self.daemon_processes();
         // A wrapper script may end without passing the signal on.
-        if self.daemons.running.is_empty() && !std::mem::replace(&mut shutdown.has_signalled_orphans, true) {
-            self.send_sigterm(shutdown.fault.unwrap_or_default(), &Vec::from_iter(remaining.iter().copied()));
+        if self.daemons.running.is_empty() && !shutdown.has_signalled_orphans {
+            shutdown.has_signalled_orphans = true;
+            self.send_sigterm(
+                shutdown.unanswered_fault.unwrap_or_default(),
+                &Vec::from_iter(remaining.iter().copied()),
+            );
         }
 
-        // The status of a process that has just ended has to come first.
+        // Wait until every exited child has been reaped, so that its status is in the report.
         let has_zombie = waitid(Id::All, WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT)
             .is_ok_and(|status| status != WaitStatus::StillAlive);
-        if let Some(fault) =
-            shutdown.fault.take_if(|_| remaining.is_empty() && !has_zombie || shutdown.begun.elapsed() > GRACE_PERIOD)
-        {
+        let is_over = remaining.is_empty() && !has_zombie || shutdown.begun.elapsed() > GRACE_PERIOD;
+        if is_over && let Some(fault) = shutdown.unanswered_fault.take() {
             self.respond(&Response::Terminated {
                 fault,
                 statuses: shutdown.statuses.clone(),
@@ -300,7 +323,8 @@ impl<'a> Supervisor<'a> {
             let ancestors = std::iter::successors(Some(pid), |pid| parents.get(pid).copied());
             ancestors.take(parents.len() + 1).any(|pid| pid == self.adapter)
         };
-        // This process and those that carry out `sync` have their parent outside.
+        // Skip this process and those that carry out `sync`. Their parents are outside the machine, and so appear as
+        // pid 0.
         let inside = parents.iter().filter(|(_, parent)| parent.as_raw() != 0).map(|(pid, _)| *pid);
         let others = inside.filter(|pid| !descends_from_adapter(*pid));
         others.chain(self.daemons.running.iter().map(|(pid, _)| *pid)).collect()
@@ -320,23 +344,23 @@ fn logs_events(daemon: &Program) -> bool {
 }
 
 /// These processes in the machine's own /proc.
-fn entries(processes: impl IntoIterator<Item = Pid>) -> Vec<ProcEntry> {
+fn proc_entries(processes: impl IntoIterator<Item = Pid>) -> Vec<ProcEntry> {
     processes.into_iter().map(|pid| ProcEntry { pid, folder: pid.as_raw() }).collect()
 }
 
 /// A descriptor that is readable when there is a child to wait for.
 pub(crate) fn watch_children() -> nix::Result<SignalFd> {
-    children().thread_block()?;
-    SignalFd::with_flags(&children(), SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)
+    sigchld_set().thread_block()?;
+    SignalFd::with_flags(&sigchld_set(), SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)
 }
 
-/// Starts a program, which would otherwise inherit the blocked signal.
+/// Calls `start` with SIGCHLD unblocked, because a new program would otherwise inherit the blocked signal.
 pub(super) fn unblocked<T>(start: impl FnOnce() -> T) -> nix::Result<T> {
-    children().thread_unblock()?;
+    sigchld_set().thread_unblock()?;
     let started = start();
-    children().thread_block().map(|()| started)
+    sigchld_set().thread_block().map(|()| started)
 }
 
-fn children() -> SigSet {
+fn sigchld_set() -> SigSet {
     SigSet::from(Signal::SIGCHLD)
 }

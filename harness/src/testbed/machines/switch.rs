@@ -3,9 +3,9 @@
 //! The router thread reads raw Ethernet frames from each machine's [`Tap`], and hands them to the switch. The
 //! controller begins and heals faults, under the same lock. Each link has a `policy` with its faults and their effects.
 //!
-//! For faults of single remote calls, the [`Diversion`] sends some TCP connections through a proxy, by way of mirrors
-//! of the machines (see [`super::calls`]). The leg between the proxy and the server is behind the proxy: only cuts
-//! apply there.
+//! For faults of single remote calls, the [`Diversion`] sends some TCP connections through a proxy. The proxy has a
+//! mirror of each machine, an interface with the same address (see [`super::calls`]). Only partitions apply to the leg
+//! "behind the proxy", between it and the server.
 //!
 //! The router loops over `release` (frames that are due) and `carry` (a new frame). A fault begins with `apply` and
 //! ends with `heal_fault`.
@@ -56,13 +56,13 @@ pub struct Switch {
     /// All links, by sender and then by receiver; see [`Self::link_index`].
     links: Vec<MachineLink>,
     /// The links with waiting frames.
-    waiting: BTreeSet<usize>,
+    links_with_queues: BTreeSet<usize>,
     /// The state of all TCP connections, for forging resets and resending lost packets.
     connections: Connections,
-    /// The ports of the faults that are limited to some, by their ids.
-    ports: BTreeMap<u32, Vec<u16>>,
+    /// The ports to which a fault is limited, by its id. Faults on all ports have no entry.
+    ports_by_fault: BTreeMap<u32, Vec<u16>>,
     /// The ids of the faults that have hit data in flight since the last report.
-    met_data: BTreeSet<u32>,
+    faults_that_hit_data: BTreeSet<u32>,
     /// The log of what happened to packets.
     packet_trace: PacketTrace,
     /// A record of the machines' traffic, once somebody asks for it.
@@ -97,10 +97,10 @@ impl Switch {
             taps: (0..count).map(|_| None).collect(),
             launcher: None,
             links: (0..count * count).map(|_| MachineLink::default()).collect(),
-            waiting: BTreeSet::new(),
+            links_with_queues: BTreeSet::new(),
             connections: Connections::default(),
-            ports: BTreeMap::new(),
-            met_data: BTreeSet::new(),
+            ports_by_fault: BTreeMap::new(),
+            faults_that_hit_data: BTreeSet::new(),
             sniffer: Sniffer::default(),
             traffic: None,
             diversion: None,
@@ -118,7 +118,7 @@ impl Switch {
         self.taps
             .iter()
             .enumerate()
-            .filter_map(|(at, tap)| Some((at, Arc::clone(tap.as_ref()?))))
+            .filter_map(|(position, tap)| Some((position, Arc::clone(tap.as_ref()?))))
             .chain(mirrors)
             .chain(self.launcher.iter().map(|tap| (2 * self.taps.len(), Arc::clone(tap))))
             .collect()
@@ -126,10 +126,10 @@ impl Switch {
 
     /// Connects or disconnects a machine, and forgets its old connections.
     pub fn plug(&mut self, machine: usize, tap: Option<Tap>) {
-        // A disconnected machine has lost its power: it can't resend lost FINs and resets (`forget_ends`), and its
-        // mirror won't close its connections either.
+        // A disconnected machine has lost its power: it can't resend lost FINs and resets, and its mirror won't close
+        // its connections either.
         if tap.is_none() {
-            self.connections.forget_ends(machine);
+            self.connections.forget_lost_fins_and_resets(machine);
         }
         self.connections.forget(machine);
         if tap.is_none()
@@ -138,8 +138,8 @@ impl Switch {
             diversion.forget(machine);
         }
 
-        if let Some(before) = std::mem::replace(&mut self.taps[machine], tap.map(Arc::new)) {
-            self.losses.overrun += before.overrun();
+        if let Some(old_tap) = std::mem::replace(&mut self.taps[machine], tap.map(Arc::new)) {
+            self.losses.overrun += old_tap.overrun();
         }
 
         // Peers that still retransmit on old connections get their resets now, instead of after a long timeout.
@@ -179,7 +179,7 @@ impl Switch {
             // Apart from that, a mirror may only answer the callers of proxied connections.
             Some(packet) if is_mirror && !self.is_proxied(packet.to, packet.from, &packet) => {}
             None if is_mirror => {}
-            Some(packet) if self.escapes_proxy(&packet) => self.refuse(&packet),
+            Some(packet) if self.escapes_proxy(&packet) => self.reset_escaped_connection(&packet),
             // A multicast goes to all others. Each kernel drops what is not for its groups, and the sender's makes its
             // own copy.
             Some(mut packet) if packet.to.machine == EVERYONE => {
@@ -198,15 +198,15 @@ impl Switch {
         packet.segment.is_some() && self.diversion.as_ref().is_some_and(|diversion| diversion.has(caller, server))
     }
 
-    /// Whether a server accepts a caller directly. If it refuses the proxy, it gets the caller's SYN to refuse too, but
-    /// it may have begun to listen in between.
+    /// Whether a packet shows that a server has accepted a caller directly, past the proxy. When a server refuses the
+    /// proxy, the caller's own SYN is passed on, to be refused too. But the server may have begun to listen in between.
     fn escapes_proxy(&self, packet: &PacketHeaders) -> bool {
         packet.segment.is_some_and(|segment| !segment.resets && !segment.is_initial_syn)
             && self.diversion.as_ref().is_some_and(|diversion| diversion.was_refused(packet.to, packet.from))
     }
 
     /// Resets both ends of a connection that has escaped the proxy, since none of its calls would be seen.
-    fn refuse(&mut self, &PacketHeaders { from, to, segment, .. }: &PacketHeaders) {
+    fn reset_escaped_connection(&mut self, &PacketHeaders { from, to, segment, .. }: &PacketHeaders) {
         let acknowledgement = segment.and_then(|segment| segment.acknowledgement).unwrap_or(0);
         // The two numbers of a reset are its sequence number and the number that it acknowledges.
         self.send(from.machine, &reset(to, from, acknowledgement, 0));
@@ -223,18 +223,19 @@ impl Switch {
     /// caller and the proxy.
     fn carry_behind_proxy(&mut self, packet: &PacketHeaders, is_mirror: bool, frame: &[u8]) {
         let &PacketHeaders { from, to, segment, .. } = packet;
-        let at = self.link_index(from.machine, to.machine);
+        let link_index = self.link_index(from.machine, to.machine);
 
         // The proxy's resets always pass: it only relays one that has reached it, such as that of a fault.
         if is_mirror && segment.is_some_and(|segment| segment.resets) {
             return self.pass_behind_proxy(from, to, frame);
         }
-        let cut = self.links[at].policy.cut_between([from.port, to.port]);
+        // A partition that covers these ports, if any.
+        let cut = self.links[link_index].policy.cut_between([from.port, to.port]);
         let Some((id, mode)) = cut else { return self.pass_behind_proxy(from, to, frame) };
 
         let what = match (mode, &mut self.diversion) {
             (PartitionMode::Reset, _) | (_, None) => {
-                self.reset(packet, Some((id, at)));
+                self.reset_connection(packet, Some((id, link_index)));
                 // The caller may have no connection to reset yet, so the proxy still has to see this frame.
                 return self.pass_behind_proxy(from, to, frame);
             }
@@ -247,7 +248,7 @@ impl Switch {
         // Count the frame as a hit of the fault, and log its size without the virtio and Ethernet `HEADERS`.
         let in_ns = self.clock.now_ns();
         let bytes = (frame.len() - HEADERS) as u64;
-        self.links[at].policy.count_hits(id, 1);
+        self.links[link_index].policy.count_hits(id, 1);
         if let Some(traffic) = &mut self.traffic {
             traffic.record(packet, in_ns);
         }
@@ -270,11 +271,11 @@ impl Switch {
     fn forward(&mut self, packet: PacketHeaders, in_ns: u64, frame: &[u8]) {
         let from = packet.from.machine;
         let to = packet.to.machine;
-        let at = self.link_index(from, to);
+        let link_index = self.link_index(from, to);
         let bytes = (frame.len() - HEADERS) as u64;
 
         // Observers see every packet that is sent, even if it is then lost.
-        self.sniffer.scan(at, frame);
+        self.sniffer.scan(link_index, frame);
         if let Some(traffic) = &mut self.traffic {
             traffic.record(&packet, in_ns);
         }
@@ -282,11 +283,12 @@ impl Switch {
 
         // Unlike messages, packets have no keys (names), so random decisions depend on how many came before.
         let on_link = Frame { from, to, key: b"", bytes, at_ns: in_ns };
-        let forwarding = self.links[at].admit_between(self.seed, on_link, [packet.from.port, packet.to.port], frame);
+        let forwarding =
+            self.links[link_index].admit_between(self.seed, on_link, [packet.from.port, packet.to.port], frame);
         let (what, fault, out_ns) = match forwarding {
             Forwarding::Lost(id) => {
                 if self.connections.has_data(&packet) {
-                    self.met_data.insert(id);
+                    self.faults_that_hit_data.insert(id);
                 }
                 // Keep the frame for `wake_connections` to deliver when the fault `id` ends.
                 self.connections.record_lost(&packet, frame);
@@ -297,28 +299,28 @@ impl Switch {
                     // Nothing answers a reset, so it is simply lost.
                     self.connections.record_lost(&packet, frame);
                 }
-                self.reset(&packet, Some((id, at)));
+                self.reset_connection(&packet, Some((id, link_index)));
                 (FrameOutcome::Reset, Some(id), None)
             }
             // A connection that was reset earlier answers everything with another reset.
             _ if !is_open && packet.segment.is_some_and(|segment| !segment.resets) => {
-                self.reset(&packet, None);
+                self.reset_connection(&packet, None);
                 (FrameOutcome::Reset, None, None)
             }
             Forwarding::Waits(fault, until_ns) => {
                 self.connections.record_passed(&packet);
-                self.waiting.insert(at);
+                self.links_with_queues.insert(link_index);
                 (if until_ns.is_some() { FrameOutcome::Delayed } else { FrameOutcome::Held }, fault, until_ns)
             }
             Forwarding::Passes(copies) => {
-                (FrameOutcome::Passed, None, Some(self.pass(&packet, at, in_ns, frame, copies)))
+                (FrameOutcome::Passed, None, Some(self.pass(&packet, link_index, in_ns, frame, copies)))
             }
         };
         self.packet_trace.add(&packet, in_ns, bytes, PacketOutcome { what, fault, out_ns });
     }
 
     /// Forwards a frame immediately. Returns when it left, in ns.
-    fn pass(&mut self, packet: &PacketHeaders, at: usize, in_ns: u64, frame: &[u8], copies: u32) -> u64 {
+    fn pass(&mut self, packet: &PacketHeaders, link_index: usize, in_ns: u64, frame: &[u8], copies: u32) -> u64 {
         self.connections.record_passed(packet);
         for _ in 0..copies {
             self.send(packet.to.machine, frame);
@@ -326,37 +328,38 @@ impl Switch {
 
         let out_ns = self.clock.now_ns();
         for _ in 0..copies {
-            self.links[at].record_passed(frame.len(), out_ns - in_ns);
+            self.links[link_index].record_passed(frame.len(), out_ns - in_ns);
         }
         out_ns
     }
 
     /// Sends the waiting frames that are due, and records those dropped meanwhile. Returns when to check again, in ns.
     pub fn release(&mut self) -> Option<u64> {
-        if self.waiting.is_empty() {
+        if self.links_with_queues.is_empty() {
             return None;
         }
 
         let now_ns = self.clock.now_ns();
         let count = self.taps.len();
-        let Self { taps, links, waiting, losses, diversion, connections, .. } = self;
+        let Self { taps, links, links_with_queues, losses, diversion, connections, .. } = self;
         let mut next_ns = None;
-        waiting.retain(|at| {
-            let due_ns = links[*at].release(now_ns, |frame| write(&taps[at % count], frame, diversion, losses));
-            for frame in links[*at].dropped.drain(..) {
+        links_with_queues.retain(|link_index| {
+            let due_ns = links[*link_index]
+                .release(now_ns, |frame| deliver(&taps[link_index % count], frame, diversion, losses));
+            for frame in links[*link_index].dropped.drain(..) {
                 if let Some(packet) = PacketHeaders::read(&frame) {
                     connections.record_lost(&packet, &frame);
                 }
             }
             next_ns = next_ns.into_iter().chain(due_ns).min();
-            links[*at].is_waiting()
+            links[*link_index].is_waiting()
         });
         next_ns
     }
 
     /// Limits a fault to these ports, before it begins.
     pub(super) fn limit(&mut self, id: u32, ports: &[u16]) {
-        self.ports.insert(id, ports.to_vec());
+        self.ports_by_fault.insert(id, ports.to_vec());
     }
 
     /// Begins a fault on these links.
@@ -367,10 +370,10 @@ impl Switch {
             let fault = ActiveFault::on_link(id, kind, (&self.names[*from], &self.names[*to]));
             let fault = fault.expect("a fault of processes is none of the network's");
             let effect = fault.effect;
-            let at = self.link_index(*from, *to);
-            self.links[at].apply(fault);
-            if let Some(ports) = self.ports.get(&id) {
-                self.links[at].policy.limit(id, ports);
+            let link_index = self.link_index(*from, *to);
+            self.links[link_index].apply(fault);
+            if let Some(ports) = self.ports_by_fault.get(&id) {
+                self.links[link_index].policy.limit_to_ports(id, ports);
             }
 
             // Some faults also reset the open connections: at both ends, or unknown to the end that opened them.
@@ -382,7 +385,7 @@ impl Switch {
             };
             let closed = self.break_connections(Some(id), (*from, *to), target);
             // Count the closed connections among the fault's effects.
-            self.links[at].policy.close(id, closed);
+            self.links[link_index].policy.close(id, closed);
         }
     }
 
@@ -391,10 +394,10 @@ impl Switch {
     pub fn heal_fault(&mut self, id: u32) -> Bites {
         let count = self.taps.len();
         let mut impacts = Bites::new();
-        for at in 0..self.links.len() {
-            let was_half_open = self.links[at].policy.half_open() == Some(id);
-            let Some(effects) = self.links[at].heal_fault(id) else { continue };
-            let link = (at / count, at % count);
+        for link_index in 0..self.links.len() {
+            let was_half_open = self.links[link_index].policy.half_open() == Some(id);
+            let Some(effects) = self.links[link_index].heal_fault(id) else { continue };
+            let link = (link_index / count, link_index % count);
             impacts.push(FaultImpact::new(link, &effects));
             // The ends that were left half open now learn that their connections are gone.
             if was_half_open {
@@ -410,8 +413,9 @@ impl Switch {
         impacts
     }
 
-    /// Spares the connections on a link their retransmission timeouts, unless it is still cut: delivers their last lost
-    /// frames, and resets those that retransmit after a silent drop.
+    /// Wakes the connections on a healed link, which would otherwise wait for their retransmission timeouts: delivers
+    /// their last lost frames, and resets those that retransmit after a silent drop. Does nothing if the link is still
+    /// cut.
     fn wake_connections(&mut self, from: usize, to: usize) {
         if self.links[self.link_index(from, to)].policy.cuts_any_port() {
             return;
@@ -450,15 +454,19 @@ impl Switch {
 
     /// What has happened to connections since the last call, if anything.
     pub(super) fn report_connections(&mut self) -> Option<ConnectionReport> {
-        let used = self.connections.take_used(self.clock.now_ns());
-        let met_data = std::mem::take(&mut self.met_data);
+        let used = self.connections.take_used_routes(self.clock.now_ns());
+        let met_data = std::mem::take(&mut self.faults_that_hit_data);
         (!used.is_empty() || !met_data.is_empty()).then_some(ConnectionReport { used, met_data })
     }
 
     /// What went over each link, by positions from and to.
     pub fn counters(&self) -> impl Iterator<Item = (usize, usize, &LinkCounters)> {
         let count = self.taps.len();
-        let each = self.links.iter().enumerate().map(move |(at, link)| (at / count, at % count, &link.counters));
+        let each = self
+            .links
+            .iter()
+            .enumerate()
+            .map(move |(link_index, link)| (link_index / count, link_index % count, &link.counters));
         each.filter(|(from, to, _)| from != to)
     }
 
@@ -479,39 +487,40 @@ impl Switch {
         from * self.taps.len() + to
     }
 
-    /// Resets the connection of a packet. `by` has the fault and its link's index; `None` after an earlier reset.
-    fn reset(&mut self, packet: &PacketHeaders, by: Option<(u32, usize)>) {
-        let (sent, was_open) = self.connections.reset(packet);
-        if was_open && let Some((id, at)) = by {
-            self.links[at].policy.close(id, 1);
+    /// Resets the connection of a packet. `fault_and_link` has the fault and its link's index; `None` after an earlier
+    /// reset.
+    fn reset_connection(&mut self, packet: &PacketHeaders, fault_and_link: Option<(u32, usize)>) {
+        let (resets, was_open) = self.connections.reset(packet);
+        if was_open && let Some((id, link_index)) = fault_and_link {
+            self.links[link_index].policy.close(id, 1);
         }
-        self.send_all(sent);
+        self.send_all(resets);
     }
 
     /// Resets the connections on a link, within the ports of the fault `id`. Returns their number.
     fn break_connections(&mut self, id: Option<u32>, (from, to): (usize, usize), target: ResetTarget) -> u64 {
-        let ports = id.and_then(|id| self.ports.get(&id)).map_or(&[][..], Vec::as_slice);
+        let ports = id.and_then(|id| self.ports_by_fault.get(&id)).map_or(&[][..], Vec::as_slice);
         if self.connections.has_data_in_flight(ports, (from, to)) {
-            self.met_data.extend(id);
+            self.faults_that_hit_data.extend(id);
         }
-        let (sent, count) = self.connections.reset_on(ports, (from, to), target);
-        self.send_all(sent);
+        let (resets, count) = self.connections.reset_on_link(ports, (from, to), target);
+        self.send_all(resets);
         count
     }
 
-    fn send_all(&mut self, sent: Vec<RouterFrame>) {
-        for (to, frame) in sent {
+    fn send_all(&mut self, frames: Vec<RouterFrame>) {
+        for (to, frame) in frames {
             self.send(to, &frame);
         }
     }
 
     fn send(&mut self, to: usize, frame: &[u8]) {
-        write(&self.taps[to], frame, &mut self.diversion, &mut self.losses);
+        deliver(&self.taps[to], frame, &mut self.diversion, &mut self.losses);
     }
 }
 
 /// Delivers a frame that has passed its link: to the proxy if its connection is diverted, or else to the machine.
-fn write(tap: &Option<Arc<Tap>>, frame: &[u8], diversion: &mut Option<Diversion>, losses: &mut Losses) {
+fn deliver(tap: &Option<Arc<Tap>>, frame: &[u8], diversion: &mut Option<Diversion>, losses: &mut Losses) {
     let is_delivered = tap.as_ref().is_some_and(|tap| {
         let is_diverted = diversion.as_mut().is_some_and(|diversion| diversion.intercept(frame, tap));
         is_diverted || tap.write(frame)

@@ -19,14 +19,15 @@ use crate::host::containment::begin_in_network;
 
 /// The index of `eth0`.
 const ETH0: u32 = 2;
-/// The network of all machines is 10.77.0.0/16, and fd77::/64.
-const PREFIXES: (u8, u8) = (16, 64);
+/// The prefix lengths of the machines' networks, 10.77.0.0/16 and fd77::/64.
+const IPV4_PREFIX: u8 = 16;
+const IPV6_PREFIX: u8 = 64;
 /// The broadcast address of that network.
 pub const BROADCAST: Ipv4Addr = Ipv4Addr::new(10, 77, 255, 255);
-/// Routes for sockets that name no interface.
+/// Routes for multicast and broadcast from sockets that name no interface.
 const GROUP_ROUTES: [(Ipv4Addr, u8); 2] = [(Ipv4Addr::new(224, 0, 0, 0), 4), (Ipv4Addr::BROADCAST, 32)];
-/// The interface numbers of the router's ends begin after this.
-const ROUTER_ENDS: u32 = 16;
+/// The first interface index for the router's ends of the veth pairs.
+const FIRST_ROUTER_INDEX: u32 = 16;
 
 /// The address of the machine at this position: 10.77.0.1, 10.77.0.2, ...
 pub fn address(position: usize) -> Ipv4Addr {
@@ -121,8 +122,8 @@ impl Veth {
         router: &Namespace,
         services: &NetworkServices,
     ) -> io::Result<Self> {
-        static COUNT: AtomicU32 = AtomicU32::new(ROUTER_ENDS);
-        let index = COUNT.fetch_add(1, Ordering::Relaxed);
+        static NEXT_INDEX: AtomicU32 = AtomicU32::new(FIRST_ROUTER_INDEX);
+        let index = NEXT_INDEX.fetch_add(1, Ordering::Relaxed);
 
         let namespace = on_new_thread(|| {
             let namespace = match given {
@@ -138,13 +139,13 @@ impl Veth {
             netlink.connect(VethEnd { name: "eth0", index: ETH0 }, router_end, router.0.as_fd())?;
 
             netlink.switch_on(ETH0)?;
-            netlink.give_address(ETH0, address(position).into(), PREFIXES.0)?;
+            netlink.give_address(ETH0, address(position).into(), IPV4_PREFIX)?;
             GROUP_ROUTES.into_iter().try_for_each(|(network, prefix)| netlink.add_route(ETH0, network, prefix))?;
             netlink.add_default_route(ETH0, GATEWAY)?;
             netlink.allow_loopback_addresses(ETH0)?;
             netlink.add_route(ETH0, dns::SERVER, 32)?;
             // Where the kernel has no IPv6, machines have none.
-            let _ = netlink.give_address(ETH0, address6(position).into(), PREFIXES.1);
+            let _ = netlink.give_address(ETH0, address6(position).into(), IPV6_PREFIX);
             Ok(namespace)
         })?;
 

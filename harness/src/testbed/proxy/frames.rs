@@ -38,11 +38,11 @@ impl Splitter {
         Self { framing, partial: Vec::new() }
     }
 
-    /// Consumes the next bytes of the stream, and calls `each` with up to two batches: one for a frame that began
+    /// Consumes the next bytes of the stream, and calls `on_batch` with up to two batches: one for a frame that began
     /// earlier, and one for the other frames that are complete.
-    pub fn feed(&mut self, mut bytes: &[u8], mut each: impl FnMut(&[u8])) -> Result<(), Oversized> {
+    pub fn feed(&mut self, mut bytes: &[u8], mut on_batch: impl FnMut(&[u8])) -> Result<(), Oversized> {
         if self.framing == FrameFormat::Http {
-            return self.feed_http(bytes, each);
+            return self.feed_http(bytes, on_batch);
         }
 
         // Complete the line that an earlier call began.
@@ -50,7 +50,7 @@ impl Splitter {
             let Some(end) = memchr(b'\n', bytes) else { return self.extend_partial(bytes) };
             let (last, rest) = bytes.split_at(end + 1);
             self.extend_partial(last)?;
-            each(&self.partial);
+            on_batch(&self.partial);
             self.clear_partial();
             bytes = rest;
         }
@@ -58,7 +58,7 @@ impl Splitter {
         // Whole lines are passed on without a copy.
         let complete_length = memrchr(b'\n', bytes).map_or(0, |end| end + 1);
         if complete_length > 0 {
-            each(&bytes[..complete_length]);
+            on_batch(&bytes[..complete_length]);
         }
         self.extend_partial(&bytes[complete_length..])
     }
@@ -69,10 +69,10 @@ impl Splitter {
     }
 
     /// Implements [`Self::feed`] for HTTP. The messages before a malformed one are still passed on.
-    fn feed_http(&mut self, bytes: &[u8], mut each: impl FnMut(&[u8])) -> Result<(), Oversized> {
+    fn feed_http(&mut self, bytes: &[u8], mut on_batch: impl FnMut(&[u8])) -> Result<(), Oversized> {
         self.partial.extend_from_slice(bytes);
         let mut complete_length = 0;
-        let checked = loop {
+        let result = loop {
             match http_message(&self.partial[complete_length..]) {
                 Ok(Some(length)) => complete_length += length,
                 Ok(None) => break Ok(()),
@@ -81,11 +81,11 @@ impl Splitter {
         };
 
         if complete_length > 0 {
-            each(&self.partial[..complete_length]);
+            on_batch(&self.partial[..complete_length]);
             self.partial.drain(..complete_length);
             self.partial.shrink_to(PARTIAL_CAPACITY_MAX);
         }
-        checked
+        result
     }
 
     fn extend_partial(&mut self, bytes: &[u8]) -> Result<(), Oversized> {
@@ -134,11 +134,11 @@ pub fn count(framing: FrameFormat, batch: &[u8]) -> u64 {
 /// The frame's key: the one directly before the envelope's body (`"key":"relay/17","body":`), or else the hash of the
 /// body, which is written into `hex`. In an HTTP message, the envelope is the HTTP body.
 pub fn key<'a>(frame: &'a [u8], hex: &'a mut [u8; 16]) -> &'a [u8] {
-    let body = BODY.find(frame);
-    if let Some(explicit) = body.and_then(|at| explicit_key(&frame[..at])) {
+    let body_offset = BODY.find(frame);
+    if let Some(explicit) = body_offset.and_then(|at| explicit_key(&frame[..at])) {
         return explicit;
     }
-    write_hex(of_bytes(body_of(frame, body)), hex);
+    write_hex(of_bytes(body_of(frame, body_offset)), hex);
     hex
 }
 
@@ -164,15 +164,15 @@ fn explicit_key(head: &[u8]) -> Option<&[u8]> {
     }
 
     let key = &text[begin + 1..];
-    let plain = key.iter().all(|byte| *byte >= b' ' && *byte != b'\\' && *byte != 0x7F);
-    (plain && std::str::from_utf8(key).is_ok()).then_some(key)
+    let needs_no_escapes = key.iter().all(|byte| *byte >= b' ' && *byte != b'\\' && *byte != 0x7F);
+    (needs_no_escapes && std::str::from_utf8(key).is_ok()).then_some(key)
 }
 
 /// The bytes of the body, up to the envelope's closing brace; the whole line if it is not an envelope.
-/// `body` is the offset of `"body":` in the frame.
-fn body_of(frame: &[u8], body: Option<usize>) -> &[u8] {
+/// `body_offset` is the offset of `"body":` in the frame.
+fn body_of(frame: &[u8], body_offset: Option<usize>) -> &[u8] {
     let line = frame.trim_ascii_end();
-    match body {
+    match body_offset {
         Some(at) => line[at + b"\"body\":".len()..].strip_suffix(b"}").unwrap_or(line),
         None => line,
     }

@@ -27,7 +27,7 @@ pub struct Malformed;
 ///
 /// # Errors
 /// The message is neither a request nor a response, is longer than a frame may be, or does not state its length: it is
-/// `chunked`, or a response that ends with its connection.
+/// `is_chunked`, or a response that ends with its connection.
 pub fn http_message(bytes: &[u8]) -> Result<Option<usize>, Malformed> {
     let Some(head) = parse_head(bytes)? else {
         return if bytes.len() > LINE_MAX { Err(Malformed) } else { Ok(None) };
@@ -62,15 +62,15 @@ fn parse_head(bytes: &[u8]) -> Result<Option<Head>, Malformed> {
     }
 
     let mut body = None;
-    let mut chunked = false;
+    let mut is_chunked = false;
     for field in fields.iter().take_while(|field| **field != httparse::EMPTY_HEADER) {
-        chunked |= field.name.eq_ignore_ascii_case("transfer-encoding");
+        is_chunked |= field.name.eq_ignore_ascii_case("transfer-encoding");
         if field.name.eq_ignore_ascii_case("content-length") {
             body = Some(std::str::from_utf8(field.value).ok().and_then(|text| text.parse().ok()).ok_or(Malformed)?);
         }
     }
 
-    if chunked {
+    if is_chunked {
         return Err(Malformed);
     }
     match body {

@@ -96,7 +96,7 @@ pub struct ProxyLink {
     /// The opposite link, if a connection carries frames in both directions.
     pub reverse: OnceCell<Weak<ProxyLink>>,
     /// The two nodes' names, formatted for a line of the trace.
-    ends: Box<[u8]>,
+    trace_prefix: Box<[u8]>,
     state: RefCell<State>,
     /// One notifier for each open connection.
     notifiers: RefCell<Vec<Rc<Notifier>>>,
@@ -107,6 +107,7 @@ pub struct ProxyLink {
 /// The function to call when a watched frame arrives.
 pub type FrameCallback = Box<dyn FnOnce()>;
 
+/// The mutable part of a link.
 #[derive(Default)]
 struct State {
     /// The faults in force, with the effects that each has had.
@@ -120,7 +121,7 @@ struct Watch {
     key: Box<[u8]>,
     /// The number of frames with this key that must still arrive.
     remaining: u64,
-    call: FrameCallback,
+    callback: FrameCallback,
 }
 
 impl ProxyLink {
@@ -132,7 +133,7 @@ impl ProxyLink {
             target,
             network,
             reverse: OnceCell::new(),
-            ends: ends(from.name, to.name),
+            trace_prefix: ends(from.name, to.name),
             state: RefCell::default(),
             notifiers: RefCell::default(),
             due_callbacks: RefCell::default(),
@@ -188,7 +189,7 @@ impl ProxyLink {
     /// Calls `call` when the `nth` frame with this key from now on has been read, counted from 1.
     pub fn watch(&self, key: &str, nth: u64, call: FrameCallback) {
         assert!(nth > 0, "occurrences are counted from 1");
-        self.state.borrow_mut().watches.push(Watch { key: key.as_bytes().into(), remaining: nth, call });
+        self.state.borrow_mut().watches.push(Watch { key: key.as_bytes().into(), remaining: nth, callback: call });
     }
 
     /// Breaks every open connection. Returns their number.
@@ -242,17 +243,17 @@ impl ProxyLink {
         state.counters.tally.frames_in += self.network.count_frames(batch);
         state.counters.tally.bytes_in += batch.len() as u64;
         if !state.watches.is_empty() {
-            let calls = match_watches(&mut state.watches, self.network.framing, batch);
-            self.due_callbacks.borrow_mut().extend(calls);
+            let callbacks = match_watches(&mut state.watches, self.network.framing, batch);
+            self.due_callbacks.borrow_mut().extend(callbacks);
         }
     }
 
     /// Runs the callbacks whose frames have arrived. The caller must not borrow anything of the network, because a
     /// callback may begin a fault.
     pub fn call_watchers(&self) {
-        let calls = std::mem::take(&mut *self.due_callbacks.borrow_mut());
-        for call in calls {
-            call();
+        let callbacks = std::mem::take(&mut *self.due_callbacks.borrow_mut());
+        for callback in callbacks {
+            callback();
         }
     }
 
@@ -275,16 +276,17 @@ impl ProxyLink {
         self.record_dropped(batch, fault, PartitionMode::Drop);
     }
 
-    /// Calls `each` with every frame and what the faults in force do to it. The policy counts their hits as it decides.
-    fn decide(&self, batch: FrameBatch<'_>, mut each: impl FnMut(FrameBatch<'_>, Decision)) {
-        let mut hex = [0; 16];
-        let keyed = self.state.borrow().policy.needs_key();
+    /// Calls `handle` with every frame and what the faults in force do to it. The policy counts their hits as it
+    /// decides.
+    fn decide(&self, batch: FrameBatch<'_>, mut handle: impl FnMut(FrameBatch<'_>, Decision)) {
+        let mut key_buffer = [0; 16];
+        let needs_key = self.state.borrow().policy.needs_key();
         for frame in frames::each(self.network.framing, batch.frames) {
-            let key = if keyed { frames::key(frame, &mut hex) } else { b"" };
+            let key = if needs_key { frames::key(frame, &mut key_buffer) } else { b"" };
             let bytes = frame.len() as u64;
             let frame_on_link = Frame { from: self.from, to: self.to, key, bytes, at_ns: batch.in_ns };
             let decision = self.state.borrow_mut().policy.decide(self.network.seed, frame_on_link);
-            each(FrameBatch { frames: frame, ..batch }, decision);
+            handle(FrameBatch { frames: frame, ..batch }, decision);
         }
     }
 
@@ -298,8 +300,8 @@ impl ProxyLink {
         counters.tally.frames_out += frames;
         counters.tally.bytes_out += batch.len() as u64;
 
-        // Attribute the time in the proxy to a fault, to a slow receiver, or else to the proxy itself. `kept` sums up
-        // the waits that faults caused: for the link in `counters`, and for each fault in `policy`.
+        // Attribute the time in the proxy to a fault (`kept`), to a slow receiver (`stalled`), or else to the proxy
+        // itself (`own`).
         if metadata.waited_for_fault {
             counters.kept.add(queueing_delay_ns, frames);
             if let Some(id) = metadata.fault {
@@ -353,9 +355,9 @@ impl ProxyLink {
     /// one holds or drops them, which counts among its hits.
     pub fn reconsider(&self, buffer: &mut Buffer) {
         buffer.reconsider(|metadata, batch| {
-            let after = self.state.borrow().policy.after(metadata.gate);
+            let disposition = self.state.borrow().policy.after(metadata.gate);
             let partition = self.state.borrow().policy.cut();
-            match (after, partition) {
+            match (disposition, partition) {
                 (Disposition::Held(id), _) => self.count_hits(id, batch),
                 (Disposition::Lost, Some((id, mode))) => {
                     self.count_hits(id, batch);
@@ -363,7 +365,7 @@ impl ProxyLink {
                 }
                 _ => {}
             }
-            after
+            disposition
         });
     }
 
@@ -424,10 +426,11 @@ impl ProxyLink {
     /// Adds frames to the trace. `out_ns` is when they were written, or `None` if they were lost.
     fn trace(&self, metadata: &FrameMetadata, out_ns: Option<u64>, batch: &[u8]) {
         let FrameMetadata { in_ns, what, fault, .. } = *metadata;
-        let entry = TraceEntry { ends: &self.ends, in_ns, out_ns, what, fault, framing: self.network.framing };
+        let entry = TraceEntry { ends: &self.trace_prefix, in_ns, out_ns, what, fault, framing: self.network.framing };
         self.network.trace.add(&entry, batch);
     }
 
+    /// Wakes every connection, so that it reconsiders its waiting frames.
     fn notify(&self) {
         for notifier in &*self.notifiers.borrow() {
             notifier.notify();
@@ -444,19 +447,19 @@ fn enqueue(buffer: &mut Buffer, metadata: FrameMetadata, frame: &[u8], reordered
     }
 }
 
-/// Counts watched frames. Returns the calls that are due, in the order of the frames, and removes them.
+/// Counts watched frames. Removes the watches that are due, and returns their callbacks in order.
 fn match_watches(watches: &mut Vec<Watch>, framing: FrameFormat, batch: &[u8]) -> Vec<FrameCallback> {
-    let mut calls = Vec::new();
-    let mut hex = [0; 16];
+    let mut callbacks = Vec::new();
+    let mut key_buffer = [0; 16];
     for frame in frames::each(framing, batch) {
-        let key = frames::key(frame, &mut hex);
+        let key = frames::key(frame, &mut key_buffer);
         let due = watches.extract_if(.., |watch| {
             if *watch.key == *key {
                 watch.remaining -= 1;
             }
             watch.remaining == 0
         });
-        calls.extend(due.map(|watch| watch.call));
+        callbacks.extend(due.map(|watch| watch.callback));
     }
-    calls
+    callbacks
 }

@@ -50,14 +50,14 @@ impl Policy {
 
     /// Ends a fault. Returns its effects, or `None` if it did not affect this link.
     pub fn remove(&mut self, id: u32) -> Option<FaultEffects> {
-        let at = self.position(id)?;
-        self.active.remove(at);
+        let index = self.position(id)?;
+        self.active.remove(index);
         self.ports.remove(&id);
-        Some(self.effects.remove(at))
+        Some(self.effects.remove(index))
     }
 
     /// Limits a fault in force to these ports.
-    pub(crate) fn limit(&mut self, id: u32, ports: &[u16]) {
+    pub(crate) fn limit_to_ports(&mut self, id: u32, ports: &[u16]) {
         self.ports.insert(id, ports.to_vec());
     }
 
@@ -75,17 +75,17 @@ impl Policy {
     pub(crate) fn decide_between(&mut self, seed: u64, frame: Frame<'_>, ports: Ports) -> Decision {
         // `decide` needs a slice, so take the other faults out. Going backwards keeps their positions valid.
         let mut inapplicable = Vec::new();
-        for at in (0..self.active.len()).rev() {
-            if !self.applies_to(self.active[at].id, ports) {
-                inapplicable.push((at, self.active.remove(at), self.effects.remove(at)));
+        for index in (0..self.active.len()).rev() {
+            if !self.applies_to(self.active[index].id, ports) {
+                inapplicable.push((index, self.active.remove(index), self.effects.remove(index)));
             }
         }
 
         let decision = self.decide(seed, frame);
 
-        for (at, fault, effects) in inapplicable.into_iter().rev() {
-            self.active.insert(at, fault);
-            self.effects.insert(at, effects);
+        for (index, fault, effects) in inapplicable.into_iter().rev() {
+            self.active.insert(index, fault);
+            self.effects.insert(index, effects);
         }
         decision
     }
@@ -124,22 +124,22 @@ impl Policy {
 
     /// Counts frames that a fault has hit, unless the fault has ended.
     pub fn count_hits(&mut self, id: u32, frames: u64) {
-        if let Some(at) = self.position(id) {
-            self.effects[at].frames += frames;
+        if let Some(index) = self.position(id) {
+            self.effects[index].frames += frames;
         }
     }
 
     /// Counts connections that a fault has closed.
     pub fn close(&mut self, id: u32, connections: u64) {
-        if let Some(at) = self.position(id) {
-            self.effects[at].connections += connections;
+        if let Some(index) = self.position(id) {
+            self.effects[index].connections += connections;
         }
     }
 
     /// Records how long a fault has delayed frames.
     pub fn kept(&mut self, id: u32, queueing_delay_ns: u64, frames: u64) {
-        if let Some(at) = self.position(id) {
-            self.effects[at].residence.add(queueing_delay_ns, frames);
+        if let Some(index) = self.position(id) {
+            self.effects[index].residence.add(queueing_delay_ns, frames);
         }
     }
 

@@ -66,6 +66,7 @@ pub enum Disposition {
     Lost,
 }
 
+/// Consecutive frames with the same metadata.
 #[derive(Debug)]
 struct Chunk {
     metadata: FrameMetadata,
@@ -78,11 +79,12 @@ struct Chunk {
 /// Frames that wait on one connection.
 #[derive(Debug, Default)]
 pub struct Queue {
+    /// The frames of all chunks, after some that have already left.
     bytes: Vec<u8>,
     /// Where the first chunk begins in `bytes`.
-    begin: usize,
+    head_offset: usize,
     /// How much of the first chunk is written.
-    written: usize,
+    head_written: usize,
     chunks: VecDeque<Chunk>,
     /// The highest sequence number of a chunk that has been written completely.
     last_written: u64,
@@ -96,12 +98,12 @@ impl Queue {
 
     /// The size of the queue, in bytes: frames and their metadata.
     pub fn size_bytes(&self) -> usize {
-        self.bytes.len() - self.begin + self.chunks.len() * size_of::<Chunk>()
+        self.bytes.len() - self.head_offset + self.chunks.len() * size_of::<Chunk>()
     }
 
     /// Whether a chunk is partly written, so that the rest must follow.
     pub fn is_mid_write(&self) -> bool {
-        self.written > 0
+        self.head_written > 0
     }
 
     /// The highest sequence number of a chunk that has been written completely.
@@ -126,17 +128,17 @@ impl Queue {
 
     /// The bytes to write now; only a part if there are many.
     pub fn due(&self, now_ns: u64) -> &[u8] {
-        let mut ready = 0;
+        let mut due_length = 0;
         for chunk in &self.chunks {
-            if ready >= WRITE_MAX || !chunk.metadata.gate.is_open(now_ns) {
+            if due_length >= WRITE_MAX || !chunk.metadata.gate.is_open(now_ns) {
                 break;
             }
-            ready += chunk.length;
+            due_length += chunk.length;
         }
 
         // Skip the part of the first chunk that has been written already.
-        let end = self.begin + ready.min(self.written + WRITE_MAX);
-        &self.bytes[self.begin + self.written.min(ready)..end]
+        let end = self.head_offset + due_length.min(self.head_written + WRITE_MAX);
+        &self.bytes[self.head_offset + self.head_written.min(due_length)..end]
     }
 
     /// When the first frame is due, in ns; `None` if there is none or the time is unknown.
@@ -150,23 +152,23 @@ impl Queue {
 
     /// Records that `count` bytes of [`Queue::due`] were written, and calls `on_written` for every completed chunk.
     pub fn advance(&mut self, count: usize, mut on_written: impl FnMut(&FrameMetadata, &[u8])) {
-        self.written += count;
-        while let Some(first) = self.chunks.front().filter(|first| first.length <= self.written) {
-            on_written(&first.metadata, &self.bytes[self.begin..self.begin + first.length]);
-            self.begin += first.length;
-            self.written -= first.length;
+        self.head_written += count;
+        while let Some(first) = self.chunks.front().filter(|first| first.length <= self.head_written) {
+            on_written(&first.metadata, &self.bytes[self.head_offset..self.head_offset + first.length]);
+            self.head_offset += first.length;
+            self.head_written -= first.length;
             self.last_written = self.last_written.max(first.sequence);
             self.chunks.pop_front();
         }
 
-        assert!(!self.is_empty() || self.written == 0, "more was written than waited");
+        assert!(!self.is_empty() || self.head_written == 0, "more was written than waited");
         self.compact();
     }
 
     /// Asks `decide` what becomes of each chunk that waits for a fault, now that a fault has begun or ended.
     pub fn reconsider(&mut self, mut decide: impl FnMut(&FrameMetadata, &[u8]) -> Disposition) {
         let mut lost: Vec<Range<usize>> = Vec::new();
-        let mut begin = self.begin;
+        let mut begin = self.head_offset;
         self.chunks.retain_mut(|chunk| {
             let range = begin..begin + chunk.length;
             begin = range.end;
@@ -205,10 +207,10 @@ impl Queue {
     ) {
         for chunk in self.chunks.drain(..) {
             // Only the first chunk can be partly written. A frame counts as sent if its last byte was written.
-            let batch = &self.bytes[self.begin..self.begin + chunk.length];
+            let batch = &self.bytes[self.head_offset..self.head_offset + chunk.length];
             let mut complete_length = 0;
             for frame in frames::each(framing, batch) {
-                if complete_length + frame.len() > self.written {
+                if complete_length + frame.len() > self.head_written {
                     break;
                 }
                 complete_length += frame.len();
@@ -222,8 +224,8 @@ impl Queue {
                 on_lost(&chunk.metadata, unsent);
             }
 
-            self.begin += chunk.length;
-            self.written = 0;
+            self.head_offset += chunk.length;
+            self.head_written = 0;
         }
         self.compact();
     }
@@ -231,13 +233,13 @@ impl Queue {
     /// Frees unused memory. The bytes move to the front at most once per buffer length, which keeps that cheap.
     fn compact(&mut self) {
         if self.is_empty() {
-            self.begin = 0;
-            self.written = 0;
+            self.head_offset = 0;
+            self.head_written = 0;
             self.bytes.clear();
             self.bytes.shrink_to(EMPTY_CAPACITY_MAX);
-        } else if self.begin > self.bytes.len() / 2 {
-            self.bytes.drain(..self.begin);
-            self.begin = 0;
+        } else if self.head_offset > self.bytes.len() / 2 {
+            self.bytes.drain(..self.head_offset);
+            self.head_offset = 0;
         }
     }
 }

@@ -76,8 +76,8 @@ impl<'a> Machines<'a> {
             }
             Command::Call(id, order) => Vec::from_iter(self.intercept(id, &order).map(Input::Call)),
             Command::Reread(node) => vec![Input::Reread(node)],
-            Command::Preview => vec![Input::Owed(None)],
-            Command::Reply { .. } | Command::Probe(_) | Command::News(_) => Vec::new(),
+            Command::JudgePreview => vec![Input::Owed(None)],
+            Command::Reply { .. } | Command::Probe(_) | Command::ShowProgress(_) => Vec::new(),
         }
     }
 

@@ -32,11 +32,13 @@ impl PlanBuilder<'_> {
         let lasts_us = time.end.min(self.plan.length_us).saturating_sub(time.start);
         let lease_us = self.setting.features.lease_ms.unwrap_or(LEASE_MS) * 1_000;
         let unused_key = self.plan.operations.iter().map(|operation| operation.key + 1).max();
-        let Some(first) = unused_key.filter(|_| !nodes.is_empty() && lasts_us > 0) else { return };
+        let Some(first_key) = unused_key.filter(|_| !nodes.is_empty() && lasts_us > 0) else { return };
 
         for nth in 0..self.rng.log_uniform(1, HOLDERS_MAX) {
-            let key = first.max(FIRST_KEY) + nth;
+            let key = first_key.max(FIRST_KEY) + nth;
             let node = self.rng.any_of(&nodes);
+
+            // `Renew` acquires the lock, and then renews it three times a lease. The request's body says how often.
             self.add_request(When::AtUs(time.start + lasts_us / 1_000 * nth), node, Ask::Renew, key);
             self.plan.bodies.insert(self.request_count, json!({ "renewals": (3 * lasts_us).div_ceil(lease_us) }));
             for _ in 0..CONTENDERS {

@@ -1,4 +1,5 @@
-//! Client requests to objects: registers, sets, counters, logs and locks.
+//! Draws client requests to objects: registers, sets, counters, logs and locks. They are appended to `plan.operations`,
+//! and numbered by `request_count`.
 //!
 //! An object's bugs show where requests meet: several clients use the same key at once, at different nodes, and a
 //! reader could still get a value that has just been replaced. Each key is used only for a while, so that a failure
@@ -76,6 +77,7 @@ impl PlanBuilder<'_> {
                 REQUESTS_PER_KEY_SET.max(u64::from(self.options.rate) * LOCK_IN_USE_S)
             }
             Ask::Acquire => REQUESTS_PER_KEY_SET,
+            // The watch workload keeps its keys for the whole run.
             Ask::Put => u64::MAX,
             _ => REQUESTS_PER_KEY_SET.max(steady_request_count(self.options) / KEY_SETS_MAX),
         }
@@ -91,28 +93,31 @@ impl PlanBuilder<'_> {
     /// Draws the type and key of the request with this number.
     pub(in crate::draw) fn draw_request(&mut self, number: u64) -> (Ask, u64) {
         let main_request = self.setting.main_request();
-        // An answer waits for a broadcast, and a burst consists of broadcasts.
+        // The `chat` and burst workloads consist of broadcasts alone. The others mix several types of request.
         let is_mixed = main_request != Ask::Broadcast || self.setting.reads && self.options.workload == "broadcast";
         // `temblor test` compares the cost of a request with that in Maelstrom, where half of them are reads.
         let has_equal_weights = self.imitates_maelstrom() && Ask::Look.belongs_to(main_request);
         let weight = |ask: Ask| if has_equal_weights { 1 } else { ask.weight() };
         let features = &self.setting.features;
         let is_offered = |ask: &Ask| is_mixed && ask.belongs_to(main_request) && ask.unsupported_by(features).is_none();
-        let asks = || Ask::ALL.iter().copied().filter(is_offered);
+        let offered = || Ask::ALL.iter().copied().filter(is_offered);
 
-        let total_weight: u32 = asks().map(weight).sum();
-        let mut drawn = if asks().count() > 1 { self.rng.random_range(0..total_weight) } else { 0 };
-        let mut asked = main_request;
-        for ask in asks() {
-            if drawn < weight(ask) {
-                asked = ask;
+        // Draw the type by weight.
+        let total_weight: u32 = offered().map(weight).sum();
+        let mut roll = if offered().count() > 1 { self.rng.random_range(0..total_weight) } else { 0 };
+        let mut drawn_ask = main_request;
+        for ask in offered() {
+            if roll < weight(ask) {
+                drawn_ask = ask;
                 break;
             }
-            drawn -= weight(ask);
+            roll -= weight(ask);
         }
 
         // The first request is always of the main type, so that even a short plan changes something.
-        let ask = if number > 1 { asked } else { main_request };
+        let ask = if number > 1 { drawn_ask } else { main_request };
+
+        // Each block of consecutive requests shares a few keys.
         let requests_per_key_set = self.requests_per_key_set().saturating_mul(self.lease_factor());
         let keys = KEYS * self.lease_factor();
         let key =

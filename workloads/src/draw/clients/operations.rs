@@ -1,6 +1,7 @@
-//! Draws the operations and rules of each workload, before any fault is drawn.
+//! Draws the steady requests of each workload, before any fault is drawn. In the `chat` workload a broadcast begins a
+//! conversation, in which each answer is a [`Rule`]: a node broadcasts it when it delivers the previous message.
 //!
-//! Single requests, groups of `chat` chains and bursts are spread evenly over the run. If a fault needs frames on its
+//! Single requests, groups of conversations and bursts are spread evenly over the run. If a fault needs frames on its
 //! links, a whole burst is later moved to one of their senders ([`PlanBuilder::steer_requests_to_faults`]).
 
 use rand::seq::SliceRandom;
@@ -9,10 +10,10 @@ use crate::draw::{PlanBuilder, steady_request_count};
 use crate::plan::{Ask, Rule, When};
 use crate::workloads::Pattern;
 
-/// This many chains begin at about the same time, so that their messages meet on the way.
-const CHAINS_AT_ONCE: u64 = 3;
-/// The time within which the chains of a group begin, us.
-const CHAIN_SPREAD_US: u64 = 1_000;
+/// This many conversations begin at about the same time, so that their messages meet on the way.
+const CONVERSATIONS_AT_ONCE: u64 = 3;
+/// The time within which the conversations of a group begin, us.
+const CONVERSATION_SPREAD_US: u64 = 1_000;
 /// The longest gap between two messages of a burst, us.
 const GAP_MAX_US: u64 = 200;
 
@@ -30,14 +31,14 @@ impl PlanBuilder<'_> {
                 self.shuffle_echo_numbers();
             }
             Pattern::Clients => self.draw_steady(count, Self::any_client),
-            Pattern::Chains => self.draw_chains(count),
+            Pattern::Conversations => self.draw_conversations(count),
             Pattern::Bursts => self.draw_bursts(count),
             Pattern::Contended => self.draw_contended(count),
         }
     }
 
-    /// Each dequeue without a reply excuses a lost element. So in a third of the plans with faults, only the drain
-    /// dequeues.
+    /// In a third of the plans with faults, turns all dequeues into enqueues, so that the queue is emptied only after
+    /// the heal. Otherwise each dequeue without a reply would excuse a lost element.
     pub(in crate::draw) fn maybe_postpone_dequeues(&mut self) {
         let plan = &mut self.plan;
         if plan.surroundings.keeps_evidence && !plan.faults.is_empty() && plan.seed.is_multiple_of(3) {
@@ -67,31 +68,31 @@ impl PlanBuilder<'_> {
         }
     }
 
-    /// Draws groups of chains. A chain begins with a broadcast, and each answer comes from another node than the
+    /// Draws groups of conversations. Each begins with a broadcast, and each answer comes from another node than the
     /// message that it answers.
-    fn draw_chains(&mut self, count: u64) {
+    fn draw_conversations(&mut self, count: u64) {
         let depth = u64::from(self.options.chain_depth);
-        let chains = count.div_ceil(1 + depth);
-        let groups = chains.div_ceil(CHAINS_AT_ONCE);
+        let conversations = count.div_ceil(1 + depth);
+        let groups = conversations.div_ceil(CONVERSATIONS_AT_ONCE);
         for group in 0..groups {
-            let begin = self.time_in_interval(group, groups);
-            for _ in 0..CHAINS_AT_ONCE.min(chains - group * CHAINS_AT_ONCE) {
-                let at_us = (begin + self.rng.random_range(0..CHAIN_SPREAD_US)).min(self.last_moment_us());
+            let begin_us = self.time_in_interval(group, groups);
+            for _ in 0..CONVERSATIONS_AT_ONCE.min(conversations - group * CONVERSATIONS_AT_ONCE) {
+                let at_us = (begin_us + self.rng.random_range(0..CONVERSATION_SPREAD_US)).min(self.last_moment_us());
                 let node = self.any_node();
                 self.add_workload_request(&node, When::AtUs(at_us));
             }
         }
         self.steady_count = self.request_count;
-        for chain in 0..chains {
-            self.add_answers(chain, depth);
+        for conversation in 0..conversations {
+            self.add_answers(conversation, depth);
         }
     }
 
-    /// Adds the answers of the chain that begins with the operation at index `chain`.
-    fn add_answers(&mut self, chain: u64, depth: u64) {
-        let begin = &self.plan.operations[usize::try_from(chain).expect("the operation is in memory")];
-        let mut node = begin.node.clone();
-        let mut message = begin.number;
+    /// Adds `depth` answers to the operation at index `conversation`.
+    fn add_answers(&mut self, conversation: u64, depth: u64) {
+        let opening = &self.plan.operations[usize::try_from(conversation).expect("the operation is in memory")];
+        let mut node = opening.node.clone();
+        let mut message = opening.number;
         for _ in 0..depth {
             node = self.another_node(&node);
             self.request_count += 1;
@@ -118,14 +119,14 @@ impl PlanBuilder<'_> {
         self.steady_count = count;
     }
 
-    /// Divides the run into `count` equal intervals, and draws a time within the one at index `at`, us.
-    pub(in crate::draw) fn time_in_interval(&mut self, at: u64, count: u64) -> u64 {
-        let length = u128::from(self.plan.length_us);
+    /// Divides the run into `count` equal intervals, and draws a time within the one at index `index`, us.
+    pub(in crate::draw) fn time_in_interval(&mut self, index: u64, count: u64) -> u64 {
+        let length_us = u128::from(self.plan.length_us);
         let count = u128::from(count);
-        let mark = |at: u64| (length * u128::from(at) / count) as u64;
-        let begin = mark(at);
-        let end = mark(at + 1);
-        if end > begin { self.rng.random_range(begin..end) } else { begin }
+        let boundary_us = |index: u64| (length_us * u128::from(index) / count) as u64;
+        let begin_us = boundary_us(index);
+        let end_us = boundary_us(index + 1);
+        if end_us > begin_us { self.rng.random_range(begin_us..end_us) } else { begin_us }
     }
 
     /// The last microsecond of the main phase. Later entries are not played.

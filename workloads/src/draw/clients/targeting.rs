@@ -53,31 +53,35 @@ impl PlanBuilder<'_> {
         }
     }
 
+    /// When and through which senders requests can meet the fault at index `at`. `None` if it has no fixed time or no
+    /// usable link.
     fn fault_window(&self, at: usize) -> Option<FaultWindow> {
         let fault = &self.plan.faults[at];
-        let When::AtUs(begin) = fault.when else { return None };
-        let end = begin.saturating_add(fault.for_us.unwrap_or(u64::MAX)).min(self.plan.length_us);
+        let When::AtUs(begin_us) = fault.when else { return None };
+        let end_us = begin_us.saturating_add(fault.for_us.unwrap_or(u64::MAX)).min(self.plan.length_us);
 
-        let deaths: Vec<(&(String, String), u64)> = fault
+        // A link is usable until the fault ends, or one of its nodes dies.
+        let link_ends: Vec<(&(String, String), u64)> = fault
             .fault
             .links()
             .iter()
             .filter(|link| self.timeline().carries_frames(link))
-            .map(|link| (link, self.victims.death_us(&link.0).min(self.victims.death_us(&link.1)).min(end)))
+            .map(|link| (link, self.victims.death_us(&link.0).min(self.victims.death_us(&link.1)).min(end_us)))
             .collect();
 
-        let end = deaths.iter().map(|(_, until)| *until).max().filter(|end| *end > begin)?;
-        let living = deaths.into_iter().filter(|(_, until)| *until == end);
+        // Use the links that last longest.
+        let end_us = link_ends.iter().map(|(_, link_end_us)| *link_end_us).max().filter(|end_us| *end_us > begin_us)?;
+        let living = link_ends.into_iter().filter(|(_, link_end_us)| *link_end_us == end_us);
         let living: BTreeSet<String> = living.map(|(link, _)| self.requesting_node(link).clone()).collect();
         let running: BTreeSet<String> =
-            living.iter().filter(|node| !self.timeline().is_paused(node, begin..end)).cloned().collect();
-        Some(FaultWindow { time: begin..end, senders: if running.is_empty() { living } else { running } })
+            living.iter().filter(|node| !self.timeline().is_paused(node, begin_us..end_us)).cloned().collect();
+        Some(FaultWindow { time: begin_us..end_us, senders: if running.is_empty() { living } else { running } })
     }
 
     /// The node whose requests make frames cross a link: its sender, or the client if the sender is a payment server.
     fn requesting_node<'l>(&self, (from, to): &'l Link) -> &'l String {
-        let answers = self.setting.main_request() == Ask::Charge && self.plan.nodes.first() == Some(from);
-        if answers { to } else { from }
+        let is_from_server = self.setting.main_request() == Ask::Charge && self.plan.nodes.first() == Some(from);
+        if is_from_server { to } else { from }
     }
 }
 

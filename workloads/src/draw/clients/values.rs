@@ -50,56 +50,62 @@ impl PlanBuilder<'_> {
 
     /// Moves the first writes to a register that nobody writes again, so that no write covers a loss of data.
     fn keep_cold_key(&mut self) {
-        let steady = self.steady_count;
-        let cold = unused_key(&self.plan);
-        if !self.plan.faults.is_empty() && steady >= 10 * COLD_WRITES as u64 {
+        let steady_count = self.steady_count;
+        let cold_key = unused_key(&self.plan);
+        if !self.plan.faults.is_empty() && steady_count >= 10 * COLD_WRITES as u64 {
             let writes = self
                 .plan
                 .operations
                 .iter_mut()
-                .filter(|operation| operation.ask == Ask::Write && operation.number <= steady);
-            writes.take(COLD_WRITES).for_each(|write| write.key = cold);
+                .filter(|operation| operation.ask == Ask::Write && operation.number <= steady_count);
+            writes.take(COLD_WRITES).for_each(|write| write.key = cold_key);
         }
     }
 
     /// Moves requests from all over the run to further registers. Each is written once or twice, and read some time
     /// later.
     fn spread_cold_keys(&mut self) {
-        let first = unused_key(&self.plan);
+        let first_key = unused_key(&self.plan);
         let count = (self.steady_count / REQUESTS_PER_COLD_KEY).min(COLD_KEYS_MAX);
-        let steady = self.steady_count;
-        let operations = self.plan.operations.len();
+        let steady_count = self.steady_count;
+        let operation_count = self.plan.operations.len();
         for nth in 0..count {
-            let second = if self.setting.features.deletes && self.rng.one_in(3) { Ask::Delete } else { Ask::Write };
-            let asks = [Ask::Write].into_iter().chain(self.rng.one_in(2).then_some(second)).chain([Ask::Read]);
+            let second_change =
+                if self.setting.features.deletes && self.rng.one_in(3) { Ask::Delete } else { Ask::Write };
+            let asks = [Ask::Write].into_iter().chain(self.rng.one_in(2).then_some(second_change)).chain([Ask::Read]);
             let begin_us = self.time_in_interval(nth, count);
-            let mut at = self.plan.operations.partition_point(|operation| due_us(&operation.when) < begin_us);
+            let mut index = self.plan.operations.partition_point(|operation| due_us(&operation.when) < begin_us);
             for ask in asks {
-                // The key before the first is the one that is written only at the beginning.
-                let is_free = |operation: &&mut Operation| {
-                    operation.ask == ask && operation.number <= steady && operation.key + 1 < first
+                // Leave cold keys alone, including the one from `keep_cold_key`, which is just below `first_key`.
+                let is_movable = |operation: &&mut Operation| {
+                    operation.ask == ask && operation.number <= steady_count && operation.key + 1 < first_key
                 };
-                if let Some(operation) = self.plan.operations[at..].iter_mut().take(100).find(is_free) {
-                    operation.key = first + nth;
+                if let Some(operation) = self.plan.operations[index..].iter_mut().take(100).find(is_movable) {
+                    operation.key = first_key + nth;
                 }
-                at = self.rng.random_range(at..=operations);
+                index = self.rng.random_range(index..=operation_count);
             }
         }
     }
 
     /// Makes some values large: all over the run, or densely in a part of it.
     fn draw_sizes(&mut self) {
-        let values = self.plan.operations.iter().filter(|operation| operation.ask.has_value());
-        let values: Vec<u64> = values.map(|operation| operation.number).collect();
+        let numbers = self.plan.operations.iter().filter(|operation| operation.ask.has_value());
+        let numbers: Vec<u64> = numbers.map(|operation| operation.number).collect();
         let mut bytes_left = large_values_budget(self.setting.main_request());
 
+        // Choose the density. Spread over the whole run, the large values should just use up the budget.
         let values_per_huge = [4, 16][self.rng.random_range(0..2)];
-        let average = 5_000 + 120_000 / u64::from(values_per_huge);
-        let spread_evenly = u32::try_from(values.len() as u64 * average / bytes_left).unwrap_or(u32::MAX).max(8);
-        let (begin, values_per_large) =
-            if self.rng.one_in(2) { (0, spread_evenly) } else { (self.rng.random_range(0..=values.len() / 2), 2) };
+        let average_bytes = 5_000 + 120_000 / u64::from(values_per_huge);
+        let values_per_large_if_even =
+            u32::try_from(numbers.len() as u64 * average_bytes / bytes_left).unwrap_or(u32::MAX).max(8);
+        let (first_index, values_per_large) = if self.rng.one_in(2) {
+            (0, values_per_large_if_even)
+        } else {
+            (self.rng.random_range(0..=numbers.len() / 2), 2)
+        };
 
-        for number in &values[begin..] {
+        for number in &numbers[first_index..] {
             if self.rng.one_in(values_per_large) {
                 let (min, max) = if self.rng.one_in(values_per_huge) { HUGE } else { KILOBYTES };
                 let size = self.rng.log_uniform(min, max);

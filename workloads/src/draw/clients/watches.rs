@@ -23,6 +23,7 @@ impl PlanBuilder<'_> {
         }
         self.choose_changed_keys();
 
+        // `Watch` stays at its node, `Roam` moves between nodes, and `Lag` reads slowly.
         for node in self.plan.nodes.clone() {
             self.add_request(When::AtUs(0), node, Ask::Watch, 0);
         }
@@ -41,6 +42,7 @@ impl PlanBuilder<'_> {
         }
     }
 
+    /// Gives each put a random key, and most removals a key that exists. A removal becomes a put if there is none.
     fn choose_changed_keys(&mut self) {
         let keys = self.rng.random_range(KEYS);
         let mut existing = BTreeSet::new();
@@ -55,7 +57,8 @@ impl PlanBuilder<'_> {
                     existing.remove(&key);
                 }
                 (Ask::Put | Ask::Remove, _) => {
-                    (operation.ask, operation.key) = (Ask::Put, random_key);
+                    operation.ask = Ask::Put;
+                    operation.key = random_key;
                     existing.insert(random_key);
                 }
                 _ => {}

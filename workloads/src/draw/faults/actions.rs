@@ -1,4 +1,6 @@
 //! Draws actions: which one runs, where, and how often.
+//!
+//! `Role` is where an action may run here: on the leader, on a follower or on any node.
 
 use crate::draw::PlanBuilder;
 use crate::plan::{Kind, LEADER, When};

@@ -1,8 +1,8 @@
-//! Adds mild link faults that last for much of the run.
+//! Adds mild link faults that last for much of the run. The planner calls this after a plan's other faults are drawn.
 //!
-//! A template only decides which nodes reach each other. In half of the plans, some frames are also lost, duplicated or
-//! delayed. A frame that is delayed for longer than its sender's patience arrives after its own retransmission, and
-//! perhaps in a later term.
+//! Those often only decide which nodes reach each other. So in half of the plans, some frames are also lost, duplicated
+//! or delayed. A frame that is delayed for longer than the patience arrives after its own retransmission, and perhaps
+//! in a later term.
 
 use rand::seq::SliceRandom;
 
@@ -23,29 +23,29 @@ impl PlanBuilder<'_> {
         kinds.shuffle(&mut self.rng);
         kinds.truncate(self.rng.random_range(1..=2));
         for name in kinds {
-            let length = self.plan.length_us;
-            let begin = if self.setting.decides_one_value() || self.rng.one_in(2) {
+            let length_us = self.plan.length_us;
+            let begin_us = if self.setting.decides_one_value() || self.rng.one_in(2) {
                 0
             } else {
-                self.rng.random_range(0..=length / 2)
+                self.rng.random_range(0..=length_us / 2)
             };
-            let for_us = if self.rng.one_in(2) { None } else { Some(self.rng.log_uniform(length / 8, length)) };
+            let for_us = if self.rng.one_in(2) { None } else { Some(self.rng.log_uniform(length_us / 8, length_us)) };
             let kind = self.draw_mild_link_fault(name);
-            self.add_fault(When::AtUs(begin), for_us, kind);
+            self.add_fault(When::AtUs(begin_us), for_us, kind);
         }
     }
 
     /// Draws a link fault that a system can tolerate for a long time.
     fn draw_mild_link_fault(&mut self, name: &str) -> Kind {
-        let patience = self.setting.assumed_patience_us();
+        let patience_us = self.setting.assumed_patience_us();
         let links = self.draw_links();
         let chance_ppm = u32::try_from(self.rng.log_uniform(10_000, 400_000)).expect("less than a million");
         match name {
             "loss" => Kind::Loss { chance_ppm, links },
             "duplicate" => Kind::Duplicate { chance_ppm, links },
-            "reorder" => Kind::Reorder { chance_ppm, delay_us: self.rng.log_uniform(1_000, 4 * patience), links },
-            "jitter" => Kind::Jitter { delay_max_us: self.rng.log_uniform(1_000, patience / 2), mean_us: 0, links },
-            _ => Kind::Delay { delay_us: self.rng.log_uniform(1_000, patience / 4), links },
+            "reorder" => Kind::Reorder { chance_ppm, delay_us: self.rng.log_uniform(1_000, 4 * patience_us), links },
+            "jitter" => Kind::Jitter { delay_max_us: self.rng.log_uniform(1_000, patience_us / 2), mean_us: 0, links },
+            _ => Kind::Delay { delay_us: self.rng.log_uniform(1_000, patience_us / 4), links },
         }
     }
 }

@@ -16,7 +16,7 @@ const SALT: u64 = 0x50_4F_49_4E_54_53;
 const OCTAVES: u64 = 10;
 /// Replaces [`OCTAVES`] if the inputs are counted from the time at which the fault was due.
 const OCTAVES_SOON: u64 = 4;
-/// Few inputs cause more outputs than this.
+/// A fault lets at most this many of an input's outputs through. Few inputs cause more.
 const CUT_MAX: u64 = 6;
 
 /// Moves most timed kills and a quarter of the timed pauses to a point within an input of their node. That is usually
@@ -53,6 +53,7 @@ fn last_with_name<'a>(plan: &'a Plan, name: &str) -> Option<&'a Fault> {
 
 /// Draws the point within an input to which `fault` moves. `None` if it keeps its trigger.
 fn draw_input(fault: &Fault, seed: u64) -> Option<Seen> {
+    // Each `purpose` gives an independent random number.
     let draw = |purpose: u64| mix(seed, &[SALT, u64::from(fault.id), purpose]);
     let When::AtUs(at_us) = fault.when else { return None };
     let (node, moves) = match &fault.fault {
@@ -65,11 +66,12 @@ fn draw_input(fault: &Fault, seed: u64) -> Option<Seen> {
         return None;
     }
 
-    let soon = node == LEADER || !draw(4).is_multiple_of(4);
-    let octave = 1 << (draw(1) % if soon { OCTAVES_SOON } else { OCTAVES });
+    // Draw the input's number log-uniformly, and how many of its outputs come before the fault.
+    let is_soon = node == LEADER || !draw(4).is_multiple_of(4);
+    let octave = 1 << (draw(1) % if is_soon { OCTAVES_SOON } else { OCTAVES });
     let count = octave + draw(2) % octave;
     let cut = (draw(3) % (CUT_MAX + 1)) as u32;
-    let since_us = if soon { at_us } else { 0 };
+    let since_us = if is_soon { at_us } else { 0 };
     Some(Seen::Input { node: node.to_owned(), count, cut, since_us })
 }
 
@@ -78,10 +80,10 @@ fn finds_node_up(plan: &Plan, fault: &Fault) -> bool {
     let When::AtUs(at_us) = fault.when else { return false };
     let Some(node) = fault.fault.target() else { return true };
     !plan.faults.iter().any(|other| {
-        let hits = other.fault.is_crash() && other.fault.victim().is_none_or(|victim| victim == node);
-        let When::AtUs(begin) = other.when else { return false };
-        let lasts = if other.fault.leaves_down() { other.for_us.unwrap_or(u64::MAX) } else { 1 };
-        other.id != fault.id && hits && (begin..=begin.saturating_add(lasts)).contains(&at_us)
+        let crashes_node = other.fault.is_crash() && other.fault.victim().is_none_or(|victim| victim == node);
+        let When::AtUs(begin_us) = other.when else { return false };
+        let down_us = if other.fault.leaves_down() { other.for_us.unwrap_or(u64::MAX) } else { 1 };
+        other.id != fault.id && crashes_node && (begin_us..=begin_us.saturating_add(down_us)).contains(&at_us)
     })
 }
 

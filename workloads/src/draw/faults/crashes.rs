@@ -30,16 +30,16 @@ impl PlanBuilder<'_> {
     /// Builds the crash with this name for a random node; `None` if all that may crash are down during `time`.
     pub(in crate::draw) fn draw_crash(&mut self, name: &str, time: Range<u64>) -> Option<Kind> {
         let lasts_us = time.end - time.start;
-        let lasts = lasts_us.max(4);
-        let down_us = self.rng.log_uniform(1_000, (lasts / 2).max(1_000));
+        let available_us = lasts_us.max(4);
+        let down_us = self.rng.log_uniform(1_000, (available_us / 2).max(1_000));
         let up_us = self.draw_uptime_us();
 
         match name {
             "kill-all" => return Some(Kind::KillAll {}),
             "rolling-restart" => {
                 // Each node is down for a quarter of its share, and a minimum of 4 keeps that above zero.
-                let share = (lasts / self.plan.nodes.len() as u64).max(4);
-                return Some(Kind::RollingRestart { down_us: share / 4, up_us: share / 4 * 3 });
+                let share_us = (available_us / self.plan.nodes.len() as u64).max(4);
+                return Some(Kind::RollingRestart { down_us: share_us / 4, up_us: share_us / 4 * 3 });
             }
             _ => {}
         }
@@ -169,39 +169,39 @@ impl PlanBuilder<'_> {
             return self.crash_at_first_write(name);
         }
 
-        let lasts = (self.plan.length_us / 8).max(4);
+        let lasts_us = (self.plan.length_us / 8).max(4);
         // Late if possible, so that it spoils no scripted sequence of faults.
         // The numbers are sixteenths of the run.
         let begins = [10, 12, 8, 6, 4, 2, 0].map(|part| self.plan.length_us / 16 * part);
-        if begins.into_iter().any(|begin| self.try_add_crash_within(name, begin..begin + lasts)) {
+        if begins.into_iter().any(|begin_us| self.try_add_crash_within(name, begin_us..begin_us + lasts_us)) {
             return;
         }
 
         // Remove the faults that are in the way. If that is not enough, settle for the shortest crash.
-        let begin = self.make_room(self.plan.length_us, lasts);
-        if !self.try_add_crash_within(name, begin..begin + lasts) {
-            self.try_add_crash_within(name, begin..begin + 1);
+        let begin_us = self.make_room(self.plan.length_us, lasts_us);
+        if !self.try_add_crash_within(name, begin_us..begin_us + lasts_us) {
+            self.try_add_crash_within(name, begin_us..begin_us + 1);
         }
     }
 
     /// Adds a crash that waits for a write from the beginning of the run. A node that stores little does so then: a
     /// first vote, a first proposal.
     fn crash_at_first_write(&mut self, name: &str) {
-        let lasts = (self.plan.length_us / 2).max(4);
-        let node = self.any_node_up(0..lasts);
+        let lasts_us = (self.plan.length_us / 2).max(4);
+        let node = self.any_node_up(0..lasts_us);
         self.count_as_victim(&node);
 
         // These faults crash their node once, so they ignore `down_us` and `up_us`.
-        let mut kind = self.build_crash(name, node.clone(), 0, 0, lasts);
+        let mut kind = self.build_crash(name, node.clone(), 0, 0, lasts_us);
         if let Kind::LoseUnsynced { new_file, .. } = &mut kind {
             *new_file = false;
         }
-        self.ensure_effect(&mut kind, lasts);
-        self.add_fault(When::AtUs(0), Some(lasts), kind);
+        self.ensure_effect(&mut kind, lasts_us);
+        self.add_fault(When::AtUs(0), Some(lasts_us), kind);
 
         // A request gives the node something to store.
         if self.options.rate > 0 {
-            self.add_workload_request(&node, When::AtUs(SOON_US.min(lasts / 16)));
+            self.add_workload_request(&node, When::AtUs(SOON_US.min(lasts_us / 16)));
         }
     }
 
@@ -215,11 +215,11 @@ impl PlanBuilder<'_> {
         }
 
         let node = self.rng.any_of(&up);
-        let begin = time.start;
-        let lasts = time.end - time.start;
+        let begin_us = time.start;
+        let lasts_us = time.end - time.start;
         let Some(kind) = self.draw_crash_at(name, node, time) else { return false };
-        let for_us = self.fault_length_us(&kind, lasts);
-        self.add_fault(When::AtUs(begin), for_us, kind);
+        let for_us = self.fault_length_us(&kind, lasts_us);
+        self.add_fault(When::AtUs(begin_us), for_us, kind);
         self.ensure_effect_at(self.plan.faults.len() - 1);
         true
     }

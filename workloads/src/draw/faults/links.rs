@@ -1,4 +1,7 @@
-//! Draws the details of link faults and pauses: a partition's shape, direction and mode, the links, and the strength.
+//! Draws the details of link faults and pauses: which links a partition cuts and how, which links another fault
+//! affects, and how strong it is.
+//!
+//! These methods only build a fault among `plan.nodes`. The caller adds it to the plan.
 
 use std::ops::Range;
 
@@ -32,17 +35,17 @@ impl PlanBuilder<'_> {
         if self.draw_aims_at_leader() && !self.timeline().is_paused(LEADER, time.clone()) {
             return Some(LEADER.to_owned());
         }
-        let begin = time.start..time.start + 1;
-        let free = |node: &&String| {
+        let first_moment = time.start..time.start + 1;
+        let running = |node: &&String| {
             self.victims.death_us(node) > time.start
                 && !self.timeline().is_paused(node, time.clone())
-                && !self.timeline().is_down(node, begin.clone())
+                && !self.timeline().is_down(node, first_moment.clone())
         };
-        let free: Vec<&String> = self.plan.nodes.iter().filter(free).collect();
-        if free.is_empty() {
+        let running: Vec<&String> = self.plan.nodes.iter().filter(running).collect();
+        if running.is_empty() {
             return None;
         }
-        Some(free[self.rng.random_range(0..free.len())].clone())
+        Some(running[self.rng.random_range(0..running.len())].clone())
     }
 
     /// Whether the model or the user allows faults that lose frames.
@@ -50,7 +53,7 @@ impl PlanBuilder<'_> {
         self.options.beyond_model || self.setting.links == Links::FairLoss
     }
 
-    /// A partition of a random shape, direction and mode.
+    /// Draws a partition with a random topology from [`SHAPES`], such as two halves, and a random direction and mode.
     pub(in crate::draw) fn draw_partition(&mut self) -> Kind {
         let direction = match self.rng.random_range(0..6) {
             0 => Direction::In,
@@ -62,13 +65,13 @@ impl PlanBuilder<'_> {
             return self.draw_partition_around_leader(direction, mode);
         }
 
-        let fitting: Vec<_> = SHAPES.iter().filter(|shape| shape.nodes_min <= self.plan.nodes.len()).collect();
+        let topologies: Vec<_> = SHAPES.iter().filter(|topology| topology.nodes_min <= self.plan.nodes.len()).collect();
         loop {
-            let shape = fitting[self.rng.random_range(0..fitting.len())];
-            let cut = cut(shape, &self.plan.nodes, direction, &mut self.rng);
+            let topology = topologies[self.rng.random_range(0..topologies.len())];
+            let cut = cut(topology, &self.plan.nodes, direction, &mut self.rng);
             // If all nodes talk only to a central one, a cut between the others has no effect.
             if cut.iter().any(|link| self.timeline().carries_frames(link)) {
-                return Kind::Partition { shape: shape.name.to_owned(), mode, cut, around_leader: None };
+                return Kind::Partition { shape: topology.name.to_owned(), mode, cut, around_leader: None };
             }
         }
     }
@@ -93,6 +96,7 @@ impl PlanBuilder<'_> {
         lasts_us: u64,
         strength: Strength,
     ) -> Kind {
+        // `disturbance` asks for each numeric parameter of the fault, and says what kind of number it needs.
         Kind::disturbance(name, links, |number| match (number, strength) {
             (Number::Between(_, _, fixed), Strength::Fixed { .. }) => fixed,
             (Number::Between(min, max, _), Strength::Random) => self.rng.log_uniform(min, max),
@@ -128,14 +132,14 @@ impl PlanBuilder<'_> {
     pub(in crate::draw) fn draw_partition_around_leader(&mut self, direction: Direction, mode: PartitionMode) -> Kind {
         // The leader and these followers must remain a minority.
         let followers_max = (self.plan.nodes.len().saturating_sub(1) / 2).saturating_sub(1);
-        let followers =
+        let follower_count =
             if followers_max == 0 || self.rng.one_in(2) { 0 } else { self.rng.random_range(1..=followers_max) };
         let mut with = self.plan.nodes.clone();
         with.shuffle(&mut self.rng);
-        with.truncate(followers);
-        let (shape, _) = LEADER_SHAPES[usize::from(followers > 0)];
+        with.truncate(follower_count);
+        let (label, _) = LEADER_SHAPES[usize::from(follower_count > 0)];
         let around_leader = Some(AroundLeader { with, direction });
-        Kind::Partition { shape: shape.to_owned(), mode, cut: Vec::new(), around_leader }
+        Kind::Partition { shape: label.to_owned(), mode, cut: Vec::new(), around_leader }
     }
 
     /// Draws the links for a fault: all links, those of one node, or about half of them.

@@ -1,4 +1,7 @@
 //! Draws the faults of a machine: power failures, disks that fail or are slow, crash points and wrong clocks.
+//!
+//! The `draw_*` methods build a fault or one of its parameters, and the `add_*` methods change the plan. Faults that
+//! crash or damage a node count it in `victims`, which the model limits.
 
 use rand::seq::SliceRandom;
 
@@ -21,7 +24,7 @@ const RESTART_US: u64 = 1_000;
 impl PlanBuilder<'_> {
     /// Whether the fault with this name impairs a machine's disk or clock for a while, without being a crash.
     pub(in crate::draw) fn is_degradation(&self, name: &str) -> bool {
-        find(name).is_some_and(|fault| fault.is_of_machines() && !fault.is_crash())
+        find(name).is_some_and(|fault| fault.is_disk_or_clock_fault() && !fault.is_crash())
     }
 
     /// Draws the disk or clock fault with this name. With `must_hit`, it takes the first chance to have an effect.
@@ -78,6 +81,7 @@ impl PlanBuilder<'_> {
         let stall_us = self.rng.log_uniform(min_us, max_us);
         let crash = crashes.then(|| self.draw_io_crash());
 
+        // A stall mostly comes before its call.
         let mut at = self.draw_io_point(must_hit);
         at.after &= self.rng.one_in(2);
         Kind::StallAtIo { node, at, stall_us, crash }
@@ -169,9 +173,9 @@ impl PlanBuilder<'_> {
     /// replaces adding a requested fault, which would break the user's interval between faults. It only covers opt-in
     /// faults, and the disk and clock faults of real systems.
     pub(in crate::draw) fn ensure_effect_of_first(&mut self, name: &str) -> bool {
-        let is_covered =
-            find(name).is_some_and(|fault| fault.is_opt_in() || fault.is_of_machines() && self.setting.is_real());
-        if !is_covered {
+        let is_supported = find(name)
+            .is_some_and(|fault| fault.is_opt_in() || fault.is_disk_or_clock_fault() && self.setting.is_real());
+        if !is_supported {
             return false;
         }
 

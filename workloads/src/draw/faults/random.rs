@@ -39,13 +39,15 @@ impl PlanBuilder<'_> {
 
         let nodes_restart = self.setting.nodes_restart();
         for name in enabled.into_iter().filter(|name| nodes_restart || *name != "kill") {
-            // Two nodes have no more than one link each way.
+            // Only a link fault or an action gets a second series, and only if there are more than two nodes.
             let may_overlap_itself = !matches!(name, "pause" | "stutter")
                 && !self.is_crash_with_restart(name)
                 && !self.is_degradation(name)
                 && self.plan.nodes.len() > 2;
             let series_count = if may_overlap_itself && self.rng.one_in(4) { 2 } else { 1 };
-            (0..series_count).for_each(|_| self.add_series(name));
+            for _ in 0..series_count {
+                self.add_series(name);
+            }
         }
     }
 
@@ -53,8 +55,8 @@ impl PlanBuilder<'_> {
     pub(in crate::draw) fn fill_intervals(&mut self, interval_us: u64) {
         let interval_us = interval_us.max(1);
         let mut at_us = interval_us;
-        while at_us < self.plan.length_us && self.plan.faults.len() < INTERVALS_MAX && !self.faults.is_empty() {
-            let name = self.faults[self.rng.random_range(0..self.faults.len())].name;
+        while at_us < self.plan.length_us && self.plan.faults.len() < INTERVALS_MAX && !self.fault_kinds.is_empty() {
+            let name = self.fault_kinds[self.rng.random_range(0..self.fault_kinds.len())].name;
             self.try_add_fault(name, at_us, interval_us.min(self.plan.length_us - at_us));
             at_us = at_us.saturating_add(interval_us.saturating_mul(2));
         }
@@ -78,13 +80,13 @@ impl PlanBuilder<'_> {
     /// Draws the swarm. Each class is on or off, and at least one is on. A class that is on keeps most of its faults.
     fn draw_enabled_faults(&mut self) -> Vec<&'static str> {
         let mut enabled = Vec::new();
-        let mut classes: Vec<&'static str> = self.faults.iter().map(|fault| fault.class).collect();
+        let mut classes: Vec<&'static str> = self.fault_kinds.iter().map(|fault| fault.class).collect();
         classes.dedup();
         let always_enabled = self.rng.random_range(0..classes.len().max(1));
         for (at, class) in classes.into_iter().enumerate() {
             let is_off = self.rng.one_in(3) && at != always_enabled;
             let names: Vec<&'static str> =
-                self.faults.iter().filter(|fault| fault.class == class).map(|fault| fault.name).collect();
+                self.fault_kinds.iter().filter(|fault| fault.class == class).map(|fault| fault.name).collect();
             // A large class keeps half of its faults, and one with one or two faults keeps most.
             let class_size = u32::try_from(names.len()).expect("the table is short").min(6);
             let subset: Vec<&'static str> =
@@ -118,8 +120,8 @@ impl PlanBuilder<'_> {
             // No node notices a shorter fault.
             return (patience_us / 2).min(self.plan.length_us / 4).max(1);
         }
-        let between = 1_000_000 / u64::from(self.options.rate.max(1));
-        (PERIOD_MIN_US.max(4 * between)).min(self.plan.length_us / 4).max(1)
+        let request_gap_us = 1_000_000 / u64::from(self.options.rate.max(1));
+        (PERIOD_MIN_US.max(4 * request_gap_us)).min(self.plan.length_us / 4).max(1)
     }
 
     fn draw_kills(&mut self) {
@@ -130,43 +132,47 @@ impl PlanBuilder<'_> {
         // Mostly one or two: a run in which every node dies early shows little.
         let count = 1 + self.rng.random_range(0..kills_max.min(3)).min(self.rng.random_range(0..kills_max));
         for _ in 0..count {
-            let at = self.plan.length_us / 10 + self.rng.random_range(0..=self.plan.length_us * 7 / 10);
-            self.add_kill(at);
+            let at_us = self.plan.length_us / 10 + self.rng.random_range(0..=self.plan.length_us * 7 / 10);
+            self.add_kill(at_us);
         }
     }
 
     /// Adds one fault after another, each followed by a healed period. The series draws its own bound for those
     /// periods.
     fn add_series(&mut self, name: &'static str) {
-        let length = self.plan.length_us;
-        let shortest = self.shortest_period_us();
+        let length_us = self.plan.length_us;
+        let shortest_us = self.shortest_period_us();
 
         let patience_us = self.setting.patience_us;
-        // A real system needs a while until it is back.
-        let healed_min =
-            patience_us.filter(|_| self.is_crash_with_restart(name)).map_or(shortest, |patience_us| 2 * patience_us);
-        let healed_max = (length >> self.rng.random_range(0..4)).max(healed_min);
-        let is_short = matches!(name, "pause" | "stutter") && patience_us.is_none();
-        let broken_min = if is_short { PAUSE_MIN_US.min(shortest) } else { shortest };
-        let longest = patience_us.map_or(PERIOD_MAX_US, |patience_us| 4 * patience_us);
-        let broken_max = (length / 2).clamp(shortest, longest.max(shortest));
+        // Bound the healed periods. A real system needs a while until it is back from a crash.
+        let healed_min_us =
+            patience_us.filter(|_| self.is_crash_with_restart(name)).map_or(shortest_us, |patience_us| 2 * patience_us);
+        let healed_max_us = (length_us >> self.rng.random_range(0..4)).max(healed_min_us);
 
-        let mut at = self.rng.log_uniform(shortest, length / 2);
+        // Bound the faulty periods.
+        let is_short = matches!(name, "pause" | "stutter") && patience_us.is_none();
+        let faulty_min_us = if is_short { PAUSE_MIN_US.min(shortest_us) } else { shortest_us };
+        let longest_us = patience_us.map_or(PERIOD_MAX_US, |patience_us| 4 * patience_us);
+        let faulty_max_us = (length_us / 2).clamp(shortest_us, longest_us.max(shortest_us));
+
+        let mut at_us = self.rng.log_uniform(shortest_us, length_us / 2);
         for _ in 0..SERIES_MAX {
-            if at + shortest > length || self.link_count > LINKS_MAX {
+            if at_us + shortest_us > length_us || self.link_count > LINKS_MAX {
                 return;
             }
-            let lasts = self.rng.log_uniform(broken_min, broken_max);
-            self.try_add_fault(name, at, lasts);
-            at += lasts + self.rng.log_uniform(healed_min, healed_max);
+            let lasts_us = self.rng.log_uniform(faulty_min_us, faulty_max_us);
+            self.try_add_fault(name, at_us, lasts_us);
+            at_us += lasts_us + self.rng.log_uniform(healed_min_us, healed_max_us);
         }
     }
 
     /// Adds the fault with this name, unless the plan's other faults leave no room for it at that time.
     pub(in crate::draw) fn try_add_fault(&mut self, name: &str, at_us: u64, lasts_us: u64) {
         let time = at_us..at_us.saturating_add(lasts_us);
-        let blocks = matches!(name, "partition" | "flap" | "half-open");
-        if blocks {
+
+        // If two faults block links already, a third is usually skipped.
+        let blocks_links = matches!(name, "partition" | "flap" | "half-open");
+        if blocks_links {
             let blocking = self.plan.faults.iter().filter(|fault| is_blocking(&fault.fault) && overlaps(fault, &time));
             if blocking.count() > 1 && !self.rng.one_in(4) {
                 return;

@@ -24,11 +24,11 @@ impl Fault {
 
     /// Copies of this fault, aimed at each of `steps` that it can wait for. Steps like its present one come first.
     pub fn aimed_at(&self, steps: &[Step]) -> Vec<Self> {
-        let original = self.clone().io_point().map(|point| point.call);
+        let present_call = self.clone().io_point().map(|point| point.call);
         let mut steps = Vec::from_iter(steps);
         steps.sort_by_cached_key(|step| match RemoteCall::of(step) {
             Some(call) => Some(call.name) != self.step(),
-            None => step.call().map(|(call, _)| call) != original,
+            None => step.call().map(|(call, _)| call) != present_call,
         });
         steps.into_iter().flat_map(|step| self.at_step(step)).filter(|fault| fault != self).collect()
     }
@@ -36,8 +36,8 @@ impl Fault {
     /// Copies of this fault at the neighbouring occurrences of its step. A call that was added or removed shifts the
     /// count.
     pub fn at_neighbours(&self) -> Vec<Self> {
-        let shifted = |by: i32| {
-            let moved = |nth: u32| nth.checked_add_signed(by).filter(|nth| *nth > 0);
+        let shifted = |offset: i32| {
+            let moved = |nth: u32| nth.checked_add_signed(offset).filter(|nth| *nth > 0);
             let mut fault = self.clone();
             if let Some(point) = fault.io_point() {
                 point.nth = moved(point.nth)?;
@@ -60,9 +60,14 @@ impl Fault {
         let Some(name) = original.name.as_ref().filter(|_| original.payload.is_some()) else { return Vec::new() };
         let mut variants = Vec::new();
         for (step, kind) in steps.iter().filter_map(|step| Some((step, RemoteCall::of(step)?))) {
+            // Calls are similar if their names agree up to the details in parentheses.
             if kind.name.split(" (").next() == name.split(" (").next() && Some(kind.port) == original.port {
-                let from = if kind.aim(&original, original.nth) == original { original.nth } else { 0 };
-                variants.extend(step.calls.iter().map(|call| (call.nth.abs_diff(from), kind.aim(&original, call.nth))));
+                // Among calls of the original kind, prefer those near the original one. Among the others, prefer the
+                // first.
+                let closest_nth = if kind.aim(&original, original.nth) == original { original.nth } else { 0 };
+                variants.extend(
+                    step.calls.iter().map(|call| (call.nth.abs_diff(closest_nth), kind.aim(&original, call.nth))),
+                );
             }
         }
         variants.sort_by_key(|(distance, _)| *distance);
@@ -70,12 +75,14 @@ impl Fault {
         others.map(|call| Self { fault: Kind::added(&Effect::Call(call), links.to_vec()), ..self.clone() }).collect()
     }
 
+    /// Copies of this fault that wait for `step` instead: a disk call, a remote call or an event. None if the fault
+    /// can't wait for such a step.
     fn at_step(&self, step: &Step) -> Vec<Self> {
         let mut variants = Vec::new();
         let mut fault = self.clone();
         if let Some(original) = fault.io_point().cloned() {
             let Some((call, file)) = step.call() else { return variants };
-            // A window can open or close with a call, so a crash is tried on both sides of it.
+            // A file may be at risk just before a call or just after it, so a crash is tried on both sides.
             let sides = if matches!(self.fault, Kind::CrashAtIo { .. }) && original.tear.is_none() { 2 } else { 1 };
             for nth in occurrences(original.nth, step.times) {
                 for after in [original.after, !original.after].into_iter().take(sides) {
@@ -95,7 +102,7 @@ impl Fault {
                 variants.push(Self { fault: Kind::added(&Effect::Call(call), links.to_vec()), ..self.clone() });
             }
         } else if let Some(event) = fault.awaited_event()
-            && kind_of(event) == kind_of(&step.event)
+            && event_prefix(event) == event_prefix(&step.event)
         {
             event.clone_from(&step.event);
             variants.push(fault);
@@ -103,6 +110,7 @@ impl Fault {
         variants
     }
 
+    /// The disk call that the fault waits for, if any.
     fn io_point(&mut self) -> Option<&mut IoPoint> {
         match &mut self.fault {
             Kind::CrashAtIo { at, .. } | Kind::StallAtIo { at, .. } => Some(at),
@@ -119,10 +127,11 @@ impl Fault {
 }
 
 /// The prefix of an event: `disk`, `log` and so on. An event that a description names is a log line too.
-fn kind_of(event: &str) -> &str {
+fn event_prefix(event: &str) -> &str {
     event.split_once(':').map_or("log", |(kind, _)| kind)
 }
 
+/// The occurrences to try of a step that happened `times` times, from 1. The fault was at number `original`.
 fn occurrences(original: u32, times: u32) -> Vec<u32> {
     let mut variants = vec![original.min(times).max(1)];
     for nth in (1..=ALWAYS_TRIED.min(times)).chain([times.max(1)]) {

@@ -6,7 +6,7 @@
 //! fault, a [`Call`], at one occurrence. Items are tried in the order of [`Item::rank`], which is a sum of the
 //! penalties below.
 //!
-//! The search calls `call_items` with the recordings so far, and `play_calls` to write an item's plan.
+//! The search calls `call_items` with the recordings so far, and `add_call_episode` to write an item's plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -28,8 +28,8 @@ const REQUESTS: u64 = 10;
 const TESTS_US: u64 = 600_000_000;
 /// A fixed seed for the user's tests, so that they repeat the random choices of the recording.
 const TEST_SEED: u64 = 1;
-/// In this round, an item goes by the position of its call alone. Its path or the shape of its payload may differ in
-/// each run.
+/// The round (the number of earlier tries) in which an item finds its call by position alone. That helps if the call's
+/// path or the structure of its payload differs in each run.
 pub(super) const BY_POSITION: u32 = 1;
 /// The most calls of a kind that was recorded with a count alone.
 const COUNTED_MAX: u32 = 100;
@@ -116,10 +116,10 @@ impl ItemPlanner {
         }
 
         // Of the reads with one name, only the first gets items.
-        let mut read = BTreeSet::new();
+        let mut reads_seen = BTreeSet::new();
         for (step, call, requests) in calls {
             let mut occurrences = occurrences(step, &call);
-            occurrences.retain(|occurrence| occurrence.access != Access::Reads || read.insert(call.in_words()));
+            occurrences.retain(|occurrence| occurrence.access != Access::Reads || reads_seen.insert(call.in_words()));
             items.extend(self.items_of(&call, &occurrences, requests));
         }
         items
@@ -128,25 +128,27 @@ impl ItemPlanner {
     /// The items for these calls of one kind.
     fn items_of(&self, call: &RemoteCall, occurrences: &[Occurrence], requests: Requests) -> Vec<Item> {
         let Some(links) = self.links_of(call) else { return Vec::new() };
-        let mut accesses = BTreeSet::new();
-        let mut contexts = BTreeMap::new();
+        let mut accesses_seen = BTreeSet::new();
+        let mut context_counts = BTreeMap::new();
         let mut items = Vec::new();
         for occurrence in occurrences {
-            let is_first = accesses.insert(occurrence.access);
-            let same_context = *contexts.entry(occurrence.context).and_modify(|count| *count += 1).or_insert(0);
+            // The first call of a kind gets every fault, and later ones get only the best. Calls with the same
+            // `context` probably run the same code.
+            let is_first_of_kind = accesses_seen.insert(occurrence.access);
+            let same_context = *context_counts.entry(occurrence.context).and_modify(|count| *count += 1).or_insert(0);
             let mut faults = self.faults_for(call, occurrence.access == Access::Reads);
-            if !is_first {
+            if !is_first_of_kind {
                 faults.truncate(BEST_FAULTS);
             }
             // The proxy can make up a status only for HTTP/1.
             faults.retain(|(_, fault)| call.is_http1() || !matches!(fault.caller, Response::Status(_)));
 
             for (better_faults, (name, fault)) in (0..).zip(faults) {
-                let mut rank = rank_of(call, occurrence, (!is_first).then_some(same_context));
+                let mut rank = rank_of(call, occurrence, (!is_first_of_kind).then_some(same_context));
                 rank += match better_faults {
                     0 => 0,
                     // For HTTP/1, this is "done, but 500". Other protocols lack that fault.
-                    1 if is_first && call.is_http1() => SECOND_BEST,
+                    1 if is_first_of_kind && call.is_http1() => SECOND_BEST,
                     _ => RARER + better_faults * PER_BETTER_FAULT,
                 };
                 // The hold needs another client's write. The recording had neither such a client nor requests.
@@ -165,9 +167,9 @@ impl ItemPlanner {
 
     /// The links of a call; `None` if the user has aimed the fault elsewhere.
     fn links_of(&self, RemoteCall { roles: (caller, server), .. }: &RemoteCall) -> Option<Vec<Link>> {
-        // A target's aim may limit it to some roles.
-        let mut targets = self.targets.iter().filter(|target| target.fault.name == Call::NAME);
-        if !targets.any(|target| target.aim.as_ref().is_none_or(|aim| aim.covers(caller, server))) {
+        // The user's aim may limit the fault to some roles.
+        let mut allowed_faults = self.allowed_faults.iter().filter(|allowed| allowed.fault.name == Call::NAME);
+        if !allowed_faults.any(|allowed| allowed.aim.as_ref().is_none_or(|aim| aim.covers(caller, server))) {
             return None;
         }
 
@@ -301,11 +303,11 @@ fn recorded(recordings: &Recordings) -> Vec<(&Step, RemoteCall, Requests)> {
 impl Script<'_> {
     /// Writes the plan of a recording, or of an item with this fault. Returns the fault's id, and the indices of the
     /// plan's `scenes` (its waits for the system) during which calls count.
-    pub fn play_calls(&mut self, fault: Option<Kind>, requests: Requests) -> (Vec<u32>, Range<usize>) {
+    pub fn add_call_episode(&mut self, fault: Option<Kind>, requests: Requests) -> (Vec<u32>, Range<usize>) {
         let nodes = self.planner.setting.serving_nodes();
         let has_requests = !self.builder.has_no_requests();
         if has_requests && requests == Requests::Later {
-            self.wait_until_it_works(false);
+            self.wait_until_it_works();
             self.await_replies(&nodes);
         }
 

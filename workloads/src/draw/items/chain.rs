@@ -2,6 +2,9 @@
 //!
 //! A later episode could repair what an earlier one has damaged. So each has its own keys and ends by reading them, and
 //! the next one begins only if the system works and its replicas agree.
+//!
+//! `chain_position` tells the worklist where an item may stand in a chain. `add_episodes` then writes the items of one
+//! plan with a [`Script`], which only adds entries to the plan.
 
 use std::ops::Range;
 
@@ -48,8 +51,8 @@ pub struct Episode {
 }
 
 impl Situation {
-    /// Whether the victim misses so much that its peers may have discarded it. A leader that has just repaired a peer
-    /// often keeps its log for a while, so this only recurs on nodes that have just started.
+    /// Whether the victim misses so many writes that its peers may have discarded them. That is repeatable only on
+    /// nodes that have just started, because a leader that has repaired a peer often keeps its log for a while.
     pub(super) fn needs_fresh_nodes(&self) -> bool {
         let lags = matches!(self.state, State::IsFarBehind | State::IsNeeded | State::IsDeposed);
         lags && self.prelude.writes > 0 && !self.prelude.restarts
@@ -67,13 +70,15 @@ impl<'a> Script<'a> {
         // An action or a start works through all earlier data, so only a new cluster repeats the calls of the
         // recording.
         let counts_calls = injection.nth > 1 && self.situation.is_rare_work();
-        let is_first =
-            !prelude.is_short() || counts_calls || self.situation.needs_fresh_nodes() && self.crash_target().is_none();
+
+        // A long prelude was recorded on a new cluster. Nodes that can't be restarted are only fresh in a new one.
+        let needs_new_cluster =
+            !prelude.is_short() || counts_calls || self.situation.needs_fresh_nodes() && self.allowed_crash().is_none();
         // Much data would slow down every later episode.
-        let is_last = !prelude.is_short()
+        let must_be_last = !prelude.is_short()
             || *state == State::Leaves
             || matches!(injection.mode, FaultMode::Error | FaultMode::Exact(CrashState::Damaged { .. }));
-        match (is_first, is_last) {
+        match (needs_new_cluster, must_be_last) {
             (true, true) => ChainPosition::Alone,
             (true, false) => ChainPosition::First,
             (false, true) => ChainPosition::Last,
@@ -81,37 +86,42 @@ impl<'a> Script<'a> {
         }
     }
 
+    /// Whether each episode can be judged on its own, and leaves the cluster fit for the next.
     fn allows_chains(&self) -> bool {
-        let asks = self.builder.setting.main_request();
+        let main_request = self.builder.setting.main_request();
         // Most workloads judge only the final reads, when a peer may have repaired the victim.
-        let sees_damage =
+        let episode_can_show_damage =
             self.planner.compares_replicas || self.planner.judges_each_read || self.planner.setting.nodes.len() == 1;
         // Tests judge a whole run, and locks are held throughout it.
         let has_tests = self.planner.has_tests || self.builder.has_no_requests();
-        let has_episodes = !has_tests && ![Ask::Acquire, Ask::Own].contains(&asks);
-        sees_damage && has_episodes && self.builder.setting.nodes_restart() && !self.builder.limits_crashes()
+        let can_be_judged_in_parts = !has_tests && ![Ask::Acquire, Ask::Own].contains(&main_request);
+        episode_can_show_damage
+            && can_be_judged_in_parts
+            && self.builder.setting.nodes_restart()
+            && !self.builder.limits_crashes()
     }
 
     /// Adds the episodes of these items.
-    pub fn play_all(&mut self, items: &'a [Item], round: u32) -> Vec<Episode> {
+    pub fn add_episodes(&mut self, items: &'a [Item], round: u32) -> Vec<Episode> {
         let mut episodes = Vec::new();
         for (at, item) in items.iter().enumerate() {
             let first_scene = self.builder.plan.scenes.len();
             self.begin_episode(&item.victim_situation, at);
             let mut needs_data = Vec::new();
+
+            // Each task returns the ids of its faults, and the scenes during which the victim is in its situation.
             let (faults, situation) = match &item.task {
-                Task::Record => self.play(None),
-                Task::Inject(injection) => self.play(Some(injection)),
-                Task::Call(fault, requests) => {
-                    self.play_calls(fault.as_ref().map(|fault| fault.kind(round == calls::BY_POSITION)), *requests)
-                }
+                Task::Record => self.add_situation_with_fault(None),
+                Task::Inject(injection) => self.add_situation_with_fault(Some(injection)),
+                Task::Call(fault, requests) => self
+                    .add_call_episode(fault.as_ref().map(|fault| fault.kind(round == calls::BY_POSITION)), *requests),
                 Task::Break(connection, pattern) => {
-                    let added = self.play_break(connection, *pattern);
+                    let added = self.add_break_episode(connection, *pattern);
                     self.ending = added.reconnect_scenes;
                     needs_data = added.needs_data;
                     (vec![added.first], 0..0)
                 }
-                Task::Sweep { target } => (vec![self.play_plain(*target)], 0..0),
+                Task::Sweep { fault_index } => (vec![self.add_sweep_episode(*fault_index)], 0..0),
             };
 
             let readers = if at + 1 < items.len() { self.end_episode() } else { Vec::new() };
@@ -133,7 +143,7 @@ impl<'a> Script<'a> {
 
     /// Brings all nodes back and reads the episode's keys. Returns the nodes that have to serve those reads.
     fn end_episode(&mut self) -> Vec<String> {
-        // Plain faults share a plan in any case, and then leave their verdict to its end.
+        // Sweep items share a plan even then, and are judged only at its end.
         if !self.allows_chains() {
             return Vec::new();
         }

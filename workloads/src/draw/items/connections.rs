@@ -1,7 +1,10 @@
 //! Lists and plans the items that break each kind of connection. They need no recording. They also kill no node,
 //! because a restart would reset the client's state, which is what they test.
+//!
+//! The worklist gets the items from `connection_items`, and `add_break_episode` writes the plan of one. A higher rank
+//! runs later.
 
-use super::script::Script;
+use super::script::{RequestMix, Script};
 use super::situations::{Situation, State};
 use super::{Item, ItemPlanner, Task};
 use crate::draw::breaks::{AddedBreak, BreakPattern, Connection};
@@ -37,7 +40,7 @@ impl ItemPlanner {
     }
 
     pub(super) fn connection_items(&self) -> Vec<Item> {
-        // Until a run has ended, the description says whom the clients call.
+        // Until a run has shown the connections, they are guessed from the description.
         let is_guess = !self.has_first_start && self.setting.features.connections.is_empty();
         let kinds = if is_guess { self.setting.likely_connections() } else { self.setting.observed_connections() };
         let items = kinds.iter().filter_map(|kind| self.items_of_connection(kind)).flatten();
@@ -46,18 +49,20 @@ impl ItemPlanner {
 
     fn items_of_connection(&self, kind: &ConnectionKind) -> Option<Vec<Item>> {
         let roles = &self.setting.features.roles;
-        let position = roles.iter().position(|role| role.name == kind.client)?;
-        let role = &roles[position];
+        let role_index = roles.iter().position(|role| role.name == kind.client)?;
+        let role = &roles[role_index];
         let penalty = match role.is_server() {
             _ if kind.client == kind.server || !role.is_under_test() => NO_CLIENT_UNDER_TEST,
             true => BETWEEN_SERVERS,
             false => 0,
         };
 
-        // A leader has the most to lose with its connection.
-        let target_situation = Situation::plain(position, if role.leader { State::Leads } else { State::Follows });
-        let connection = Connection::new(&self.setting, &self.targets, kind, &target_situation.victim(&role.nodes))?;
-        // Without its port, an item keeps its name when a run has shown the connection.
+        // Prefer the leader as the client, because it has the most to lose with its connection.
+        let client_situation = Situation::plain(role_index, if role.leader { State::Leads } else { State::Follows });
+        let connection =
+            Connection::new(&self.setting, &self.allowed_faults, kind, &client_situation.victim(&role.nodes))?;
+        // The name has the port only if that is ambiguous. So a guessed item keeps its name once a run has shown the
+        // connection.
         let port = kind
             .port
             .filter(|_| self.setting.has_other_connection_kind(kind))
@@ -75,7 +80,7 @@ impl ItemPlanner {
                 pattern.name(),
                 pattern.in_words(),
                 penalty + rank / 2,
-                target_situation.clone(),
+                client_situation.clone(),
                 task,
             )
         };
@@ -85,11 +90,13 @@ impl ItemPlanner {
 
 impl Script<'_> {
     /// Writes the plan of an item that breaks `connection`.
-    pub fn play_break(&mut self, connection: &Connection, pattern: BreakPattern) -> AddedBreak {
+    pub fn add_break_episode(&mut self, connection: &Connection, pattern: BreakPattern) -> AddedBreak {
         self.warm_up();
         // A client counts as ready long before it has connected.
         self.wait(connection.connected(), None);
         let begin_us = self.now_us;
+
+        // `round` counts the item's earlier tries.
         let loss = match (self.round, pattern) {
             (0, BreakPattern::TwiceOnSlowLink(_)) => LOSS_ON_SLOW_LINK,
             (0, _) => LOSS,
@@ -106,7 +113,7 @@ impl Script<'_> {
         let serving = self.planner.setting.serving_nodes();
         let lasts_us = added.time.end - begin_us;
         let count = lasts_us.saturating_mul(self.builder.options.rate.into()) / 1_000_000;
-        self.send(&serving, count.max(1), Some(lasts_us), false);
+        self.send(&serving, count.max(1), Some(lasts_us), RequestMix::Usual);
         // Small and large messages often take different paths through a client.
         let has_large_values = matches!(pattern, BreakPattern::TwiceOnSlowLink(_)) != (self.round % 2 == 1);
         if has_large_values && self.builder.setting.features.large_values {

@@ -1,16 +1,19 @@
-//! The fault of an item, and how it is aimed at its step.
+//! Defines the fault of an item, and adds it to a plan so that it strikes at its step.
+//!
+//! The worklist lists only the injections for which `allowed_fault_for` finds a fault. A [`Script`] calls `arm` before
+//! the situation begins, or `inject` at its end.
 
 use super::script::{FAILURE_DETECTED, Script};
 use super::situations::State;
 use super::states::CrashState;
 use super::steps::Step;
 use crate::chance::mix;
-use crate::draw::requested::targets::Target;
+use crate::draw::requested::targets::AllowedFault;
 use crate::plan::{Aim, Ask, Behaviour, Call, Condition, Crash, Direction, IoPoint, Kind, PartitionMode};
 use crate::workloads::LEASE_MS;
 
 /// Before the power fails at a sync, other threads get this time to answer as if it were done, us.
-const ANSWERING_US: u64 = 50_000;
+const REPLY_WINDOW_US: u64 = 50_000;
 
 /// What an item's fault does at its step.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +28,9 @@ pub(super) enum FaultMode {
     Blackout,
     /// A failed sync or a full disk.
     Error,
+    /// The victim stands still for a while.
     Stall,
+    /// The victim's links are cut in this direction.
     Cut(Direction),
     /// This action is held at its step during the whole situation. Without a step, it just runs meanwhile.
     Action(String),
@@ -85,12 +90,14 @@ impl FaultMode {
 }
 
 impl Injection {
+    /// The kind of disk call at which the fault strikes. `None` if its step is not a disk call.
     pub fn call(&self) -> Option<Call> {
         Some(self.step.as_ref()?.call()?.0)
     }
 
+    /// Whether the fault comes at the end of the situation, rather than at a step.
     pub fn is_at_end(&self) -> bool {
-        self.step.is_none() && self.ends_the_wait()
+        self.step.is_none() && self.ends_situation()
     }
 
     /// Whether this is a crash before the last of several writes to a file.
@@ -100,7 +107,7 @@ impl Injection {
     }
 
     /// Whether the situation is over once the fault has struck.
-    pub fn ends_the_wait(&self) -> bool {
+    pub fn ends_situation(&self) -> bool {
         !matches!(self.mode, FaultMode::Action(_))
     }
 
@@ -117,26 +124,30 @@ impl Injection {
         }
     }
 
-    fn point(&self, after: bool) -> Option<IoPoint> {
+    /// The disk call of the step, just before it or `after` it.
+    fn io_point(&self, after: bool) -> Option<IoPoint> {
         let (call, file) = self.step.as_ref()?.call()?;
         Some(IoPoint { file: Some(file.to_owned()), nth: self.nth, after, ..IoPoint::after(call) })
     }
 }
 
 impl Script<'_> {
-    /// The fault among those that the user allows that permits this injection, if any does.
-    pub fn permitting_target(&self, injection: &Injection) -> Option<Target> {
+    /// The fault with which the user permits this injection, if there is one.
+    pub fn allowed_fault_for(&self, injection: &Injection) -> Option<AllowedFault> {
         let call = injection.call();
-        let is_first = injection.nth == 1;
-        let is_unused = self.situation.state == State::FirstStart;
+        let is_first_occurrence = injection.nth == 1;
+        let is_first_start = self.situation.state == State::FirstStart;
         match (&injection.mode, call) {
-            (FaultMode::Exact(state), _) => self.target_permitting_state(state),
+            (FaultMode::Exact(state), _) => self.allowed_fault_for_state(state),
+            // Disk calls can be hit only on served disks.
             (_, Some(_)) if !self.planner.has_disks => None,
             (FaultMode::CrashBefore, None) => None,
-            (FaultMode::CrashBefore, _) => self.crash_at_call(),
-            (FaultMode::CrashAfter, None) => self.crash_target(),
-            (FaultMode::CrashAfter, _) => self.crash_at_call().or_else(|| self.crash_target().filter(|_| is_first)),
-            (FaultMode::PowerLoss, _) | (FaultMode::PartialLoss, Some(_)) => self.power_failure_target(),
+            (FaultMode::CrashBefore, _) => self.allowed_crash_at_call(),
+            (FaultMode::CrashAfter, None) => self.allowed_crash(),
+            (FaultMode::CrashAfter, _) => {
+                self.allowed_crash_at_call().or_else(|| self.allowed_crash().filter(|_| is_first_occurrence))
+            }
+            (FaultMode::PowerLoss, _) | (FaultMode::PartialLoss, Some(_)) => self.allowed_power_failure(),
             (FaultMode::Blackout, _)
                 if injection.step.is_none() && self.nodes().len() > 1 && !self.builder.limits_crashes() =>
             {
@@ -146,7 +157,8 @@ impl Script<'_> {
             (FaultMode::Error, Some(Call::Write | Call::Create | Call::Mkdir | Call::Allocate)) => {
                 self.first_allowed(&["disk-full"])
             }
-            _ if is_unused || !is_first && call.is_some() => None,
+            // The remaining faults lose no data, so they skip the first start and the repeats of a call.
+            _ if is_first_start || !is_first_occurrence && call.is_some() => None,
             (FaultMode::Stall, Some(_)) => self.first_allowed(&["stall-at-io", "pause"]),
             (FaultMode::Stall, None) => self.first_allowed(&["pause"]),
             (FaultMode::Cut(_), _) => self.first_allowed(&["partition"]),
@@ -171,7 +183,9 @@ impl Script<'_> {
         let (FaultMode::Action(name), node) = (&injection.mode, self.victim.clone()) else {
             return injection.step.is_some().then(|| self.inject(injection));
         };
-        let stall = injection.point(false).map(|at| Kind::StallAtIo {
+
+        // To hold an action, stall its disk call, and wait until the action ends or the stall begins.
+        let stall = injection.io_point(false).map(|at| Kind::StallAtIo {
             node: node.clone(),
             at,
             stall_us: self.outage_us() * 3 / 2,
@@ -188,23 +202,24 @@ impl Script<'_> {
 
     /// Adds a fault other than an action. Returns its id.
     pub fn inject(&mut self, injection: &Injection) -> u32 {
-        let target = self.permitting_target(injection).expect("only permitted items are listed");
+        let allowed = self.allowed_fault_for(injection).expect("only permitted items are listed");
         if let FaultMode::Exact(state) = &injection.mode {
-            return self.inject_state(state, target);
+            return self.inject_state(state, allowed);
         }
 
+        // A partial loss keeps 40 to 90 percent of the unsynced data.
         let keep_ppm = if injection.mode == FaultMode::PartialLoss {
             400_000 + (mix(self.builder.plan.seed, &[]) % 500_000) as u32
         } else {
             0
         };
-        if let Some((aim, kind)) = self.at_call(injection, &target, keep_ppm) {
-            return self.add_fault(self.at_first_call(), aim, kind);
+        if let Some((aim, kind)) = self.fault_at_disk_call(injection, &allowed, keep_ppm) {
+            return self.add_fault(self.call_counting_trigger(), aim, kind);
         }
 
         let node = self.victim.clone();
-        let kind = match (&injection.mode, target.fault.name) {
-            (FaultMode::Cut(direction), _) => self.partition(&target, &[node], *direction, PartitionMode::Drop),
+        let kind = match (&injection.mode, allowed.fault.name) {
+            (FaultMode::Cut(direction), _) => self.partition(&allowed, &[node], *direction, PartitionMode::Drop),
             (FaultMode::Blackout, _) => Kind::PowerFailure { nodes: self.nodes().to_vec(), keep_ppm, wait_us: 0 },
             (_, "power-failure") => Kind::PowerFailure { nodes: vec![node], keep_ppm, wait_us: 0 },
             (_, "lose-unsynced") => Kind::LoseUnsynced { node, keep_ppm, wait_us: 0, new_file: false },
@@ -213,25 +228,33 @@ impl Script<'_> {
             _ => Kind::Kill { node },
         };
 
+        // Any other fault follows its step's event. For packets, that is the burst with the injection's number.
         let when = injection.step.as_ref().map_or(self.now(), |step| match Behaviour::parse(&step.event) {
-            Some(Behaviour::Burst(_)) => self.at(&Behaviour::Burst(injection.nth).to_string()),
-            _ => self.at(&step.event),
+            Some(Behaviour::Burst(_)) => self.at_victim_event(&Behaviour::Burst(injection.nth).to_string()),
+            _ => self.at_victim_event(&step.event),
         });
-        self.add_fault(when, target.aim, kind)
+        self.add_fault(when, allowed.aim, kind)
     }
 
     /// Builds the fault as one that the disk itself injects, exactly at its call. `None` if it can only follow its
     /// step.
-    fn at_call(&self, injection: &Injection, target: &Target, keep_ppm: u32) -> Option<(Option<Aim>, Kind)> {
+    fn fault_at_disk_call(
+        &self,
+        injection: &Injection,
+        allowed: &AllowedFault,
+        keep_ppm: u32,
+    ) -> Option<(Option<Aim>, Kind)> {
         let is_sync = injection.call()? == Call::Sync;
-        let at = injection.point(injection.mode == FaultMode::CrashAfter || injection.mode.loses_data() && !is_sync)?;
+        // The power fails before a sync, but after any other call, so that there is unsynced data to lose.
+        let is_after = injection.mode == FaultMode::CrashAfter || injection.mode.loses_data() && !is_sync;
+        let at = injection.io_point(is_after)?;
         let node = self.victim.clone();
         let power = Crash::PowerFailure { keep_ppm };
-        let kind = match (&injection.mode, target.fault.name) {
-            _ if target.aim.as_ref().is_some_and(|aim| aim.process.is_some()) => return None,
+        let kind = match (&injection.mode, allowed.fault.name) {
+            _ if allowed.aim.as_ref().is_some_and(|aim| aim.process.is_some()) => return None,
             (FaultMode::CrashBefore | FaultMode::CrashAfter, _) => Kind::CrashAtIo { node, at, crash: Crash::Kill },
             (FaultMode::PowerLoss, _) if is_sync && self.first_allowed(&["stall-at-io"]).is_some() => {
-                Kind::StallAtIo { node, at, stall_us: ANSWERING_US, crash: Some(power) }
+                Kind::StallAtIo { node, at, stall_us: REPLY_WINDOW_US, crash: Some(power) }
             }
             (FaultMode::PowerLoss | FaultMode::PartialLoss, _) => Kind::CrashAtIo { node, at, crash: power },
             (_, "stall-at-io") => Kind::StallAtIo { node, at, stall_us: self.outage_us(), crash: None },
@@ -241,10 +264,13 @@ impl Script<'_> {
                 } else {
                     Kind::DiskFull { node, free_bytes: 0 }
                 };
-                return Some((Some(Aim { at: Some(at), ..target.aim.clone().unwrap_or_else(|| Aim::at("")) }), kind));
+                return Some((
+                    Some(Aim { at: Some(at), ..allowed.aim.clone().unwrap_or_else(Aim::without_role) }),
+                    kind,
+                ));
             }
             _ => return None,
         };
-        Some((target.aim.clone(), kind))
+        Some((allowed.aim.clone(), kind))
     }
 }

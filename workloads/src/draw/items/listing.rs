@@ -10,7 +10,7 @@
 //! brought.
 //!
 //! The entry point is `list`, which yields more items as recordings come in. A [`Script`] writes an item's plan. Here,
-//! scripts only answer what is possible, so their round and seed are 0.
+//! scripts only answer what is possible, and write nothing.
 
 use std::collections::BTreeSet;
 
@@ -65,6 +65,7 @@ const STATES: [State; 12] = [
 struct Listing<'a> {
     planner: &'a ItemPlanner,
     role: usize,
+    /// Every situation that the role can be in.
     candidates: Vec<Candidate<'a>>,
 }
 
@@ -73,7 +74,7 @@ struct Candidate<'a> {
     situation: Situation,
     /// The rank of its recording.
     rank: u32,
-    /// `None` until it is recorded.
+    /// The victim's steps in the recording. `None` until the situation is recorded.
     steps: Option<&'a [Step]>,
     /// The victim's files in the recording, and the writes that a power failure could have torn.
     disk: Option<&'a DiskSummary>,
@@ -90,8 +91,9 @@ impl ItemPlanner {
         let mut items = self.call_items(recordings);
         items.extend(self.connection_items());
         for role in 0..self.roles.len() {
-            let is_target = self.targets.iter().any(|target| target.role == role && target.fault.name != CALL);
-            if !is_target {
+            let has_faults =
+                self.allowed_faults.iter().any(|allowed| allowed.role == role && allowed.fault.name != CALL);
+            if !has_faults {
                 continue;
             }
             let listing = Listing { planner: self, role, candidates: self.candidates(role, recordings) };
@@ -122,7 +124,7 @@ impl ItemPlanner {
         for state in STATES.into_iter().chain(actions) {
             for &(prelude, rank) in preludes::of(&state) {
                 let situation = Situation { role, state: state.clone(), prelude };
-                if prelude.writes <= writes_max && Script::new(self, &situation, 0, 0).is_possible() {
+                if prelude.writes <= writes_max && Script::for_queries(self, &situation).is_possible() {
                     let steps = recordings.get(&situation.name(self)).map(Vec::as_slice);
                     let disk = self.disks.get(&situation.name(self));
                     candidates.push(Candidate { situation, rank, steps, disk });
@@ -137,22 +139,22 @@ impl Listing<'_> {
     /// Each allowed fault once on a node in this state, at no particular step.
     fn sweep(&self, state: State) -> Vec<Item> {
         let situation = Situation::plain(self.role, state);
-        let script = Script::new(self.planner, &situation, 0, 0);
+        let script = Script::for_queries(self.planner, &situation);
         if !script.is_possible() {
             return Vec::new();
         }
 
         let mut items: Vec<Item> = Vec::new();
-        for (at, target) in self.planner.targets.iter().enumerate() {
-            let fault = target.fault;
+        for (at, allowed) in self.planner.allowed_faults.iter().enumerate() {
+            let fault = allowed.fault;
             let has_own_items = [ACTION, CALL].contains(&fault.name);
             // A fault of all nodes, or the join of a new one, is not aimed at the leader. One sweep is enough.
-            let is_same_for_follower = situation.is_of_leader() && (fault.has(ON_ALL) || fault.name == "join");
-            if target.role != self.role || has_own_items || is_same_for_follower {
+            let is_same_for_follower = situation.starts_as_leader() && (fault.has(ON_ALL) || fault.name == "join");
+            if allowed.role != self.role || has_own_items || is_same_for_follower {
                 continue;
             }
 
-            let text = match &target.aim {
+            let text = match &allowed.aim {
                 Some(aim) => format!("{}:{aim}", fault.name),
                 None => fault.name.to_owned(),
             };
@@ -162,10 +164,10 @@ impl Listing<'_> {
 
             // A basic fault gives its class its name, like `kill`. Disk and clock faults are only here if the
             // description claims to survive them.
-            let rank = if fault.name == fault.class || fault.is_of_machines() { BASIC_FAULT } else { VARIANT };
-            let item = self.item(&situation, "plain fault", text, rank, Task::Sweep { target: at });
+            let rank = if fault.name == fault.class || fault.is_disk_or_clock_fault() { BASIC_FAULT } else { VARIANT };
+            let item = self.item(&situation, "plain fault", text, rank, Task::Sweep { fault_index: at });
             // The position says where the item may stand if several share one run.
-            items.push(Item { position: script.plain_position(target), ..item });
+            items.push(Item { position: script.sweep_position(allowed), ..item });
         }
         items
     }
@@ -186,11 +188,11 @@ impl Listing<'_> {
             let Some(steps) = candidate.steps else { continue };
 
             if shorter.is_empty() || steps.iter().any(|step| is_new_step(step, &shorter)) {
-                items.extend(self.permitted(candidate, self.injections(situation, steps)));
+                items.extend(self.allowed_items(candidate, self.injections(situation, steps)));
             }
-            items.extend(self.permitted(candidate, self.torn_writes(candidate, &shorter)));
+            items.extend(self.allowed_items(candidate, self.torn_writes(candidate, &shorter)));
             // The candidate's index selects the variant of the damage.
-            items.extend(self.permitted(candidate, self.damages(candidate, &shorter, at as u32)));
+            items.extend(self.allowed_items(candidate, self.damages(candidate, &shorter, at as u32)));
         }
         items
     }
@@ -211,8 +213,10 @@ impl Listing<'_> {
             if covered.clone().all(|other| (other.call, &other.file) != (at.call, &at.file)) {
                 // Tear at the first such call, in the first (0) of the numbered ways.
                 let injection = CrashState::torn(&IoPoint { nth: 1, ..at.clone() }, 0).injection();
-                let commonness = injection.step.as_ref().map_or(0, |step| self.commonness(&candidate.situation, step));
-                torn_writes.push(RankedInjection { rank: priority::of(&injection, 0) + commonness, injection });
+                let common_step_penalty =
+                    injection.step.as_ref().map_or(0, |step| self.common_step_penalty(&candidate.situation, step));
+                torn_writes
+                    .push(RankedInjection { rank: priority::of(&injection, 0) + common_step_penalty, injection });
             }
         }
         torn_writes
@@ -271,15 +275,15 @@ impl Listing<'_> {
     }
 
     /// The items for those of these faults that the user allows.
-    fn permitted(&self, candidate: &Candidate<'_>, faults: Vec<RankedInjection>) -> Vec<Item> {
+    fn allowed_items(&self, candidate: &Candidate<'_>, faults: Vec<RankedInjection>) -> Vec<Item> {
         let situation = &candidate.situation;
-        let script = Script::new(self.planner, situation, 0, 0);
+        let script = Script::for_queries(self.planner, situation);
         let recorded = candidate.steps.unwrap_or_default().iter().map(|step| step.event.as_str());
         let events = BTreeSet::from_iter(recorded.filter(|event| self.is_specific_event(event)));
 
         let mut items = Vec::new();
         for RankedInjection { mut rank, injection } in faults {
-            if script.permitting_target(&injection).is_none() {
+            if script.allowed_fault_for(&injection).is_none() {
                 continue;
             }
 
@@ -316,9 +320,9 @@ impl Listing<'_> {
     /// The events that a run must show to prove that it reached the situation: those specific to it that came before
     /// the fault's step in the recording.
     fn proofs(&self, candidate: &Candidate<'_>, injection: &Injection) -> Vec<String> {
-        // `ends_the_wait` is false only for an action. Its step is not one of the situation, and holding it may keep
+        // `ends_situation` is false only for an action. Its step is not one of the situation, and holding it may keep
         // any event away.
-        if !injection.ends_the_wait() {
+        if !injection.ends_situation() {
             return Vec::new();
         }
 
@@ -351,9 +355,9 @@ impl Listing<'_> {
 
         // A path that is synced but never written is taken for a directory.
         let syncs_directory = synced.is_some_and(|file| !self.is_called(Call::Write, file));
-        let mut commonness = self.commonness(situation, step);
+        let mut common_step_penalty = self.common_step_penalty(situation, step);
         if self.is_on_empty_file(step) {
-            commonness += priority::ORDINARY;
+            common_step_penalty += priority::ORDINARY;
         }
 
         // The occurrences come most promising first, and `depth` penalizes the later ones.
@@ -363,7 +367,7 @@ impl Listing<'_> {
                 let penalty = match mode {
                     // `PartialLoss` is a power failure that keeps some unsynced data. A directory has no file data.
                     FaultMode::PartialLoss if syncs_directory => priority::ORDINARY,
-                    _ => commonness,
+                    _ => common_step_penalty,
                 };
                 let injection = Injection { mode, step: Some(step.clone()), nth };
                 faults.push(RankedInjection { rank: priority::of(&injection, depth) + penalty, injection });
@@ -384,7 +388,7 @@ impl Listing<'_> {
             let State::Acts(action) = &acting.state else { continue };
             let Some(steps) = steps else { continue };
             // Here, `Role` says where an action runs: on any node, on the leader or on a follower.
-            let runs_on_victim = action.on == Role::Any || acting.is_of_leader() == situation.is_of_leader();
+            let runs_on_victim = action.on == Role::Any || acting.starts_as_leader() == situation.starts_as_leader();
             if acting.state == situation.state || !runs_on_victim {
                 continue;
             }
@@ -397,9 +401,9 @@ impl Listing<'_> {
                     continue;
                 }
                 let injection = Injection { mode: FaultMode::Action(action.name.clone()), step: step.cloned(), nth: 1 };
-                let commonness = step.map_or(0, |step| self.commonness(acting, step));
+                let common_step_penalty = step.map_or(0, |step| self.common_step_penalty(acting, step));
                 actions.push(RankedInjection {
-                    rank: priority::of(&injection, 0) + HELD_STEP_WEIGHT * commonness,
+                    rank: priority::of(&injection, 0) + HELD_STEP_WEIGHT * common_step_penalty,
                     injection,
                 });
             }
@@ -419,7 +423,7 @@ impl Listing<'_> {
 
     /// The penalty for a step that is not specific to its situation: large if ordinary service has it too, and small if
     /// just another state has.
-    fn commonness(&self, situation: &Situation, step: &Step) -> u32 {
+    fn common_step_penalty(&self, situation: &Situation, step: &Step) -> u32 {
         // These situations exist to test the ordinary steps.
         if is_service(situation) || situation.state == State::BacksUp {
             0
@@ -467,6 +471,7 @@ impl Candidate<'_> {
         self.steps.is_some_and(|steps| steps.iter().any(|step| step.event == event))
     }
 
+    /// Whether the recording writes or renames this file.
     fn changes(&self, file: &str) -> bool {
         [Call::Write, Call::Rename].iter().any(|call| self.has_step(&Behaviour::Calls(*call, file).to_string()))
     }
@@ -479,5 +484,5 @@ fn is_service(situation: &Situation) -> bool {
 
 /// Whether a step is one that no shorter prelude has led to. Log lines and elections don't count.
 fn is_new_step(step: &Step, shorter: &[&Candidate<'_>]) -> bool {
-    !step.is_line() && step.event != LEADER && !shorter.iter().any(|other| other.has_step(&step.event))
+    !step.is_log_line() && step.event != LEADER && !shorter.iter().any(|other| other.has_step(&step.event))
 }

@@ -29,7 +29,7 @@ use std::ops::Range;
 
 use super::breaks::{BreakPattern, Connection};
 use super::requested::selection;
-use super::requested::targets::{self, Target};
+use super::requested::targets::{self, AllowedFault};
 use super::{DrawError, Wishes};
 use crate::faults::VERSION;
 use crate::plan::Plan;
@@ -51,10 +51,12 @@ pub type Recordings = BTreeMap<String, Vec<Step>>;
 #[derive(Debug)]
 pub struct ItemPlanner {
     setting: Setting,
+    /// The setting of each role, as if that role were the whole system.
     roles: Vec<Setting>,
     options: Wishes,
     workload: &'static Workload,
-    targets: Vec<Target>,
+    /// The faults that the user allows, each with a role that may get it.
+    allowed_faults: Vec<AllowedFault>,
     /// Whether the host can serve disks, so that calls can be seen and hit.
     pub has_disks: bool,
     /// Whether faults may come during the first start.
@@ -99,16 +101,16 @@ pub struct Item {
 /// What an item's plan does.
 #[derive(Clone, Debug)]
 enum Task {
+    /// Brings the situation about without a fault, to list its steps.
     Record,
+    /// Brings the situation about, with one fault at one step.
     Inject(Injection),
     /// The fault of a remote call, or the recording of all such calls.
     Call(Option<calls::CallFault>, calls::Requests),
     /// The faults of one client's connections.
     Break(Connection, BreakPattern),
-    /// The fault at this position among the targets, at no particular step.
-    Sweep {
-        target: usize,
-    },
+    /// The fault at this index in `allowed_faults`, at no particular step.
+    Sweep { fault_index: usize },
 }
 
 /// The plan for some items.
@@ -223,14 +225,14 @@ impl ItemPlanner {
     /// A planner for the faults and the workload in these options.
     pub fn new(setting: Setting, options: Wishes) -> Result<Self, DrawError> {
         let workload = selection::workload(&options.workload, &setting)?;
-        let (mut targets, _) = targets::choose(&setting, &options)?;
-        targets.retain(|target| target.fault.class != VERSION && setting.is_real() && options.rate > 0);
+        let (mut allowed_faults, _) = targets::choose(&setting, &options)?;
+        allowed_faults.retain(|allowed| allowed.fault.class != VERSION && setting.is_real() && options.rate > 0);
         Ok(Self {
             roles: setting.by_role(),
             setting,
             options,
             workload,
-            targets,
+            allowed_faults,
             has_disks: false,
             has_first_start: false,
             compares_replicas: false,
@@ -243,7 +245,7 @@ impl ItemPlanner {
 
     /// The names of the faults that plans may have.
     pub fn faults(&self) -> Vec<&'static str> {
-        targets::faults_of(self.targets.iter()).into_iter().map(|fault| fault.name).collect()
+        targets::distinct_kinds(self.allowed_faults.iter()).into_iter().map(|fault| fault.name).collect()
     }
 
     /// Whether the system is a single node.
@@ -252,12 +254,12 @@ impl ItemPlanner {
     }
 
     /// Whether the role at this position consists of clients.
-    fn has_client_at(&self, role: usize) -> bool {
+    fn is_client_role(&self, role: usize) -> bool {
         self.setting.has_roles() && !self.setting.features.roles[role].is_server()
     }
 
     /// Whether neither requests nor tests make any load, so that the programs have to make their own.
-    fn has_only_logs(&self) -> bool {
+    fn has_no_client_load(&self) -> bool {
         !self.has_tests && super::has_no_requests(self.workload, &self.setting)
     }
 
@@ -276,7 +278,7 @@ impl ItemPlanner {
         let is_approximate = matches!(first.task, Task::Call(Some(_), _)) && round == calls::BY_POSITION;
         // Calls are counted, so their requests stay the same.
         let mut script = Script::new(self, &first.victim_situation, if first.is_of_calls() { 0 } else { round }, seed);
-        let episodes = script.play_all(items, round);
+        let episodes = script.add_episodes(items, round);
         let mut plan = script.finish();
         if first.is_of_calls() {
             plan.surroundings.disk = None;

@@ -1,13 +1,13 @@
 //! Writes the part of a plan that brings a [`Situation`] about, and injects the item's fault there.
 //!
-//! The entry point is `play`. It calls `prepare`, arms the fault, calls `enter`, and lets `end` write the rest. Nothing
-//! runs here: the methods of [`Script`] only add entries to the plan. Within the victim's role, the first node stands
-//! for the leader.
+//! The entry point is `add_situation_with_fault`. It calls `prepare`, arms the fault, calls `enter_situation`, and lets
+//! `add_ending` write the rest. Nothing runs here: the methods of [`Script`] only add entries to the plan. Within the
+//! victim's role, the first node stands for the leader.
 
 use std::ops::Range;
 
 use super::injection::Injection;
-use super::script::{FAILURE_DETECTED, Script};
+use super::script::{FAILURE_DETECTED, RequestMix, Script};
 use super::situations::{FEW_WRITES, Prelude, Situation, State};
 use crate::draw::scenes::triggers::next_event;
 use crate::plan::{Ask, Condition, Kind, PartitionMode, STARTS, SceneCheck, When};
@@ -18,7 +18,7 @@ const WARM_UP_REQUESTS: u64 = 12;
 /// How long a node's work may go on after it has served again, in percent of the patience.
 const LINGER: u64 = 100;
 /// Replaces [`LINGER`] for a long prelude.
-const LONG: u64 = 1_000;
+const LONG_LINGER: u64 = 1_000;
 /// How long a node may take to write its latest changes in the background, in percent of the patience.
 const FLUSH: u64 = 30;
 /// The wait for an event ends when its fault is healed, so this bound is never reached, us.
@@ -29,9 +29,9 @@ impl Script<'_> {
     /// Whether the system, with the faults that the user allows, can have the situation.
     pub fn is_possible(&self) -> bool {
         let Situation { state, prelude, .. } = self.situation;
-        let nodes = self.nodes().len();
+        let node_count = self.nodes().len();
         let has_leader = self.builder.setting.leader;
-        let can_isolate = self.isolating_target().is_some();
+        let can_isolate = self.allowed_isolation().is_some();
 
         let has_peers = self.has_peers();
 
@@ -39,35 +39,35 @@ impl Script<'_> {
             State::BacksUp | State::Votes | State::IsNeeded if !has_peers => false,
             State::Follows => true,
             // The first node leads either by election or as a fixed primary.
-            State::Leads => (has_leader || !self.has_failover()) && nodes > 1,
-            State::BacksUp => nodes > 2 && can_isolate,
-            State::IsElected | State::Votes => has_leader && nodes > 2 && can_isolate && self.has_failover(),
-            State::IsDeposed => has_leader && nodes > 1 && can_isolate && self.has_failover(),
-            State::IsFarBehind | State::IsNeeded => nodes > 1 && can_isolate,
+            State::Leads => (has_leader || !self.has_failover()) && node_count > 1,
+            State::BacksUp => node_count > 2 && can_isolate,
+            State::IsElected | State::Votes => has_leader && node_count > 2 && can_isolate && self.has_failover(),
+            State::IsDeposed => has_leader && node_count > 1 && can_isolate && self.has_failover(),
+            State::IsFarBehind | State::IsNeeded => node_count > 1 && can_isolate,
             // The crash must hit the whole node, not just one of its processes.
             State::Recovers => {
-                self.crash_target().is_some_and(|target| target.aim.is_none_or(|aim| aim.process.is_none()))
+                self.allowed_crash().is_some_and(|allowed| allowed.aim.is_none_or(|aim| aim.process.is_none()))
             }
             State::Joins => self.first_allowed(&["join", "replace"]).is_some(),
             State::Leaves => self.first_allowed(&["leave"]).is_some(),
             State::Acts(action) => self.builder.actions.contains(action),
             State::FirstStart => {
                 // Faults must be allowed during the first start, and one of them must kill nodes.
-                self.planner.has_first_start && self.builder.faults.iter().any(|fault| fault.is_crash())
+                self.planner.has_first_start && self.builder.fault_kinds.iter().any(|fault| fault.is_crash())
             }
         };
 
         // Long preludes are for the thresholds of a store, which only requests or tests can reach.
-        let is_client = self.planner.has_client_at(self.situation.role);
-        let is_reachable = prelude.is_short() || !is_client && !self.planner.has_only_logs();
+        let is_client = self.planner.is_client_role(self.situation.role);
+        let prelude_has_use = prelude.is_short() || !is_client && !self.planner.has_no_client_load();
 
         // Restarting all other nodes needs a fault model that does not limit how many may crash.
         has_state
-            && is_reachable
+            && prelude_has_use
             && (has_peers || !prelude.peer_lags && !prelude.restarts)
-            && (!prelude.is_busy || !self.planner.has_only_logs())
-            && (!prelude.peer_lags || nodes > 2 && can_isolate)
-            && (!prelude.restarts || self.crash_target().is_some() && !self.builder.limits_crashes())
+            && (!prelude.is_busy || !self.planner.has_no_client_load())
+            && (!prelude.peer_lags || node_count > 2 && can_isolate)
+            && (!prelude.restarts || self.allowed_crash().is_some() && !self.builder.limits_crashes())
             && (!prelude.actions || self.builder.actions.iter().any(|action| action.on == Role::Any))
     }
 
@@ -75,7 +75,7 @@ impl Script<'_> {
     pub fn has_peers(&self) -> bool {
         let setting = &self.planner.setting;
         let role = &setting.features.roles[self.situation.role];
-        !self.planner.has_client_at(self.situation.role) || setting.roles_communicate(role, role)
+        !self.planner.is_client_role(self.situation.role) || setting.roles_communicate(role, role)
     }
 
     /// Whether the other nodes have to serve while the first one is isolated. Only the main role (0) can have a fixed
@@ -96,44 +96,44 @@ impl Script<'_> {
     }
 
     /// A trigger for the victim's next `event`.
-    pub fn at(&self, event: &str) -> When {
+    pub fn at_victim_event(&self, event: &str) -> When {
         next_event(event, Some(&self.victim), self.now_us..self.now_us + FOR_EVER_US)
     }
 
     /// The trigger from which the victim's disk calls are counted.
-    pub fn at_first_call(&self) -> When {
-        if self.counts_from_start { self.at(STARTS) } else { self.now() }
+    pub fn call_counting_trigger(&self) -> When {
+        if self.counts_from_start { self.at_victim_event(STARTS) } else { self.now() }
     }
 
     /// Writes the plan of a recording, or of this fault. Returns the ids of the faults that must take effect for the
     /// run to count, and the positions of the situation's scenes.
-    pub fn play(&mut self, injection: Option<&Injection>) -> (Vec<u32>, Range<usize>) {
-        let down = self.prepare();
+    pub fn add_situation_with_fault(&mut self, injection: Option<&Injection>) -> (Vec<u32>, Range<usize>) {
+        let fault_keeping_victim_down = self.prepare();
 
-        // A victim that a kill isolates enters its situation with a start, too.
-        let is_killed = self.isolating_target().is_some_and(|target| target.fault.is_crash())
+        // If the victim is isolated by a kill, its situation begins with a start too.
+        let is_killed = self.allowed_isolation().is_some_and(|allowed| allowed.fault.is_crash())
             && !self.connected_nodes().contains(&self.victim);
         self.counts_from_start = self.situation.is_start() || is_killed;
 
         // Arm the fault before the situation begins. Most faults cut the following waits short when they strike.
-        let first = self.builder.plan.scenes.len();
+        let first_scene = self.builder.plan.scenes.len();
         let mut fault = injection.and_then(|injection| self.arm(injection));
-        let awaited = if injection.is_some_and(Injection::ends_the_wait) { fault } else { None };
-        let cause = self.enter(down, awaited);
+        let awaited = if injection.is_some_and(Injection::ends_situation) { fault } else { None };
+        let cause = self.enter_situation(fault_keeping_victim_down, awaited);
 
         // Give the victim's background work some time, unless the fault is due right at the end of the situation.
         let is_long = self.situation.prelude.is_long && matches!(self.situation.state, State::Follows | State::Leads);
         let is_at_end = injection.is_some_and(Injection::is_at_end);
-        let linger_us = self.builder.percent_of_patience(if is_long { LONG } else { LINGER });
+        let linger_us = self.builder.percent_of_patience(if is_long { LONG_LINGER } else { LINGER });
         self.wait_for(Vec::from_iter(awaited.map(Condition::Fault)), if is_at_end { 0 } else { linger_us });
-        let scenes = first..self.builder.plan.scenes.len();
+        let scenes = first_scene..self.builder.plan.scenes.len();
 
         if is_at_end && let Some(injection) = injection {
             let id = self.inject(injection);
             self.wait(Condition::Fault(id), None);
             fault = Some(id);
         }
-        self.end(injection.zip(fault));
+        self.add_ending(injection.zip(fault));
 
         // A fault that hits a step proves the situation. Without a fault, the situation's cause needs an effect
         // instead. So does an action or a change of members before a fault at its end, since no step shows that it took
@@ -149,7 +149,12 @@ impl Script<'_> {
 
     /// Waits for the system, and gives it some data.
     pub fn warm_up(&mut self) {
-        self.wait_until_it_works(self.situation.state != State::FirstStart);
+        if self.situation.state == State::FirstStart {
+            self.wait_until_it_works();
+        } else {
+            self.wait_and_look_up_leader();
+        }
+
         if self.episode == 0 {
             // In a workload with leases, clients of the other nodes take locks, and renew them until all faults end.
             self.hold_locks();
@@ -162,12 +167,12 @@ impl Script<'_> {
                 for node in self.nodes() {
                     self.restart(node);
                 }
-                self.wait_until_it_works(true);
+                self.wait_and_look_up_leader();
             }
         }
 
         let count = WARM_UP_REQUESTS.min(u64::from(self.builder.options.rate) / 2).max(FEW_WRITES);
-        self.send(self.nodes(), count, None, false);
+        self.send(self.nodes(), count, None, RequestMix::Usual);
         self.send_each_kind();
         self.wait(Condition::Answered(self.nodes().to_vec()), None);
     }
@@ -193,7 +198,7 @@ impl Script<'_> {
                 self.isolate(&victim, PartitionMode::Drop);
                 // Send the writes just after the cut has begun.
                 self.now_us += 2_000;
-                self.send(&victim, 2 * FEW_WRITES, None, true);
+                self.send(&victim, 2 * FEW_WRITES, None, RequestMix::WritesOnly);
                 self.wait(Condition::Served(self.connected_peers()), None);
             }
             _ if self.situation.prelude.peer_lags => {
@@ -202,7 +207,7 @@ impl Script<'_> {
             }
             _ => {}
         }
-        self.play_prelude(&if *state == State::IsDeposed { self.connected_peers() } else { leader.to_vec() });
+        self.add_prelude(&if *state == State::IsDeposed { self.connected_peers() } else { leader.to_vec() });
 
         // Some states need one more step: the loss of the quorum, a delete for the action to meet, or the crash.
         match state {
@@ -217,8 +222,8 @@ impl Script<'_> {
                 self.wait_for(Vec::new(), self.builder.percent_of_patience(FLUSH));
             }
             State::Recovers => {
-                let target = self.first_allowed(&["kill"])?;
-                let id = self.add_fault(self.now(), target.aim, Kind::Kill { node: self.victim.clone() });
+                let allowed = self.first_allowed(&["kill"])?;
+                let id = self.add_fault(self.now(), allowed.aim, Kind::Kill { node: self.victim.clone() });
                 self.wait(Condition::Fault(id), None);
                 return Some(id);
             }
@@ -230,14 +235,14 @@ impl Script<'_> {
     fn send_prelude(&mut self, nodes: &[String]) {
         let Prelude { writes, is_long, .. } = self.situation.prelude;
         let begin_us = self.now_us;
-        self.send(nodes, writes.max(FEW_WRITES), None, true);
+        self.send(nodes, writes.max(FEW_WRITES), None, RequestMix::WritesOnly);
         if is_long && self.builder.setting.features.large_values {
             // The writes in this time get large values when the plan is finished.
             self.builder.deferred.large_value_times.push(begin_us..self.now_us);
         }
     }
 
-    fn play_prelude(&mut self, writers: &[String]) {
+    fn add_prelude(&mut self, writers: &[String]) {
         let Prelude { writes, restarts, actions, is_long, .. } = self.situation.prelude;
         // Transactions and locks would only conflict with each other in a burst.
         if writes > 0 && !is_long && [Ask::Write, Ask::Add, Ask::Put].contains(&self.builder.setting.main_request()) {
@@ -248,7 +253,7 @@ impl Script<'_> {
         }
 
         if is_long {
-            self.wait_for(Vec::new(), self.builder.percent_of_patience(LONG));
+            self.wait_for(Vec::new(), self.builder.percent_of_patience(LONG_LINGER));
         }
         if actions {
             self.run_all_actions();
@@ -274,9 +279,10 @@ impl Script<'_> {
         }
     }
 
-    /// Brings the situation about, and waits until it is over or the fault `awaited` has struck. `down` is the fault
-    /// that keeps the victim down. Returns the fault that causes the situation.
-    fn enter(&mut self, down: Option<u32>, awaited: Option<u32>) -> Option<u32> {
+    /// Brings the situation about, and waits until it is over or the fault `awaited` has struck.
+    /// `fault_keeping_victim_down` is the fault that keeps the victim down. Returns the fault that causes the
+    /// situation.
+    fn enter_situation(&mut self, fault_keeping_victim_down: Option<u32>, awaited: Option<u32>) -> Option<u32> {
         let node = self.victim.clone();
         let leader = &self.nodes()[..1];
         let served = Condition::Served(vec![node.clone()]);
@@ -304,12 +310,12 @@ impl Script<'_> {
                 (served, isolation)
             }
             State::Recovers => {
-                match down {
+                match fault_keeping_victim_down {
                     Some(id) => self.heal(id),
                     None => self.restart(&node),
                 }
                 self.wait(Condition::Ready, awaited);
-                (served, down)
+                (served, fault_keeping_victim_down)
             }
             State::FirstStart => (Condition::Ready, None),
             state @ (State::Joins | State::Leaves | State::Acts(_)) => {

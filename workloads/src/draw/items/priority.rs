@@ -1,7 +1,8 @@
-//! The rank of an item: how likely its fault is to show something that no earlier item has shown. Lower is better.
+//! Computes the rank of an item, which estimates how likely its fault is to show something new. Lower ranks run first.
 //!
-//! A rank is a sum. It begins with a base for the kind of fault and step. Penalties are added for steps that are
-//! common, late or slow to reach. Don't add a rule for one particular bug: it pushes others back.
+//! A rank is a sum. It begins with a base for the kind of fault and step, which is one of the first constants below.
+//! Each has the reason for its place in the order. Penalties are added for steps that are common, late or slow to
+//! reach. Don't add a rule for one particular bug: it pushes others back.
 
 use std::collections::BTreeSet;
 
@@ -34,9 +35,9 @@ const AT_OTHER_CALL: u32 = 34;
 /// Logs are read at intervals, so a fault hits a line less precisely than a call.
 const AT_OTHER_EVENT: u32 = 40;
 
-/// Items below this rank come before random plans catch up.
+/// A search runs the items below this rank before it gives random plans their share of the time.
 pub(super) const PROMISING: u32 = FAILED_SYNC;
-/// Recordings below this rank come before random plans catch up.
+/// Replaces [`PROMISING`] for recordings.
 pub(super) const PROMISING_RECORDING: u32 = AT_MILESTONE;
 
 /// The penalty for a step that a node also takes in ordinary service, where random plans hit it.
@@ -55,16 +56,18 @@ pub(super) const BEFORE_COMPLETION: u32 = BETWEEN_PARTS;
 /// A leader that is slow or half cut off may go on acting as one, while any other node only falls behind.
 pub(super) const STALE_LEADER_BONUS: u32 = 8;
 
-/// The rank of a fault at a step. `depth` counts the more promising occurrences of that step.
-pub(super) fn of(injection: &Injection, depth: u32) -> u32 {
-    match depth {
+/// The rank of a fault at a step. `better_occurrences` counts the more promising occurrences of that step.
+pub(super) fn of(injection: &Injection, better_occurrences: u32) -> u32 {
+    match better_occurrences {
         0 => base(injection),
-        _ => base(injection) + SECOND_OCCURRENCE + (depth - 1) * PER_LATER_OCCURRENCE,
+        _ => base(injection) + SECOND_OCCURRENCE + (better_occurrences - 1) * PER_LATER_OCCURRENCE,
     }
 }
 
+/// The rank of a fault at the best occurrence of its step. `None` for the call means a log line, an event or the end of
+/// the situation.
 fn base(injection: &Injection) -> u32 {
-    let is_line = injection.step.as_ref().is_some_and(Step::is_line);
+    let is_log_line = injection.step.as_ref().is_some_and(Step::is_log_line);
     match (&injection.mode, injection.call()) {
         (FaultMode::Exact(_), Some(Call::Sync) | None) => AT_MILESTONE,
         (FaultMode::Exact(_), _) => PARTIAL_WRITE,
@@ -78,11 +81,11 @@ fn base(injection: &Injection) -> u32 {
         (FaultMode::CrashBefore | FaultMode::Stall, Some(Call::Sync)) | (FaultMode::PowerLoss, Some(Call::Rename)) => {
             AT_MILESTONE
         }
-        (FaultMode::CrashAfter | FaultMode::PowerLoss | FaultMode::Blackout, None) if !is_line => AT_MILESTONE,
+        (FaultMode::CrashAfter | FaultMode::PowerLoss | FaultMode::Blackout, None) if !is_log_line => AT_MILESTONE,
         (FaultMode::CrashAfter, Some(Call::Write)) | (FaultMode::PartialLoss, Some(Call::Rename | Call::Sync)) => {
             PARTIAL_WRITE
         }
-        (FaultMode::Cut(_) | FaultMode::Stall, None) if !is_line => DELAY_AT_MILESTONE,
+        (FaultMode::Cut(_) | FaultMode::Stall, None) if !is_log_line => DELAY_AT_MILESTONE,
         (FaultMode::CrashAfter | FaultMode::Action(_), None)
         | (FaultMode::Error | FaultMode::PowerLoss, Some(Call::Write))
         | (FaultMode::Cut(_), Some(Call::Sync)) => NEAR_BETTER_ITEM,
@@ -91,22 +94,24 @@ fn base(injection: &Injection) -> u32 {
     }
 }
 
-/// See [`super::Item::classes`]. `events` are those that set the situation apart from ordinary service. A prelude that
-/// brings another one makes another state: a lagging node may catch up from a peer's log, or from its snapshot.
+/// The ids of an item's four coverage classes, from wide to narrow (see [`super::Item::classes`]). `events` are those
+/// that set the situation apart from ordinary service. They count as part of the state, because a lagging node may
+/// catch up from a peer's log, or from its snapshot.
 pub(super) fn classes(situation: &Situation, events: &BTreeSet<&str>, injection: &Injection) -> Vec<u32> {
+    // Only the first and the last occurrence of a step have classes.
     if injection.nth > 1 && injection.step.as_ref().is_some_and(|step| injection.nth < step.times) {
         return Vec::new();
     }
 
-    let mut first = Injection { nth: 1, ..injection.clone() };
+    let mut canonical = Injection { nth: 1, ..injection.clone() };
     // A kill leaves the same files on both sides of a sync.
-    if first.mode == FaultMode::CrashAfter && first.call() == Some(Call::Sync) {
-        first.mode = FaultMode::CrashBefore;
+    if canonical.mode == FaultMode::CrashAfter && canonical.call() == Some(Call::Sync) {
+        canonical.mode = FaultMode::CrashBefore;
     }
 
     let Situation { role, state, .. } = situation;
     let leads = matches!(state, State::Leads | State::IsElected);
-    let by_step = mix(of_bytes(first.in_words().as_bytes()), &[*role as u64]);
+    let by_step = mix(of_bytes(canonical.in_words().as_bytes()), &[*role as u64]);
     let by_role = mix(by_step, &[leads, situation.is_start(), situation.allows_damage()].map(u64::from));
     let by_state = mix(by_role, &[of_bytes(format!("{state:?} {events:?}").as_bytes())]);
     let by_occurrence = mix(by_state, &[u64::from(injection.nth > 1)]);

@@ -14,7 +14,7 @@ use crate::chance::mix;
 use crate::draw::PlanBuilder;
 use crate::draw::links::{links_between, partition_of};
 use crate::draw::requested::selection;
-use crate::draw::requested::targets::Target;
+use crate::draw::requested::targets::AllowedFault;
 use crate::generator::Generator;
 use crate::plan::{Aim, Ask, Condition, Direction, Disk, Kind, PartitionMode, Plan, Scene, When};
 use crate::setting::RoleSetting;
@@ -25,6 +25,14 @@ const TICK_US: u64 = 1_000;
 pub(super) const ELECTION: u64 = 800;
 /// The time after which the others have given up on a node, in percent of the patience.
 pub(super) const FAILURE_DETECTED: u64 = 300;
+
+/// The types of request that [`Script::send`] sends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RequestMix {
+    /// The workload's mix, except that the first request for each key is a write.
+    Usual,
+    WritesOnly,
+}
 
 /// A fault that isolates some nodes from the others.
 pub(super) struct Isolation {
@@ -38,6 +46,7 @@ pub(super) struct Script<'a> {
     pub planner: &'a ItemPlanner,
     pub situation: &'a Situation,
     pub builder: PlanBuilder<'a>,
+    /// The node at which the item's fault is aimed.
     pub victim: String,
     /// The time of the next entry, us.
     pub now_us: u64,
@@ -62,8 +71,9 @@ pub(super) struct Script<'a> {
 impl<'a> Script<'a> {
     pub fn new(planner: &'a ItemPlanner, situation: &'a Situation, round: u32, seed: u64) -> Self {
         let ItemPlanner { setting, roles, options, workload, .. } = planner;
-        let targets = planner.targets.iter().filter(|target| target.role == situation.role).cloned().collect();
-        let mut builder = PlanBuilder::new((setting, roles), options, workload, targets, seed);
+        let allowed_faults =
+            planner.allowed_faults.iter().filter(|allowed| allowed.role == situation.role).cloned().collect();
+        let mut builder = PlanBuilder::new((setting, roles), options, workload, allowed_faults, seed);
         builder.add_base_latency();
         // Raise the plan's limit on concurrent requests.
         builder.allow_open_requests();
@@ -92,6 +102,11 @@ impl<'a> Script<'a> {
         }
     }
 
+    /// A script that only answers what is possible in a situation. It writes no plan, so it needs no round or seed.
+    pub fn for_queries(planner: &'a ItemPlanner, situation: &'a Situation) -> Self {
+        Self::new(planner, situation, 0, 0)
+    }
+
     /// Begins the episode with this number. It has the same requests wherever it stands, apart from their keys.
     pub fn begin_episode(&mut self, situation: &'a Situation, number: usize) {
         self.situation = situation;
@@ -104,31 +119,31 @@ impl<'a> Script<'a> {
     }
 
     /// The first of these faults that the user allows for this role, without an aim if possible.
-    pub fn first_allowed(&self, names: &[&str]) -> Option<Target> {
+    pub fn first_allowed(&self, names: &[&str]) -> Option<AllowedFault> {
         names.iter().find_map(|name| {
-            let targets = self.builder.targets.iter().filter(|target| target.fault.name == *name);
-            targets.min_by_key(|target| target.aim.is_some()).cloned()
+            let allowed_faults = self.builder.allowed_faults.iter().filter(|allowed| allowed.fault.name == *name);
+            allowed_faults.min_by_key(|allowed| allowed.aim.is_some()).cloned()
         })
     }
 
     /// The fault that permits a plain crash with a restart.
-    pub fn crash_target(&self) -> Option<Target> {
+    pub fn allowed_crash(&self) -> Option<AllowedFault> {
         if self.builder.setting.nodes_restart() { self.first_allowed(&["kill", "restart"]) } else { None }
     }
 
     /// The fault that permits a crash at an I/O call. A kill may come at any moment, so it does too, unless it is aimed
     /// at a single process.
-    pub fn crash_at_call(&self) -> Option<Target> {
-        let is_of_node = |target: &Target| target.aim.as_ref().is_none_or(|aim| aim.process.is_none());
-        self.first_allowed(&["crash-at-io"]).or_else(|| self.crash_target().filter(is_of_node))
+    pub fn allowed_crash_at_call(&self) -> Option<AllowedFault> {
+        let is_of_node = |allowed: &AllowedFault| allowed.aim.as_ref().is_none_or(|aim| aim.process.is_none());
+        self.first_allowed(&["crash-at-io"]).or_else(|| self.allowed_crash().filter(is_of_node))
     }
 
-    pub fn power_failure_target(&self) -> Option<Target> {
+    pub fn allowed_power_failure(&self) -> Option<AllowedFault> {
         self.first_allowed(&["power-failure", "lose-unsynced"])
     }
 
     /// The fault that isolates a node from its peers.
-    pub fn isolating_target(&self) -> Option<Target> {
+    pub fn allowed_isolation(&self) -> Option<AllowedFault> {
         // A partition is of no use if it is limited to the links with another role.
         if let Some(partition) = self.first_allowed(&["partition"])
             && partition.aim.as_ref().is_none_or(|aim| aim.peer.as_ref().is_none_or(|peer| *peer == aim.role))
@@ -146,8 +161,8 @@ impl<'a> Script<'a> {
 
     /// The nodes that are not isolated.
     pub fn connected_nodes(&self) -> Vec<String> {
-        let is_present = |node: &&String| self.isolations.iter().all(|isolation| !isolation.nodes.contains(node));
-        self.nodes().iter().filter(is_present).cloned().collect()
+        let is_connected = |node: &&String| self.isolations.iter().all(|isolation| !isolation.nodes.contains(node));
+        self.nodes().iter().filter(is_connected).cloned().collect()
     }
 
     /// The nodes that are not isolated, except the victim.
@@ -155,31 +170,38 @@ impl<'a> Script<'a> {
         self.connected_nodes().into_iter().filter(|node| *node != self.victim).collect()
     }
 
-    /// The nodes from which `near` is cut off: those of the target's peer role, or else its peers and all servers.
-    /// Clients keep their links to a server if possible, so that they see what it does alone.
-    pub fn far_ends(&self, target: &Target, near: &[String]) -> Vec<String> {
+    /// The nodes from which `near` is cut off: those of the peer role in the user's aim, or else its own peers and all
+    /// servers. Clients keep their links to a server if possible, so that they see what it does alone.
+    pub fn far_ends(&self, allowed: &AllowedFault, near: &[String]) -> Vec<String> {
         let system = &self.planner.setting;
         let own_role = &system.features.roles[self.situation.role];
         let nodes_of = |roles: &[&RoleSetting]| {
             Vec::from_iter(roles.iter().flat_map(|role| &role.nodes).filter(|node| !near.contains(node)).cloned())
         };
-        if let Some(peer) = target.aim.as_ref().and_then(|aim| system.role(aim.peer.as_ref()?).ok()) {
+        if let Some(peer) = allowed.aim.as_ref().and_then(|aim| system.role(aim.peer.as_ref()?).ok()) {
             return nodes_of(&[peer]);
         }
 
         let reachable = system.reachable_from(own_role);
-        let inner =
+        let servers_and_own =
             Vec::from_iter(reachable.iter().copied().filter(|role| role.is_server() || role.name == own_role.name));
-        let talking = Vec::from_iter(inner.iter().copied().filter(|role| system.roles_communicate(own_role, role)));
-        nodes_of(if nodes_of(&talking).is_empty() { &reachable } else { &inner })
+        let partners =
+            Vec::from_iter(servers_and_own.iter().copied().filter(|role| system.roles_communicate(own_role, role)));
+        nodes_of(if nodes_of(&partners).is_empty() { &reachable } else { &servers_and_own })
     }
 
     /// A cut around these nodes.
-    pub fn partition(&self, target: &Target, near: &[String], direction: Direction, mode: PartitionMode) -> Kind {
-        let far = self.far_ends(target, near);
+    pub fn partition(
+        &self,
+        allowed: &AllowedFault,
+        near: &[String],
+        direction: Direction,
+        mode: PartitionMode,
+    ) -> Kind {
+        let far = self.far_ends(allowed, near);
         // If the system assumes reliable links, the cut holds messages instead of losing them. It has no label.
         let mode = if self.builder.may_drop_frames() { mode } else { PartitionMode::Hold };
-        partition_of("", mode, near.iter().flat_map(|node| links_between(node, &far, direction)).collect())
+        partition_of(mode, near.iter().flat_map(|node| links_between(node, &far, direction)).collect())
     }
 
     pub fn now(&self) -> When {
@@ -198,17 +220,17 @@ impl<'a> Script<'a> {
 
     /// Isolates `nodes` by a partition, pauses or kills.
     pub fn isolate(&mut self, nodes: &[String], mode: PartitionMode) {
-        let Some(target) = self.isolating_target() else { return };
+        let Some(allowed) = self.allowed_isolation() else { return };
 
         // One partition isolates all of them, but each needs its own pause or kill.
-        let is_cut = target.fault.is_of_links();
-        for group in nodes.chunks(if is_cut { nodes.len().max(1) } else { 1 }) {
-            let kind = match target.fault.name {
-                "partition" => self.partition(&target, group, Direction::Both, mode),
+        let is_partition = allowed.fault.is_link_fault();
+        for group in nodes.chunks(if is_partition { nodes.len().max(1) } else { 1 }) {
+            let kind = match allowed.fault.name {
+                "partition" => self.partition(&allowed, group, Direction::Both, mode),
                 "pause" => Kind::Pause { node: group[0].clone() },
                 _ => Kind::Kill { node: group[0].clone() },
             };
-            let id = self.add_fault(self.now(), target.aim.clone(), kind);
+            let id = self.add_fault(self.now(), allowed.aim.clone(), kind);
             self.isolations.push(Isolation { fault_id: id, nodes: group.to_vec() });
         }
     }
@@ -235,11 +257,11 @@ impl<'a> Script<'a> {
         if !self.builder.setting.nodes_restart() {
             return;
         }
-        let Some(target) = self.crash_target().or_else(|| self.power_failure_target()) else { return };
+        let Some(allowed) = self.allowed_crash().or_else(|| self.allowed_power_failure()) else { return };
 
         // A power failure that keeps all unsynced data can stand in for a kill.
         let node = node.to_owned();
-        let kind = match target.fault.name {
+        let kind = match allowed.fault.name {
             "kill" => Kind::Kill { node },
             "restart" => Kind::Restart { node },
             "power-failure" => Kind::PowerFailure { nodes: vec![node], keep_ppm: 1_000_000, wait_us: 0 },
@@ -247,7 +269,7 @@ impl<'a> Script<'a> {
         };
         // A crash that does not restart its node by itself needs a length.
         let for_us = kind.leaves_down().then_some(TICK_US / 2);
-        self.add_fault(self.now(), target.aim, kind);
+        self.add_fault(self.now(), allowed.aim, kind);
         self.builder.plan.faults.last_mut().expect("it was just added").for_us = for_us;
     }
 
@@ -270,16 +292,24 @@ impl<'a> Script<'a> {
 
     /// The time that the model gives the system to recover.
     pub fn settle_us(&self) -> u64 {
-        self.builder.setting.bound_ms.saturating_mul(1_000)
+        self.builder.setting.recovery_us()
     }
 
-    /// Waits until the whole system works, for at most `settle_us`. With `names_leader`, the first node's name then
-    /// stands for whichever node leads.
-    pub fn wait_until_it_works(&mut self, names_leader: bool) {
+    /// Waits until the whole system works, for at most `settle_us`.
+    pub fn wait_until_it_works(&mut self) {
+        self.wait_for_service(None);
+    }
+
+    /// Waits until the whole system works. The first node's name then stands for whichever node leads.
+    pub fn wait_and_look_up_leader(&mut self) {
+        let leader = if self.builder.setting.leader { self.nodes().first().cloned() } else { None };
+        self.wait_for_service(leader);
+    }
+
+    fn wait_for_service(&mut self, leader: Option<String>) {
         if self.now_us > 0 {
             self.now_us += TICK_US;
         }
-        let leader = if names_leader && self.builder.setting.leader { self.nodes().first().cloned() } else { None };
         self.builder.plan.scenes.push(Scene::new(self.now_us, self.settle_us(), leader));
     }
 

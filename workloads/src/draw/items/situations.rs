@@ -10,20 +10,26 @@ pub(super) const FEW_WRITES: u64 = 4;
 /// What the victim is doing when the fault strikes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum State {
+    /// The victim serves as usual, and doesn't lead.
     Follows,
     Leads,
     /// The victim follows while a minority lags, so the leader relies on its copy.
     BacksUp,
+    /// The victim wins an election.
     IsElected,
+    /// The victim takes part in an election that another node wins.
     Votes,
+    /// The victim restarts after a crash.
     Recovers,
     /// The victim lags, and there is no quorum without it.
     IsNeeded,
+    /// The victim catches up after it has missed the prelude's writes.
     IsFarBehind,
     /// The victim has led, and has writes that nobody else got.
     IsDeposed,
     Joins,
     Leaves,
+    /// The victim runs this action.
     Acts(Action),
     FirstStart,
 }
@@ -45,6 +51,7 @@ pub(super) struct Prelude {
     pub peer_lags: bool,
 }
 
+/// A state of one role's victim, after a prelude.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Situation {
     /// The position of the victim's role.
@@ -59,7 +66,7 @@ impl Situation {
     }
 
     /// Whether the victim leads at the beginning.
-    pub fn is_of_leader(&self) -> bool {
+    pub fn starts_as_leader(&self) -> bool {
         matches!(
             &self.state,
             State::Leads | State::IsDeposed | State::FirstStart | State::Acts(Action { on: Role::Leader, .. })
@@ -68,7 +75,7 @@ impl Situation {
 
     /// The victim among the nodes of its role, whose first one stands for the leader.
     pub fn victim(&self, nodes: &[String]) -> String {
-        nodes[if self.is_of_leader() { 0 } else { nodes.len() - 1 }].clone()
+        nodes[if self.starts_as_leader() { 0 } else { nodes.len() - 1 }].clone()
     }
 
     /// Whether the situation begins with a start of the victim.
@@ -97,7 +104,7 @@ impl Situation {
         let role = &planner.roles[self.role];
         let state = match &self.state {
             State::Follows if role.leader && role.nodes.len() > 1 => "follows",
-            State::Follows if planner.has_client_at(self.role) => "runs",
+            State::Follows if planner.is_client_role(self.role) => "runs",
             State::Follows => "serves",
             State::Leads => "leads",
             State::BacksUp => "has writes that a peer lacks",
@@ -126,7 +133,7 @@ impl Prelude {
     /// The end of a situation's name, such as ` (250 writes, restarts)`. Empty for the default prelude.
     fn name_suffix(self, planner: &ItemPlanner) -> String {
         // Without requests, the programs' own load goes on for as long as the writes would take.
-        let writes = match planner.has_only_logs() {
+        let writes = match planner.has_no_client_load() {
             true => format!("{} s of load", self.writes.div_ceil(planner.options.rate.into())),
             false => format!("{} writes", self.writes),
         };

@@ -1,4 +1,4 @@
-//! The states in which one fault can leave the victim's files, each described so that a plan can bring it about.
+//! Defines the states in which one fault can leave the victim's files, and builds the faults that bring them about.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::injection::{FaultMode, Injection};
 use super::script::Script;
 use super::{Item, ItemPlanner, Step, Task};
-use crate::draw::requested::targets::Target;
+use crate::draw::requested::targets::AllowedFault;
 use crate::plan::{Aim, Behaviour, Call, Crash, IoPoint, Kind};
 
 /// The faults that damage a single file.
@@ -15,7 +15,7 @@ const DAMAGES: [&str; 3] = ["bitflip", "truncate-tail", "torn-write"];
 /// Where a bit flips, in millionths of the file. Programs treat headers and last records specially.
 const FLIPS_PPM: [u32; CrashState::VARIANTS as usize] = [500_000, 0, 999_999, 130_000, 870_000];
 /// How many bytes are lost at the end of a file.
-const TAILS: [u64; CrashState::VARIANTS as usize] = [150, 1, 5_000, 23, 700];
+const TAIL_BYTES: [u64; CrashState::VARIANTS as usize] = [150, 1, 5_000, 23, 700];
 
 /// One fault on the victim's files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,8 +84,8 @@ impl CrashState {
                 let variant = (variant.wrapping_add(round) % Self::VARIANTS) as usize;
                 match fault.as_str() {
                     "bitflip" => Kind::Bitflip { node, at_ppm: FLIPS_PPM[variant] },
-                    "truncate-tail" => Kind::TruncateTail { node, bytes: TAILS[variant] },
-                    _ => Kind::TornWrite { node, bytes: TAILS[variant] },
+                    "truncate-tail" => Kind::TruncateTail { node, bytes: TAIL_BYTES[variant] },
+                    _ => Kind::TornWrite { node, bytes: TAIL_BYTES[variant] },
                 }
             }
         }
@@ -143,7 +143,7 @@ fn step_of(at: &IoPoint) -> Step {
 impl ItemPlanner {
     /// The item that brings about a state in the situation of a recording; `None` if the user's faults don't allow it.
     pub fn item_for(&self, recording: &Item, state: &CrashState) -> Option<Item> {
-        Script::new(self, &recording.victim_situation, 0, 0).target_permitting_state(state)?;
+        Script::for_queries(self, &recording.victim_situation).allowed_fault_for_state(state)?;
         let task = Task::Inject(state.injection());
         Some(Item { fault: state.name(), text: state.in_words(), task, ..recording.clone() })
     }
@@ -155,26 +155,26 @@ impl ItemPlanner {
 }
 
 impl Script<'_> {
-    pub fn target_permitting_state(&self, state: &CrashState) -> Option<Target> {
+    pub fn allowed_fault_for_state(&self, state: &CrashState) -> Option<AllowedFault> {
         match state {
             _ if !self.planner.has_disks => None,
-            CrashState::AtCall { crash: Crash::Kill, .. } => self.crash_at_call(),
-            CrashState::AtCall { .. } => self.power_failure_target(),
+            CrashState::AtCall { crash: Crash::Kill, .. } => self.allowed_crash_at_call(),
+            CrashState::AtCall { .. } => self.allowed_power_failure(),
             CrashState::Damaged { fault, .. } if self.situation.allows_damage() && DAMAGES.contains(&&**fault) => {
                 // A user who names the files has excluded the others.
-                self.first_allowed(&[fault]).filter(|target| target.aim.as_ref().is_none_or(|aim| aim.file.is_none()))
+                self.first_allowed(&[fault]).filter(|allowed| allowed.aim.as_ref().is_none_or(|aim| aim.file.is_none()))
             }
             CrashState::Damaged { .. } => None,
         }
     }
 
     /// Adds the fault of a state, and returns its id.
-    pub fn inject_state(&mut self, state: &CrashState, target: Target) -> u32 {
+    pub fn inject_state(&mut self, state: &CrashState, allowed: AllowedFault) -> u32 {
         let kind = state.fault(&self.victim, self.round);
         match state {
-            CrashState::AtCall { .. } => self.add_fault(self.at_first_call(), target.aim, kind),
+            CrashState::AtCall { .. } => self.add_fault(self.call_counting_trigger(), allowed.aim, kind),
             CrashState::Damaged { file, .. } => {
-                let aim = Aim { file: Some(anchored(file)), ..target.aim.unwrap_or_else(|| Aim::at("")) };
+                let aim = Aim { file: Some(anchored(file)), ..allowed.aim.unwrap_or_else(Aim::without_role) };
                 self.add_fault(self.now(), Some(aim), kind)
             }
         }

@@ -30,6 +30,8 @@ impl Step {
     pub fn of_events<'a>(events: impl Iterator<Item = (u64, &'a str, u32)>) -> Vec<Self> {
         let mut events = Vec::from_iter(events);
         events.sort_by_key(|(at_us, ..)| *at_us);
+
+        // Merge the repeats of each event, in the order of first occurrence.
         let mut steps: Vec<(u64, Self)> = Vec::new();
         for (at_us, event, times) in events {
             match steps.iter_mut().find(|(_, step)| step.event == event) {
@@ -38,21 +40,24 @@ impl Step {
             }
         }
 
-        let is_silent = !steps.iter().any(|(_, step)| step.call().is_some() || step.is_line());
-        let mut line_us = None;
-        let mut lines = 0;
+        // Keep the steps that a fault can be aimed at, up to the limits.
+        let has_only_packets = !steps.iter().any(|(_, step)| step.call().is_some() || step.is_log_line());
+        let mut previous_line_us = None;
+        let mut line_count = 0;
         let mut calls = 0;
         steps.retain(|(at_us, step)| match Behaviour::parse(&step.event) {
             Some(Behaviour::Logs(_)) => {
-                let is_apart = line_us.replace(*at_us).is_none_or(|before_us| at_us - before_us > TOGETHER_US);
-                lines += usize::from(is_apart);
-                is_apart && lines <= LINES_MAX
+                let is_apart = previous_line_us.replace(*at_us).is_none_or(|before_us| at_us - before_us > TOGETHER_US);
+                if is_apart {
+                    line_count += 1;
+                }
+                is_apart && line_count <= LINES_MAX
             }
             Some(Behaviour::Calls(..)) => {
                 calls += 1;
                 calls <= CALLS_MAX
             }
-            Some(Behaviour::Burst(_)) => is_silent,
+            Some(Behaviour::Burst(_)) => has_only_packets,
             None => true,
         });
         steps.into_iter().map(|(_, step)| step).collect()
@@ -62,13 +67,13 @@ impl Step {
         if let Behaviour::Calls(call, file) = Behaviour::parse(&self.event)? { Some((call, file)) } else { None }
     }
 
-    pub(super) fn is_line(&self) -> bool {
+    pub(super) fn is_log_line(&self) -> bool {
         self.event.starts_with("log:")
     }
 
     /// The occurrences to try, from 1, the most promising first: the ends of a sequence differ most from the rest.
     pub(super) fn occurrences(&self) -> Vec<u32> {
-        let is_counted = Behaviour::parse(&self.event).is_some() && !self.is_line();
+        let is_counted = Behaviour::parse(&self.event).is_some() && !self.is_log_line();
         let last = if is_counted { self.times.max(1) } else { 1 };
         let mut all = Vec::new();
         for nth in [1, last, 2, last - 1, last.saturating_sub(2), 3, last / 2, last.saturating_sub(3)] {

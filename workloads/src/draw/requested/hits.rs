@@ -1,4 +1,7 @@
 //! Decides whether a fault of the plan is certain to hit, and which faults have to stay for the user's requests.
+//!
+//! The planner asks this before it adds a requested fault, and before it removes others to make room. All times are in
+//! us.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -14,51 +17,56 @@ const PAUSE_VISIBLE_US: u64 = 200_000;
 impl Timeline<'_> {
     /// Whether a fault is certain to find its nodes alive. A link fault also needs requests that can be steered to it.
     pub fn is_certain_to_hit(&self, fault: &Fault) -> bool {
-        let When::AtUs(begin) = fault.when else { return false };
-        if begin > 0 && self.setting.decides_one_value() && !fault.fault.links().is_empty() {
+        let When::AtUs(begin_us) = fault.when else { return false };
+        if begin_us > 0 && self.setting.decides_one_value() && !fault.fault.links().is_empty() {
             // Nodes that agree on a single value may have fallen silent by then.
             return false;
         }
 
-        let end = begin.saturating_add(fault.for_us.unwrap_or(u64::MAX)).min(self.plan.length_us);
+        let end_us = begin_us.saturating_add(fault.for_us.unwrap_or(u64::MAX)).min(self.plan.length_us);
         match &fault.fault {
             // These need a write to lose, and a node that stores little may write only at the beginning.
-            Kind::LoseUnsynced { .. } | Kind::PowerFailure { .. } => begin == 0,
+            Kind::LoseUnsynced { .. } | Kind::PowerFailure { .. } => begin_us == 0,
             // Other faults on a served disk depend on I/O that the plan does not show.
             kind if kind.needs_disk() => false,
             kind if kind.is_crash() => {
-                let is_up = |node: &String| !self.is_down_besides(node, begin..begin + 1, fault.id);
-                let mut hit = self.plan.nodes.iter().filter(|node| kind.victim().is_none_or(|victim| victim == *node));
-                begin < self.plan.length_us && hit.any(is_up)
+                let is_up = |node: &String| !self.is_down_besides(node, begin_us..begin_us + 1, fault.id);
+                let mut nodes_hit =
+                    self.plan.nodes.iter().filter(|node| kind.victim().is_none_or(|victim| victim == *node));
+                begin_us < self.plan.length_us && nodes_hit.any(is_up)
             }
             Kind::Pause { node } | Kind::Stutter { node, .. } => {
-                let visible_until = begin.saturating_add(PAUSE_VISIBLE_US);
+                let visible_until = begin_us.saturating_add(PAUSE_VISIBLE_US);
                 // The pause must name a node, rather than whoever leads, and find it up.
-                let finds_node = self.plan.nodes.contains(node) && !self.is_down(node, begin..visible_until);
+                let finds_node = self.plan.nodes.contains(node) && !self.is_down(node, begin_us..visible_until);
                 // A pause of the leader may have stopped this node already.
-                let finds_node = finds_node && !self.is_paused(LEADER, begin..begin + 1);
-                finds_node && begin < end && self.victims.death_us(node) > visible_until
+                let finds_node = finds_node && !self.is_paused(LEADER, begin_us..begin_us + 1);
+                finds_node && begin_us < end_us && self.victims.death_us(node) > visible_until
             }
             Kind::Partition { cut: links, .. } | Kind::HalfOpen { links } => {
-                links.iter().any(|link| self.is_link_active(link, begin..end)) && self.has_requests_in(begin, end)
+                links.iter().any(|link| self.is_link_active(link, begin_us..end_us))
+                    && self.has_requests_in(begin_us, end_us)
             }
             Kind::Delay { links, .. } | Kind::Jitter { links, .. } | Kind::Rate { links, .. } => {
-                let free = |link: &Link| self.is_link_active(link, begin..end) && !self.is_cut(link, begin..end);
-                links.iter().any(free) && self.has_requests_in(begin, end)
+                let is_open =
+                    |link: &Link| self.is_link_active(link, begin_us..end_us) && !self.is_cut(link, begin_us..end_us);
+                links.iter().any(is_open) && self.has_requests_in(begin_us, end_us)
             }
-            // A connection of HTTP only lasts for one call.
+            // An HTTP connection lasts for only one call, so a reset may find none.
             Kind::ResetConnections { .. } if self.setting.http => false,
-            Kind::ResetConnections { links } => links.iter().any(|link| self.is_link_active(link, begin..begin + 1)),
-            // All others leave it to chance.
+            Kind::ResetConnections { links } => {
+                links.iter().any(|link| self.is_link_active(link, begin_us..begin_us + 1))
+            }
+            // Whether any other fault hits depends on chance.
             _ => false,
         }
     }
 
     /// Whether a request is due in this time at a node that is up.
-    fn has_requests_in(&self, begin: u64, end: u64) -> bool {
+    fn has_requests_in(&self, begin_us: u64, end_us: u64) -> bool {
         self.plan.operations.iter().any(|operation| {
             let at_us = due_us(&operation.when);
-            (begin..end).contains(&at_us) && !self.is_down(&operation.node, at_us..at_us + 1)
+            (begin_us..end_us).contains(&at_us) && !self.is_down(&operation.node, at_us..at_us + 1)
         })
     }
 
@@ -76,8 +84,9 @@ impl Timeline<'_> {
     pub fn disturbs(&self, fault: &Fault, time: Range<u64>) -> bool {
         match &fault.fault {
             kind if kind.is_crash() => {
-                let mut hit = self.plan.nodes.iter().filter(|node| kind.victim().is_none_or(|victim| victim == *node));
-                self.setting.nodes_restart() && hit.any(|node| self.keeps_down(fault, node, time.clone()))
+                let mut nodes_hit =
+                    self.plan.nodes.iter().filter(|node| kind.victim().is_none_or(|victim| victim == *node));
+                self.setting.nodes_restart() && nodes_hit.any(|node| self.keeps_down(fault, node, time.clone()))
             }
             Kind::Pause { .. } | Kind::Stutter { .. } => overlaps(fault, &time),
             kind => is_blocking(kind) && overlaps(fault, &time),
@@ -87,12 +96,12 @@ impl Timeline<'_> {
     /// The ids of the faults that have to stay: for each requested name the last one that is certain to hit, and those
     /// that a request waits for.
     pub fn required_faults(&self) -> BTreeSet<u32> {
-        let of_name = |name: &String| {
+        let best_match = |name: &String| {
             let matching = || self.plan.faults.iter().rev().filter(|fault| matches_request(name, &fault.fault));
             matching().find(|fault| self.is_certain_to_hit(fault)).or_else(|| matching().next())
         };
         let waited_for = self.plan.faults.iter().filter(|fault| self.is_awaited(fault));
-        self.plan.requested.iter().filter_map(of_name).chain(waited_for).map(|fault| fault.id).collect()
+        self.plan.requested.iter().filter_map(best_match).chain(waited_for).map(|fault| fault.id).collect()
     }
 
     /// Whether a request waits for the end of this fault.
@@ -103,10 +112,10 @@ impl Timeline<'_> {
     }
 }
 
-/// Whether `wanted` names this fault, its class or its command. A class excludes the faults that later versions of
-/// temblor added (`is_added`), so that old seeds keep their plans.
+/// Whether `wanted` names this fault, its class or its action. A class excludes the faults that are newer than it, so
+/// that old seeds keep their plans.
 pub(in crate::draw) fn matches_request(wanted: &str, kind: &Kind) -> bool {
     wanted == name_of(kind)
-        || wanted == class_of(kind) && !kind.is_added()
+        || wanted == class_of(kind) && !kind.is_newer_than_class()
         || matches!(kind, Kind::Action { name, .. } if name == wanted)
 }

@@ -56,7 +56,7 @@ pub(in crate::draw) fn resolve_faults(
 ) -> Result<Vec<&'static FaultEntry>, DrawError> {
     let name = if setting.features.action(name).is_some() { ACTION } else { name };
     let drawn = FAULTS.iter().filter(|fault| fault.name != BITES);
-    let matching = drawn.filter(|fault| fault.name == name || is_among(fault, name, setting));
+    let matching = drawn.filter(|fault| fault.name == name || is_included_in(fault, name, setting));
     let matching: Vec<&'static FaultEntry> = matching.collect();
     if matching.is_empty() {
         return Err(unknown_error("fault", name, &valid_names(setting)));
@@ -122,16 +122,16 @@ fn none_allowed_error(name: &str, faults: &[&FaultEntry], setting: &Setting) -> 
     }
 }
 
-/// Whether a class or `all` includes a fault. Of the disk and clock faults (`is_of_machines`), `all` gives a real
-/// system those that it claims to survive, unless this host can't inject them (`unavailable`). Other opt-in faults,
-/// such as changes of members or versions, have to be named.
-fn is_among(fault: &FaultEntry, name: &str, setting: &Setting) -> bool {
+/// Whether the class `name`, or `all`, includes a fault. `all` gives a real system the disk and clock faults that it
+/// claims to survive, unless this host can't inject them (`unavailable`). Other opt-in faults, such as changes of
+/// members or versions, have to be named.
+fn is_included_in(fault: &FaultEntry, name: &str, setting: &Setting) -> bool {
     let is_basic = !fault.is_opt_in();
     match (name, setting.is_real()) {
         // Faults that were added after a release are left out, so that old seeds keep their plans.
-        _ if fault.is_added() => false,
+        _ if fault.is_newer_than_class() => false,
         ("all", true) if setting.features.unavailable.iter().any(|class| class == fault.class) => false,
-        ("all", true) if fault.is_of_machines() => setting.claims(fault.name),
+        ("all", true) if fault.is_disk_or_clock_fault() => setting.claims(fault.name),
         ("all", _) => is_basic,
         // The opt-in disk faults need a real system's machines, or only repeat the basic `lose-unsynced`.
         ("disk", false) => fault.class == name && is_basic,
@@ -145,13 +145,13 @@ pub fn needs_peers(name: &str, setting: &Setting) -> bool {
     matching.peek().is_some() && !matching.any(|fault| works_alone(fault, setting))
 }
 
-/// Whether a fault can hit a single node. That has no links, and after a crash nothing is left unless it restarts.
-/// `faulty_max` is the number of nodes that the model lets fail.
+/// Whether a fault can hit a system of one node. Such a system has no links, and after a crash nothing is left unless
+/// the node restarts. `faulty_max` is the number of nodes that the model lets fail.
 fn works_alone(fault: &FaultEntry, setting: &Setting) -> bool {
     if fault.is_crash() {
         setting.crashes == Crashes::Recover && setting.faulty_max > 0
     } else {
-        matches!(fault.class, "pause" | ADMIN | VERSION) || fault.is_of_machines()
+        matches!(fault.class, "pause" | ADMIN | VERSION) || fault.is_disk_or_clock_fault()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Resolves the names in `--nemesis` to [`Target`]s: which roles each fault may hit, and which process or links.
+//! Resolves the names in `--nemesis` to [`AllowedFault`]s: which roles each fault may hit, and which process or links.
 
 use std::collections::BTreeSet;
 
@@ -8,10 +8,10 @@ use crate::faults::{ADMIN, FAULTS, FaultEntry, MEMBERSHIP, VERSION, find};
 use crate::plan::{Aim, Ask};
 use crate::setting::Setting;
 
-/// A fault that may be drawn for one role.
+/// A kind of fault that the user allows for one role.
 #[derive(Clone, Debug)]
-pub(in crate::draw) struct Target {
-    /// The name that asked for the fault, with its complete aim.
+pub(in crate::draw) struct AllowedFault {
+    /// The name in `--nemesis` that allowed the fault, with its complete aim: `kill:db`.
     pub name: String,
     pub fault: &'static FaultEntry,
     /// The position of the role in [`Setting::by_role`].
@@ -20,8 +20,11 @@ pub(in crate::draw) struct Target {
     pub aim: Option<Aim>,
 }
 
-/// The targets to draw from, and the requested names, each of which must have an effect in the run.
-pub(in crate::draw) fn choose(setting: &Setting, options: &Wishes) -> Result<(Vec<Target>, Vec<String>), DrawError> {
+/// Returns the allowed faults, and the names that the user requested, each of which must have an effect in the run.
+pub(in crate::draw) fn choose(
+    setting: &Setting,
+    options: &Wishes,
+) -> Result<(Vec<AllowedFault>, Vec<String>), DrawError> {
     let names: Vec<&str> = options.nemesis.iter().map(|name| name.trim()).filter(|name| !name.is_empty()).collect();
     if names.contains(&"none") {
         return match names.as_slice() {
@@ -30,43 +33,45 @@ pub(in crate::draw) fn choose(setting: &Setting, options: &Wishes) -> Result<(Ve
         };
     }
 
-    let mut all_targets = Vec::new();
+    let mut all_allowed = Vec::new();
     let mut requested = Vec::new();
     for name in names {
-        let targets = resolve(name, setting, options)?;
+        let allowed_faults = resolve(name, setting, options)?;
         // Nodes that only echo or generate ids need not communicate, so only process faults must have an effect.
         let may_miss = matches!(setting.main_request(), Ask::Echo | Ask::Generate)
-            && !targets.iter().all(|target| is_of_processes(target.fault));
+            && !allowed_faults.iter().all(|allowed| is_process_fault(allowed.fault));
         let must_hit = Aim::split(name).0 != "all" && !may_miss;
         if must_hit
-            && let Some(target) = targets.first()
-            && !requested.contains(&target.name)
+            && let Some(allowed) = allowed_faults.first()
+            && !requested.contains(&allowed.name)
         {
-            requested.push(target.name.clone());
+            requested.push(allowed.name.clone());
         }
-        all_targets.extend(targets);
+        all_allowed.extend(allowed_faults);
     }
 
     // Membership changes rule out damage to files, because a damaged node and a replaced one could be a majority.
-    if !options.beyond_model && all_targets.iter().any(|target| target.fault.class == MEMBERSHIP) {
-        all_targets.retain(|target| !target.fault.damages());
-        if let Some(name) = requested.iter().find(|name| all_targets.iter().all(|target| target.name != **name)) {
+    if !options.beyond_model && all_allowed.iter().any(|allowed| allowed.fault.class == MEMBERSHIP) {
+        all_allowed.retain(|allowed| !allowed.fault.damages());
+        if let Some(name) = requested.iter().find(|name| all_allowed.iter().all(|allowed| allowed.name != **name)) {
             let what =
                 format!("combining {name} with membership changes could destroy the data on a majority of nodes");
             return Err(DrawError(format!("{what}; choose one of them, or add --beyond-model")));
         }
     }
-    Ok((all_targets, requested))
+    Ok((all_allowed, requested))
 }
 
-/// The faults of some targets, each once.
-pub(in crate::draw) fn faults_of<'a>(targets: impl Iterator<Item = &'a Target>) -> Vec<&'static FaultEntry> {
+/// The distinct kinds of fault among these.
+pub(in crate::draw) fn distinct_kinds<'a>(
+    allowed_faults: impl Iterator<Item = &'a AllowedFault>,
+) -> Vec<&'static FaultEntry> {
     let mut seen = BTreeSet::new();
-    targets.map(|target| target.fault).filter(|fault| seen.insert(fault.name)).collect()
+    allowed_faults.map(|allowed| allowed.fault).filter(|fault| seen.insert(fault.name)).collect()
 }
 
-/// The targets of one name for `--nemesis`, those of the main role first.
-fn resolve(text: &str, setting: &Setting, options: &Wishes) -> Result<Vec<Target>, DrawError> {
+/// The faults that one name in `--nemesis` allows, in the order of the roles.
+fn resolve(text: &str, setting: &Setting, options: &Wishes) -> Result<Vec<AllowedFault>, DrawError> {
     if let Some(correction) = corrected_name(text, setting) {
         return Err(DrawError(format!("{text} is not a fault; write {correction}")));
     }
@@ -75,22 +80,25 @@ fn resolve(text: &str, setting: &Setting, options: &Wishes) -> Result<Vec<Target
         aim.map(|aim| complete_aim(aim, setting)).transpose().map_err(|why| DrawError(format!("{text}: {why}")))?;
     let full_name = aim.as_ref().map_or(name.to_owned(), |aim| format!("{name}:{aim}"));
 
-    let owners = setting.features.roles.iter().filter(|role| role.actions.iter().any(|action| action == name));
-    if aim.is_some() && setting.features.action(name).is_some() && owners.count() < 2 {
+    // An action needs an aim only if several roles have it.
+    let roles_with_action =
+        setting.features.roles.iter().filter(|role| role.actions.iter().any(|action| action == name));
+    if aim.is_some() && setting.features.action(name).is_some() && roles_with_action.count() < 2 {
         return Err(DrawError(format!("{text}: the description already sets where {name} runs; write {name}")));
     }
 
-    let mut targets = Vec::new();
-    let mut refusal = None;
-    for (at, of_role) in setting.by_role().iter().enumerate() {
-        let role = of_role.features.roles.first();
+    // Resolve the name for each role. An error is reported only if no role can have the fault.
+    let mut allowed_faults = Vec::new();
+    let mut error = None;
+    for (role_index, role_setting) in setting.by_role().iter().enumerate() {
+        let role = role_setting.features.roles.first();
         if aim.as_ref().zip(role).is_some_and(|(aim, role)| aim.role != role.name) {
             continue;
         }
-        let mut faults = selection::resolve_faults(name, of_role, options).unwrap_or_else(|DrawError(why)| {
+        let mut faults = selection::resolve_faults(name, role_setting, options).unwrap_or_else(|DrawError(why)| {
             let crashes = find(name).is_some_and(FaultEntry::is_crash);
             let protected_role = role.filter(|role| setting.has_roles() && crashes && role.faulty_max == 0);
-            refusal.get_or_insert(protected_role.map_or(why, |role| {
+            error.get_or_insert(protected_role.map_or(why, |role| {
                 format!(
                     "{full_name} is outside the model: `faulty` does not allow any node of {} to crash; change \
                     it, or add --beyond-model",
@@ -102,13 +110,15 @@ fn resolve(text: &str, setting: &Setting, options: &Wishes) -> Result<Vec<Target
 
         if setting.has_roles() {
             // Even a single node has links, to the other roles.
-            faults.retain(|fault| !fault.is_of_links());
-            let of_all = selection::resolve_faults(name, setting, options).unwrap_or_default();
-            faults.extend(of_all.into_iter().filter(|fault| fault.is_of_links()));
-            // Clients are there to be cut off. They crash or stall only on request.
+            faults.retain(|fault| !fault.is_link_fault());
+            let system_faults = selection::resolve_faults(name, setting, options).unwrap_or_default();
+            faults.extend(system_faults.into_iter().filter(|fault| fault.is_link_fault()));
+            // A role without processes consists of clients, which get link faults. Unless the name is aimed at them,
+            // their only other faults are the kills that the model allows.
             let are_clients = aim.is_none() && role.is_some_and(|role| role.processes.is_empty());
-            faults
-                .retain(|fault| !are_clients || fault.is_of_links() || fault.class == "kill" && of_role.faulty_max > 0);
+            faults.retain(|fault| {
+                !are_clients || fault.is_link_fault() || fault.class == "kill" && role_setting.faulty_max > 0
+            });
         }
 
         if let Some(aim) = &aim
@@ -116,26 +126,27 @@ fn resolve(text: &str, setting: &Setting, options: &Wishes) -> Result<Vec<Target
         {
             faults.retain(|fault| aim.suits(fault));
             if faults.is_empty() {
-                refusal = Some(aim.misfit(name));
+                error = Some(aim.misfit(name));
             }
         }
-        targets.extend(faults.into_iter().map(|fault| Target {
+        allowed_faults.extend(faults.into_iter().map(|fault| AllowedFault {
             name: full_name.clone(),
             fault,
-            role: at,
+            role: role_index,
             aim: aim.clone(),
         }));
     }
 
     // The main role is upgraded, unless others are named.
-    targets.retain(|target| target.fault.class != VERSION || aim.is_some() || target.role == 0);
-    match refusal {
-        Some(why) if targets.is_empty() => Err(DrawError(why)),
-        _ => Ok(targets),
+    allowed_faults.retain(|allowed| allowed.fault.class != VERSION || aim.is_some() || allowed.role == 0);
+    match error {
+        Some(why) if allowed_faults.is_empty() => Err(DrawError(why)),
+        _ => Ok(allowed_faults),
     }
 }
 
-/// The correct form of a name that has a role in the wrong place, or the wrong separators around it.
+/// Suggests the correct form of a misspelt name, such as `kill:db` for `db:kill` or `kill=db`. `None` if the name has
+/// no such mistake.
 fn corrected_name(text: &str, setting: &Setting) -> Option<String> {
     let is_role = |name: &str| setting.role(name).is_ok();
     let is_fault = |name: &str| {
@@ -154,7 +165,7 @@ fn corrected_name(text: &str, setting: &Setting) -> Option<String> {
     }
 }
 
-/// The aim, checked, and with its role if it only names a process that a single role has.
+/// Checks an aim, and adds the role if it names only a process: `patroni` becomes `db.patroni`.
 fn complete_aim(aim: Aim, setting: &Setting) -> Result<Aim, String> {
     let mut owners = setting.features.roles.iter().filter(|role| role.processes.contains(&aim.role));
     let aim = match (owners.next(), owners.next()) {
@@ -168,6 +179,6 @@ fn complete_aim(aim: Aim, setting: &Setting) -> Result<Aim, String> {
     if is_alone { Err(format!("{} has a single node, so there are no links within it", aim.role)) } else { Ok(aim) }
 }
 
-fn is_of_processes(fault: &FaultEntry) -> bool {
+fn is_process_fault(fault: &FaultEntry) -> bool {
     matches!(fault.class, "kill" | "pause" | "clock" | ADMIN | MEMBERSHIP | VERSION)
 }

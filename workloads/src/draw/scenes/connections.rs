@@ -1,7 +1,8 @@
-//! Scenes about one client's connections to a server: the breaks that a search's worklist tries too, and restarts while
-//! packets are being lost.
+//! Draws scenes about one client's connections to a server: either a [`BreakPattern`], or a restart while packets are
+//! being lost.
 //!
-//! Times without `_us` are percentages of the patience.
+//! Each scene of a system with roles first calls `maybe_draw_connection_scene`. Times without `_us` are percentages of
+//! the patience.
 
 use std::ops::RangeInclusive;
 
@@ -28,32 +29,37 @@ impl PlanBuilder<'_> {
     /// May fill `window` with a scene about a connection between two roles. Returns its end, us.
     pub(super) fn maybe_draw_connection_scene(&mut self, window: &SceneWindow<'_>) -> Option<u64> {
         let setting = self.setting;
-        let mut kinds = setting.likely_connections();
-        kinds.retain(|kind| {
+
+        // Only a client under test qualifies, and only a window that is not reserved for another fault.
+        let mut connection_kinds = setting.likely_connections();
+        connection_kinds.retain(|kind| {
             kind.client != kind.server && setting.role(&kind.client).is_ok_and(|role| role.is_under_test())
         });
-        let is_free = window.requested.is_none() && window.revisit.is_none() && !window.is_first_start;
+        let is_unreserved = window.requested.is_none() && window.revisit.is_none() && !window.is_first_start;
         let odds = if setting.has_tested_clients() { ODDS_WITH_CLIENTS } else { ODDS_AMONG_SERVERS };
-        if kinds.is_empty() || !is_free || !self.may_drop_frames() || !self.rng.one_in(odds) {
+        if connection_kinds.is_empty() || !is_unreserved || !self.may_drop_frames() || !self.rng.one_in(odds) {
             return None;
         }
 
-        let kind = self.rng.any_of(&kinds);
+        // Choose the connection. Both ends must be alive.
+        let kind = self.rng.any_of(&connection_kinds);
         let client = self.rng.any_of(&setting.role(&kind.client).ok()?.nodes);
-        let connection = Connection::new(setting, &self.targets, &kind, &client)?;
+        let connection = Connection::new(setting, &self.allowed_faults, &kind, &client)?;
         if !self.victims.survives(&client) || !connection.servers.iter().any(|server| self.victims.survives(server)) {
             return None;
         }
 
-        let room = (window.time.end.saturating_sub(window.time.start) / self.percent_of_patience(1))
+        let available_time = (window.time.end.saturating_sub(window.time.start) / self.percent_of_patience(1))
             .saturating_sub(BEFORE + AFTER);
-        if self.rng.one_in(ODDS_OF_RESTART) && room >= LOSSY_BEFORE + LOSSY_AFTER && connection.allows("loss") {
+        if self.rng.one_in(ODDS_OF_RESTART) && available_time >= LOSSY_BEFORE + LOSSY_AFTER && connection.allows("loss")
+        {
             return self.draw_restart_under_loss(window, &kind, &connection);
         }
 
-        let loss = self.rng.log_uniform(*LOSS.start(), *LOSS.end());
+        // Choose a pattern that the user's faults permit, and that fits the window.
+        let loss_time = self.rng.log_uniform(*LOSS.start(), *LOSS.end());
         let mut patterns = Vec::from(BreakPattern::ALL);
-        patterns.retain(|pattern| connection.permits(*pattern) && pattern.length(loss) <= room);
+        patterns.retain(|pattern| connection.permits(*pattern) && pattern.length(loss_time) <= available_time);
         if patterns.is_empty() {
             return None;
         }
@@ -65,7 +71,7 @@ impl PlanBuilder<'_> {
         let pattern = self.rng.any_of(&patterns);
 
         let begin_us = self.begin_connection_scene(window);
-        let added = self.add_break_pattern(&connection, pattern, begin_us, loss);
+        let added = self.add_break_pattern(&connection, pattern, begin_us, loss_time);
         if self.setting.features.large_values && self.rng.one_in(2) {
             self.deferred.large_value_times.push(window.time.start..added.time.end);
         }
@@ -79,13 +85,16 @@ impl PlanBuilder<'_> {
         kind: &ConnectionKind,
         connection: &Connection,
     ) -> Option<u64> {
+        // Choose the end that restarts, and check that the user and the model let it crash.
         let (role, node) = match self.rng.one_in(2) {
             true => (&kind.client, connection.client.clone()),
             false => (&kind.server, self.rng.any_of(&connection.servers)),
         };
         let role = self.setting.features.roles.iter().position(|other| other.name == *role)?;
         let is_allowed = |name: &&str| {
-            self.targets.iter().any(|target| target.role == role && target.fault.name == *name && target.aim.is_none())
+            self.allowed_faults
+                .iter()
+                .any(|allowed| allowed.role == role && allowed.fault.name == *name && allowed.aim.is_none())
         };
         let name = ["kill", "restart"].into_iter().find(is_allowed)?;
         let reserved = self.as_role(role, |builder| builder.reserve_crashes(vec![node.clone()]));
@@ -112,7 +121,7 @@ impl PlanBuilder<'_> {
 
     /// Waits until the system works. Returns the time for the first fault, us.
     fn begin_connection_scene(&mut self, window: &SceneWindow<'_>) -> u64 {
-        self.plan.scenes.push(Scene::new(window.time.start, self.setting.bound_ms.saturating_mul(1_000), None));
+        self.plan.scenes.push(Scene::new(window.time.start, self.setting.recovery_us(), None));
         window.time.start + self.percent_of_patience(BEFORE)
     }
 }

@@ -41,8 +41,7 @@ impl DeferredChanges {
     pub fn aim_at_files(&mut self, plan: &mut Plan) {
         for fault in &mut plan.faults {
             if let Some(file) = self.files.remove(&fault.id) {
-                // An aim with an empty role limits only the file.
-                fault.on.get_or_insert_with(|| Aim::at("")).file = Some(file);
+                fault.on.get_or_insert_with(Aim::without_role).file = Some(file);
             }
         }
     }

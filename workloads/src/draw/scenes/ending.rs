@@ -24,12 +24,14 @@ const KEYS_MAX: usize = 200;
 impl PlanBuilder<'_> {
     /// Decides whether the plan ends with a last restart, and returns the time to reserve for it in us, or 0. All data
     /// is read, the nodes restart, and the final reads show what they kept: a damaged log may do no harm until then.
-    /// `requested` is the number of faults that the user named, each of which needs time for a scene.
-    pub(super) fn time_for_last_restart(&mut self, requested: usize) -> u64 {
-        let needed_us = self.percent_of_patience(SCENE_MAX * (requested as u64 + 1) + LAST_RESTART);
-        let crashes = self.faults.iter().any(|fault| fault.is_crash());
-        let is_possible =
-            self.setting.is_real() && self.setting.nodes_restart() && crashes && needed_us <= self.plan.length_us;
+    /// `requested_count` is the number of faults that the user named, each of which needs time for a scene.
+    pub(super) fn time_for_last_restart(&mut self, requested_count: usize) -> u64 {
+        let needed_us = self.percent_of_patience(SCENE_MAX * (requested_count as u64 + 1) + LAST_RESTART);
+        let allows_crashes = self.fault_kinds.iter().any(|fault| fault.is_crash());
+        let is_possible = self.setting.is_real()
+            && self.setting.nodes_restart()
+            && allows_crashes
+            && needed_us <= self.plan.length_us;
         if is_possible && self.rng.one_in(3) { self.percent_of_patience(LAST_RESTART) } else { 0 }
     }
 
@@ -40,9 +42,8 @@ impl PlanBuilder<'_> {
             return;
         }
 
-        // A `Scene` entry makes the run wait until the system works again, for at most its time to recover
-        // (`bound_ms`). It could also make a node name refer to the current leader; `None` leaves the names alone.
-        let wait_us = self.setting.bound_ms.saturating_mul(1_000);
+        // A `Scene` entry makes the run wait until the system works again. `None` leaves the node names alone.
+        let wait_us = self.setting.recovery_us();
         self.plan.scenes.push(Scene::new(time.start, wait_us, None));
         self.deferred.last_reads = Some(time.start..time.start + (time.end - time.start) / 2);
 
@@ -61,8 +62,10 @@ impl PlanBuilder<'_> {
     /// Crashes all nodes of a role at once, as far as the user and the system's model allow it.
     fn restart_role(&mut self, swarm: &Swarm, role: usize, due_us: u64) {
         let crashes = self.plain_crashes(swarm, role);
-        let allows_any_crash =
-            self.targets.iter().any(|target| target.role == role && target.aim.is_none() && target.fault.is_crash());
+        let allows_any_crash = self
+            .allowed_faults
+            .iter()
+            .any(|allowed| allowed.role == role && allowed.aim.is_none() && allowed.fault.is_crash());
         if crashes.is_empty() && !allows_any_crash {
             return;
         }
@@ -82,14 +85,14 @@ impl PlanBuilder<'_> {
     }
 
     /// The allowed crashes that stop a whole node immediately, keep it down until the heal, and damage no synced data.
-    /// Disk faults (`is_of_machines`) count only if they are in the swarm.
+    /// Disk faults count only if they are in the swarm.
     fn plain_crashes(&self, swarm: &Swarm, role: usize) -> Vec<&'static FaultEntry> {
         let mut crashes = Vec::new();
-        for target in self.targets.iter().filter(|target| target.role == role) {
-            let fault = target.fault;
-            let hits_whole_node = target.aim.as_ref().is_none_or(|aim| aim.process.is_none());
+        for allowed in self.allowed_faults.iter().filter(|allowed| allowed.role == role) {
+            let fault = allowed.fault;
+            let hits_whole_node = allowed.aim.as_ref().is_none_or(|aim| aim.process.is_none());
             let is_plain = fault.is_crash() && fault.has(LASTS) && !fault.has(DAMAGES.or(AT_CALL).or(ON_ALL));
-            if hits_whole_node && is_plain && (!fault.is_of_machines() || swarm.includes(fault)) {
+            if hits_whole_node && is_plain && (!fault.is_disk_or_clock_fault() || swarm.includes(fault)) {
                 crashes.push(fault);
             }
         }
@@ -98,7 +101,9 @@ impl PlanBuilder<'_> {
 
     /// In some plans a node leaves for good near the end.
     pub(super) fn maybe_leave_for_good(&mut self) {
-        let Some(target) = self.targets.iter().find(|target| target.fault.name == "leave").cloned() else { return };
+        let Some(allowed) = self.allowed_faults.iter().find(|allowed| allowed.fault.name == "leave").cloned() else {
+            return;
+        };
 
         // The node leaves 1 to 2.2 times the patience before the end. The plan must have earlier membership changes,
         // which must be over 4 times the patience before that.
@@ -107,7 +112,7 @@ impl PlanBuilder<'_> {
         let at_us = self.plan.length_us.saturating_sub(self.uniform_us(NEAR_PATIENCE));
         if last_us.is_some_and(|last_us| last_us + self.percent_of_patience(*LONG.end()) < at_us) && self.rng.one_in(2)
         {
-            self.as_role(target.role, |builder| {
+            self.as_role(allowed.role, |builder| {
                 let node = builder.any_node();
                 builder.add_fault(When::AtUs(at_us), None, Kind::Leave { node });
             });
@@ -162,7 +167,7 @@ pub(super) fn separate_pauses(plan: &mut Plan) {
     pauses.sort_by_key(|fault| Reverse(fault.for_us));
 
     let mut paused_times = BTreeMap::<String, Vec<Range<u64>>>::new();
-    let mut gone = BTreeSet::new();
+    let mut removed_ids = BTreeSet::new();
     for fault in pauses {
         let (&When::AtUs(at_us), Some(for_us), Some(node)) = (&fault.when, fault.for_us, fault.fault.target()) else {
             continue;
@@ -170,12 +175,12 @@ pub(super) fn separate_pauses(plan: &mut Plan) {
         let others = paused_times.entry(node.to_owned()).or_default();
         let time = trim_overlaps(at_us..at_us + for_us, others);
         if time.is_empty() {
-            gone.insert(fault.id);
+            removed_ids.insert(fault.id);
         } else {
             fault.when = When::AtUs(time.start);
             fault.for_us = Some(time.end - time.start);
             others.push(time);
         }
     }
-    plan.faults.retain(|fault| !gone.contains(&fault.id));
+    plan.faults.retain(|fault| !removed_ids.contains(&fault.id));
 }

@@ -1,12 +1,13 @@
-//! Builds the faults of a scene: the main fault at the focus, and a few others around it.
+//! Builds the faults of a scene: the main fault at the focus (the node that the scene is about), and a few others
+//! around it.
 //!
-//! Any fault can be built for any node, so each part of a scene only names the [`Traits`] that it needs, such as
+//! Any fault can be built for any node, so each part of a scene only names the traits that it needs, such as
 //! [`CRASHES`]. A scene calls `add_main_fault` and then `disturb_peers`, and its other parts use `try_add_with_traits`.
 //! Times without `_us` are percentages of the patience.
 
 use std::ops::{Range, RangeInclusive};
 
-use super::grammar::AxisValue::{AllNodes, Majority, OneFile, OthersAct, OthersRestart, Short};
+use super::grammar::SceneChoice::{AllNodes, Majority, OneFile, OthersRestart, PeerRunsAction, Short};
 use super::participants::Participants;
 use super::triggers::TimedFault;
 use super::{BRIEF, SceneContext};
@@ -14,11 +15,13 @@ use crate::draw::PlanBuilder;
 use crate::draw::faults::links::Strength;
 use crate::draw::links::{links_between, partition_of};
 use crate::faults::FaultEntry;
-use crate::faults::traits::{AT_CALL, CRASHES, DAMAGES, IS_ACTION, ON_ALL, ON_LINKS, ON_MEMBERS, ON_POWER, Traits};
+use crate::faults::traits::{
+    AT_CALL, CRASHES, DAMAGES, IS_ACTION, ON_ALL, ON_LINKS, ON_MEMBERS, ON_POWER, TraitFilter,
+};
 use crate::plan::{Call, Direction, Kind, When};
 
-/// The time between two steps of a fault that restarts its node itself.
-const STEP: RangeInclusive<u64> = 5..=100;
+/// How long a node is down, and then up, in a fault that restarts it repeatedly.
+const RESTART_PHASE: RangeInclusive<u64> = 5..=100;
 /// How many faults are tried for a node, since the model may not let it crash.
 const TRIES: usize = 3;
 
@@ -40,25 +43,24 @@ impl PlanBuilder<'_> {
             }
             self.reserve_crash(node);
         }
-        if !fault.is_of_links() {
-            // `false`: only a main fault must hit.
-            return Some(self.fault_of_node(fault, node, lasts_us, false));
+        if !fault.is_link_fault() {
+            let must_hit = false;
+            return Some(self.fault_of_node(fault, node, lasts_us, must_hit));
         }
 
         let direction = self.draw_direction(Direction::Both);
-        let links = links_between(node, &participants.linked_with(node), direction);
+        let links = links_between(node, &participants.link_peers_of(node), direction);
         if links.is_empty() {
             return None;
         }
         Some(match fault.name {
-            // The partition has no named shape.
-            "partition" => partition_of("", self.draw_partition_mode(), links),
+            "partition" => partition_of(self.draw_partition_mode(), links),
             // Any other link fault, such as a delay.
             name => self.draw_link_fault(name, links, lasts_us, Strength::Random),
         })
     }
 
-    /// Builds a fault that acts on a node, not on links.
+    /// Builds a fault that acts on a node, not on links. With `must_hit`, it gets parameters that ensure an effect.
     pub(in crate::draw) fn fault_of_node(
         &mut self,
         fault: &FaultEntry,
@@ -80,23 +82,23 @@ impl PlanBuilder<'_> {
             "stutter" => self.draw_stutter(node, lasts_us),
             name => {
                 assert!(fault.is_crash(), "{name} can't be used in a scene");
-                let down_us = self.uniform_us(STEP);
-                let up_us = self.uniform_us(STEP);
+                let down_us = self.uniform_us(RESTART_PHASE);
+                let up_us = self.uniform_us(RESTART_PHASE);
                 self.build_crash(name, node, down_us, up_us, lasts_us)
             }
         }
     }
 
-    /// Draws a fault for `node` that has one of the `wanted` traits, and none of the `unwanted` ones.
+    /// Draws a fault for `node` that passes the filter. `None` if no such fault is allowed.
     pub(super) fn draw_with_traits(
         &mut self,
         scene: &SceneContext<'_>,
-        [wanted, unwanted]: [Traits; 2],
+        filter: TraitFilter,
         node: &str,
         lasts_us: u64,
     ) -> Option<Kind> {
         let mut faults = self.secondary_faults(scene.swarm, scene.window.time.start);
-        faults.retain(|fault| fault.has(wanted) && !fault.has(unwanted));
+        faults.retain(|fault| fault.has(filter.wanted) && !fault.has(filter.unwanted));
         // Don't change members or damage files around a requested fault, which needs the cluster as planned.
         faults.retain(|fault| scene.window.requested.is_none() || !fault.has(ON_MEMBERS.or(DAMAGES)));
         // A cluster that is still starting for the first time gets no membership changes or actions.
@@ -117,17 +119,17 @@ impl PlanBuilder<'_> {
         None
     }
 
-    /// Adds a fault for `node` with one of `traits[0]` and none of `traits[1]`. Returns whether there is such a fault.
-    /// `time` is in us, and is extended to at least 4 us.
+    /// Adds a fault for `node` that passes the filter, and returns whether there is one. `time` is in us, and is
+    /// extended to at least 4 us.
     pub(super) fn try_add_with_traits(
         &mut self,
         scene: &SceneContext<'_>,
-        traits: [Traits; 2],
+        filter: TraitFilter,
         node: &str,
         time: Range<u64>,
     ) -> bool {
         let lasts_us = (time.end - time.start).max(4);
-        let Some(mut kind) = self.draw_with_traits(scene, traits, node, lasts_us) else { return false };
+        let Some(mut kind) = self.draw_with_traits(scene, filter, node, lasts_us) else { return false };
 
         // The fault must not wait for a write, because the scene relies on its timing.
         if let Kind::PowerFailure { wait_us, .. } | Kind::LoseUnsynced { wait_us, .. } = &mut kind {
@@ -156,9 +158,9 @@ impl PlanBuilder<'_> {
         }
 
         // A power failure hits all its nodes as one fault. Other faults are repeated for each node, further down.
-        let other_targets = self.other_targets(scene);
+        let other_nodes_hit = self.other_nodes_hit(scene);
         if let Kind::PowerFailure { nodes, .. } = &mut kind {
-            nodes.extend(self.reserve_crashes(other_targets.clone()));
+            nodes.extend(self.reserve_crashes(other_nodes_hit.clone()));
         }
 
         // Choose the trigger: a time, or an event of the run.
@@ -176,7 +178,7 @@ impl PlanBuilder<'_> {
         }
 
         if !fault.has(ON_POWER.or(ON_ALL)) {
-            self.repeat_main_fault(scene, &other_targets);
+            self.repeat_main_fault(scene, &other_nodes_hit);
         }
         id
     }
@@ -231,11 +233,11 @@ impl PlanBuilder<'_> {
     }
 
     /// The nodes besides the focus that the main fault hits: the rest of a majority, all others, or none.
-    fn other_targets(&self, SceneContext { participants, spec, .. }: &SceneContext<'_>) -> Vec<String> {
+    fn other_nodes_hit(&self, SceneContext { participants, spec, .. }: &SceneContext<'_>) -> Vec<String> {
         let majority = if spec.is(Majority) { self.plan.nodes.len() / 2 } else { 0 };
-        // The first node stands for the leader. It sorts last, so a majority around a follower leaves it out.
+        // The plan's first node stands for the leader. It sorts last, so a majority around a follower leaves it out.
         let mut peers = participants.peers.clone();
-        peers.sort_by_key(|peer| *peer == self.plan.nodes[0]);
+        peers.sort_by_key(|peer| *peer == self.presumed_leader());
         peers.truncate(if spec.is(AllNodes) { usize::MAX } else { majority });
         peers
     }
@@ -266,7 +268,7 @@ impl PlanBuilder<'_> {
         let Some(peer) = participants.peers.first() else { return };
         let late = time.start + (time.end - time.start) * 2 / 3..=time.end - (time.end - time.start) / 10;
 
-        if spec.is(OthersAct) {
+        if spec.is(PeerRunsAction) {
             let at_us = self.rng.random_range(late.clone());
             self.add_action_at(peer, at_us);
         }
@@ -277,7 +279,7 @@ impl PlanBuilder<'_> {
                 let lasts_us = self.uniform_us(BRIEF);
                 self.try_add_with_traits(
                     scene,
-                    [CRASHES, ON_ALL.or(AT_CALL).or(DAMAGES)],
+                    CRASHES.but_not(ON_ALL.or(AT_CALL).or(DAMAGES)),
                     node,
                     at_us..at_us + lasts_us,
                 );

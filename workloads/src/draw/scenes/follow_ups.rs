@@ -1,10 +1,15 @@
-//! Adds the follow-up to a scene's main fault. A node that is just back has the least tested state: it is half-way
-//! through a snapshot, or keeps entries that no other node has. That shows only if it is disturbed again, has to lead,
-//! or gets requests.
+//! Adds the follow-up to a scene's main fault. The node that it hit (the focus) is then in its least tested state:
+//! half-way through a snapshot, or with entries that no other node has. That shows only if it is disturbed again, has
+//! to lead, or gets requests.
+//!
+//! Each scene calls `add_follow_up` last. The plan's first node stands for the leader. Times without `_us` are
+//! percentages of the patience.
 
 use std::ops::Range;
 
-use super::grammar::AxisValue::{AllAreAsked, AnotherNode, Burst, DuringRecovery, GetsToLead, NoSequel, SameNodeAgain};
+use super::grammar::SceneChoice::{
+    AnotherNode, Burst, DuringRecovery, FocusTakesOver, NoFollowUp, ReadAllReplicas, SameNodeAgain,
+};
 use super::situations::TIMED_ISOLATION;
 use super::triggers::{delayed, next_event};
 use super::{BRIEF, CATCH_UP, LONG, NEAR_PATIENCE, SHORT, SceneContext};
@@ -19,35 +24,40 @@ impl PlanBuilder<'_> {
     /// Adds the follow-up that the spec asks for. Returns the end of the scene's faults.
     pub(super) fn add_follow_up(&mut self, scene: &SceneContext<'_>) -> u64 {
         let SceneContext { participants, spec, .. } = scene;
+
+        // This is the time in which the focus catches up.
         let time = scene.time.end..scene.time.end + self.uniform_us(CATCH_UP);
-        if spec.is(NoSequel) || !self.victims.survives(&participants.focus) || time.end >= self.plan.length_us {
+        if spec.is(NoFollowUp) || !self.victims.survives(&participants.focus) || time.end >= self.plan.length_us {
             return time.start;
         }
 
-        let is_disturbed = !spec.is(AllAreAsked) && !participants.linked.is_empty() && self.rng.one_in(2);
-        if is_disturbed {
+        let disturbs_links = !spec.is(ReadAllReplicas) && !participants.link_peers.is_empty() && self.rng.one_in(2);
+        if disturbs_links {
             self.disturb_catching_up(scene, time.clone());
         }
         if spec.is(Burst) {
             self.add_burst(scene, time.clone());
         }
 
-        let min_end_us = if is_disturbed { time.end } else { time.start };
-        let end_us = match spec.value_on_axis_of(NoSequel) {
+        let min_end_us = if disturbs_links { time.end } else { time.start };
+        let end_us = match spec.follow_up() {
             SameNodeAgain => self.hit_again(scene, &participants.focus, time),
             AnotherNode => {
-                // The leader is the one that serves the focus.
-                let leader =
-                    participants.peers.iter().find(|peer| **peer == self.plan.nodes[0]).filter(|_| self.rng.one_in(2));
+                // The focus catches up from the leader, so that is hit in half of the cases.
+                let leader = participants
+                    .peers
+                    .iter()
+                    .find(|peer| **peer == self.presumed_leader())
+                    .filter(|_| self.rng.one_in(2));
                 leader.or(participants.peers.first()).map_or(time.start, |node| self.hit_again(scene, node, time))
             }
             DuringRecovery => self.hit_recovery(scene, time),
-            // The leader would repair what the focus has lost.
-            GetsToLead if spec.fault.has(LOSES_UNSYNCED) && self.rng.one_in(2) => {
+            // The leader would repair what the focus has lost, so remove it just before the focus is back.
+            FocusTakesOver if spec.fault.has(LOSES_UNSYNCED) && self.rng.one_in(2) => {
                 let early_us = self.uniform_us(BRIEF).min(scene.time.end - scene.time.start);
                 self.make_focus_lead(scene, time.start - early_us).max(time.start)
             }
-            GetsToLead => self.make_focus_lead(scene, time.end),
+            FocusTakesOver => self.make_focus_lead(scene, time.end),
             _ => {
                 self.read_all_replicas(scene, time.clone());
                 time.end
@@ -60,7 +70,7 @@ impl PlanBuilder<'_> {
     fn disturb_catching_up(&mut self, SceneContext { participants, .. }: &SceneContext<'_>, time: Range<u64>) {
         let name = self.rng.any_of(&["reorder", "reorder", "reorder", "duplicate", "loss", "rate", "flap"]);
         if self.allows_fault(name) {
-            let links = links_between(&participants.focus, &participants.linked, Direction::In);
+            let links = links_between(&participants.focus, &participants.link_peers, Direction::In);
             let lasts_us = time.end - time.start;
             let mut kind = self.draw_link_fault(name, links, lasts_us, Strength::Random);
             if let Kind::Reorder { delay_us, .. } = &mut kind {
@@ -75,8 +85,9 @@ impl PlanBuilder<'_> {
     fn hit_again(&mut self, scene: &SceneContext<'_>, node: &str, time: Range<u64>) -> u64 {
         let lasts_us = if self.rng.one_in(2) { self.uniform_us(SHORT) } else { self.uniform_us(NEAR_PATIENCE) };
         let wanted = if self.rng.one_in(3) { CRASHES } else { ANY };
-        let Some(kind) = self.draw_with_traits(scene, [wanted, ON_ALL], node, lasts_us) else { return time.end };
+        let Some(kind) = self.draw_with_traits(scene, wanted.but_not(ON_ALL), node, lasts_us) else { return time.end };
 
+        // Choose the event to wait for. An election may happen at any node; the other events must be at the focus.
         let mut events: Vec<&str> = self.setting.features.events.iter().map(String::as_str).collect();
         events.push(WRITE);
         if scene.spec.fault.is_crash() {
@@ -99,9 +110,11 @@ impl PlanBuilder<'_> {
         let focus = &scene.participants.focus;
         let lasts_us = self.uniform_us(SHORT);
         let wanted = if self.rng.one_in(3) { ANY } else { CRASHES };
-        let Some(kind) = self.draw_with_traits(scene, [wanted, ON_ALL.or(ON_MEMBERS)], focus, lasts_us) else {
+        let Some(kind) = self.draw_with_traits(scene, wanted.but_not(ON_ALL.or(ON_MEMBERS)), focus, lasts_us) else {
             return time.start;
         };
+
+        // After a crash, the delay counts from the node's restart. A fault that waits for a disk call needs no delay.
         let delay_us = if kind.has(AT_CALL) { 0 } else { self.rng.log_uniform(100, time.end - time.start) };
         let when = match scene.spec.fault.is_crash() {
             true => next_event(STARTS, Some(focus), scene.time.start + 1..time.end),
@@ -115,28 +128,31 @@ impl PlanBuilder<'_> {
     /// the end of that fault.
     fn make_focus_lead(&mut self, scene: &SceneContext<'_>, at_us: u64) -> u64 {
         let participants = &scene.participants;
-        let transfers: Vec<String> =
-            self.actions.iter().filter(|action| action.on == Role::Leader).map(|action| action.name.clone()).collect();
-        let is_transfer = !transfers.is_empty() && self.rng.one_in(2);
-        let lasts_us = if is_transfer { self.uniform_us(NEAR_PATIENCE) } else { self.uniform_us(LONG) };
 
-        let kind = if is_transfer {
-            let name = self.rng.any_of(&transfers);
+        // An action that runs on the leader probably transfers the leadership to its `peer`.
+        let leader_actions: Vec<String> =
+            self.actions.iter().filter(|action| action.on == Role::Leader).map(|action| action.name.clone()).collect();
+        let uses_action = !leader_actions.is_empty() && self.rng.one_in(2);
+        let lasts_us = if uses_action { self.uniform_us(NEAR_PATIENCE) } else { self.uniform_us(LONG) };
+
+        let kind = if uses_action {
+            let name = self.rng.any_of(&leader_actions);
             let peer = Some(participants.focus.clone());
             Some(Kind::Action { name, node: LEADER.to_owned(), peer })
-        } else if self.allows_fault("partition") && !participants.linked.is_empty() {
+        } else if self.allows_fault("partition") && !participants.link_peers.is_empty() {
+            // Either isolate the leader, or cut all links that don't end at the focus.
             let mode = self.draw_partition_mode();
-            let star = self.links_except_star(&participants.focus, &participants.peers);
-            let isolates = !participants.is_within_role()
+            let all_but_focus_links = self.links_except_star(&participants.focus, &participants.peers);
+            let isolates_leader = !participants.is_within_role()
                 || self.setting.reports_leader() && self.setting.elects_leaders() && self.rng.one_in(2);
-            Some(if isolates {
+            Some(if isolates_leader {
                 self.draw_partition_around_leader(Direction::Both, mode)
             } else {
-                partition_of("", mode, star)
+                partition_of(mode, all_but_focus_links)
             })
         } else {
             let leader =
-                participants.peers.iter().find(|peer| **peer == self.plan.nodes[0]).or(participants.peers.first());
+                participants.peers.iter().find(|peer| **peer == self.presumed_leader()).or(participants.peers.first());
             leader.and_then(|node| self.draw_with_traits(scene, TIMED_ISOLATION, node, lasts_us))
         };
 

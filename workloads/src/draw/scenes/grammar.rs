@@ -1,7 +1,8 @@
-//! The choices that define a scene. A [`SceneSpec`] has a main fault, and one value on each of the independent
+//! Defines what a scene consists of. A [`SceneSpec`] has a main fault, and one choice from each of the independent
 //! [`AXES`], such as the fault's trigger, target and length.
 //!
-//! Any two values may be combined, unless [`EXCLUSIONS`] says why not. Faults are only known by their traits here.
+//! Any two choices may be combined, unless [`EXCLUSIONS`] says why not. The tables refer to faults by their traits,
+//! never by name.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,17 +11,20 @@ use crate::faults::traits::{
     AT_CALL, AT_FILE, CRASHES, DAMAGES, IS_ACTION, LASTS, LOSES_UNSYNCED, ON_ALL, ON_LINKS, ON_MEMBERS, ON_POWER,
     STALLS, Traits,
 };
-use AxisValue::*;
-use Side::{Is, With, Without};
+use SceneChoice::*;
+use SceneCondition::{Is, With, Without};
 
-/// One of the choices on one of the [`AXES`].
+/// One choice on one of the [`AXES`]. The focus is the node that the scene's main fault hits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum AxisValue {
+pub(crate) enum SceneChoice {
+    /// The system serves requests as usual.
     InService,
+    /// No requests have come for a while.
     Quiet,
     /// A minority misses some writes.
-    CopyLags,
+    #[serde(rename = "copy-lags")]
+    ReplicaLags,
     CatchingUp,
     Recovering,
     Joining,
@@ -28,10 +32,12 @@ pub(crate) enum AxisValue {
     NoLeader,
     FirstStart,
 
-    ByClock,
+    #[serde(rename = "by-clock")]
+    AtFixedTime,
     AtWrite,
     AtEvent,
     AtLogLine,
+    /// At a disk call.
     AtCall,
 
     Follower,
@@ -61,24 +67,33 @@ pub(crate) enum AxisValue {
     BeyondLease,
 
     /// The links of the focus are undisturbed.
-    WholeLinks,
+    #[serde(rename = "whole-links")]
+    HealthyLinks,
+    /// The links are slow before the main fault.
     SlowBefore,
+    /// The links are cut from just before the main fault until just after it.
     CutAround,
     SlowThenCut,
 
     OthersGoOn,
     OthersRestart,
     /// Another node runs an action.
-    OthersAct,
+    #[serde(rename = "others-act")]
+    PeerRunsAction,
 
-    NoSequel,
+    #[serde(rename = "no-sequel")]
+    NoFollowUp,
+    /// A second fault hits the focus.
     SameNodeAgain,
+    /// A second fault hits a peer.
     AnotherNode,
+    /// A second fault hits the focus before it has recovered.
     DuringRecovery,
     /// The leader is removed, so that the focus can take over.
-    GetsToLead,
-    /// Every replica is read.
-    AllAreAsked,
+    #[serde(rename = "gets-to-lead")]
+    FocusTakesOver,
+    #[serde(rename = "all-are-asked")]
+    ReadAllReplicas,
 
     SteadyClients,
     Burst,
@@ -92,16 +107,16 @@ pub(crate) enum AxisValue {
     SaturatingRate,
 }
 
-/// The values of each axis with their odds, in the order in which they are drawn. The first value needs nothing of a
-/// system.
-pub(crate) const AXES: [&[(AxisValue, u32)]; 10] = [
+/// The choices of each axis, with their weights. Axes are drawn in this order. Every system supports the first choice
+/// of each.
+pub(crate) const AXES: [&[(SceneChoice, u32)]; 10] = [
     // The rate of the whole run.
     &[(UsualRate, 1), (LowRate, 1), (SaturatingRate, 1)],
     // The situation in which the main fault comes.
     &[
         (InService, 14),
         (Quiet, 3),
-        (CopyLags, 5),
+        (ReplicaLags, 5),
         (CatchingUp, 2),
         (Recovering, 2),
         (Joining, 8),
@@ -110,7 +125,7 @@ pub(crate) const AXES: [&[(AxisValue, u32)]; 10] = [
         (FirstStart, 0),
     ],
     // The main fault's trigger.
-    &[(ByClock, 10), (AtWrite, 3), (AtEvent, 2), (AtLogLine, 1), (AtCall, 1)],
+    &[(AtFixedTime, 10), (AtWrite, 3), (AtEvent, 2), (AtLogLine, 1), (AtCall, 1)],
     // The main fault's target.
     &[
         (Follower, 3),
@@ -126,46 +141,55 @@ pub(crate) const AXES: [&[(AxisValue, u32)]; 10] = [
     // The main fault's length.
     &[(Short, 2), (NearPatience, 1), (Long, 8), (VeryLong, 1), (NearLease, 3), (BeyondLease, 3)],
     // The links of the focus: repeated requests before the main fault, and old packets after it.
-    &[(WholeLinks, 3), (SlowBefore, 1), (CutAround, 1), (SlowThenCut, 6)],
+    &[(HealthyLinks, 3), (SlowBefore, 1), (CutAround, 1), (SlowThenCut, 6)],
     // What the other nodes do meanwhile.
-    &[(OthersGoOn, 5), (OthersRestart, 3), (OthersAct, 1)],
+    &[(OthersGoOn, 5), (OthersRestart, 3), (PeerRunsAction, 1)],
     // What follows the main fault.
-    &[(NoSequel, 7), (SameNodeAgain, 1), (AnotherNode, 1), (DuringRecovery, 2), (GetsToLead, 2), (AllAreAsked, 3)],
+    &[
+        (NoFollowUp, 7),
+        (SameNodeAgain, 1),
+        (AnotherNode, 1),
+        (DuringRecovery, 2),
+        (FocusTakesOver, 2),
+        (ReadAllReplicas, 3),
+    ],
     // The clients.
     &[(SteadyClients, 5), (Burst, 3), (ManyClients, 1), (LargeValues, 1), (LongHolders, 2)],
 ];
 
-/// Factors for the odds of a value, if the main fault has one of these traits.
-const AFFINITIES: &[(Traits, AxisValue, u32)] = &[
-    // Just after an acknowledgement, a loss of data shows whether it came too early.
+/// Choices that suit some main faults. If the fault has one of the traits, the choice's weight is multiplied by the
+/// number.
+const AFFINITIES: &[(Traits, SceneChoice, u32)] = &[
+    // Losing data just after an acknowledgement shows whether the node acknowledged too early.
     (LOSES_UNSYNCED, AtWrite, 4),
-    (LOSES_UNSYNCED.or(DAMAGES).or(ON_MEMBERS), CopyLags, 2),
-    (LOSES_UNSYNCED, GetsToLead, 2),
-    (DAMAGES, GetsToLead, 4),
-    // Among replicas, the loss of one is repaired.
+    (LOSES_UNSYNCED.or(DAMAGES).or(ON_MEMBERS), ReplicaLags, 2),
+    (LOSES_UNSYNCED, FocusTakesOver, 2),
+    (DAMAGES, FocusTakesOver, 4),
+    // Replicas would repair the data loss of a single node.
     (ON_POWER, AllNodes, 12),
     (ON_POWER, Majority, 4),
     // For a crash, the moment matters more than the length.
     (CRASHES, Short, 4),
-    (STALLS, ByClock, 3),
+    (STALLS, AtFixedTime, 3),
 ];
 
-/// One side of an exclusion.
+/// A condition on a scene. An exclusion has two, which must not both hold.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Side {
-    /// One of these values.
-    Is(&'static [AxisValue]),
-    /// A main fault with any of these traits, or with none of them.
+pub(crate) enum SceneCondition {
+    /// The scene has one of these choices.
+    Is(&'static [SceneChoice]),
+    /// The main fault has one of these traits.
     With(Traits),
+    /// The main fault has none of these traits.
     Without(Traits),
 }
 
-const LASTING: &[AxisValue] = &[NearPatience, Long, VeryLong, NearLease, BeyondLease];
-const CUT: &[AxisValue] = &[CutAround, SlowThenCut];
+const LASTING: &[SceneChoice] = &[NearPatience, Long, VeryLong, NearLease, BeyondLease];
+const CUT: &[SceneChoice] = &[CutAround, SlowThenCut];
 
 /// The pairs that no scene has, each with its reason.
-pub(crate) const EXCLUSIONS: &[(Side, Side, &str)] = &[
-    (With(AT_CALL), Is(&[ByClock, AtWrite, AtEvent, AtLogLine]), "the fault itself waits for a call"),
+pub(crate) const EXCLUSIONS: &[(SceneCondition, SceneCondition, &str)] = &[
+    (With(AT_CALL), Is(&[AtFixedTime, AtWrite, AtEvent, AtLogLine]), "the fault itself waits for a call"),
     (Without(AT_FILE), Is(&[OneFile]), "the fault knows no files"),
     (Without(ON_LINKS), Is(&[OneLink, OneWay]), "the fault knows no links"),
     (Without(LASTS), Is(LASTING), "the fault takes as long as it needs"),
@@ -183,10 +207,10 @@ pub(crate) const EXCLUSIONS: &[(Side, Side, &str)] = &[
     (With(ON_LINKS), Is(&[DuringRecovery]), "the node never stops, so it is another fault at the same node"),
     (Is(&[AtWrite, AtEvent, AtLogLine, AtCall]), Is(CUT), "a node that is cut off would wait for its moment in vain"),
     (With(AT_CALL), Is(CUT), "a node that is cut off would make no calls"),
-    (With(ON_ALL), Is(&[OthersRestart, OthersAct]), "there are no others"),
+    (With(ON_ALL), Is(&[OthersRestart, PeerRunsAction]), "there are no others"),
     (Is(&[NearLease, BeyondLease]), Is(&[LargeValues]), "locks have no values"),
     (Is(CUT), Is(&[OthersRestart]), "a restart closes the connections whose packets are kept"),
-    (Is(&[AllNodes]), Is(&[OthersRestart, OthersAct]), "there are no others"),
+    (Is(&[AllNodes]), Is(&[OthersRestart, PeerRunsAction]), "there are no others"),
     (
         Is(&[InService, Quiet, Recovering, Joining, ActionRuns, NoLeader, FirstStart]),
         Is(&[LaggingCopy, CompleteCopy]),
@@ -197,7 +221,16 @@ pub(crate) const EXCLUSIONS: &[(Side, Side, &str)] = &[
     (With(IS_ACTION.or(ON_MEMBERS)), Is(&[FirstStart]), "an operator waits for the first start"),
     (
         Is(&[FirstStart]),
-        Is(&[FormerLeader, GetsToLead, AllAreAsked, OthersAct, Burst, ManyClients, LargeValues, LongHolders]),
+        Is(&[
+            FormerLeader,
+            FocusTakesOver,
+            ReadAllReplicas,
+            PeerRunsAction,
+            Burst,
+            ManyClients,
+            LargeValues,
+            LongHolders,
+        ]),
         "there is no service yet",
     ),
     (
@@ -207,58 +240,78 @@ pub(crate) const EXCLUSIONS: &[(Side, Side, &str)] = &[
     ),
 ];
 
-/// The choices that define a scene: its main fault, and a value on each of the [`AXES`].
+/// What a scene consists of: its main fault, and a choice from each of the [`AXES`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SceneSpec {
     pub fault: &'static FaultEntry,
-    pub values: [AxisValue; AXES.len()],
+    pub choices: [SceneChoice; AXES.len()],
 }
 
 impl SceneSpec {
-    pub fn is(&self, value: AxisValue) -> bool {
-        self.values.contains(&value)
+    pub fn is(&self, choice: SceneChoice) -> bool {
+        self.choices.contains(&choice)
     }
 
-    pub fn is_any(&self, values: &[AxisValue]) -> bool {
-        values.iter().any(|value| self.is(*value))
+    pub fn is_any(&self, choices: &[SceneChoice]) -> bool {
+        choices.iter().any(|choice| self.is(*choice))
     }
 
-    /// The spec's value on the axis to which `value` belongs.
-    pub fn value_on_axis_of(&self, value: AxisValue) -> AxisValue {
-        self.values[value.axis()]
+    /// The situation in which the main fault comes.
+    pub fn situation(&self) -> SceneChoice {
+        self.choices[InService.axis()]
+    }
+
+    /// What the main fault waits for.
+    pub fn trigger(&self) -> SceneChoice {
+        self.choices[AtFixedTime.axis()]
+    }
+
+    /// How long the main fault lasts.
+    pub fn length(&self) -> SceneChoice {
+        self.choices[Short.axis()]
+    }
+
+    /// What follows the main fault.
+    pub fn follow_up(&self) -> SceneChoice {
+        self.choices[NoFollowUp.axis()]
+    }
+
+    /// What the clients do during the scene.
+    pub fn load(&self) -> SceneChoice {
+        self.choices[SteadyClients.axis()]
     }
 }
 
-impl AxisValue {
-    /// The index of the value's axis.
+impl SceneChoice {
+    /// The index of the choice's axis.
     pub fn axis(self) -> usize {
-        AXES.iter().position(|axis| axis.iter().any(|(value, _)| *value == self)).expect("each value has an axis")
+        AXES.iter().position(|axis| axis.iter().any(|(choice, _)| *choice == self)).expect("each value has an axis")
     }
 
-    /// The value's odds in a scene with this main fault.
+    /// The choice's weight in a scene with this main fault. `usual` is its weight in [`AXES`].
     pub fn odds(self, usual: u32, fault: &FaultEntry) -> u32 {
-        let factors = AFFINITIES.iter().filter(|(traits, value, _)| *value == self && fault.has(*traits));
+        let factors = AFFINITIES.iter().filter(|(traits, choice, _)| *choice == self && fault.has(*traits));
         factors.fold(usual, |odds, (_, _, factor)| odds * factor)
     }
 
-    /// Whether a scene with this main fault and the values `others` can have this value too.
-    pub fn fits(self, fault: Option<&FaultEntry>, others: &[AxisValue]) -> bool {
-        let matches_scene = |side: &Side| match side {
-            Is(values) => values.iter().any(|value| others.contains(value)),
+    /// Whether a scene with this main fault and the choices `others` can have this choice too.
+    pub fn fits(self, fault: Option<&FaultEntry>, others: &[SceneChoice]) -> bool {
+        let matches_scene = |condition: &SceneCondition| match condition {
+            Is(choices) => choices.iter().any(|choice| others.contains(choice)),
             With(traits) => fault.is_some_and(|fault| fault.has(*traits)),
             Without(traits) => fault.is_some_and(|fault| !fault.has(*traits)),
         };
-        let matches_self = |side: &Side| matches!(side, Is(values) if values.contains(&self));
+        let matches_self = |condition: &SceneCondition| matches!(condition, Is(choices) if choices.contains(&self));
         !EXCLUSIONS.iter().any(|(one, other, _)| {
             matches_self(one) && matches_scene(other) || matches_self(other) && matches_scene(one)
         })
     }
 }
 
-/// The names of all pairs of a scene's main fault and its values: `pause+leader`.
-pub(crate) fn pairs(fault: &str, values: &[AxisValue]) -> Vec<String> {
-    let name = |value: &AxisValue| serde_json::json!(value).as_str().expect("a value is a word").to_owned();
-    let names: Vec<String> = std::iter::once(fault.to_owned()).chain(values.iter().map(name)).collect();
+/// Names each pair among a scene's main fault and its choices, such as `pause+leader`.
+pub(crate) fn pairs(fault: &str, choices: &[SceneChoice]) -> Vec<String> {
+    let name = |choice: &SceneChoice| serde_json::json!(choice).as_str().expect("a value is a word").to_owned();
+    let names: Vec<String> = std::iter::once(fault.to_owned()).chain(choices.iter().map(name)).collect();
 
     let mut pairs = Vec::new();
     for (at, first) in names.iter().enumerate() {

@@ -13,7 +13,7 @@
 //! Times without `_us` are percentages of the patience, which may be scaled to fit the run.
 //!
 //! The entry points are `draw_scenes` for real systems and `add_scenes` for the others. Both normally lead to
-//! `fill_scenes`. For each scene, `draw_scene_in_roles` picks a role and calls `draw_scene`, which calls `play`.
+//! `fill_scenes`. For each scene, `draw_scene_in_roles` picks a role and calls `draw_scene`, which then adds its parts.
 
 mod connections;
 mod deferred;
@@ -42,7 +42,7 @@ use crate::faults::traits::{CRASHES, ON_MEMBERS};
 use crate::generator::Generator;
 use crate::plan::Aim;
 pub(super) use deferred::DeferredChanges;
-use grammar::{AxisValue, SceneSpec};
+use grammar::{SceneChoice, SceneSpec};
 use participants::Participants;
 
 use swarm::Swarm;
@@ -66,7 +66,7 @@ const VERY_LONG: RangeInclusive<u64> = 500..=800;
 pub(super) const SCENE_MAX: u64 = BEFORE + PRELUDE + *LONG.end() + AFTER;
 /// The longest scene with a short fault and no prelude.
 const SCENE_MIN: u64 = BEFORE + *SHORT.end() + AFTER;
-/// The most scenes of a plan; with a very short patience they are spread over the run.
+/// The most scenes of a plan. If the patience is very short, they are spread over the run.
 const SCENES_MAX: u64 = 2_000;
 
 /// The time that a scene may take, and what it is asked to contain.
@@ -100,21 +100,21 @@ struct SceneTimes {
 }
 
 /// The simplest spec for a fault at this target: every other axis has its first value.
-fn plain_spec(fault: &'static FaultEntry, target: AxisValue) -> SceneSpec {
-    let mut values = grammar::AXES.map(|axis| axis[0].0);
-    values[target.axis()] = target;
-    SceneSpec { fault, values }
+fn plain_spec(fault: &'static FaultEntry, target: SceneChoice) -> SceneSpec {
+    let mut choices = grammar::AXES.map(|axis| axis[0].0);
+    choices[target.axis()] = target;
+    SceneSpec { fault, choices }
 }
 
 impl<'a> PlanBuilder<'a> {
-    /// Whether this is a real system, and each requested fault can have a scene.
+    /// Whether this is a real system whose run has time for one scene for each requested fault.
     pub(super) fn has_room_for_scenes(&self) -> bool {
         let needed_us = self.percent_of_patience(SCENE_MAX).saturating_mul(self.plan.requested.len().max(1) as u64);
         // Crashes need a model in which some nodes may fail and then restart.
-        let crashes = self.faults.iter().any(|fault| fault.is_crash());
+        let crashes = self.fault_kinds.iter().any(|fault| fault.is_crash());
         let may_crash = self.setting.nodes_restart() && self.setting.faulty_max > 0;
         let has_time = needed_us <= self.plan.length_us || self.guide.is_some();
-        self.setting.is_real() && !self.faults.is_empty() && has_time && (may_crash || !crashes)
+        self.setting.is_real() && !self.fault_kinds.is_empty() && has_time && (may_crash || !crashes)
     }
 
     /// Fills the run of a real system with scenes, one for each requested fault among them.
@@ -129,8 +129,8 @@ impl<'a> PlanBuilder<'a> {
         }
         requested.sort_by_key(|name| Aim::split(name).0 == "join");
 
-        // In a short run, shorten the scenes until each requested fault has one. `percent_of_patience` rounds the 99
-        // away.
+        // In a short run, shorten the scenes until each requested fault has one. Only whole hundreds count, so adding
+        // 99 leaves a patience alone that just fits.
         self.scaled_patience_us =
             self.scaled_patience_us.min(self.plan.length_us / (SCENE_MAX * requested.len().max(1) as u64) * 100 + 99);
         match self.options.interval_us {
@@ -158,7 +158,7 @@ impl<'a> PlanBuilder<'a> {
         let slowest_us = end_us / SCENE_MAX * 100;
         // The time-outs of the user's own nodes may be much longer than we assume.
         let max_us = if self.setting.has_user_nodes() { slowest_us } else { slowest_us.min(patience_us) };
-        if self.faults.is_empty() || self.plan.nodes.len() < 2 || max_us < patience_us / 8 {
+        if self.fault_kinds.is_empty() || self.plan.nodes.len() < 2 || max_us < patience_us / 8 {
             return false;
         }
 
@@ -180,23 +180,24 @@ impl<'a> PlanBuilder<'a> {
         self.sort();
         let swarm = self.draw_swarm();
         // Some plans end with a restart of the nodes, since damage to a log may only show then.
-        let until_us = end_us - self.time_for_last_restart(requested.len());
+        let scenes_end_us = end_us - self.time_for_last_restart(requested.len());
         let mut revisits = self.guide.iter().flat_map(|guide| &guide.revisits).collect::<Vec<_>>().into_iter();
         let first_start = self.guide.and_then(|guide| guide.first_start.as_ref());
 
         let mut at_us = 0;
-        while at_us + self.percent_of_patience(SCENE_MIN) <= until_us {
-            let wanted = requested.pop();
+        while at_us + self.percent_of_patience(SCENE_MIN) <= scenes_end_us {
+            let next_requested = requested.pop();
             let is_first_start = at_us == 0 && first_start.is_some();
             // Leave time for the remaining requested faults.
-            let deadline_us = until_us.saturating_sub(self.percent_of_patience(SCENE_MAX) * requested.len() as u64);
+            let deadline_us =
+                scenes_end_us.saturating_sub(self.percent_of_patience(SCENE_MAX) * requested.len() as u64);
             let revisit = if is_first_start { first_start } else { revisits.next().and_then(Option::as_ref) };
             let window =
-                SceneWindow { time: at_us..deadline_us, requested: wanted.as_deref(), revisit, is_first_start };
+                SceneWindow { time: at_us..deadline_us, requested: next_requested.as_deref(), revisit, is_first_start };
             at_us = self.draw_scene_in_roles(&swarm, &window).max(at_us + self.plan.length_us / SCENES_MAX);
         }
-        if until_us < end_us {
-            self.add_last_restart(&swarm, at_us.max(until_us)..end_us);
+        if scenes_end_us < end_us {
+            self.add_last_restart(&swarm, at_us.max(scenes_end_us)..end_us);
         }
 
         // Each role repeats its maintenance actions throughout the run.
@@ -215,7 +216,7 @@ impl<'a> PlanBuilder<'a> {
     /// Adds scenes of one fault each, which lasts as long as the fault-free time before it.
     fn fill_intervals_with_scenes(&mut self, interval_us: u64, mut requested: Vec<String>) {
         self.sort();
-        let swarm = Swarm { faults: self.faults.clone(), ..self.draw_swarm() };
+        let swarm = Swarm { faults: self.fault_kinds.clone(), ..self.draw_swarm() };
         let length_us = self.plan.length_us;
 
         let begins = (0..SCENES_MAX).map(|nth| interval_us.saturating_mul(2 * nth + 1));
@@ -229,7 +230,7 @@ impl<'a> PlanBuilder<'a> {
                 is_first_start: false,
             };
             // `None` excludes no role.
-            self.for_target(&swarm, &window, None, |builder, window| {
+            self.in_chosen_role(&swarm, &window, None, |builder, window| {
                 builder.add_single_fault_scene(&swarm, window, time)
             });
         }
@@ -237,13 +238,13 @@ impl<'a> PlanBuilder<'a> {
 
     /// Adds a scene that has only a main fault, mostly at the leader.
     fn add_single_fault_scene(&mut self, swarm: &Swarm, window: &SceneWindow<'_>, time: Range<u64>) {
-        let faults = self.main_faults(swarm, window);
+        let faults = self.main_fault_candidates(swarm, window);
         if faults.is_empty() {
             return;
         }
-        let fault = self.main_fault(&faults);
+        let fault = self.draw_main_fault_kind(&faults);
         let target =
-            if window.requested.is_some() || !self.rng.one_in(4) { AxisValue::Leader } else { AxisValue::Follower };
+            if window.requested.is_some() || !self.rng.one_in(4) { SceneChoice::Leader } else { SceneChoice::Follower };
         let spec = plain_spec(fault, target);
 
         // Any requested name, even an empty one, gives the fault parameters with which it must hit.
@@ -260,28 +261,29 @@ impl<'a> PlanBuilder<'a> {
 
         // Each scene has its own seed. So a later plan can repeat it exactly, and aim a fault at a behaviour that a
         // node showed in the earlier run.
-        let earlier =
-            window.revisit.filter(|revisit| revisit.spot.is_some()).and_then(|revisit| revisit.scene.as_ref());
-        let seed = earlier.map_or_else(|| self.rng.random_range(0..1 << 53), |scene| scene.seed);
-        let outer = std::mem::replace(&mut self.rng, Generator::new(seed));
+        let repeated =
+            window.revisit.filter(|revisit| revisit.behaviour().is_some()).and_then(|revisit| revisit.scene.as_ref());
+
+        let seed = repeated.map_or_else(|| self.rng.random_range(0..1 << 53), |scene| scene.seed);
+        let plan_rng = std::mem::replace(&mut self.rng, Generator::new(seed));
         self.drawn_scenes.push(DrawnScene::new(&spec, seed, self.role_name(), window.time.start));
         let Some(participants) = self.draw_participants(window, &spec) else {
-            self.rng = outer;
+            self.rng = plan_rng;
             return skipped;
         };
         let mut scene = SceneContext { swarm, window, spec, participants, time: 0..0 };
-        let end_us = self.play(&mut scene);
-        self.rng = outer;
+        let end_us = self.add_scene_parts(&mut scene);
+        self.rng = plan_rng;
 
         let end_us = end_us.max(self.aim_at_behaviour(&scene, end_us)) + self.percent_of_patience(AFTER);
         if window.is_first_start {
             self.deferred.quiet_times.push(0..end_us);
         }
-        SceneTimes { end_us, second_role: spec.is(AxisValue::TwoRoles).then_some(scene.time) }
+        SceneTimes { end_us, second_role: spec.is(SceneChoice::TwoRoles).then_some(scene.time) }
     }
 
     /// Adds the faults and requests of a scene. Returns the end of its faults.
-    fn play(&mut self, scene: &mut SceneContext<'_>) -> u64 {
+    fn add_scene_parts(&mut self, scene: &mut SceneContext<'_>) -> u64 {
         // A scene about a former leader begins by isolating the leader until it is replaced.
         let at_us =
             scene.window.time.start + if scene.window.is_first_start { 0 } else { self.percent_of_patience(BEFORE) };
@@ -290,7 +292,7 @@ impl<'a> PlanBuilder<'a> {
         // Schedule the main fault. Its prelude and its length are cut to fit the window, but it lasts at
         // least 4 us.
         let prelude_us = self.draw_prelude_us(&scene.spec);
-        let lasts_us = self.lasts_us(&scene.spec);
+        let lasts_us = self.draw_main_fault_length_us(&scene.spec);
         let left_us = scene
             .window
             .time
@@ -300,25 +302,23 @@ impl<'a> PlanBuilder<'a> {
         let begin_us = at_us + prelude_us.min(left_us / 2);
         scene.time = begin_us..begin_us + lasts_us.min(at_us + left_us - begin_us).max(4);
 
-        // Add the parts in the diagram at the top of this file. The situation's faults end at `situation_us`, the focus
-        // is unreachable from `unreachable_us` on, and `main` is the main fault's id. "Meanwhile", peers may restart or
-        // compact their logs, so that catching up is harder.
-        let situation_us = self.add_situation(scene, at_us);
+        // Add the parts in the diagram at the top of this file.
+        let situation_end_us = self.add_situation(scene, at_us);
         let unreachable_us = self.disturb_links(scene, at_us);
-        let main = self.add_main_fault(scene);
-        self.add_requests(scene, unreachable_us, main);
+        let main_fault_id = self.add_main_fault(scene);
+        self.add_requests(scene, unreachable_us, main_fault_id);
         self.disturb_peers(scene);
-        self.add_follow_up(scene).max(situation_us)
+        self.add_follow_up(scene).max(situation_end_us)
     }
 
     /// Draws the length of the main fault.
-    fn lasts_us(&mut self, spec: &SceneSpec) -> u64 {
-        // The match is on the spec's length; `Short` only names that axis. A lease is that of the lock workload.
+    fn draw_main_fault_length_us(&mut self, spec: &SceneSpec) -> u64 {
+        // The lease is that of the lock workload.
         let lease_us = self.setting.features.lease_ms.unwrap_or(crate::workloads::LEASE_MS) * 1_000;
-        match spec.value_on_axis_of(AxisValue::Short) {
-            AxisValue::NearLease => self.rng.random_range(lease_us / 2..=lease_us * 3 / 2),
-            AxisValue::BeyondLease => self.rng.random_range(lease_us * 2..=lease_us * 4),
-            AxisValue::Short if spec.fault.has(CRASHES) => self.log_uniform_us(*BRIEF.start()..=*SHORT.end()),
+        match spec.length() {
+            SceneChoice::NearLease => self.rng.random_range(lease_us / 2..=lease_us * 3 / 2),
+            SceneChoice::BeyondLease => self.rng.random_range(lease_us * 2..=lease_us * 4),
+            SceneChoice::Short if spec.fault.has(CRASHES) => self.log_uniform_us(*BRIEF.start()..=*SHORT.end()),
             _ => self.uniform_us(lengths(spec)),
         }
     }
@@ -342,11 +342,11 @@ impl<'a> PlanBuilder<'a> {
 
 /// How long the main fault of a scene may last. A lease counts as long, and a change of members is at least long.
 fn lengths(spec: &SceneSpec) -> RangeInclusive<u64> {
-    match spec.value_on_axis_of(AxisValue::Short) {
-        _ if spec.fault.has(ON_MEMBERS) && !spec.is(AxisValue::VeryLong) => LONG,
-        AxisValue::Short => SHORT,
-        AxisValue::NearPatience => NEAR_PATIENCE,
-        AxisValue::VeryLong => VERY_LONG,
+    match spec.length() {
+        _ if spec.fault.has(ON_MEMBERS) && !spec.is(SceneChoice::VeryLong) => LONG,
+        SceneChoice::Short => SHORT,
+        SceneChoice::NearPatience => NEAR_PATIENCE,
+        SceneChoice::VeryLong => VERY_LONG,
         _ => LONG,
     }
 }

@@ -1,34 +1,50 @@
-//! Draws scenes in a cluster with several roles, such as `db` and `dcs`. Each scene is drawn for one role as if that
-//! were the whole system, and only links reach further. Role 0 is the main one, which may be a role of servers or of
-//! their clients.
+//! Draws scenes in a cluster with several roles, such as `db` and `dcs`. The first role is the one under test.
 //!
-//! For each scene, `draw_scene_in_roles` calls `for_target`, which picks the role and narrows the builder with
-//! `as_role`. Meanwhile `self.setting` has only that role in `features.roles`.
+//! The code that draws a scene treats all nodes alike. So for each scene, `in_chosen_role` picks one role, and
+//! narrows the builder until the scene is drawn: it then has only that role's nodes, actions, victims and kinds of
+//! fault. Only a link fault can involve another role, whose nodes are at the far end of its links (`link_peers`).
+//!
+//! Afterwards each new fault gets its [`Aim`], which tells the run that it is meant for that role.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use rand::seq::SliceRandom;
 
-use super::grammar::AxisValue;
+use super::grammar::SceneChoice;
 use super::swarm::Swarm;
 use super::{SceneContext, SceneWindow, plain_spec};
 use crate::draw::PlanBuilder;
 use crate::draw::requested::selection;
-use crate::draw::requested::targets::{self, Target};
+use crate::draw::requested::targets::{self, AllowedFault};
 use crate::draw::victims::Victims;
 use crate::faults::{MEMBERSHIP, name_of};
 use crate::plan::Aim;
-use crate::setting::RoleSetting;
+use crate::setting::{Action, RoleSetting, Setting};
 
-/// The odds of servers with replicas, against 1 for any other role. Servers of the main role have one more.
-const REPLICATED: u32 = 4;
+/// The weight of a role of replicated servers, when a scene's role is drawn. Any other role has the weight 1.
+const REPLICATED_WEIGHT: u32 = 4;
+
+/// The part of the system that the builder draws for: one role, or all of them.
+struct Scope<'a> {
+    setting: &'a Setting,
+    actions: Vec<Action>,
+    victims: Victims,
+}
+
+/// What the faults of one scene are aimed at.
+struct SceneAims {
+    /// The kinds of fault that the scene may have, by name. `None` aims a fault at the scene's role as a whole.
+    by_fault: BTreeMap<&'static str, Option<Aim>>,
+    /// The nodes at the far end of the links that the scene may disturb.
+    link_peers: Vec<String>,
+}
 
 impl<'a> PlanBuilder<'a> {
     /// Whether the plan's faults depend on roles, which only scenes support.
     pub(in crate::draw) fn needs_roles(&self) -> bool {
-        let is_special = |target: &Target| target.aim.is_some() || target.fault.class == MEMBERSHIP;
-        !self.targets.is_empty() && (self.setting.has_roles() || self.targets.iter().any(is_special))
+        let depends_on_role = |allowed: &AllowedFault| allowed.aim.is_some() || allowed.fault.class == MEMBERSHIP;
+        !self.allowed_faults.is_empty() && (self.setting.has_roles() || self.allowed_faults.iter().any(depends_on_role))
     }
 
     /// Draws a scene for one role, and perhaps a fault of another role at the same time. Returns its end.
@@ -37,19 +53,19 @@ impl<'a> PlanBuilder<'a> {
             return end_us;
         }
 
-        let (first_role, times) = self.for_target(swarm, window, None, |builder, window| {
+        let (scene_role, times) = self.in_chosen_role(swarm, window, None, |builder, window| {
             (builder.role_name(), builder.draw_scene(swarm, window))
         });
 
         if let Some(time) = times.second_role {
-            // A scene can name the leader of only one role, so the second role gets its own, 1 us later.
+            // A plan's `Scene` entry looks up the leader of only one role, so the second role gets its own, 1 us later.
             let window = SceneWindow {
                 time: window.time.start + 1..window.time.end,
                 requested: None,
                 revisit: None,
                 ..window.clone()
             };
-            self.for_target(swarm, &window, Some(&first_role), |builder, window| {
+            self.in_chosen_role(swarm, &window, Some(&scene_role), |builder, window| {
                 builder.add_second_fault(swarm, window, time)
             });
         }
@@ -58,16 +74,16 @@ impl<'a> PlanBuilder<'a> {
 
     /// Adds one fault for the current role during `time`, mostly at its leader.
     fn add_second_fault(&mut self, swarm: &Swarm, window: &SceneWindow<'_>, time: Range<u64>) {
-        // Choose among the secondary faults, except changes of members.
-        let widened = Swarm { faults: self.secondary_faults(swarm, time.start), ..swarm.clone() };
-        let mut faults = self.main_faults(&widened, window);
+        // Any fault that may accompany a main fault will do, except a membership change.
+        let with_secondary = Swarm { faults: self.secondary_faults(swarm, time.start), ..swarm.clone() };
+        let mut faults = self.main_fault_candidates(&with_secondary, window);
         faults.retain(|fault| fault.class != MEMBERSHIP);
         if faults.is_empty() {
             return;
         }
 
         let fault = self.weighted_fault(&faults);
-        let spec = plain_spec(fault, if self.rng.one_in(4) { AxisValue::Follower } else { AxisValue::Leader });
+        let spec = plain_spec(fault, if self.rng.one_in(4) { SceneChoice::Follower } else { SceneChoice::Leader });
         if let Some(participants) = self.draw_participants(window, &spec) {
             self.add_main_fault(&SceneContext { swarm, window, spec, participants, time });
         }
@@ -78,192 +94,225 @@ impl<'a> PlanBuilder<'a> {
         self.setting.features.roles.first().map(|role| role.name.clone()).unwrap_or_default()
     }
 
-    /// Chooses a role other than `spared`, and runs `draw` with only that role's nodes and faults. The window that
-    /// `draw` gets has the requested fault without its aim: `kill` for `kill:db`.
-    pub(super) fn for_target<T>(
+    /// Chooses a role other than `excluded_role`, and runs `draw` with only that role's nodes and faults. In the window
+    /// that `draw` gets, the requested fault has lost its aim: `kill:db` becomes `kill`.
+    pub(super) fn in_chosen_role<T>(
         &mut self,
         swarm: &Swarm,
         window: &SceneWindow<'_>,
-        spared: Option<&str>,
+        excluded_role: Option<&str>,
         draw: impl FnOnce(&mut Self, &SceneWindow<'_>) -> T,
     ) -> T {
         if !self.needs_roles() {
             return draw(self, window);
         }
 
-        let main = self.main_target(swarm, window, spared);
-        let (aims, linked) = self.draw_aims(&main, window.requested.is_some());
+        let chosen = self.choose_fault_and_role(swarm, window, excluded_role);
+        let aims = self.draw_aims(&chosen, window.requested.is_some());
         let window = SceneWindow { requested: window.requested.map(|name| Aim::split(name).0), ..window.clone() };
+        let first_new_fault = self.plan.faults.len();
 
-        // Allow only this role's faults. Link faults may still reach the `linked` nodes of other roles.
-        let faults = self.faults.iter().copied().filter(|fault| aims.contains_key(fault.name)).collect();
-        let all_faults = std::mem::replace(&mut self.faults, faults);
-        let first = self.plan.faults.len();
-        self.linked = Some(linked);
-        let drawn = self.as_role(main.role, |builder| draw(builder, &window));
+        // Offer only this role's kinds of fault while the scene is drawn.
+        let role_kinds =
+            self.fault_kinds.iter().copied().filter(|fault| aims.by_fault.contains_key(fault.name)).collect();
+        let all_kinds = std::mem::replace(&mut self.fault_kinds, role_kinds);
+        self.link_peers = Some(aims.link_peers);
+        let result = self.as_role(chosen.role, |builder| draw(builder, &window));
+        self.fault_kinds = all_kinds;
+        self.link_peers = None;
 
-        // Give the new faults their aims, and restore the builder.
-        for fault in &mut self.plan.faults[first..] {
-            fault.on = aims.get(name_of(&fault.fault)).cloned().flatten().or(fault.on.take());
+        // The new faults are aimed at the whole role so far. Narrow some to one process, or to the links with one role.
+        for fault in &mut self.plan.faults[first_new_fault..] {
+            if let Some(Some(aim)) = aims.by_fault.get(name_of(&fault.fault)) {
+                fault.on = Some(aim.clone());
+            }
         }
-        self.faults = all_faults;
-        self.linked = None;
-        drawn
+        result
     }
 
-    /// Draws something as if the role at this position were the whole system.
-    pub(super) fn as_role<T>(&mut self, at: usize, draw: impl FnOnce(&mut Self) -> T) -> T {
+    /// Runs `draw` as if the role with this index were the whole system, and aims the faults that it adds at that role.
+    pub(super) fn as_role<T>(&mut self, role_index: usize, draw: impl FnOnce(&mut Self) -> T) -> T {
         if !self.needs_roles() {
             return draw(self);
         }
 
-        // Narrow the builder to the role.
-        let system = self.setting;
-        let role = &self.roles[at];
-        let mut role_actions = selection::actions(role, self.options);
-        role_actions.retain(|action| self.actions.contains(action));
-        let all_actions = std::mem::replace(&mut self.actions, role_actions);
-        self.setting = role;
-        self.plan.nodes = role.nodes.clone();
-        self.victims = std::mem::take(&mut self.role_victims[at]);
+        let setting = &self.roles[role_index];
+        let mut actions = selection::actions(setting, self.options);
+        actions.retain(|action| self.actions.contains(action));
+        let victims = std::mem::take(&mut self.role_victims[role_index]);
+        let first_new_fault = self.plan.faults.len();
 
-        let first_new = self.plan.faults.len();
-        let drawn = draw(self);
+        let system_scope = self.replace_scope(Scope { setting, actions, victims });
+        let result = draw(self);
+        let role_scope = self.replace_scope(system_scope);
 
-        // Widen it to the whole system again.
-        self.role_victims[at] = std::mem::take(&mut self.victims);
+        // The model limits the victims of each role separately, so keep this role's for its next scene.
+        self.role_victims[role_index] = role_scope.victims;
         self.victims = Victims::of_all(&self.role_victims);
-        self.setting = system;
-        self.plan.nodes = system.nodes.clone();
-        self.actions = all_actions;
 
-        // Aim the new faults at the role. `for_target` may narrow that to a process or a peer role.
-        let aim = if system.has_roles() { role.features.roles.first().map(|role| Aim::at(&role.name)) } else { None };
-        for fault in &mut self.plan.faults[first_new..] {
-            fault.on.clone_from(&aim);
+        let role = if self.setting.has_roles() { setting.features.roles.first() } else { None };
+        for fault in &mut self.plan.faults[first_new_fault..] {
+            fault.on = role.map(|role| Aim::at(&role.name));
         }
-        drawn
+        result
     }
 
-    /// Redirects the requests for nodes that have no adapter to nodes that have one.
-    pub(in crate::draw) fn send_to_adapters(&mut self) {
-        let serving = self.setting.serving_nodes();
-        for operation in self.plan.operations.iter_mut().filter(|operation| !serving.contains(&operation.node)) {
-            operation.node.clone_from(&serving[(operation.number % serving.len() as u64) as usize]);
+    /// Makes the builder draw for `scope` from now on. Returns the previous scope.
+    fn replace_scope(&mut self, scope: Scope<'a>) -> Scope<'a> {
+        self.plan.nodes.clone_from(&scope.setting.nodes);
+        Scope {
+            setting: std::mem::replace(&mut self.setting, scope.setting),
+            actions: std::mem::replace(&mut self.actions, scope.actions),
+            victims: std::mem::replace(&mut self.victims, scope.victims),
         }
     }
 
-    /// A target that decides the role of a scene.
-    fn main_target(&mut self, swarm: &Swarm, window: &SceneWindow<'_>, spared: Option<&str>) -> Target {
+    /// Draws one of the allowed faults. Its role becomes the role of the scene.
+    fn choose_fault_and_role(
+        &mut self,
+        swarm: &Swarm,
+        window: &SceneWindow<'_>,
+        excluded_role: Option<&str>,
+    ) -> AllowedFault {
+        if let Some(requested) = self.choose_requested_fault(window) {
+            return requested;
+        }
+
+        // Leave out the excluded role. If a search wants to return to a role, leave out all others.
         let roles = &self.setting.features.roles;
-        let is_replicated =
-            |target: &Target| roles[target.role].nodes.len() > 1 && !roles[target.role].processes.is_empty();
-
-        // A fault that the user requested goes to a role with replicas, if it can. A target's `name` is the name that
-        // requested it, such as `kill:db`.
-        let mut requested = self.targets.clone();
-        requested.retain(|target| Some(&*target.name) == window.requested);
-        self.keep_one_side(&mut requested);
-        if let Some(first) = requested.first() {
-            // No role of clients is more important than another.
-            if self.setting.has_tested_clients() && !roles[first.role].is_server() {
-                return self.rng.any_of(&requested);
-            }
-            return requested.iter().find(|target| is_replicated(target)).unwrap_or(first).clone();
+        let mut candidates = self.allowed_faults.clone();
+        candidates.retain(|allowed| Some(&*roles[allowed.role].name) != excluded_role);
+        if candidates.iter().any(|allowed| window.revisits(&roles[allowed.role])) {
+            candidates.retain(|allowed| window.revisits(&roles[allowed.role]));
         }
 
-        let mut targets = self.targets.clone();
-        targets.retain(|target| Some(&*roles[target.role].name) != spared);
-        if targets.iter().any(|target| window.revisits(&roles[target.role])) {
-            targets.retain(|target| window.revisits(&roles[target.role]));
-        }
+        // Draw the kind of fault, from the swarm if possible.
+        let kinds = targets::distinct_kinds(candidates.iter());
+        let in_swarm: Vec<_> = kinds.iter().copied().filter(|fault| swarm.includes(fault)).collect();
+        let fault = self.draw_main_fault_kind(if in_swarm.is_empty() { &kinds } else { &in_swarm });
 
-        // Draw the fault, preferably from the swarm, and then one of the roles that can have it.
-        let offered = targets::faults_of(targets.iter());
-        let in_swarm: Vec<_> = offered.iter().copied().filter(|fault| swarm.includes(fault)).collect();
-        let fault = self.main_fault(if in_swarm.is_empty() { &offered } else { &in_swarm });
-        targets.retain(|target| target.fault.name == fault.name);
-        self.keep_one_side(&mut targets);
+        // Draw one of the roles that can have it.
+        candidates.retain(|allowed| allowed.fault.name == fault.name);
+        self.keep_servers_or_clients(&mut candidates);
         let mut odds = Vec::new();
-        for (index, target) in targets.iter().enumerate() {
-            let role = &roles[target.role];
-            let weight = match role.is_server() {
-                _ if target.aim.is_some() => REPLICATED + u32::from(target.role == 0),
-                true => (if is_replicated(target) { REPLICATED } else { 1 }) + u32::from(target.role == 0),
-                false => 1,
-            };
-            odds.push((index, weight));
+        for (index, allowed) in candidates.iter().enumerate() {
+            odds.push((index, role_weight(allowed, &roles[allowed.role])));
         }
-        targets.swap_remove(self.rng.by_odds(&odds).expect("the fault has a target"))
+        candidates.swap_remove(self.rng.by_odds(&odds).expect("the fault has a target"))
     }
 
-    /// The aim of each fault that the scene may have, and the nodes at the other end of its links.
-    fn draw_aims(&mut self, main: &Target, is_requested: bool) -> (BTreeMap<&'static str, Option<Aim>>, Vec<String>) {
-        // Where a fault has several targets, the first counts: the main one, or else a random one.
-        let mut targets: Vec<Target> = self.targets.iter().filter(|target| target.role == main.role).cloned().collect();
-        targets.shuffle(&mut self.rng);
-        targets.sort_by_key(|target| target.name != main.name);
+    /// Chooses the role for the fault that the user requested in this window. `None` if there is no such fault.
+    fn choose_requested_fault(&mut self, window: &SceneWindow<'_>) -> Option<AllowedFault> {
+        let roles = &self.setting.features.roles;
+        let mut candidates = self.allowed_faults.clone();
+        candidates.retain(|allowed| Some(&*allowed.name) == window.requested);
+        self.keep_servers_or_clients(&mut candidates);
+        let first = candidates.first()?;
 
-        // All link faults of a scene are on the same links.
-        let of_links = targets.iter().find(|target| target.fault.is_of_links()).and_then(|target| target.aim.clone());
-        targets.retain(|target| !target.fault.is_of_links() || target.aim.is_none() || target.aim == of_links);
-        let (link_aim, linked) = self.draw_linked(main.role, of_links, is_requested);
+        // All roles of clients are equally likely. Among servers, a role with replicas is preferred.
+        if self.setting.has_tested_clients() && !roles[first.role].is_server() {
+            return Some(self.rng.any_of(&candidates));
+        }
+        Some(candidates.iter().find(|allowed| has_replicas(&roles[allowed.role])).unwrap_or(first).clone())
+    }
+
+    /// Draws an aim for each kind of fault that the role of `chosen` may have.
+    fn draw_aims(&mut self, chosen: &AllowedFault, is_requested: bool) -> SceneAims {
+        // The user may allow one kind with several aims, as in `kill:db,kill:db.patroni`. The first in this list wins:
+        // the chosen one, or else a random one.
+        let mut candidates: Vec<AllowedFault> =
+            self.allowed_faults.iter().filter(|allowed| allowed.role == chosen.role).cloned().collect();
+        candidates.shuffle(&mut self.rng);
+        candidates.sort_by_key(|allowed| allowed.name != chosen.name);
+
+        // All link faults of a scene use the same links, so drop those that the user aimed at other links.
+        let first_link_fault = candidates.iter().find(|allowed| allowed.fault.is_link_fault());
+        let users_link_aim = first_link_fault.and_then(|allowed| allowed.aim.clone());
+        candidates
+            .retain(|allowed| !allowed.fault.is_link_fault() || allowed.aim.is_none() || allowed.aim == users_link_aim);
+        let (link_aim, link_peers) = self.draw_link_peers(chosen.role, users_link_aim, is_requested);
 
         // If crashed nodes restart, some scenes hit only one process of their nodes.
-        let role = &self.roles[main.role].features.roles[0];
+        let role = &self.roles[chosen.role].features.roles[0];
         let has_own_processes = !role.processes.is_empty() && !role.is_of_suite;
         let hits_process =
             self.setting.has_roles() && has_own_processes && self.setting.nodes_restart() && self.rng.one_in(3);
-        let process =
+        let process_aim =
             hits_process.then(|| Aim { process: Some(self.rng.any_of(&role.processes)), ..Aim::at(&role.name) });
 
-        let mut aims = BTreeMap::new();
-        for Target { fault, aim, .. } in targets {
-            aims.entry(fault.name).or_insert_with(|| match aim {
-                _ if fault.is_of_links() => link_aim.clone(),
-                None if fault.can_hit_process() => process.clone(),
+        let mut by_fault = BTreeMap::new();
+        for AllowedFault { fault, aim, .. } in candidates {
+            by_fault.entry(fault.name).or_insert_with(|| match aim {
+                _ if fault.is_link_fault() => link_aim.clone(),
+                None if fault.can_hit_process() => process_aim.clone(),
                 aim => aim,
             });
         }
-        (aims, linked)
+        SceneAims { by_fault, link_peers }
     }
 
-    /// The aim of a role's link faults, and the nodes at the other end of those links. Unless `aim` names a peer role,
-    /// these are mostly all servers, because clients that still reach an isolated node see what it does alone.
-    fn draw_linked(&mut self, at: usize, aim: Option<Aim>, is_requested: bool) -> (Option<Aim>, Vec<String>) {
+    /// Chooses the links that a scene of this role may disturb. Returns the aim for its link faults, and the nodes at
+    /// the far end of the links.
+    ///
+    /// Unless `aim` names a peer role, the far ends are usually all servers. Clients then still reach an isolated node,
+    /// and see what it does alone.
+    fn draw_link_peers(
+        &mut self,
+        role_index: usize,
+        aim: Option<Aim>,
+        is_requested: bool,
+    ) -> (Option<Aim>, Vec<String>) {
         let roles = &self.setting.features.roles;
         if let Some(peer) = aim.as_ref().and_then(|aim| roles.iter().find(|role| Some(&role.name) == aim.peer.as_ref()))
         {
             return (aim, peer.nodes.clone());
         }
 
-        let role = &roles[at];
+        // A role has links to all `reachable` roles, but exchanges messages only with its `partners`.
+        let role = &roles[role_index];
         let reachable = self.setting.reachable_from(role);
-        let talking =
+        let partners =
             Vec::from_iter(reachable.iter().copied().filter(|other| self.setting.roles_communicate(role, other)));
         let nodes_of = |is_wanted: &dyn Fn(&RoleSetting) -> bool| {
             let wanted = reachable.iter().filter(|other| is_wanted(other));
             Vec::from_iter(wanted.flat_map(|other| other.nodes.clone()))
         };
-        let is_inner = |other: &RoleSetting| other.is_server() || other.name == role.name;
-        let has_inner_links = talking.iter().any(|other| is_inner(other));
+        let is_server_or_own = |other: &RoleSetting| other.is_server() || other.name == role.name;
+        let talks_to_server_or_own = partners.iter().any(|other| is_server_or_own(other));
 
         // Of six scenes, two use the links to one role, one those to all nodes, and three those to all servers.
         match self.rng.random_range(0..6) {
-            0..=1 if !is_requested && self.setting.has_roles() && !talking.is_empty() => {
-                // Roles mostly talk with the main one.
-                let main = talking.iter().find(|other| at > 0 && other.name == roles[0].name && other.is_server());
-                let peer = match main {
-                    Some(main) if !self.rng.one_in(4) => *main,
-                    _ => self.rng.any_of(&talking),
+            0..=1 if !is_requested && self.setting.has_roles() && !partners.is_empty() => {
+                // Other roles mostly talk to the first one, so it is the usual peer.
+                let first_role =
+                    partners.iter().find(|other| role_index > 0 && other.name == roles[0].name && other.is_server());
+                let peer = match first_role {
+                    Some(first_role) if !self.rng.one_in(4) => *first_role,
+                    _ => self.rng.any_of(&partners),
                 };
                 let between = Aim { peer: Some(peer.name.clone()), ..Aim::at(&role.name) };
                 (aim.or(Some(between)), peer.nodes.clone())
             }
-            roll if roll == 2 || !has_inner_links => (aim, nodes_of(&|_| true)),
-            _ => (aim, nodes_of(&is_inner)),
+            roll if roll == 2 || !talks_to_server_or_own => (aim, nodes_of(&|_| true)),
+            _ => (aim, nodes_of(&is_server_or_own)),
         }
     }
+}
+
+fn has_replicas(role: &RoleSetting) -> bool {
+    role.nodes.len() > 1 && !role.processes.is_empty()
+}
+
+/// The weight of `role` among the roles that can have a fault. A role that the user named counts as replicated, and the
+/// first role gets a small bonus.
+fn role_weight(allowed: &AllowedFault, role: &RoleSetting) -> u32 {
+    let is_named = allowed.aim.is_some();
+    if !is_named && !role.is_server() {
+        return 1;
+    }
+
+    let weight = if is_named || has_replicas(role) { REPLICATED_WEIGHT } else { 1 };
+    if allowed.role == 0 { weight + 1 } else { weight }
 }
 
 impl SceneWindow<'_> {
@@ -271,8 +320,8 @@ impl SceneWindow<'_> {
     /// earlier scenes.
     fn revisits(&self, role: &RoleSetting) -> bool {
         let Some(revisit) = self.revisit else { return false };
-        match &revisit.spot {
-            Some(spot) => role.nodes.contains(&spot.node),
+        match revisit.behaviour() {
+            Some(behaviour) => role.nodes.contains(&behaviour.node),
             None => revisit.scene.as_ref().is_some_and(|scene| scene.role == role.name),
         }
     }

@@ -1,13 +1,13 @@
 //! Swarm testing: each plan uses only a random subset of the faults, and favours some kinds of scene over others. That
 //! reaches combinations which a uniform mix would rarely produce.
 //!
-//! `draw_swarm` runs once for a plan. Each scene then picks its `main_fault` from `main_faults`, and the others from
-//! `secondary_faults`.
+//! `draw_swarm` runs once for a plan, and chooses among the builder's `fault_kinds`. Each scene then picks its main
+//! fault from `main_fault_candidates`, and the others from `secondary_faults`.
 
 use std::collections::BTreeMap;
 
 use super::SceneWindow;
-use super::grammar::{AXES, AxisValue};
+use super::grammar::{AXES, SceneChoice};
 use crate::chance::mix;
 use crate::draw::PlanBuilder;
 use crate::faults::traits::{IS_ACTION, ON_MEMBERS};
@@ -15,63 +15,74 @@ use crate::faults::{FaultEntry, find};
 use crate::plan::Aim;
 use crate::setting::{Action, Role};
 
-/// A plan multiplies the odds of each value by one of these: 0 switches it off, 2 is neutral, and 6 favours it.
+/// A plan multiplies the weight of each scene choice by one of these: 0 switches it off, 2 is neutral, and 6 favours
+/// it.
 const FACTORS: [u32; 6] = [0, 2, 2, 2, 2, 6];
 
 /// The random choices that hold for all scenes of a plan.
 #[derive(Clone)]
 pub(super) struct Swarm {
-    /// The main faults.
+    /// The kinds of fault that a scene may have as its main fault.
     pub faults: Vec<&'static FaultEntry>,
     /// The actions that run all the time, whatever the scenes do.
     pub maintenance: Vec<Action>,
     /// The number of operations of the steady load. They come first in the plan, sorted by time.
-    pub steady: usize,
+    pub steady_count: usize,
+    /// Decides which scene choices the plan favours.
     pub seed: u64,
 }
 
 impl Swarm {
-    /// Whether a fault is among the main faults.
+    /// Whether a scene may have this main fault.
     pub fn includes(&self, fault: &FaultEntry) -> bool {
         self.faults.iter().any(|other| other.name == fault.name)
     }
 
-    /// The factor for the odds of a value. It is neutral for the first value of each axis, which suits any system, and
-    /// for the usual target and length, `Leader` and `Long`.
-    pub fn factor(&self, value: AxisValue) -> u32 {
-        let axis = AXES[value.axis()];
-        let is_usual = axis[0].0 == value || matches!(value, AxisValue::Leader | AxisValue::Long);
-        if is_usual { 2 } else { FACTORS[(mix(self.seed, &[value as u64]) % FACTORS.len() as u64) as usize] }
+    /// The factor for the weight of a choice. It is neutral for the first choice of each axis, which suits any system,
+    /// and for the usual target and length, `Leader` and `Long`.
+    pub fn factor(&self, choice: SceneChoice) -> u32 {
+        let axis = AXES[choice.axis()];
+        let is_usual = axis[0].0 == choice || matches!(choice, SceneChoice::Leader | SceneChoice::Long);
+        if is_usual { 2 } else { FACTORS[(mix(self.seed, &[choice as u64]) % FACTORS.len() as u64) as usize] }
     }
 }
 
 impl PlanBuilder<'_> {
     pub(super) fn draw_swarm(&mut self) -> Swarm {
         // If the user has listed several faults, none of them is left out.
-        let faults = if self.listed_names().is_empty() { self.draw_fault_subset() } else { self.faults.clone() };
+        let faults = if self.listed_names().is_empty() { self.draw_fault_subset() } else { self.fault_kinds.clone() };
 
         // Actions for the leader are left out: they may replace it, and then a scene would miss it.
         let mut maintenance = self.actions.clone();
         maintenance.retain(|action| action.on != Role::Leader && self.rng.one_in(2));
-        Swarm { faults, maintenance, steady: self.plan.operations.len(), seed: self.rng.random_range(0..u64::MAX) }
+        Swarm {
+            faults,
+            maintenance,
+            steady_count: self.plan.operations.len(),
+            seed: self.rng.random_range(0..u64::MAX),
+        }
     }
 
-    /// The allowed faults of one class, and of each other common class with a chance of one half.
+    /// Draws the swarm's faults. One class is certain to stay, and each other common class stays with a chance of one
+    /// half.
     fn draw_fault_subset(&mut self) -> Vec<&'static FaultEntry> {
-        let mut faults = self.faults.clone();
-        let main_class_name = self.main_class(&faults);
+        let mut faults = self.fault_kinds.clone();
+        let guaranteed_class = self.draw_guaranteed_class(&faults);
         for class in ["disk", "kill", "pause", "partition", "connection", "link", "admin"] {
-            if class != main_class_name && self.rng.one_in(2) {
+            if class != guaranteed_class && self.rng.one_in(2) {
                 faults.retain(|fault| fault.class != class);
             }
         }
 
-        // Among replicas, disk and clock faults mostly have runs of their own, so that they don't thin out network
-        // faults.
-        let is_optional = |fault: &FaultEntry| fault.is_of_machines() && fault.class != main_class_name;
+        // A real cluster usually gets disk and clock faults only in plans that are about them, so that they don't crowd
+        // out its network faults.
+        let is_optional = |fault: &FaultEntry| fault.is_disk_or_clock_fault() && fault.class != guaranteed_class;
         let is_real_cluster = self.setting.is_real() && self.plan.nodes.len() != 1;
         let has_optional = faults.iter().any(|fault| is_optional(fault));
-        if is_real_cluster && has_optional && !matches!(main_class_name, "disk" | "io" | "clock") && !self.rng.one_in(8)
+        if is_real_cluster
+            && has_optional
+            && !matches!(guaranteed_class, "disk" | "io" | "clock")
+            && !self.rng.one_in(8)
         {
             faults.retain(|fault| !is_optional(fault));
         }
@@ -79,12 +90,12 @@ impl PlanBuilder<'_> {
     }
 
     /// The class that a plan is certain to have. A search draws three, and picks the one that it has tried least.
-    fn main_class(&mut self, faults: &[&'static FaultEntry]) -> &'static str {
-        let first = self.main_fault(faults).class;
+    fn draw_guaranteed_class(&mut self, faults: &[&'static FaultEntry]) -> &'static str {
+        let first = self.draw_main_fault_kind(faults).class;
         let Some(tried) = self.guide.map(|guide| &guide.tried).filter(|tried| !tried.is_empty()) else { return first };
 
-        let second = self.main_fault(faults).class;
-        let third = self.main_fault(faults).class;
+        let second = self.draw_main_fault_kind(faults).class;
+        let third = self.draw_main_fault_kind(faults).class;
         [second, third, first].into_iter().min_by_key(|class| times_tried(class, tried)).unwrap_or(first)
     }
 
@@ -97,7 +108,8 @@ impl PlanBuilder<'_> {
 
     /// Draws one of `faults`. If the user gave several names, it mostly belongs to the name that the plan has used
     /// least.
-    pub(super) fn main_fault(&mut self, faults: &[&'static FaultEntry]) -> &'static FaultEntry {
+    pub(super) fn draw_main_fault_kind(&mut self, faults: &[&'static FaultEntry]) -> &'static FaultEntry {
+        // Each listed name stands for a group of faults.
         let mut groups = Vec::new();
         for name in self.listed_names() {
             let mut group = self.faults_named(&name);
@@ -131,7 +143,7 @@ impl PlanBuilder<'_> {
     }
 
     /// The faults that can be the main one of the next scene.
-    pub(super) fn main_faults(&self, swarm: &Swarm, window: &SceneWindow<'_>) -> Vec<&'static FaultEntry> {
+    pub(super) fn main_fault_candidates(&self, swarm: &Swarm, window: &SceneWindow<'_>) -> Vec<&'static FaultEntry> {
         // A window may be reserved for a fault or class that the user has requested.
         let mut faults = window.requested.map_or_else(|| swarm.faults.clone(), |name| self.faults_named(name));
         // Only the first scene can be a join, because its node is absent until then.
@@ -140,9 +152,12 @@ impl PlanBuilder<'_> {
         // The nodes' first start gets no actions or membership changes. In three plans of four it gets a crash that
         // damages no synced data.
         faults.retain(|fault| !window.is_first_start || !fault.has(IS_ACTION.or(ON_MEMBERS)));
-        if window.is_first_start && !swarm.seed.is_multiple_of(4) && self.faults.iter().any(|fault| fault.is_crash()) {
+        if window.is_first_start
+            && !swarm.seed.is_multiple_of(4)
+            && self.fault_kinds.iter().any(|fault| fault.is_crash())
+        {
             // Little else can harm a node that nobody uses yet.
-            return self.faults.iter().copied().filter(|fault| fault.is_crash() && !fault.damages()).collect();
+            return self.fault_kinds.iter().copied().filter(|fault| fault.is_crash() && !fault.damages()).collect();
         }
 
         // Leave out crashes if they are being saved for later, or if no more nodes may be killed for good.
@@ -159,16 +174,16 @@ impl PlanBuilder<'_> {
 
     /// The faults that can accompany a main fault at this time. Disk and clock faults must be in the swarm.
     pub(super) fn secondary_faults(&self, swarm: &Swarm, at_us: u64) -> Vec<&'static FaultEntry> {
-        let has_peers = self.linked.as_ref().map_or(self.plan.nodes.len() > 1, |linked| !linked.is_empty());
+        let has_peers = self.link_peers.as_ref().map_or(self.plan.nodes.len() > 1, |link_peers| !link_peers.is_empty());
         let may_crash = self.setting.nodes_restart() && !self.postpones_crashes_at(at_us);
 
-        let mut faults = self.faults.clone();
-        faults.retain(|fault| fault.name != "join" && (!fault.is_of_machines() || swarm.includes(fault)));
+        let mut faults = self.fault_kinds.clone();
+        faults.retain(|fault| fault.name != "join" && (!fault.is_disk_or_clock_fault() || swarm.includes(fault)));
         if !may_crash {
             faults.retain(|fault| !fault.is_crash());
         }
         if !has_peers {
-            faults.retain(|fault| !fault.is_of_links());
+            faults.retain(|fault| !fault.is_link_fault());
         }
         faults
     }

@@ -9,10 +9,10 @@
 
 use std::ops::Range;
 
-use super::grammar::AxisValue::{AtEvent, AtLogLine, AtWrite, ByClock, FirstStart, NoLeader, Recovering};
+use super::grammar::SceneChoice::{AtEvent, AtFixedTime, AtLogLine, AtWrite, FirstStart, NoLeader, Recovering};
 use super::{BRIEF, PRELUDE, SHORT, SceneContext};
 use crate::draw::PlanBuilder;
-use crate::draw::guide::{ObservedBehaviour, Stage};
+use crate::draw::guide::{ObservedBehaviour, Revisit, Stage};
 use crate::faults::traits::{AT_CALL, AT_FILE, CRASHES, DAMAGES, ISOLATES, LOSES_UNSYNCED, ON_ALL};
 use crate::plan::{Anchor, Behaviour, Call, Crash, IoPoint, Kind, LEADER, READY, STARTS, Seen, WRITE, When};
 
@@ -38,15 +38,14 @@ impl PlanBuilder<'_> {
         let wait = time.start..time.start + wait_us;
         // A search may ask to revisit a behaviour. During the first start, the main fault itself aims at it. Later
         // scenes get a second fault for it, from `aim_at_behaviour`.
-        if let Some(observed) = window.revisit.and_then(|revisit| revisit.spot.as_ref())
+        if let Some(observed) = window.revisit.and_then(Revisit::behaviour)
             && window.is_first_start
         {
             return self.at_behaviour(observed, kind, lasts_us, wait);
         }
 
-        // Match on the spec's kind of trigger; `ByClock` as the argument only names that axis.
-        let when = match spec.value_on_axis_of(ByClock) {
-            ByClock if spec.is(FirstStart) => {
+        let when = match spec.trigger() {
+            AtFixedTime if spec.is(FirstStart) => {
                 let delay_us = if self.rng.one_in(3) {
                     self.rng.log_uniform(1_000, start_us)
                 } else {
@@ -54,7 +53,7 @@ impl PlanBuilder<'_> {
                 };
                 delayed(next_event(STARTS, focus, wait), delay_us)
             }
-            ByClock => When::AtUs(time.start),
+            AtFixedTime => When::AtUs(time.start),
             AtWrite => self.at_next_write(scene),
             AtEvent => self.at_next_event(scene, wait),
             AtLogLine => next_event(&Behaviour::Logs("*").to_string(), focus, wait),
@@ -131,7 +130,7 @@ impl PlanBuilder<'_> {
     /// Adds a fault at a behaviour that this scene led to earlier, if a search asks for that. Returns the fault's end,
     /// or 0. `end_us` is the end of the scene without that fault.
     pub(super) fn aim_at_behaviour(&mut self, scene: &SceneContext<'_>, end_us: u64) -> u64 {
-        let observed = scene.window.revisit.and_then(|revisit| revisit.spot.as_ref());
+        let observed = scene.window.revisit.and_then(Revisit::behaviour);
         let Some(observed) =
             observed.filter(|observed| !scene.window.is_first_start && self.plan.nodes.contains(&observed.node))
         else {
@@ -175,14 +174,14 @@ impl PlanBuilder<'_> {
         observed: &ObservedBehaviour,
         lasts_us: u64,
     ) -> Option<Kind> {
-        let wanted_and_unwanted = if is_disk_call(observed) {
-            [CRASHES.or(AT_FILE), ON_ALL.or(DAMAGES)]
+        let filter = if is_disk_call(observed) {
+            CRASHES.or(AT_FILE).but_not(ON_ALL.or(DAMAGES))
         } else {
             let wanted = if self.rng.one_in(2) { CRASHES } else { CRASHES.or(ISOLATES) };
-            [wanted, ON_ALL.or(DAMAGES).or(AT_CALL)]
+            wanted.but_not(ON_ALL.or(DAMAGES).or(AT_CALL))
         };
-        self.draw_with_traits(scene, wanted_and_unwanted, &observed.node, lasts_us)
-            .or_else(|| self.draw_with_traits(scene, [ISOLATES, CRASHES], &observed.node, lasts_us))
+        self.draw_with_traits(scene, filter, &observed.node, lasts_us)
+            .or_else(|| self.draw_with_traits(scene, ISOLATES.but_not(CRASHES), &observed.node, lasts_us))
     }
 
     /// Makes a fault wait for a behaviour. A crash at a call becomes `CrashAtIo`, which is exact since the disk holds
@@ -201,9 +200,10 @@ impl PlanBuilder<'_> {
             scene.aimed = Some((id, observed.clone()));
         }
 
-        let watched = next_event(&observed.behaviour, Some(&node), wait.clone());
+        // The default trigger is the behaviour's event. Only at a disk call can a fault be more exact.
+        let on_event = next_event(&observed.behaviour, Some(&node), wait.clone());
         let Some(Behaviour::Calls(call, file)) = Behaviour::parse(&observed.behaviour) else {
-            return TimedFault { when: watched, kind, lasts_us };
+            return TimedFault { when: on_event, kind, lasts_us };
         };
 
         // Aim at one of the first of the calls that the earlier run made. Successive tries alternate between just
@@ -223,7 +223,7 @@ impl PlanBuilder<'_> {
             other if other.has(CRASHES) && other.victim().is_some() && !other.damages() => {
                 kind = Kind::CrashAtIo { node: node.clone(), at, crash: Crash::Kill };
             }
-            _ => return TimedFault { when: watched, kind, lasts_us },
+            _ => return TimedFault { when: on_event, kind, lasts_us },
         }
 
         // Arm the fault for all of `wait` or, for a call during a start, from that start on.

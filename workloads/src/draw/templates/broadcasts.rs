@@ -1,8 +1,8 @@
 //! The templates that attack the reliability and order of broadcasts.
 //!
-//! Each cuts some links at `begin`, and broadcasts [`LEAD_US`] later. Its kills wait for a delivery or a frame, because
-//! on loopback a timed kill never falls between two sends of one broadcast. Waiting for a frame needs its key, such as
-//! `relay/17`, which [`frame_keys::of`] knows only for some bundled algorithms. All times are in us.
+//! Each cuts some links at `begin_us`, and broadcasts [`LEAD_US`] later. Its kills wait for a delivery or a frame,
+//! because on loopback a timed kill never falls between two sends of one broadcast. Waiting for a frame needs its key,
+//! such as `relay/17`, which [`frame_keys::of`] knows only for some bundled algorithms. All times are in us.
 //!
 //! The parent module calls one method for each template, after checking that enough nodes are alive.
 
@@ -24,7 +24,7 @@ struct BroadcastNodes {
 impl PlanBuilder<'_> {
     /// A sender reaches only some nodes, and dies once the first of them, the relay, has the message. In a relay race,
     /// the relay reaches only one more node, and dies too.
-    pub(super) fn orphan(&mut self, template: &Template, begin: u64) {
+    pub(super) fn add_orphan(&mut self, template: &Template, begin_us: u64) {
         let BroadcastNodes { sender, receivers, next } = self.draw_broadcast_nodes(template.kind);
         let unreached = self.plan.nodes.iter().filter(|node| **node != sender && !receivers.contains(*node));
         let mut links: Vec<Link> = unreached.map(|node| (sender.clone(), node.clone())).collect();
@@ -33,29 +33,29 @@ impl PlanBuilder<'_> {
             let missed = self.plan.nodes.iter().filter(|node| ![&sender, &relay, next].contains(node));
             links.extend(missed.map(|node| (relay.clone(), node.clone())));
         }
-        let lasts = self.rng.log_uniform(50_000, self.plan.length_us / 4);
-        self.add_labelled_partition(template, PartitionMode::Drop, links, begin, lasts);
+        let lasts_us = self.rng.log_uniform(50_000, self.plan.length_us / 4);
+        self.add_labelled_partition(template, PartitionMode::Drop, links, begin_us, lasts_us);
 
-        let message = self.add_workload_request(&sender, When::AtUs(begin + LEAD_US));
-        let seen = self.reception(&sender, &relay, message);
-        self.kill_after(sender, begin, Anchor { seen, delay_us: 0 });
+        let message = self.add_workload_request(&sender, When::AtUs(begin_us + LEAD_US));
+        let seen = self.draw_reception_event(&sender, &relay, message);
+        self.kill_after(sender, begin_us, Anchor { seen, delay_us: 0 });
         if let Some((to, keys)) = next.zip(frame_keys::of(self.setting)) {
             let key = format!("{}/{message}", keys.data);
             let seen = Seen::Frame { from: relay.clone(), to, key, nth: 1 };
-            self.kill_after(relay, begin, Anchor { seen, delay_us: 0 });
+            self.kill_after(relay, begin_us, Anchor { seen, delay_us: 0 });
         }
     }
 
     /// A sender reaches nobody, and dies. A correct node may never deliver its own message then, so the kill waits for
     /// its first frame if the key is known, plus a moment in which a premature delivery can be reported.
-    pub(super) fn unheard(&mut self, template: &Template, begin: u64) {
+    pub(super) fn add_unheard(&mut self, template: &Template, begin_us: u64) {
         let BroadcastNodes { sender, receivers, .. } = self.draw_broadcast_nodes(TemplateKind::Orphan);
         let others = self.plan.nodes.iter().filter(|node| **node != sender);
         let links = others.map(|node| (sender.clone(), node.clone())).collect();
-        let lasts = self.rng.log_uniform(50_000, self.plan.length_us / 4);
-        self.add_labelled_partition(template, PartitionMode::Drop, links, begin, lasts);
+        let lasts_us = self.rng.log_uniform(50_000, self.plan.length_us / 4);
+        self.add_labelled_partition(template, PartitionMode::Drop, links, begin_us, lasts_us);
 
-        let message = self.add_workload_request(&sender, When::AtUs(begin + LEAD_US));
+        let message = self.add_workload_request(&sender, When::AtUs(begin_us + LEAD_US));
         let anchor = match frame_keys::of(self.setting) {
             Some(keys) => {
                 let key = format!("{}/{message}", keys.data);
@@ -64,7 +64,7 @@ impl PlanBuilder<'_> {
             }
             None => Anchor { seen: Seen::Deliver { node: sender.clone(), message }, delay_us: 0 },
         };
-        self.kill_after(sender, begin, anchor);
+        self.kill_after(sender, begin_us, anchor);
     }
 
     /// Draws a sender, one receiver or more (in a relay race one), and leaves at least one node that the sender does
@@ -73,7 +73,7 @@ impl PlanBuilder<'_> {
         let mut living = self.living_nodes();
         living.shuffle(&mut self.rng);
         if self.setting.leader
-            && let Some(at) = living.iter().position(|node| node == self.leader())
+            && let Some(at) = living.iter().position(|node| node == self.presumed_leader())
         {
             // The leader is the sender, because the others only hand their messages to it.
             living.swap(0, at);
@@ -94,7 +94,7 @@ impl PlanBuilder<'_> {
 
     /// The sender's death waits until the message has reached the relay: mostly until it is delivered there, sometimes
     /// only until its frame is on the way.
-    fn reception(&mut self, sender: &str, relay: &str, message: u64) -> Seen {
+    fn draw_reception_event(&mut self, sender: &str, relay: &str, message: u64) -> Seen {
         match frame_keys::of(self.setting) {
             Some(keys) if self.rng.one_in(3) => {
                 let key = format!("{}/{message}", keys.data);
@@ -105,24 +105,30 @@ impl PlanBuilder<'_> {
     }
 
     /// Cuts only the way back from a receiver, so that the sender retransmits what has already arrived.
-    pub(super) fn lost_acknowledgement(&mut self, template: &Template, begin: u64) {
+    pub(super) fn add_lost_acknowledgement(&mut self, template: &Template, begin_us: u64) {
         let (sender, receiver) = self.draw_pair();
-        let lasts = self.rng.log_uniform(50_000, self.plan.length_us / 4);
-        self.add_labelled_partition(template, PartitionMode::Drop, vec![(receiver, sender.clone())], begin, lasts);
-        self.add_workload_request(&sender, When::AtUs(begin + LEAD_US));
+        let lasts_us = self.rng.log_uniform(50_000, self.plan.length_us / 4);
+        self.add_labelled_partition(
+            template,
+            PartitionMode::Drop,
+            vec![(receiver, sender.clone())],
+            begin_us,
+            lasts_us,
+        );
+        self.add_workload_request(&sender, When::AtUs(begin_us + LEAD_US));
     }
 
     /// A receiver misses one message, and the sender's next ones follow right after the cut, before the retransmission.
-    pub(super) fn late_first(&mut self, template: &Template, begin: u64) {
+    pub(super) fn add_late_first(&mut self, template: &Template, begin_us: u64) {
         let (sender, receiver) = self.draw_pair();
-        let lasts = LEAD_US + self.rng.log_uniform(1_000, 60_000);
+        let lasts_us = LEAD_US + self.rng.log_uniform(1_000, 60_000);
         // Where others pass the message on, the receiver misses it only if no node reaches it.
-        let relayed = frame_keys::of(self.setting).is_none_or(|keys| keys.relays) && !self.rng.one_in(4);
-        let silent = self.plan.nodes.iter().filter(|node| **node == sender || relayed && **node != receiver);
-        let links: Vec<Link> = silent.map(|node| (node.clone(), receiver.clone())).collect();
+        let cuts_relays = frame_keys::of(self.setting).is_none_or(|keys| keys.relays) && !self.rng.one_in(4);
+        let cut_senders = self.plan.nodes.iter().filter(|node| **node == sender || cuts_relays && **node != receiver);
+        let links: Vec<Link> = cut_senders.map(|node| (node.clone(), receiver.clone())).collect();
 
-        let id = self.add_labelled_partition(template, PartitionMode::Drop, links, begin, lasts);
-        self.add_workload_request(&sender, When::AtUs(begin + LEAD_US));
+        let id = self.add_labelled_partition(template, PartitionMode::Drop, links, begin_us, lasts_us);
+        self.add_workload_request(&sender, When::AtUs(begin_us + LEAD_US));
         for _ in 0..self.rng.random_range(1..=2) {
             let delay_us = self.rng.random_range(0..2_000);
             self.add_workload_request(&sender, When::After(Anchor { seen: Seen::Fault { id }, delay_us }));
@@ -131,16 +137,16 @@ impl PlanBuilder<'_> {
 
     /// Makes an effect overtake its cause. `first` broadcasts, `second` answers, and all links to `receiver` are held
     /// except the one from `second`.
-    pub(super) fn slow_path(&mut self, template: &Template, begin: u64) {
+    pub(super) fn add_slow_path(&mut self, template: &Template, begin_us: u64) {
         let mut living = self.living_nodes();
         living.shuffle(&mut self.rng);
         let [first, second, receiver] = [living.swap_remove(0), living.swap_remove(0), living.swap_remove(0)];
 
-        let lasts = 4 * LEAD_US + self.rng.log_uniform(1_000, 100_000);
+        let lasts_us = 4 * LEAD_US + self.rng.log_uniform(1_000, 100_000);
         let slow = self.plan.nodes.iter().filter(|node| ![&second, &receiver].contains(node));
         let slow: Vec<Link> = slow.map(|node| (node.clone(), receiver.clone())).collect();
-        self.add_labelled_partition(template, PartitionMode::Hold, slow, begin, lasts);
-        let cause = self.add_workload_request(&first, When::AtUs(begin + LEAD_US));
+        self.add_labelled_partition(template, PartitionMode::Hold, slow, begin_us, lasts_us);
+        let cause = self.add_workload_request(&first, When::AtUs(begin_us + LEAD_US));
 
         // If `second` relays the cause as well, that frame has to be dropped before the answer is sent.
         let passes_on = frame_keys::of(self.setting).is_none_or(|keys| keys.relays);
@@ -151,7 +157,7 @@ impl PlanBuilder<'_> {
             template,
             PartitionMode::Drop,
             vec![(second.clone(), receiver)],
-            begin,
+            begin_us,
             2 * LEAD_US,
         );
         let delay_us = self.rng.random_range(0..2_000);
@@ -159,17 +165,17 @@ impl PlanBuilder<'_> {
     }
 
     /// Two nodes broadcast at once. Half of the others, and each sender itself, get one of the two messages late.
-    pub(super) fn crossed(&mut self, template: &Template, begin: u64) {
+    pub(super) fn add_crossed(&mut self, template: &Template, begin_us: u64) {
         let (first, second) = self.draw_pair();
-        let lasts = 2 * LEAD_US + self.rng.log_uniform(1_000, 100_000);
+        let lasts_us = 2 * LEAD_US + self.rng.log_uniform(1_000, 100_000);
         let mut late = vec![(first.clone(), second.clone()), (second.clone(), first.clone())];
         for node in self.plan.nodes.clone().into_iter().filter(|node| ![&first, &second].contains(&node)) {
             late.push((if self.rng.one_in(2) { first.clone() } else { second.clone() }, node));
         }
-        self.add_labelled_partition(template, PartitionMode::Hold, late, begin, lasts);
+        self.add_labelled_partition(template, PartitionMode::Hold, late, begin_us, lasts_us);
 
         for _ in 0..self.rng.random_range(1..=3) {
-            let at_us = begin + LEAD_US + self.rng.random_range(0..1_000);
+            let at_us = begin_us + LEAD_US + self.rng.random_range(0..1_000);
             self.add_workload_request(&first, When::AtUs(at_us));
             self.add_workload_request(&second, When::AtUs(at_us));
         }
@@ -181,12 +187,12 @@ impl PlanBuilder<'_> {
         self.plan.rules.push(Rule { on_deliver: message, node: node.to_owned(), broadcast: self.request_count });
     }
 
-    /// Kills a node at the `anchor` of a template that starts at `begin`. The node restarts if the model allows it.
-    fn kill_after(&mut self, node: String, begin: u64, anchor: Anchor) {
+    /// Kills a node at the `anchor` of a template that starts at `begin_us`. The node restarts if the model allows it.
+    fn kill_after(&mut self, node: String, begin_us: u64, anchor: Anchor) {
         // Nodes only report deliveries of broadcasts. For other requests, the moment has to be guessed.
         let when = match self.setting.main_request() {
             Ask::Broadcast => When::After(anchor),
-            _ => When::AtUs(begin + LEAD_US + self.rng.log_uniform(50, LEAD_US)),
+            _ => When::AtUs(begin_us + LEAD_US + self.rng.log_uniform(50, LEAD_US)),
         };
 
         if self.setting.nodes_restart() {
@@ -196,7 +202,7 @@ impl PlanBuilder<'_> {
             return;
         }
         // Record the earliest time of the node's death, so that later templates avoid it.
-        self.victims.record_death(&node, begin + LEAD_US + 1);
+        self.victims.record_death(&node, begin_us + LEAD_US + 1);
         self.add_fault(when, None, Kind::Kill { node });
     }
 

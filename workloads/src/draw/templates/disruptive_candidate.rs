@@ -16,17 +16,18 @@ use crate::plan::{Kind, PartitionMode, When};
 const CONNECTED_MIN_US: u64 = 500;
 
 impl PlanBuilder<'_> {
-    /// Adds the sequence from `begin` on, if the plan has time for it and a node may die for good. Returns its end, us.
-    pub(in crate::draw) fn add_disruptive_candidate(&mut self, template: &Template, begin: u64) -> Option<u64> {
-        let patience = self.setting.assumed_patience_us();
-        let appears = begin + self.rng.random_range(patience..=4 * patience);
-        let dies = appears + self.rng.log_uniform(CONNECTED_MIN_US, patience / 4);
-        let end = dies + patience;
+    /// Adds the sequence from `begin_us` on, if the plan has time for it and a node may die for good. Returns its end,
+    /// us.
+    pub(in crate::draw) fn add_disruptive_candidate(&mut self, template: &Template, begin_us: u64) -> Option<u64> {
+        let patience_us = self.setting.assumed_patience_us();
+        let appears_us = begin_us + self.rng.random_range(patience_us..=4 * patience_us);
+        let dies_us = appears_us + self.rng.log_uniform(CONNECTED_MIN_US, patience_us / 4);
+        let end_us = dies_us + patience_us;
         let is_possible = self.setting.consensus
             && self.setting.nodes_restart()
             && self.allows_fault("kill")
             && self.plan.faulty.is_empty();
-        if !is_possible || end > self.plan.length_us || self.plan.nodes.len() < 3 {
+        if !is_possible || end_us > self.plan.length_us || self.plan.nodes.len() < 3 {
             return None;
         }
 
@@ -37,16 +38,22 @@ impl PlanBuilder<'_> {
             return None;
         }
 
-        let everything = self.every_link();
-        self.add_labelled_partition(template, PartitionMode::Drop, everything, begin, appears - begin);
-        let star = self.links_except_star(&candidate, &others);
-        self.add_labelled_partition(template, PartitionMode::Drop, star, appears, dies - appears);
-        self.add_few_requests(&others[0].clone(), begin, appears - begin);
+        let all_links = self.every_link();
+        self.add_labelled_partition(template, PartitionMode::Drop, all_links, begin_us, appears_us - begin_us);
+        let all_but_candidate_links = self.links_except_star(&candidate, &others);
+        self.add_labelled_partition(
+            template,
+            PartitionMode::Drop,
+            all_but_candidate_links,
+            appears_us,
+            dies_us - appears_us,
+        );
+        self.add_few_requests(&others[0].clone(), begin_us, appears_us - begin_us);
 
         self.count_as_victim(&candidate);
         self.plan.faulty.push(candidate.clone());
-        self.add_fault(When::AtUs(dies), None, Kind::Kill { node: candidate });
-        self.add_few_requests(&others[1].clone(), dies, end - dies);
-        Some(end)
+        self.add_fault(When::AtUs(dies_us), None, Kind::Kill { node: candidate });
+        self.add_few_requests(&others[1].clone(), dies_us, end_us - dies_us);
+        Some(end_us)
     }
 }

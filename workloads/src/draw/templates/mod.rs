@@ -20,6 +20,7 @@ mod unsynced_majority;
 use rand::seq::SliceRandom;
 
 use crate::draw::PlanBuilder;
+use crate::draw::links::labelled_partition;
 use crate::plan::{Kind, Link, PartitionMode, When};
 
 /// A scripted sequence of faults and requests, as a row of [`TEMPLATES`].
@@ -72,17 +73,17 @@ pub const TEMPLATES: &[Template] = &[
     Template {
         name: "regimes",
         what: "a few rivals take turns leading, and one gets replies from its first term during its second",
-        kind: TemplateKind::Regimes,
+        kind: TemplateKind::RotatingQuorums,
     },
     Template {
         name: "rivals",
         what: "two candidates can't reach each other, and their voters' replies are held until the next term",
-        kind: TemplateKind::Rivals,
+        kind: TemplateKind::CompetingCandidates,
     },
     Template {
         name: "in-turn",
         what: "two nodes that can't reach each other are elected in turn, and each has a message that no other node has",
-        kind: TemplateKind::InTurn,
+        kind: TemplateKind::AlternatingLeaders,
     },
 ];
 
@@ -102,9 +103,9 @@ enum TemplateKind {
     LateFirst,
     SlowPath,
     Crossed,
-    Regimes,
-    Rivals,
-    InTurn,
+    RotatingQuorums,
+    CompetingCandidates,
+    AlternatingLeaders,
 }
 
 impl PlanBuilder<'_> {
@@ -115,66 +116,72 @@ impl PlanBuilder<'_> {
         }
 
         // One template for each half second, at most six, spread over the run.
-        let before = self.plan.faults.len();
+        let faults_before = self.plan.faults.len();
         let count = (self.plan.length_us / 500_000).clamp(1, 6);
-        for at in 0..count {
-            let begin = self.plan.length_us / 20 + self.plan.length_us * 8 / 10 * at / count;
+        for nth in 0..count {
+            let begin_us = self.plan.length_us / 20 + self.plan.length_us * 8 / 10 * nth / count;
             let possible: Vec<&Template> =
-                TEMPLATES.iter().filter(|template| self.is_possible(template.kind, begin)).collect();
+                TEMPLATES.iter().filter(|template| self.is_possible(template.kind, begin_us)).collect();
             if !possible.is_empty() {
                 let template = possible[self.rng.random_range(0..possible.len())];
-                self.add_template(template, begin);
+                self.add_template(template, begin_us);
             }
         }
-        self.plan.faults.len() > before
+        self.plan.faults.len() > faults_before
     }
 
-    fn add_template(&mut self, template: &Template, begin: u64) {
+    fn add_template(&mut self, template: &Template, begin_us: u64) {
         match template.kind {
-            TemplateKind::Orphan | TemplateKind::RelayRace => self.orphan(template, begin),
-            TemplateKind::Unheard => self.unheard(template, begin),
-            TemplateKind::LostAcknowledgement => self.lost_acknowledgement(template, begin),
-            TemplateKind::LateFirst => self.late_first(template, begin),
-            TemplateKind::SlowPath => self.slow_path(template, begin),
-            TemplateKind::Crossed => self.crossed(template, begin),
-            TemplateKind::InTurn => self.add_alternating_leaders(template, begin),
-            TemplateKind::Regimes => self.add_tenures(template),
-            TemplateKind::Rivals => {
+            TemplateKind::Orphan | TemplateKind::RelayRace => self.add_orphan(template, begin_us),
+            TemplateKind::Unheard => self.add_unheard(template, begin_us),
+            TemplateKind::LostAcknowledgement => self.add_lost_acknowledgement(template, begin_us),
+            TemplateKind::LateFirst => self.add_late_first(template, begin_us),
+            TemplateKind::SlowPath => self.add_slow_path(template, begin_us),
+            TemplateKind::Crossed => self.add_crossed(template, begin_us),
+            TemplateKind::AlternatingLeaders => self.add_alternating_leaders(template, begin_us),
+            TemplateKind::RotatingQuorums => self.add_tenures(template),
+            TemplateKind::CompetingCandidates => {
                 // Single-value consensus gets a shorter time-out, because its ballots are short.
                 let timeout_us = if self.setting.decides_one_value() {
                     self.setting.assumed_patience_us() / 6
                 } else {
                     self.setting.assumed_patience_us()
                 };
-                self.add_competing_candidates(template, begin, timeout_us);
+                self.add_competing_candidates(template, begin_us, timeout_us);
             }
         }
     }
 
-    /// Whether a template that starts at `begin` fits the system and the plan so far.
-    fn is_possible(&self, kind: TemplateKind, begin: u64) -> bool {
+    /// Whether a template that starts at `begin_us` fits the system and the plan so far.
+    fn is_possible(&self, kind: TemplateKind, begin_us: u64) -> bool {
         // What is known of a bundled algorithm's frames: whether receivers relay and acknowledge them.
         let keys = frame_keys::of(self.setting);
-        let living = self.living_nodes().len();
+        let living_count = self.living_nodes().len();
 
         // With a leader, only its death makes nodes miss a message. It must die late, since little happens afterwards.
-        let too_early =
-            self.setting.leader && (begin < self.plan.length_us / 2 || self.victims.death_us(self.leader()) < begin);
+        let too_early = self.setting.leader
+            && (begin_us < self.plan.length_us / 2 || self.victims.death_us(self.presumed_leader()) < begin_us);
         // These kills wait for a delivery, and a real system reports none.
-        let kills =
+        let kills_left =
             if self.allows_fault("kill") && !too_early && !self.setting.is_real() { self.kills_left() } else { 0 };
         let may_lose = self.may_drop_frames();
 
         match kind {
-            TemplateKind::Orphan | TemplateKind::Unheard => may_lose && kills > 0 && living > 2,
+            TemplateKind::Orphan | TemplateKind::Unheard => may_lose && kills_left > 0 && living_count > 2,
             // The relayed frame is waited for, so its key has to be known.
-            TemplateKind::RelayRace => may_lose && kills > 1 && living > 3 && keys.is_some_and(|keys| keys.relays),
-            TemplateKind::LostAcknowledgement => may_lose && living > 1 && keys.is_none_or(|keys| keys.acknowledges),
-            TemplateKind::LateFirst => may_lose && living > 1,
-            TemplateKind::SlowPath => living > 2,
-            TemplateKind::Crossed => living > 1,
+            TemplateKind::RelayRace => {
+                may_lose && kills_left > 1 && living_count > 3 && keys.is_some_and(|keys| keys.relays)
+            }
+            TemplateKind::LostAcknowledgement => {
+                may_lose && living_count > 1 && keys.is_none_or(|keys| keys.acknowledges)
+            }
+            TemplateKind::LateFirst => may_lose && living_count > 1,
+            TemplateKind::SlowPath => living_count > 2,
+            TemplateKind::Crossed => living_count > 1,
             // These take the whole plan.
-            TemplateKind::Regimes | TemplateKind::Rivals | TemplateKind::InTurn => false,
+            TemplateKind::RotatingQuorums | TemplateKind::CompetingCandidates | TemplateKind::AlternatingLeaders => {
+                false
+            }
         }
     }
 
@@ -184,60 +191,60 @@ impl PlanBuilder<'_> {
             && self.setting.nodes_restart()
             && self.may_drop_frames()
             && self.allows_fault("partition");
-        let room = self.plan.length_us >= 5 * TERM_US && self.options.rate > 0 && self.plan.nodes.len() > 2;
-        if !elects || !room {
+        let has_room = self.plan.length_us >= 5 * TERM_US && self.options.rate > 0 && self.plan.nodes.len() > 2;
+        if !elects || !has_room {
             return false;
         }
 
-        let latest = self.plan.length_us - 9 * TERM_US / 2;
-        let begin = self.rng.random_range(0..=latest);
-        self.add_whole_plan_template(TemplateKind::InTurn, begin);
+        let latest_us = self.plan.length_us - 9 * TERM_US / 2;
+        let begin_us = self.rng.random_range(0..=latest_us);
+        self.add_whole_plan_template(TemplateKind::AlternatingLeaders, begin_us);
         true
     }
 
     /// Adds a succession of leaders, if partitions are allowed and the plan has time for it.
     pub(in crate::draw) fn try_add_rotating_quorums(&mut self) -> bool {
-        let room = self.plan.nodes.len() > 1 && self.plan.length_us >= 2 * self.setting.assumed_patience_us();
-        let is_drawn = self.allows_fault("partition") && room;
-        if is_drawn {
-            self.add_whole_plan_template(TemplateKind::Regimes, 0);
+        let has_room = self.plan.nodes.len() > 1 && self.plan.length_us >= 2 * self.setting.assumed_patience_us();
+        let is_possible = self.allows_fault("partition") && has_room;
+        if is_possible {
+            self.add_whole_plan_template(TemplateKind::RotatingQuorums, 0);
         }
-        is_drawn
+        is_possible
     }
 
     /// Adds two competing candidates, if partitions are allowed.
     pub(in crate::draw) fn try_add_competing_candidates(&mut self) -> bool {
-        let is_drawn = self.allows_fault("partition")
+        let is_possible = self.allows_fault("partition")
             && self.plan.nodes.len() > 2
             && self.plan.length_us > 2 * self.setting.assumed_patience_us();
-        if is_drawn {
-            let latest = if self.setting.decides_one_value() { 0 } else { self.plan.length_us / 4 };
-            let begin = self.rng.random_range(0..=latest);
-            self.add_whole_plan_template(TemplateKind::Rivals, begin);
+        if is_possible {
+            let latest_us = if self.setting.decides_one_value() { 0 } else { self.plan.length_us / 4 };
+            let begin_us = self.rng.random_range(0..=latest_us);
+            self.add_whole_plan_template(TemplateKind::CompetingCandidates, begin_us);
         }
-        is_drawn
+        is_possible
     }
 
     /// Adds a template that takes the whole plan.
-    fn add_whole_plan_template(&mut self, kind: TemplateKind, begin: u64) {
+    fn add_whole_plan_template(&mut self, kind: TemplateKind, begin_us: u64) {
         let template = TEMPLATES.iter().find(|template| template.kind == kind);
-        self.add_template(template.expect("it stands in the table"), begin);
+        self.add_template(template.expect("it stands in the table"), begin_us);
     }
 
     /// Forces two nodes to lead in turn, by leaving only a star of links: no node but its hub can reach a quorum. While
     /// one hub leads, the other still believes that it does, and gets a message that nobody else has.
-    fn add_alternating_leaders(&mut self, template: &Template, begin: u64) {
+    fn add_alternating_leaders(&mut self, template: &Template, begin_us: u64) {
         let mut nodes = self.plan.nodes.clone();
         nodes.shuffle(&mut self.rng);
         let first = nodes.swap_remove(0);
         let second = nodes.swap_remove(0);
-        // Both hubs need the same nodes for a quorum, as far as there are enough: each finds what the other left there.
+        // Both hubs reach their quorum through the same nodes, so each finds what the other left there.
         let quorum = self.plan.nodes.len() / 2;
         let shared: Vec<String> = nodes.iter().take(quorum).cloned().collect();
 
-        let end = begin + 4 * TERM_US;
-        self.keep_quiet(begin + TERM_US / 2, end);
-        let mut at = begin;
+        let end_us = begin_us + 4 * TERM_US;
+        self.keep_quiet(begin_us + TERM_US / 2, end_us);
+        let mut at_us = begin_us;
         for (hub, leaves, stale_leader) in [
             (&first, [nodes.clone(), vec![second.clone()]].concat(), None),
             (&second, shared.clone(), Some(&first)),
@@ -245,11 +252,11 @@ impl PlanBuilder<'_> {
             (&second, shared.clone(), None),
         ] {
             let links = self.links_except_star(hub, &leaves);
-            self.add_labelled_partition(template, PartitionMode::Drop, links, at, TERM_US);
-            if let Some(alone) = stale_leader {
-                self.add_workload_request(alone, When::AtUs(at + LEAD_US));
+            self.add_labelled_partition(template, PartitionMode::Drop, links, at_us, TERM_US);
+            if let Some(stale_leader) = stale_leader {
+                self.add_workload_request(stale_leader, When::AtUs(at_us + LEAD_US));
             }
-            at += TERM_US;
+            at_us += TERM_US;
         }
     }
 
@@ -266,19 +273,14 @@ impl PlanBuilder<'_> {
         pairs.filter(|(from, to)| from != to).collect()
     }
 
-    /// Moves the requests between `begin` and `end` to the time before `begin`, keeping their order.
-    pub(in crate::draw) fn keep_quiet(&mut self, begin: u64, end: u64) {
+    /// Moves the requests between `begin_us` and `end_us` to the time before `begin_us`, keeping their order.
+    pub(in crate::draw) fn keep_quiet(&mut self, begin_us: u64, end_us: u64) {
         for operation in &mut self.plan.operations {
             let When::AtUs(at_us) = &mut operation.when else { continue };
-            if (begin..end).contains(at_us) {
-                *at_us = (*at_us - begin) * begin / (end - begin);
+            if (begin_us..end_us).contains(at_us) {
+                *at_us = (*at_us - begin_us) * begin_us / (end_us - begin_us);
             }
         }
-    }
-
-    /// The leader where it is fixed: the first node.
-    fn leader(&self) -> &str {
-        &self.plan.nodes[0]
     }
 
     /// Adds a partition of these links that is labelled with the template's name, and returns its id.
@@ -287,32 +289,31 @@ impl PlanBuilder<'_> {
         template: &Template,
         mode: PartitionMode,
         cut: Vec<Link>,
-        begin: u64,
-        lasts: u64,
+        begin_us: u64,
+        lasts_us: u64,
     ) -> u32 {
-        let shape = template.name.to_owned();
-        let kind = Kind::Partition { shape, mode, cut, around_leader: None };
-        self.add_fault(When::AtUs(begin), Some(lasts), kind)
+        self.add_fault(When::AtUs(begin_us), Some(lasts_us), labelled_partition(template.name, mode, cut))
     }
 
-    /// Holds the frames that are sent over `links` from `begin` on, until `end`. In half of the cases, those sent after
-    /// `drop_from` are lost. So a node that asks again after that gets the replies to its old request, and no others.
+    /// Holds the frames that are sent over `links` from `begin_us` on, until `end_us`. In half of the cases, those sent
+    /// after `drop_from_us` are lost. So a node that asks again after that gets the replies to its old request, and no
+    /// others.
     pub(in crate::draw) fn hold_frames(
         &mut self,
         template: &Template,
         links: Vec<Link>,
-        begin: u64,
-        drop_from: u64,
-        end: u64,
+        begin_us: u64,
+        drop_from_us: u64,
+        end_us: u64,
     ) {
-        if !self.allows_fault("delay") || !self.may_drop_frames() || drop_from >= end || self.rng.one_in(2) {
-            self.add_labelled_partition(template, PartitionMode::Hold, links, begin, end - begin);
+        if !self.allows_fault("delay") || !self.may_drop_frames() || drop_from_us >= end_us || self.rng.one_in(2) {
+            self.add_labelled_partition(template, PartitionMode::Hold, links, begin_us, end_us - begin_us);
             return;
         }
 
-        let delay = Kind::Delay { delay_us: end - begin, links: links.clone() };
-        self.add_fault(When::AtUs(begin), Some(end - begin), delay);
-        self.add_labelled_partition(template, PartitionMode::Drop, links, drop_from, end - drop_from);
+        let delay = Kind::Delay { delay_us: end_us - begin_us, links: links.clone() };
+        self.add_fault(When::AtUs(begin_us), Some(end_us - begin_us), delay);
+        self.add_labelled_partition(template, PartitionMode::Drop, links, drop_from_us, end_us - drop_from_us);
     }
 
     fn living_nodes(&self) -> Vec<String> {

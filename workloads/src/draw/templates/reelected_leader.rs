@@ -23,91 +23,112 @@ const PHASES: [(u64, u64); 6] = [(10, 18), (1, 4), (9, 16), (1, 6), (10, 20), (8
 
 /// The time of one phase, us.
 struct Phase {
-    begin: u64,
-    lasts: u64,
+    begin_us: u64,
+    lasts_us: u64,
 }
 
 impl Phase {
     fn middle(&self) -> u64 {
-        self.begin + self.lasts / 2
+        self.begin_us + self.lasts_us / 2
     }
 }
 
 impl PlanBuilder<'_> {
-    /// Adds the sequence from `begin` on, if the plan has time for it. Returns its end, us.
-    pub(in crate::draw) fn add_reelected_leader(&mut self, template: &Template, begin: u64) -> Option<u64> {
-        let eighth = self.setting.assumed_patience_us() / 8;
-        let mut phases = PHASES.map(|(min, max)| eighth * self.rng.random_range(min..=max));
+    /// Adds the sequence from `begin_us` on, if the plan has time for it. Returns its end, us.
+    pub(in crate::draw) fn add_reelected_leader(&mut self, template: &Template, begin_us: u64) -> Option<u64> {
+        let eighth_us = self.setting.assumed_patience_us() / 8;
+        let mut phases = PHASES.map(|(min, max)| eighth_us * self.rng.random_range(min..=max));
         if self.rng.one_in(3) {
-            // In a fixed order others have their turn first.
+            // Lengthen both terms, because where nodes lead in a fixed order, others have their turn first.
             let turns = self.plan.nodes.len() as u64;
-            [0, 4].into_iter().for_each(|term| phases[term] = phases[term] * turns / 3);
+            for term in [0, 4] {
+                phases[term] = phases[term] * turns / 3;
+            }
         }
         let total_us: u64 = phases.iter().sum();
-        let has_room = self.plan.length_us > begin + total_us && self.plan.nodes.len() > 2 && self.options.rate > 0;
+        let has_room = self.plan.length_us > begin_us + total_us && self.plan.nodes.len() > 2 && self.options.rate > 0;
         if !has_room {
             return None;
         }
 
-        let mut end = begin;
-        let [first_term, in_minority, deposed, _reconnected, second_term, isolated] = phases.map(|lasts| {
-            end += lasts;
-            Phase { begin: end - lasts, lasts }
+        let mut end_us = begin_us;
+        let [first_term, in_minority, deposed, _reconnected, second_term, isolated] = phases.map(|lasts_us| {
+            end_us += lasts_us;
+            Phase { begin_us: end_us - lasts_us, lasts_us }
         });
 
         let mut others = self.plan.nodes.clone();
         others.shuffle(&mut self.rng);
-        let hub = others.remove(0);
+        let leader = others.remove(0);
         let follower_count = self.rng.random_range(0..=(self.plan.nodes.len() - 1) / 2).min(others.len() - 1);
         let (followers, rest) = others.split_at(follower_count);
 
         // The partitions up to the second term.
-        let minority: Vec<&String> = followers.iter().chain([&hub]).collect();
-        let apart = between(&minority, &rest.iter().collect::<Vec<_>>());
-        let star = self.links_except_star(&hub, &others);
-        self.add_labelled_partition(template, PartitionMode::Drop, star.clone(), first_term.begin, first_term.lasts);
+        let minority: Vec<&String> = followers.iter().chain([&leader]).collect();
+        let minority_cut = between(&minority, &rest.iter().collect::<Vec<_>>());
+        let all_but_leader_links = self.links_except_star(&leader, &others);
+        self.add_labelled_partition(
+            template,
+            PartitionMode::Drop,
+            all_but_leader_links.clone(),
+            first_term.begin_us,
+            first_term.lasts_us,
+        );
         let mode = self.draw_partition_mode();
-        self.add_labelled_partition(template, mode, apart, in_minority.begin, in_minority.lasts + deposed.lasts);
-        self.add_labelled_partition(template, PartitionMode::Drop, star, second_term.begin, second_term.lasts);
+        self.add_labelled_partition(
+            template,
+            mode,
+            minority_cut,
+            in_minority.begin_us,
+            in_minority.lasts_us + deposed.lasts_us,
+        );
+        self.add_labelled_partition(
+            template,
+            PartitionMode::Drop,
+            all_but_leader_links,
+            second_term.begin_us,
+            second_term.lasts_us,
+        );
 
         // The last partition decides when the old replies can arrive.
         let still_receives = self.rng.one_in(2);
-        let (cut, replies_arrive) = if still_receives {
-            let outgoing = others.iter().map(|other| (hub.clone(), other.clone())).collect();
-            (outgoing, isolated.begin + self.rng.random_range(eighth..=3 * eighth))
+        let (cut, replies_arrive_us) = if still_receives {
+            let outgoing = others.iter().map(|other| (leader.clone(), other.clone())).collect();
+            (outgoing, isolated.begin_us + self.rng.random_range(eighth_us..=3 * eighth_us))
         } else {
-            let both_ways = between(&[&hub], &others.iter().collect::<Vec<_>>());
-            (both_ways, second_term.begin + self.rng.random_range(second_term.lasts / 2..=second_term.lasts))
+            let both_ways = between(&[&leader], &others.iter().collect::<Vec<_>>());
+            (both_ways, second_term.begin_us + self.rng.random_range(second_term.lasts_us / 2..=second_term.lasts_us))
         };
-        self.add_labelled_partition(template, PartitionMode::Drop, cut, isolated.begin, isolated.lasts);
+        self.add_labelled_partition(template, PartitionMode::Drop, cut, isolated.begin_us, isolated.lasts_us);
 
-        let held = self.draw_reply_links(&hub, &others);
-        let held_from = first_term.begin + first_term.lasts - self.rng.random_range(0..=first_term.lasts / 4);
-        self.hold_frames(template, held, held_from, second_term.begin, replies_arrive);
+        let held_links = self.draw_reply_links(&leader, &others);
+        let held_from_us =
+            first_term.begin_us + first_term.lasts_us - self.rng.random_range(0..=first_term.lasts_us / 4);
+        self.hold_frames(template, held_links, held_from_us, second_term.begin_us, replies_arrive_us);
 
         // Replace the steady load by the requests of each phase.
-        self.keep_quiet(first_term.middle(), end);
+        self.keep_quiet(first_term.middle(), end_us);
         if still_receives {
             for nth in 1..=self.rng.random_range(1..=3) {
-                self.add_workload_request(&hub, When::AtUs(isolated.begin + nth * eighth / 4));
+                self.add_workload_request(&leader, When::AtUs(isolated.begin_us + nth * eighth_us / 4));
             }
         }
-        self.add_request_burst(&hub, in_minority.begin + in_minority.lasts / 4);
-        self.add_few_requests(&rest[0], deposed.middle(), deposed.lasts / 2);
-        self.add_few_requests(&hub, second_term.middle(), second_term.lasts / 2);
-        Some(end)
+        self.add_request_burst(&leader, in_minority.begin_us + in_minority.lasts_us / 4);
+        self.add_few_requests(&rest[0], deposed.middle(), deposed.lasts_us / 2);
+        self.add_few_requests(&leader, second_term.middle(), second_term.lasts_us / 2);
+        Some(end_us)
     }
 
-    /// Draws the links from some of the `others` to `hub`.
-    fn draw_reply_links(&mut self, hub: &str, others: &[String]) -> Vec<Link> {
+    /// Draws the links from some of the `others` to `leader`.
+    fn draw_reply_links(&mut self, leader: &str, others: &[String]) -> Vec<Link> {
         let count = self.rng.random_range(1..=others.len().div_ceil(2));
-        others[..count].iter().map(|other| (other.clone(), hub.to_owned())).collect()
+        others[..count].iter().map(|other| (other.clone(), leader.to_owned())).collect()
     }
 
-    /// Adds up to three requests at `node`, within `lasts` from `begin`.
-    pub(in crate::draw) fn add_few_requests(&mut self, node: &str, begin: u64, lasts: u64) {
+    /// Adds up to three requests at `node`, within `lasts_us` from `begin_us`.
+    pub(in crate::draw) fn add_few_requests(&mut self, node: &str, begin_us: u64, lasts_us: u64) {
         for _ in 0..self.rng.random_range(0..4) {
-            let at_us = begin + self.rng.random_range(0..=lasts);
+            let at_us = begin_us + self.rng.random_range(0..=lasts_us);
             self.add_workload_request(node, When::AtUs(at_us.min(self.plan.length_us - 1)));
         }
     }

@@ -50,27 +50,27 @@ const OPENINGS: &[Opening] = &[
 impl PlanBuilder<'_> {
     /// Adds tenures from near the beginning of the run to near its end.
     pub(in crate::draw) fn add_tenures(&mut self, template: &Template) {
-        let patience = self.setting.assumed_patience_us();
-        let mut at = self.rng.log_uniform(1, patience * 2) - 1;
+        let patience_us = self.setting.assumed_patience_us();
+        let mut at_us = self.rng.log_uniform(1, patience_us * 2) - 1;
 
         if self.setting.elects_leaders() && !self.rng.one_in(3) {
-            let added = self.add_opening(template, at);
-            if added.is_some() && self.rng.one_in(2) {
+            let opening_end_us = self.add_opening(template, at_us);
+            if opening_end_us.is_some() && self.rng.one_in(2) {
                 return;
             }
-            at = added.unwrap_or(at);
+            at_us = opening_end_us.unwrap_or(at_us);
         }
 
         let candidates = self.draw_candidates();
         let mut tenures: Vec<Tenure> = Vec::new();
-        while at + patience / 4 < self.plan.length_us && tenures.len() < TENURES_MAX {
-            let lasts = self.draw_tenure_us().min(self.plan.length_us - at);
+        while at_us + patience_us / 4 < self.plan.length_us && tenures.len() < TENURES_MAX {
+            let lasts_us = self.draw_tenure_us().min(self.plan.length_us - at_us);
             let hub = candidates[self.rng.random_range(0..candidates.len())].clone();
-            let tenure = Tenure { time: at..at + lasts, hub };
+            let tenure = Tenure { time: at_us..at_us + lasts_us, hub };
             self.add_partition_for(template, &tenure);
             self.add_requests_during(&tenure, tenures.last());
             self.maybe_crash_during(&tenure);
-            at += lasts;
+            at_us += lasts_us;
             tenures.push(tenure);
         }
 
@@ -100,15 +100,15 @@ impl PlanBuilder<'_> {
     }
 
     /// Adds one of the openings for which the plan has time. Returns its end, us.
-    fn add_opening(&mut self, template: &Template, begin: u64) -> Option<u64> {
+    fn add_opening(&mut self, template: &Template, begin_us: u64) -> Option<u64> {
         let mut openings = OPENINGS.to_vec();
         openings.shuffle(&mut self.rng);
         openings.into_iter().find_map(|opening| match opening {
-            Opening::ReelectedLeader => self.add_reelected_leader(template, begin),
-            Opening::SoleSurvivor => self.add_sole_survivor(template, begin),
-            Opening::DoubleRestart => self.add_double_restart(template, begin),
-            Opening::UnsyncedMajority => self.add_unsynced_majority(template, begin),
-            Opening::DisruptiveCandidate => self.add_disruptive_candidate(template, begin),
+            Opening::ReelectedLeader => self.add_reelected_leader(template, begin_us),
+            Opening::SoleSurvivor => self.add_sole_survivor(template, begin_us),
+            Opening::DoubleRestart => self.add_double_restart(template, begin_us),
+            Opening::UnsyncedMajority => self.add_unsynced_majority(template, begin_us),
+            Opening::DisruptiveCandidate => self.add_disruptive_candidate(template, begin_us),
         })
     }
 
@@ -128,15 +128,15 @@ impl PlanBuilder<'_> {
     }
 
     fn draw_tenure_us(&mut self) -> u64 {
-        let patience = self.setting.assumed_patience_us();
+        let patience_us = self.setting.assumed_patience_us();
         if self.rng.one_in(4) {
-            return self.rng.log_uniform(patience / 16, patience);
+            return self.rng.log_uniform(patience_us / 16, patience_us);
         }
         if self.rng.one_in(6) {
             // Where nodes lead in a fixed order, a node's turn returns after this long.
-            return patience * 3 / 4 * self.plan.nodes.len() as u64;
+            return patience_us * 3 / 4 * self.plan.nodes.len() as u64;
         }
-        self.rng.log_uniform(patience * 3 / 4, patience * 4)
+        self.rng.log_uniform(patience_us * 3 / 4, patience_us * 4)
     }
 
     /// Cuts the links for this tenure.
@@ -162,7 +162,7 @@ impl PlanBuilder<'_> {
             // The hub alone, while the others go on.
             6..=7 => between(&[hub], &others.iter().collect::<Vec<_>>()),
             8..=9 if self.setting.elects_leaders() && self.setting.reports_leader() => {
-                // The current leader, so that each has its turn where turns are fixed.
+                // Isolate whichever node leads, so that the next one gets its turn where the order is fixed.
                 let mode = self.draw_tenure_mode();
                 let kind = self.draw_partition_around_leader(Direction::Both, mode);
                 self.add_fault(When::AtUs(time.start), Some(time.end - time.start), kind);
@@ -189,17 +189,17 @@ impl PlanBuilder<'_> {
 
     /// Adds requests during a tenure. Some go to its hub, and some to the previous one, which may still believe that it
     /// leads.
-    fn add_requests_during(&mut self, tenure: &Tenure, before: Option<&Tenure>) {
+    fn add_requests_during(&mut self, tenure: &Tenure, previous: Option<&Tenure>) {
         if self.options.rate == 0 {
             return;
         }
         if self.rng.one_in(5) {
-            let begin = self.rng.random_range(tenure.time.clone());
-            return self.add_request_burst(&tenure.hub, begin);
+            let begin_us = self.rng.random_range(tenure.time.clone());
+            return self.add_request_burst(&tenure.hub, begin_us);
         }
         for _ in 0..self.rng.random_range(0..4) {
-            let node = match before {
-                Some(before) if self.rng.one_in(3) => before.hub.clone(),
+            let node = match previous {
+                Some(previous) if self.rng.one_in(3) => previous.hub.clone(),
                 _ if self.rng.one_in(3) => self.any_node(),
                 _ => tenure.hub.clone(),
             };
@@ -209,9 +209,9 @@ impl PlanBuilder<'_> {
     }
 
     /// Adds many requests at once, more than are compacted at a time.
-    pub(in crate::draw) fn add_request_burst(&mut self, node: &str, begin: u64) {
+    pub(in crate::draw) fn add_request_burst(&mut self, node: &str, begin_us: u64) {
         for nth in 0..self.rng.log_uniform(4, BURST_MAX) {
-            let at_us = (begin + nth * BURST_GAP_US).min(self.plan.length_us - 1);
+            let at_us = (begin_us + nth * BURST_GAP_US).min(self.plan.length_us - 1);
             self.add_workload_request(node, When::AtUs(at_us));
         }
     }
@@ -219,46 +219,46 @@ impl PlanBuilder<'_> {
     /// Sometimes adds a crash during a tenure, usually of its hub.
     pub(in crate::draw) fn maybe_crash_during(&mut self, tenure: &Tenure) {
         let names: Vec<&str> =
-            self.faults.iter().map(|fault| fault.name).filter(|name| self.is_crash_with_restart(name)).collect();
+            self.fault_kinds.iter().map(|fault| fault.name).filter(|name| self.is_crash_with_restart(name)).collect();
         if names.is_empty() || !self.rng.one_in(3) {
             return;
         }
 
         let name = names[self.rng.random_range(0..names.len())];
-        let begin = self.rng.random_range(tenure.time.clone());
+        let begin_us = self.rng.random_range(tenure.time.clone());
         let node = if self.rng.one_in(3) { self.any_node() } else { tenure.hub.clone() };
-        let patience = self.setting.assumed_patience_us();
-        let lasts = self.rng.log_uniform(patience / 64, patience * 2).max(4);
-        if let Some(kind) = self.draw_crash_at(name, node, begin..begin + lasts) {
-            let for_us = self.fault_length_us(&kind, lasts);
-            self.add_fault(When::AtUs(begin), for_us, kind);
+        let patience_us = self.setting.assumed_patience_us();
+        let lasts_us = self.rng.log_uniform(patience_us / 64, patience_us * 2).max(4);
+        if let Some(kind) = self.draw_crash_at(name, node, begin_us..begin_us + lasts_us) {
+            let for_us = self.fault_length_us(&kind, lasts_us);
+            self.add_fault(When::AtUs(begin_us), for_us, kind);
         }
     }
 
     /// Holds frames to or from a node during one of its tenures, until a later one.
     fn hold_frames_between_tenures(&mut self, template: &Template, tenures: &[Tenure]) {
-        let twice = |at: usize| {
-            let later = tenures[at + 1..].iter().position(|later| later.hub == tenures[at].hub)?;
+        let with_next_tenure_of_hub = |at: usize| {
+            let distance = tenures[at + 1..].iter().position(|later| later.hub == tenures[at].hub)?;
             // Two consecutive tenures of a node count as one.
-            (later > 0).then_some((at, at + 1 + later))
+            (distance > 0).then_some((at, at + 1 + distance))
         };
 
-        let mut pairs: Vec<(usize, usize)> = (0..tenures.len()).filter_map(twice).collect();
+        let mut pairs: Vec<(usize, usize)> = (0..tenures.len()).filter_map(with_next_tenure_of_hub).collect();
         pairs.shuffle(&mut self.rng);
         let count = self.rng.random_range(0..=pairs.len().min(2));
         for (first, second) in pairs.into_iter().take(count) {
-            let begin = self.rng.random_range(tenures[first].time.clone());
-            let end = self.rng.random_range(tenures[second].time.clone());
+            let begin_us = self.rng.random_range(tenures[first].time.clone());
+            let end_us = self.rng.random_range(tenures[second].time.clone());
             let hub = &tenures[first].hub;
             let mut others: Vec<&String> = self.plan.nodes.iter().filter(|node| *node != hub).collect();
             others.shuffle(&mut self.rng);
             others.truncate(self.rng.random_range(1..=others.len().div_ceil(2)));
-            let answers = self.rng.random_range(0..3) > 0;
+            let holds_replies = self.rng.random_range(0..3) > 0;
             let link = |other: &String| -> Link {
-                if answers { (other.clone(), hub.clone()) } else { (hub.clone(), other.clone()) }
+                if holds_replies { (other.clone(), hub.clone()) } else { (hub.clone(), other.clone()) }
             };
             let links = others.into_iter().map(link).collect();
-            self.add_labelled_partition(template, PartitionMode::Hold, links, begin, end - begin);
+            self.add_labelled_partition(template, PartitionMode::Hold, links, begin_us, end_us - begin_us);
         }
     }
 }

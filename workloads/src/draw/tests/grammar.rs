@@ -2,7 +2,7 @@
 
 use super::scenes::{drawn, operated};
 use super::*;
-use crate::draw::scenes::grammar::{AXES, AxisValue, pairs};
+use crate::draw::scenes::grammar::{AXES, SceneChoice, pairs};
 use crate::draw::{Guide, Rate, Revisit, Spot, Stage, draw_guided, mutate};
 use crate::faults::traits::ON_VERSION;
 use crate::plan::{Ask, Call, STARTS};
@@ -183,7 +183,7 @@ fn some_scenes_are_quiet_and_some_plans_end_with_reads_and_a_restart() {
         let (plan, scenes) = draw_guided(&setting, &options, seed, &Guide::default()).unwrap();
         let times = Vec::from_iter(plan.operations.iter().filter_map(|operation| operation.when.earliest_us()));
         let has_gap = times.windows(2).any(|two| two[1] - two[0] > SECOND * 3 / 4);
-        let is_quiet = scenes.iter().any(|scene| scene.values.contains(&AxisValue::Quiet));
+        let is_quiet = scenes.iter().any(|scene| scene.values.contains(&SceneChoice::Quiet));
         assert!(has_gap || !is_quiet, "seed {seed}");
         quiet += u32::from(is_quiet);
         let last = plan.faults.iter().filter(|fault| fault.for_us.is_none() && due_us(&fault.when) > 29 * SECOND);

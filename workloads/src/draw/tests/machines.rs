@@ -14,7 +14,7 @@ fn claiming(nodes: usize, faulty_max: usize) -> Setting {
 }
 
 fn names() -> impl Iterator<Item = &'static str> {
-    FAULTS.iter().filter(|fault| fault.is_of_machines()).map(|fault| fault.name)
+    FAULTS.iter().filter(|fault| fault.is_disk_or_clock_fault()).map(|fault| fault.name)
 }
 
 #[test]

@@ -112,9 +112,9 @@ impl Call {
     /// The name of the fault.
     pub const NAME: &str = "call";
 
-    /// What generated faults do, with their names, the most promising first. A caller may take 429 and 503 for a
-    /// definite refusal, so they go only to calls that the server never gets. 502 and 504 only say that a gateway got
-    /// no usable reply (RFC 9110, 15.6).
+    /// The combinations that generated faults use, with their names, the most promising first. A caller may take 429
+    /// and 503 for a definite refusal, so they go only to calls that the server never gets. 502 and 504 only say that a
+    /// gateway got no usable reply (RFC 9110, 15.6).
     pub(crate) const VARIANTS: [(&str, Delivery, Response); 15] = [
         ("done, but 500", Delivery::Now, Response::Status(500)),
         ("done, but closed", Delivery::Now, Response::Close),
@@ -153,9 +153,9 @@ impl Definition for Call {
     const ODDS: [u32; 2] = [8, 8];
 
     fn generate(choose: &mut dyn FnMut(Number) -> u64) -> Self {
-        let (_, server, caller) = Self::VARIANTS[(choose(Number::Between(1, Self::VARIANTS.len() as u64, 2)) as usize)
-            .saturating_sub(1)
-            % Self::VARIANTS.len()];
+        // `Between` has the minimum, the maximum, and the value for a fault that must hit.
+        let variant = choose(Number::Between(1, Self::VARIANTS.len() as u64, 2)) as usize;
+        let (_, server, caller) = Self::VARIANTS[variant.saturating_sub(1) % Self::VARIANTS.len()];
         Self { server, caller, nth: choose(Number::Between(1, 12, 1)) as u32, ..Self::default() }
     }
 
@@ -187,6 +187,7 @@ impl Definition for Call {
     }
 
     fn simplify(&mut self) {
+        // Drop the hold, unless it is all that the fault does.
         self.hold.take_if(|_| self.caller != Response::Reply);
     }
 }

@@ -1,7 +1,8 @@
-//! How a [`Kind`] holds an added fault, and how files spell it.
+//! Stores the faults that are newer than [`Kind`] in that enum, which is released and can't get new variants.
 //!
-//! The effect is stored as JSON in the `shape` of a partition, because no other variant has both a string and the links
-//! that [`Kind::links`] returns. Files never show that encoding: they have the fault under its own name.
+//! Such a fault's [`Effect`] is stored as JSON in the label (`shape`) of a partition, because no other variant has both
+//! a string and the links that [`Kind::links`] returns. Files never show that encoding: the serde code below writes and
+//! reads the fault under its own name.
 
 use std::fmt;
 
@@ -14,7 +15,7 @@ use super::{Effect, View, row};
 use crate::faults::{FAULTS, find};
 use crate::plan::{Kind, Link, PartitionMode};
 
-/// The first character of an encoded fault. No name of a shape begins with it.
+/// The first character of an encoded fault. No ordinary label begins with it.
 const MARK: char = '\0';
 
 impl Kind {
@@ -34,7 +35,8 @@ impl Kind {
         View::Released(self)
     }
 
-    pub(crate) fn is_added(&self) -> bool {
+    /// Whether this is an encoded fault. Its class doesn't include it, so that old seeds keep their plans.
+    pub(crate) fn is_newer_than_class(&self) -> bool {
         matches!(self.view(), View::Added { .. })
     }
 }
@@ -56,9 +58,10 @@ impl<'de> Deserialize<'de> for Kind {
     }
 }
 
+/// The fields of an added fault in a file.
 #[derive(Deserialize)]
 #[serde(expecting = "an object with `links`")]
-struct Fields {
+struct AddedFields {
     links: Vec<Link>,
     #[serde(flatten)]
     parameters: Map<String, Value>,
@@ -76,9 +79,9 @@ impl<'de> Visitor<'de> for KindVisitor {
     fn visit_enum<A: EnumAccess<'de>>(self, access: A) -> Result<Kind, A::Error> {
         let (name, content) = access.variant_seed(NameVisitor)?;
         if row(name).is_none() {
-            return Kind::deserialize(EnumAccessDeserializer::new(Named { name, content }));
+            return Kind::deserialize(EnumAccessDeserializer::new(NamedVariant { name, content }));
         }
-        let Fields { links, parameters } = content.newtype_variant()?;
+        let AddedFields { links, parameters } = content.newtype_variant()?;
         let effect = serde_json::from_value(json!({ name: parameters })).map_err(A::Error::custom)?;
         Ok(Kind::added(&effect, links))
     }
@@ -110,12 +113,12 @@ impl Visitor<'_> for NameVisitor {
 }
 
 /// A variant whose name has been read already.
-struct Named<V> {
+struct NamedVariant<V> {
     name: &'static str,
     content: V,
 }
 
-impl<'de, V: VariantAccess<'de>> EnumAccess<'de> for Named<V> {
+impl<'de, V: VariantAccess<'de>> EnumAccess<'de> for NamedVariant<V> {
     type Error = V::Error;
     type Variant = V;
 

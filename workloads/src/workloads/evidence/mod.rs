@@ -1,6 +1,6 @@
 //! Keeps the evidence of lost writes in a history.
 //!
-//! A *disruption* is any moment at which a system may lose data: a fault begins or ends, a node exits or restarts, the
+//! A disruption is any moment at which a system may lose data: a fault begins or ends, a node exits or restarts, the
 //! leader changes, or a node stops answering. If clients overwrote a key before any of them read it, the loss would
 //! never show. So in a plan with `keeps_evidence`:
 //!
@@ -17,7 +17,7 @@ mod keys;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::keys::{Key, Keys};
+use self::keys::{Keys, StoredKey};
 use super::clients::EMPTY_CONTEXT;
 use super::storage::{Access, Storage, Substitutes};
 use super::{Asked, RequestContext, Workload};
@@ -46,20 +46,23 @@ pub struct Evidence {
     /// The requests in flight, by their numbers.
     open: BTreeMap<u64, OpenRequest>,
     /// The number of the latest request that was sent.
-    latest: u64,
-    /// The keys that acknowledged writes have changed since the latest disruption, each with the count of all such
-    /// changes by then.
-    changed: BTreeMap<Key, u64>,
-    changes: u64,
+    latest_request: u64,
+    /// The keys that acknowledged writes have changed since the latest disruption. Each has the `change_count` of its
+    /// latest change, which orders them.
+    changed_keys: BTreeMap<StoredKey, u64>,
+    /// How many acknowledged writes have changed a key so far.
+    change_count: u64,
     /// The keys whose concurrent writes have ended in an unknown order.
-    ambiguous: Vec<Key>,
-    /// The reads that each node has got since the latest disruption, and those of them that failed.
-    reads: BTreeSet<(usize, Key)>,
-    failed_reads: BTreeSet<(usize, Key)>,
-    /// The reads to send next.
-    due: Vec<(usize, Key)>,
-    /// The nodes that have acknowledged a write since their last outage, and the number of outages of each.
-    serving: BTreeSet<usize>,
+    ambiguous_keys: Vec<StoredKey>,
+    /// The reads that have been sent since the latest disruption, each with its node.
+    sent_reads: BTreeSet<(usize, StoredKey)>,
+    /// The reads among those that have failed.
+    failed_reads: BTreeSet<(usize, StoredKey)>,
+    /// The reads to send next, each with its node.
+    due_reads: Vec<(usize, StoredKey)>,
+    /// The nodes that have acknowledged a write since their last outage.
+    serving_nodes: BTreeSet<usize>,
+    /// How many outages of each node have counted as disruptions.
     outages: BTreeMap<usize, u8>,
     /// Whether a write has replaced an acknowledged one that nobody had read since a disruption.
     has_overwritten_unread: bool,
@@ -68,7 +71,7 @@ pub struct Evidence {
 #[derive(Debug)]
 struct OpenRequest {
     node: usize,
-    accesses: Vec<(Key, Access)>,
+    accesses: Vec<(StoredKey, Access)>,
 }
 
 /// Where an operation of the plan goes.
@@ -135,14 +138,14 @@ impl Evidence {
             stride,
             keys: Keys::new(stride.map_or(0, |_| storage.substitutes_max)),
             open: BTreeMap::new(),
-            latest: 0,
-            changed: BTreeMap::new(),
-            changes: 0,
-            ambiguous: Vec::new(),
-            reads: BTreeSet::new(),
+            latest_request: 0,
+            changed_keys: BTreeMap::new(),
+            change_count: 0,
+            ambiguous_keys: Vec::new(),
+            sent_reads: BTreeSet::new(),
             failed_reads: BTreeSet::new(),
-            due: Vec::new(),
-            serving: BTreeSet::new(),
+            due_reads: Vec::new(),
+            serving_nodes: BTreeSet::new(),
             outages: BTreeMap::new(),
             has_overwritten_unread: false,
         })
@@ -157,7 +160,7 @@ impl Evidence {
     /// Records that a node has failed to serve a request. A failover that no node reports shows only in this way.
     pub fn outage(&mut self, node: usize) {
         let outages = self.outages.entry(node).or_default();
-        if self.is_active && self.serving.remove(&node) && *outages < OUTAGES_MAX {
+        if self.is_active && self.serving_nodes.remove(&node) && *outages < OUTAGES_MAX {
             *outages += 1;
             self.protect_keys();
         }
@@ -179,12 +182,13 @@ impl Evidence {
             return route;
         };
 
-        // An overwrite goes to a generation that holds no evidence, and any other access to the one written last.
+        // An overwrite goes to a generation in which it can't hide a loss, and any other access to the one written
+        // last.
         route.substitutes.stride = stride;
         for (((key, _), access), generation) in accesses.into_iter().zip(&mut route.substitutes.generations) {
             *generation = if access.replaces() { self.keys.writable(key) } else { self.keys.current(key) };
             // Read the two generations written last before the disruption, and the oldest one in use if it is unread.
-            self.due.extend(self.keys.worth_reading(key).into_iter().map(|key| (node, key)));
+            self.due_reads.extend(self.keys.keys_to_read(key).into_iter().map(|key| (node, key)));
         }
         // A plain request has its only key at position 0. A body gets its substitutes later, in `Route::apply`.
         if ask.is_keyed() && !matches!(asked, Asked::Body(_)) {
@@ -200,7 +204,7 @@ impl Evidence {
         plan: &Plan,
         node: usize,
         (ask, number, key): (Ask, u64, u64),
-        accesses: &[(Key, Access)],
+        accesses: &[(StoredKey, Access)],
     ) -> Ask {
         let Some(read) = self.storage.read_instead else { return ask };
         if ask == read || accesses.iter().any(|(key, access)| access.replaces() && self.keys.is_unread(*key)) {
@@ -210,7 +214,7 @@ impl Evidence {
         // Read the unread keys early, so that few overwrites have to be dropped.
         for (key, _) in self.accesses(plan, Asked::of(read, number, key, &EMPTY_CONTEXT)) {
             if self.keys.is_unread(key) {
-                self.due.push((node, key));
+                self.due_reads.push((node, key));
             }
         }
         ask
@@ -221,7 +225,7 @@ impl Evidence {
         let accesses = self.accesses(plan, asked);
         for (key, access) in &accesses {
             if *access == Access::Read {
-                self.reads.insert((node, self.read_key(*key)));
+                self.sent_reads.insert((node, self.key_to_read(*key)));
                 continue;
             }
 
@@ -229,12 +233,11 @@ impl Evidence {
             let is_last_unread = self.keys.is_unread(*key) && self.keys.current(planned_key) == generation;
             self.keys.begin_write(*key, request);
             let state = self.keys.state(*key);
-            // `is_overwritten` means that the key's writes replace each other, as puts and deletes do, but not appends.
-            state.is_overwritten = access.replaces();
-            self.has_overwritten_unread |= state.is_overwritten && state.is_acknowledged && is_last_unread;
+            state.writes_replace = access.replaces();
+            self.has_overwritten_unread |= state.writes_replace && state.is_acknowledged && is_last_unread;
         }
 
-        self.latest = request;
+        self.latest_request = request;
         if !accesses.is_empty() {
             self.open.insert(request, OpenRequest { node, accesses });
         }
@@ -254,10 +257,10 @@ impl Evidence {
         }
 
         // Read the keys whose last write is in doubt, even if this node has read them before.
-        if !self.ambiguous.is_empty() && !self.must_postpone_scan() {
-            for key in std::mem::take(&mut self.ambiguous) {
-                self.reads.remove(&(node, self.read_key(key)));
-                self.due.push((node, key));
+        if !self.ambiguous_keys.is_empty() && !self.must_postpone_scan() {
+            for key in std::mem::take(&mut self.ambiguous_keys) {
+                self.sent_reads.remove(&(node, self.key_to_read(key)));
+                self.due_reads.push((node, key));
             }
         }
     }
@@ -271,9 +274,9 @@ impl Evidence {
     /// Removes and returns the reads that are due, each with its node. Those that a node already got are skipped.
     pub fn take_reads(&mut self) -> Vec<(usize, Asked)> {
         let mut reads = Vec::new();
-        for (node, key) in std::mem::take(&mut self.due) {
-            if self.reads.insert((node, self.read_key(key))) {
-                reads.push((node, self.read(key)));
+        for (node, key) in std::mem::take(&mut self.due_reads) {
+            if self.sent_reads.insert((node, self.key_to_read(key))) {
+                reads.push((node, self.read_request(key)));
             }
         }
         reads
@@ -284,26 +287,26 @@ impl Evidence {
         if !self.is_active {
             return BTreeSet::new();
         }
-        let unread = self.keys.all().filter(|(key, state)| state.is_overwritten && self.keys.is_unread(*key));
-        unread.map(|(key, _)| self.read(key)).collect()
+        let unread = self.keys.all().filter(|(key, state)| state.writes_replace && self.keys.is_unread(*key));
+        unread.map(|(key, _)| self.read_request(key)).collect()
     }
 
     /// The numeric substitute keys so far.
     pub fn substitutes(&self) -> impl Iterator<Item = u64> {
         let keys = self.keys.all().map(|(key, _)| key);
-        keys.filter(|(_, generation)| *generation > 0 && !self.storage.has_named_keys).map(|key| self.number(key))
+        keys.filter(|(_, generation)| *generation > 0 && !self.storage.has_named_keys).map(|key| self.sent_key(key))
     }
 
     /// The numeric keys, substitutes included, that may have data from after the request with this number.
     pub fn written_since(&self, request: u64) -> impl Iterator<Item = u64> {
         let written = self.keys.all().filter(move |(_, state)| state.last_write > request && state.may_have_data());
-        written.map(|(key, _)| self.number(key))
+        written.map(|(key, _)| self.sent_key(key))
     }
 
     /// The numeric keys, substitutes included, whose last acknowledged write was a delete.
     pub fn deleted(&self) -> impl Iterator<Item = u64> {
         let deleted = self.keys.all().filter(|(_, state)| state.is_acknowledged && !state.has_value);
-        deleted.map(|(key, _)| self.number(key))
+        deleted.map(|(key, _)| self.sent_key(key))
     }
 
     /// Whether the last acknowledged write of each key was read after each disruption, before it was overwritten.
@@ -314,8 +317,8 @@ impl Evidence {
 
     /// Handles a disruption: all keys with data become unread, and the last writes are retired.
     fn protect_keys(&mut self) {
-        self.keys.disrupted_at = self.latest;
-        self.reads.clear();
+        self.keys.last_before_disruption = self.latest_request;
+        self.sent_reads.clear();
         self.failed_reads.clear();
         self.retire_last_writes();
     }
@@ -323,11 +326,11 @@ impl Evidence {
     /// Retires the keys of the last put and the last delete since the previous disruption. Some bugs only show when old
     /// data is overwritten, so either key may stay in use if few were changed.
     fn retire_last_writes(&mut self) {
-        let mut changed = Vec::from_iter(std::mem::take(&mut self.changed));
-        changed.sort_by_key(|(_, nth)| std::cmp::Reverse(*nth));
-        let last = changed.first().map(|(key, _)| *key);
-        let (puts, deletes): (Vec<Key>, Vec<Key>) =
-            changed.into_iter().map(|(key, _)| key).partition(|key| self.keys.state(*key).has_value);
+        let mut newest_first = Vec::from_iter(std::mem::take(&mut self.changed_keys));
+        newest_first.sort_by_key(|(_, nth)| std::cmp::Reverse(*nth));
+        let last_changed = newest_first.first().map(|(key, _)| *key);
+        let (puts, deletes): (Vec<StoredKey>, Vec<StoredKey>) =
+            newest_first.into_iter().map(|(key, _)| key).partition(|key| self.keys.state(*key).has_value);
         let has_other_put = puts.len() > 1;
 
         // A single node keeps its only put key in use. With replicas, an overwrite could hide that one lost the put.
@@ -339,43 +342,46 @@ impl Evidence {
 
         // The deleted key is retired if a key with a put stays in use or, among replicas, if it had the very last
         // write.
-        let retires_delete =
-            if self.has_replicas { has_other_put || last == deletes.first().copied() } else { !puts.is_empty() };
+        let retires_delete = if self.has_replicas {
+            has_other_put || last_changed == deletes.first().copied()
+        } else {
+            !puts.is_empty()
+        };
         if retires_delete && let Some(delete) = deletes.first() {
             self.keys.retire(*delete);
         }
     }
 
-    fn record_success(&mut self, node: usize, accesses: &[(Key, Access)]) {
+    fn record_success(&mut self, node: usize, accesses: &[(StoredKey, Access)]) {
         for (key, access) in accesses.iter().filter(|(_, access)| *access != Access::Read) {
-            self.serving.insert(node);
+            self.serving_nodes.insert(node);
             self.keys.acknowledge(*key);
             // `has_value` says whether the last acknowledged write left a value. Deleting an absent key is no change.
             let had_value = std::mem::replace(&mut self.keys.state(*key).has_value, *access != Access::Delete);
             if had_value || *access != Access::Delete {
-                self.changes += 1;
-                self.changed.insert(*key, self.changes);
+                self.change_count += 1;
+                self.changed_keys.insert(*key, self.change_count);
             }
         }
 
         // The node serves again, so its failed reads are worth another try.
         for read in Vec::from_iter(self.failed_reads.iter().copied().filter(|(at, _)| *at == node)) {
             self.failed_reads.remove(&read);
-            self.reads.remove(&read);
+            self.sent_reads.remove(&read);
         }
     }
 
-    fn end_read(&mut self, request: u64, node: usize, key: Key, end: RequestEnd) {
+    fn end_read(&mut self, request: u64, node: usize, key: StoredKey, end: RequestEnd) {
         // An unsupported read counts as done, or the key would stay protected for ever.
         if !matches!(end, RequestEnd::Served | RequestEnd::Unsupported) {
-            self.failed_reads.insert((node, self.read_key(key)));
+            self.failed_reads.insert((node, self.key_to_read(key)));
             return;
         }
         let last = if self.storage.reads_all { &mut self.keys.last_scan } else { &mut self.keys.state(key).last_read };
         *last = request.max(*last);
     }
 
-    fn end_write(&mut self, key: Key, end: RequestEnd) {
+    fn end_write(&mut self, key: StoredKey, end: RequestEnd) {
         let state = self.keys.state(key);
         state.open_writes -= 1;
         // `has_data` means that some write, even a delete, may have taken effect.
@@ -385,14 +391,14 @@ impl Evidence {
         // writes are blind (they don't read the old value), and tried only if the node has answered.
         let is_ambiguous = state.open_writes == 0 && std::mem::take(&mut state.has_overlap) && state.is_acknowledged;
         let has_answered = matches!(end, RequestEnd::Served | RequestEnd::Refused);
-        let is_wanted = self.is_active && self.storage.has_blind_writes && !self.ambiguous.contains(&key);
+        let is_wanted = self.is_active && self.storage.has_blind_writes && !self.ambiguous_keys.contains(&key);
         if is_ambiguous && has_answered && is_wanted {
-            self.ambiguous.push(key);
+            self.ambiguous_keys.push(key);
         }
     }
 
     /// The keys of a request as it is sent.
-    fn accesses(&self, plan: &Plan, asked: Asked) -> Vec<(Key, Access)> {
+    fn accesses(&self, plan: &Plan, asked: Asked) -> Vec<(StoredKey, Access)> {
         let substitutes = if let Asked::Body(body) = asked { body.substitutes } else { Substitutes::default() };
 
         let accesses = (self.storage.accesses)(plan, asked).into_iter().enumerate();
@@ -402,7 +408,7 @@ impl Evidence {
     }
 
     /// The key of the plan and the generation for the key `number`, which has this position in its request.
-    fn resolve_key(&self, number: u64, position: usize, substitutes: &Substitutes) -> Key {
+    fn resolve_key(&self, number: u64, position: usize, substitutes: &Substitutes) -> StoredKey {
         match self.stride.map(u64::from) {
             // A named key's `number` is a hash, so it does not encode the generation as a numeric key does.
             Some(stride) if self.storage.has_named_keys => (number % stride, substitutes.generation(position)),
@@ -412,17 +418,17 @@ impl Evidence {
     }
 
     /// The number under which a key is sent.
-    fn number(&self, (key, generation): Key) -> u64 {
+    fn sent_key(&self, (key, generation): StoredKey) -> u64 {
         key + u64::from(generation) * self.stride.map_or(0, u64::from)
     }
 
     /// The key whose read returns this one.
-    fn read_key(&self, key: Key) -> Key {
+    fn key_to_read(&self, key: StoredKey) -> StoredKey {
         if self.storage.reads_all { (0, 0) } else { key }
     }
 
-    fn read(&self, key: Key) -> Asked {
-        (self.storage.read)(self.number(self.read_key(key)))
+    fn read_request(&self, key: StoredKey) -> Asked {
+        (self.storage.read)(self.sent_key(self.key_to_read(key)))
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::Access;
-use super::shapes::change;
+use super::shapes::cas_operands;
 use crate::foreign::models::{Context, pair};
 use crate::foreign::requests::Request;
 use crate::ledger::requests::NEVER;
@@ -29,23 +29,24 @@ pub struct Initial {
 /// The first positions of events on one register.
 struct FirstEvents {
     /// The completion of an acknowledged change.
-    changed: u64,
+    change_completed: u64,
     /// The invocation of a request that may have written a default value: 0 or an empty text.
-    written: u64,
+    default_written: u64,
     /// The invocation of a request that may have observed a default value, and that value.
-    observed: Option<(u64, Value)>,
+    default_observed: Option<(u64, Value)>,
     /// The completion of a read that returned a default value.
-    read: u64,
+    default_read: u64,
 }
 
 impl Initial {
+    /// Records a request in the first pass.
     pub fn record(&mut self, request: &Request, access: Access) {
         let value = if access == Access::Read { &request.reply_value } else { request.argument() };
-        let is_keyed = |(_, rest): &(&Value, &Value)| access != Access::Cas || change(rest).is_some();
+        let is_keyed = |(_, rest): &(&Value, &Value)| access != Access::Cas || cas_operands(rest).is_some();
         let (key, value) = pair(value).filter(is_keyed).unwrap_or((&request.key, value));
         let (observed, written) = match access {
             Access::Read => (request.is_ok().then_some(value), None),
-            Access::Cas => change(value).unzip(),
+            Access::Cas => cas_operands(value).unzip(),
             _ => (None, Some(value)),
         };
 
@@ -55,20 +56,25 @@ impl Initial {
             return;
         }
 
-        let first = FirstEvents { changed: NEVER, written: NEVER, observed: None, read: NEVER };
+        let first = FirstEvents {
+            change_completed: NEVER,
+            default_written: NEVER,
+            default_observed: None,
+            default_read: NEVER,
+        };
         let first = self.keys.entry(key.to_string()).or_insert(first);
         let is_default = |value: &&Value| **value == 0 || **value == "";
         if let Some(observed) = observed.filter(is_default) {
-            if first.observed.as_ref().is_none_or(|(at, _)| request.begin < *at) {
-                first.observed = Some((request.begin, observed.clone()));
+            if first.default_observed.as_ref().is_none_or(|(at, _)| request.begin < *at) {
+                first.default_observed = Some((request.begin, observed.clone()));
             }
-            first.read = first.read.min(if access == Access::Read { request.end } else { NEVER });
+            first.default_read = first.default_read.min(if access == Access::Read { request.end } else { NEVER });
         }
         if written.filter(is_default).is_some() {
-            first.written = first.written.min(request.begin);
+            first.default_written = first.default_written.min(request.begin);
         }
         if written.is_some() && request.is_ok() {
-            first.changed = first.changed.min(request.end);
+            first.change_completed = first.change_completed.min(request.end);
         }
     }
 
@@ -79,9 +85,9 @@ impl Initial {
         }
 
         let value_before_changes = |first: &FirstEvents| {
-            let (at, value) = first.observed.as_ref()?;
-            let is_unwritten = first.read < first.written;
-            (*at < first.changed && (is_single || is_unwritten)).then(|| value.clone())
+            let (at, value) = first.default_observed.as_ref()?;
+            let is_unwritten = first.default_read < first.default_written;
+            (*at < first.change_completed && (is_single || is_unwritten)).then(|| value.clone())
         };
         let values: Vec<Value> = self.keys.values().filter_map(value_before_changes).collect();
 

@@ -10,23 +10,23 @@ use crate::foreign::requests::Request;
 pub(super) struct NilReads {
     starts_empty: bool,
     /// By key, as JSON: the first completion that showed a value in the register.
-    filled: BTreeMap<String, u64>,
+    first_value_at: BTreeMap<String, u64>,
     /// The line of the first read of nil that began when its register held a value.
     unexpected_nil_line: Option<u64>,
 }
 
 impl NilReads {
     pub fn new(initially: &Value) -> Self {
-        Self { starts_empty: initially.is_null(), filled: BTreeMap::new(), unexpected_nil_line: None }
+        Self { starts_empty: initially.is_null(), first_value_at: BTreeMap::new(), unexpected_nil_line: None }
     }
 
     /// Records a request that wrote or observed a value.
     pub fn record_value(&mut self, key: &Value, request: &Request) {
-        self.filled.entry(key.to_string()).or_insert(request.end);
+        self.first_value_at.entry(key.to_string()).or_insert(request.end);
     }
 
     pub fn record_nil(&mut self, key: &Value, read: &Request) {
-        let was_filled = self.filled.get(&key.to_string()).is_some_and(|end| *end < read.begin);
+        let was_filled = self.first_value_at.get(&key.to_string()).is_some_and(|end| *end < read.begin);
         if was_filled || !self.starts_empty {
             self.unexpected_nil_line.get_or_insert(read.line);
         }

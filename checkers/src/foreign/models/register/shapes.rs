@@ -29,6 +29,7 @@ pub struct Shapes {
     has_several_keys: bool,
     /// Whether a write's value was a list or a set, the two collections that `items` accepts.
     writes_collections: bool,
+    /// Whether a read returned a list or a set.
     reads_collections: bool,
     /// Whether a read returned something other than nil or a collection.
     reads_others: bool,
@@ -37,7 +38,7 @@ pub struct Shapes {
 }
 
 /// The old and the new value of a compare-and-set.
-pub fn change(value: &Value) -> Option<(&Value, &Value)> {
+pub fn cas_operands(value: &Value) -> Option<(&Value, &Value)> {
     if value.is_array() {
         return pair(value);
     }
@@ -50,16 +51,17 @@ fn is_placeholder(value: &Value) -> bool {
     value.is_null() || pair(value).is_some_and(|(version, value)| version.is_null() && value.is_null())
 }
 
+/// Whether a value is `[nil x]`, whose first part the reply will fill with a version.
 fn has_version_slot(value: &Value) -> bool {
     pair(value).is_some_and(|(version, _)| version.is_null())
 }
 
 /// The request as `jepsen.independent` writes it, if it has its key in another way: `[7 3 4]`, `{:key 7, :from 3, :to
 /// 4}`, `{:key 7}`.
-pub fn paired(request: &Request, access: Access) -> Option<Request> {
+pub fn with_paired_key(request: &Request, access: Access) -> Option<Request> {
     let invoke_value = match (access, &request.invoke_value) {
         (Access::Cas, Value::Array(items)) if items.len() == 3 => json!([items[0], items[1..]]),
-        (Access::Cas, Value::Object(fields)) => json!([fields.get("key")?, change(&request.invoke_value)?]),
+        (Access::Cas, Value::Object(fields)) => json!([fields.get("key")?, cas_operands(&request.invoke_value)?]),
         (Access::Read | Access::Delete, Value::Object(fields)) if fields.len() == 1 => {
             json!([fields.get("key")?, null])
         }
@@ -83,7 +85,9 @@ impl Shapes {
             (Access::Read, _) => self.record_read(request),
             (Access::Delete, _) => {}
             // `[7 [3 4]]` has a key, while `[[1 2] [3 4]]` replaces one pair by another.
-            (Access::Cas, Some((key, rest))) if change(rest).is_some() && change(key).is_none() => self.keyed += 1,
+            (Access::Cas, Some((key, rest))) if cas_operands(rest).is_some() && cas_operands(key).is_none() => {
+                self.keyed += 1
+            }
             (Access::Cas, _) | (_, None) => self.unkeyed += 1,
             // A written pair is ambiguous, so it counts for neither side.
             (_, Some((key, _))) => self.has_several_keys |= self.first_key.get_or_insert_with(|| key.clone()) != key,

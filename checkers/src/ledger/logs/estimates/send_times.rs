@@ -44,23 +44,26 @@ pub enum Certainty {
 /// The times of all messages of a run, or of one group.
 #[derive(Clone)]
 pub struct SendTimes {
+    /// By message id.
     messages: Arc<[MessageTimes]>,
     /// By node. The last one stands for the messages that are known from their deliveries alone, in the order in which
     /// they showed up.
     senders: Arc<[SenderLog]>,
     /// By receiver: how far its log was seen to be ahead of the senders' logs, ns. Empty if these share no lag.
-    leads: Arc<BTreeMap<Node, u64>>,
+    receiver_leads_ns: Arc<BTreeMap<Node, u64>>,
 }
 
 #[derive(Clone, Copy)]
 struct MessageTimes {
     /// The time by which the message existed, ns.
     existed_by: u64,
+    /// The line in which a client requested the broadcast, if one did.
     requested: Option<Moment>,
     /// The index of the message's sender, and the message's position among that sender's broadcasts.
     logged: Option<(u32, u32)>,
 }
 
+/// The `broadcast` lines of one sender.
 struct SenderLog {
     /// The sender's broadcasts, in order.
     sent: Vec<LoggedBroadcast>,
@@ -89,10 +92,12 @@ struct LoggedBroadcast {
 const START_OF_RUN: Moment = Moment { index: 0, time: 0 };
 
 impl SendTimes {
-    /// `unnamed` has the first delivery of each message that has neither a `broadcast` line nor an id yet.
-    pub fn new(logs: &Logs, messages: usize, unnamed: &[Moment]) -> Self {
+    /// Estimates the times of the first `messages` messages. `unidentified_deliveries` has the first delivery of each
+    /// message that has neither a `broadcast` line nor an id yet.
+    pub fn new(logs: &Logs, messages: usize, unidentified_deliveries: &[Moment]) -> Self {
+        // Collect, by message, the first line that mentions it, its request and its first delivery.
         let events = &logs.events;
-        let mut delivered = vec![u64::MAX; messages];
+        let mut first_delivery_ns = vec![u64::MAX; messages];
         let mut existed_by = vec![u64::MAX; messages];
         let mut requests = vec![None; messages];
         for event in events.iter().flat_map(|(_, events)| events) {
@@ -102,21 +107,22 @@ impl SendTimes {
             match event.kind {
                 EventKind::Request(id) => requests[id.at()] = Some(event.at),
                 EventKind::Deliver(id) if has_arrival_time(event.at, logs) => {
-                    delivered[id.at()] = delivered[id.at()].min(event.at.time);
+                    first_delivery_ns[id.at()] = first_delivery_ns[id.at()].min(event.at.time);
                 }
                 _ => {}
             }
         }
 
-        let mut unlogged = delivered[messages - logs.delivery_only_messages..].to_vec();
-        unlogged.extend(unnamed.iter().filter(|at| has_arrival_time(**at, logs)).map(|at| at.time));
-        let shared_ns = shared_lag_ns(logs, &delivered, &unlogged);
-        let leads = if shared_ns > 0 { leads_ns(logs, messages) } else { BTreeMap::new() };
+        // Measure the lag that all logs share, and then that of each sender.
+        let mut unlogged = first_delivery_ns[messages - logs.delivery_only_messages..].to_vec();
+        unlogged.extend(unidentified_deliveries.iter().filter(|at| has_arrival_time(**at, logs)).map(|at| at.time));
+        let shared_ns = shared_lag_ns(logs, &first_delivery_ns, &unlogged);
+        let receiver_leads_ns = if shared_ns > 0 { leads_ns(logs, messages) } else { BTreeMap::new() };
 
         let mut senders = Vec::new();
         for (_, events) in events.iter() {
-            let sent = broadcasts(events, &mut existed_by);
-            senders.push(SenderLog { lag: Lag { lines: lag(&sent, &delivered), shared_ns }, sent });
+            let sent = logged_broadcasts(events, &mut existed_by);
+            senders.push(SenderLog { lag: Lag { lines: lag_in_lines(&sent, &first_delivery_ns), shared_ns }, sent });
         }
         let delivery_only_messages = (messages - logs.delivery_only_messages..messages).map(|at| LoggedBroadcast {
             id: Id(at as u32),
@@ -126,6 +132,7 @@ impl SendTimes {
         });
         senders.push(SenderLog { sent: delivery_only_messages.collect(), lag: Lag::default() });
 
+        // Link each message to its place in its sender's log.
         let times = existed_by.into_iter().zip(requests);
         let mut times =
             Vec::from_iter(times.map(|(existed_by, requested)| MessageTimes { existed_by, requested, logged: None }));
@@ -134,30 +141,33 @@ impl SendTimes {
                 times[id.at()].logged = Some((sender, position));
             }
         }
-        Self { messages: times.into(), senders: senders.into(), leads: leads.into() }
+        Self { messages: times.into(), senders: senders.into(), receiver_leads_ns: receiver_leads_ns.into() }
     }
 
     /// The times of only these messages, which get new ids in this order.
     pub fn of_messages(&self, ids: &[Option<Id>]) -> Self {
         let unknown = MessageTimes { existed_by: 0, requested: None, logged: None };
         let messages = ids.iter().map(|id| id.map_or(unknown, |id| self.messages[id.at()])).collect();
-        Self { messages, senders: Arc::clone(&self.senders), leads: Arc::clone(&self.leads) }
+        Self { messages, senders: Arc::clone(&self.senders), receiver_leads_ns: Arc::clone(&self.receiver_leads_ns) }
     }
 
+    /// The earliest time at which any log shows that a message existed, in ns.
     pub fn existed_by(&self, id: Id) -> u64 {
         self.messages[id.at()].existed_by
     }
 
-    /// By message: how many of these moments, which are in order, had passed when it was sent.
+    /// By message: how many of these moments, which are in order, had passed when it was sent. Either its request or
+    /// its place in the sender's log can show that.
     pub fn count_passed(&self, moments: &[Moment], certainty: Certainty) -> Vec<u32> {
-        let firsts = Vec::from_iter(self.senders.iter().map(|sender| sender.firsts_after(moments, certainty)));
+        let first_positions =
+            Vec::from_iter(self.senders.iter().map(|sender| sender.first_positions_after(moments, certainty)));
 
         let mut counts = Vec::with_capacity(self.messages.len());
         for message in self.messages.iter() {
             let by_request =
                 message.requested.map_or(0, |asked| moments.partition_point(|moment| is_after(asked, *moment)));
             let by_log = message.logged.map_or(0, |(sender, position)| {
-                firsts[sender as usize].partition_point(|first| *first <= position as usize)
+                first_positions[sender as usize].partition_point(|first| *first <= position as usize)
             });
             counts.push(by_request.max(by_log) as u32);
         }
@@ -174,7 +184,7 @@ impl SendTimes {
     pub fn has_sent_between(&self, node: Node, receiver: Node, moment: Moment, line: u64) -> bool {
         let Some(SenderLog { sent, lag }) = self.senders.get(node.at()) else { return false };
         // The moment is the arrival of a line too, so the lag cancels out as far as the receiver was seen to share it.
-        let shared_ns = self.leads.get(&receiver).map_or(lag.shared_ns, |lead| lag.shared_ns.min(*lead));
+        let shared_ns = self.receiver_leads_ns.get(&receiver).map_or(lag.shared_ns, |lead| lag.shared_ns.min(*lead));
         let first = first_sent_after(sent, Lag { shared_ns, ..*lag }, moment, Certainty::Proven);
         sent.get(first).is_some_and(|first| first.logged.index < line)
     }
@@ -182,19 +192,19 @@ impl SendTimes {
 
 impl SenderLog {
     /// For each of these moments: the position from which on the broadcasts were sent after it, or after a later one.
-    fn firsts_after(&self, moments: &[Moment], certainty: Certainty) -> Vec<usize> {
-        let mut firsts = vec![0; moments.len()];
+    fn first_positions_after(&self, moments: &[Moment], certainty: Certainty) -> Vec<usize> {
+        let mut first_positions = vec![0; moments.len()];
         let mut earliest = self.sent.len();
-        for (first, moment) in firsts.iter_mut().zip(moments).rev() {
+        for (first, moment) in first_positions.iter_mut().zip(moments).rev() {
             earliest = earliest.min(first_sent_after(&self.sent, self.lag, *moment, certainty));
             *first = earliest;
         }
-        firsts
+        first_positions
     }
 }
 
 /// The broadcasts in a log. Each existed by the time that a later one did, which corrects `existed_by`.
-fn broadcasts(events: &[LogEvent], existed_by: &mut [u64]) -> Vec<LoggedBroadcast> {
+fn logged_broadcasts(events: &[LogEvent], existed_by: &mut [u64]) -> Vec<LoggedBroadcast> {
     let mut sent = Vec::new();
     let mut started = START_OF_RUN;
     for event in events {
@@ -214,47 +224,50 @@ fn broadcasts(events: &[LogEvent], existed_by: &mut [u64]) -> Vec<LoggedBroadcas
     sent
 }
 
-/// The most lines that arrived between the first delivery of a message and its own line. A pause or one full buffer
-/// adds none.
-fn lag(sent: &[LoggedBroadcast], delivered: &[u64]) -> Option<usize> {
+/// How far a sender's log lags: the most `broadcast` lines that arrived between the first delivery of a message and its
+/// own line. A pause or one full buffer adds none. `None` if no delivery came soon enough to show that.
+fn lag_in_lines(sent: &[LoggedBroadcast], first_delivery_ns: &[u64]) -> Option<usize> {
     let arriving_from = |time: u64| sent.partition_point(|broadcast| broadcast.logged.time < time);
 
     let mut longest = None;
     for LoggedBroadcast { id, logged, .. } in sent {
-        let delivered = delivered[id.at()];
-        if delivered < logged.time.saturating_add(MARGIN_NS) {
-            let first = arriving_from(delivered.saturating_add(BURST_NS));
+        let first_delivery_ns = first_delivery_ns[id.at()];
+        if first_delivery_ns < logged.time.saturating_add(MARGIN_NS) {
+            let first = arriving_from(first_delivery_ns.saturating_add(BURST_NS));
             longest = longest.max(Some(arriving_from(logged.time.saturating_sub(BURST_NS)).saturating_sub(first)));
         }
     }
     longest
 }
 
-/// Whether one moment is after another. The cut of an unseen restart has a later time than its line, so both are
-/// compared.
+/// Whether one moment is after another, by both line and time. These can disagree for a restart that was inferred
+/// later.
 fn is_after(moment: Moment, other: Moment) -> bool {
     moment.index > other.index && moment.time >= other.time
 }
 
 /// The position from which on these broadcasts of one sender were sent after a moment.
 fn first_sent_after(sent: &[LoggedBroadcast], lag: Lag, moment: Moment, certainty: Certainty) -> usize {
-    let of_later_incarnation = sent.partition_point(|broadcast| !is_after(broadcast.started, moment));
+    let first_of_later_incarnation = sent.partition_point(|broadcast| !is_after(broadcast.started, moment));
 
     // Receivers may show that this log lags. Its lines are old for as long as their messages had been seen before.
-    let old = sent.partition_point(|broadcast| broadcast.existed_by <= moment.time);
-    let caught_up = sent[..old].last().map_or(moment.time, |last| last.logged.time.max(moment.time));
-    let caught_up = caught_up.max(moment.time.saturating_add(lag.shared_ns));
-    let unless_late = skip_pending(sent, |broadcast| broadcast.logged.time, caught_up, PENDING_LINES);
+    let sent_by_then = sent.partition_point(|broadcast| broadcast.existed_by <= moment.time);
+    let caught_up_ns = sent[..sent_by_then].last().map_or(moment.time, |last| last.logged.time.max(moment.time));
+    let caught_up_ns = caught_up_ns.max(moment.time.saturating_add(lag.shared_ns));
+    let first_if_no_lag = skip_pending(sent, |broadcast| broadcast.logged.time, caught_up_ns, PENDING_LINES);
 
-    // Buffered receivers only show samples of the lag, so it counts double.
-    let proven = lag.lines.map_or(sent.len(), |lines| unless_late + 2 * lines).min(of_later_incarnation);
+    // Deliveries give only samples of the lag, so allow twice the largest. If the lag is unknown, only a restart proves
+    // anything.
+    let first_proven =
+        lag.lines.map_or(sent.len(), |lines| first_if_no_lag + 2 * lines).min(first_of_later_incarnation);
     if certainty == Certainty::Proven {
-        return proven;
+        return first_proven;
     }
 
-    let if_flushed = skip_pending(sent, |broadcast| broadcast.logged.time, moment.time, 1);
-    let if_delivered_promptly = skip_pending(sent, |broadcast| broadcast.existed_by, moment.time, PENDING_LINES);
-    proven.min(if_flushed.max(old)).min(if_delivered_promptly)
+    // For a likely answer, also assume that the sender flushes each line, or that receivers deliver at once.
+    let first_if_flushed = skip_pending(sent, |broadcast| broadcast.logged.time, moment.time, 1);
+    let first_if_delivered_promptly = skip_pending(sent, |broadcast| broadcast.existed_by, moment.time, PENDING_LINES);
+    first_proven.min(first_if_flushed.max(sent_by_then)).min(first_if_delivered_promptly)
 }
 
 /// The position of the first broadcast that arrived after all lines which may have been pending at `since_ns`.
@@ -287,13 +300,13 @@ fn skip_pending(
 
 #[cfg(test)]
 mod tests {
-    use super::{Certainty, Id, Lag, LoggedBroadcast, Moment, START_OF_RUN, first_sent_after, lag};
+    use super::{Certainty, Id, Lag, LoggedBroadcast, Moment, START_OF_RUN, first_sent_after, lag_in_lines};
 
     /// How many messages may have been sent before 1000 ms. Each has the times of its line and of its first delivery,
     /// in ms.
     fn possibly_earlier(times: impl IntoIterator<Item = (u64, u64)>) -> usize {
         let mut sent = Vec::new();
-        let mut delivered = Vec::new();
+        let mut first_delivery_ns = Vec::new();
         for (id, (line_ms, delivery_ms)) in (0..).map(Id).zip(times) {
             let logged = Moment { index: 2, time: line_ms * 1_000_000 };
             sent.push(LoggedBroadcast {
@@ -302,9 +315,9 @@ mod tests {
                 started: START_OF_RUN,
                 existed_by: line_ms.min(delivery_ms) * 1_000_000,
             });
-            delivered.push(delivery_ms * 1_000_000);
+            first_delivery_ns.push(delivery_ms * 1_000_000);
         }
-        let lag = Lag { lines: lag(&sent, &delivered), shared_ns: 0 };
+        let lag = Lag { lines: lag_in_lines(&sent, &first_delivery_ns), shared_ns: 0 };
         first_sent_after(&sent, lag, Moment { index: 1, time: 1_000_000_000 }, Certainty::Proven)
     }
 

@@ -13,8 +13,9 @@ use crate::op::Node;
 /// This many separate arrivals come from a logger that lags, and not from a few flushes or a healed link.
 const TRICKLE_ARRIVALS: usize = 4;
 
-/// The longest trickle after a kill. `delivered` has the arrival of each message's first delivery, and `unlogged` has
-/// that of the messages which are known from their deliveries alone.
+/// The longest time for which messages with lost `broadcast` lines kept showing up after a kill, in ns. `delivered` has
+/// the time of each message's first delivery, and `unlogged` that of the messages which are known from their deliveries
+/// alone.
 pub(super) fn shared_lag_ns(logs: &Logs, delivered: &[u64], unlogged: &[u64]) -> u64 {
     // By the time of a cut: when the messages whose lines it lost showed up.
     let mut by_cut: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
@@ -37,36 +38,37 @@ pub(super) fn shared_lag_ns(logs: &Logs, delivered: &[u64], unlogged: &[u64]) ->
         }
     }
 
-    let mut longest = 0;
+    // Lines that came out of one buffer together count as a single arrival.
+    let mut longest_ns = 0;
     for (cut_ns, mut arrivals) in by_cut {
         arrivals.retain(|time| (cut_ns..u64::MAX).contains(time));
         arrivals.sort_unstable();
         arrivals.dedup_by(|later, earlier| *later - *earlier < BLOCK_NS);
         if arrivals.len() >= TRICKLE_ARRIVALS {
-            longest = longest.max(arrivals[arrivals.len() - 1] - cut_ns);
+            longest_ns = longest_ns.max(arrivals[arrivals.len() - 1] - cut_ns);
         }
     }
-    longest
+    longest_ns
 }
 
 /// By receiver: the longest time by which its log showed a delivery before the sender's log showed the broadcast. A
 /// receiver has no entry if none of its deliveries has a `broadcast` line.
 pub(super) fn leads_ns(logs: &Logs, messages: usize) -> BTreeMap<Node, u64> {
-    let mut logged = vec![None; messages];
+    let mut broadcast_ns = vec![None; messages];
     for event in logs.events.iter().flat_map(|(_, events)| events) {
         if let EventKind::Broadcast(id) = event.kind {
-            logged[id.at()] = Some(event.at.time);
+            broadcast_ns[id.at()] = Some(event.at.time);
         }
     }
 
     let mut leads = BTreeMap::new();
     for (node, events) in logs.events.iter() {
-        let each =
+        let leads_of_deliveries =
             events.iter().filter(|event| has_arrival_time(event.at, logs)).filter_map(|event| match event.kind {
-                EventKind::Deliver(id) => Some(logged[id.at()]?.saturating_sub(event.at.time)),
+                EventKind::Deliver(id) => Some(broadcast_ns[id.at()]?.saturating_sub(event.at.time)),
                 _ => None,
             });
-        leads.extend(each.max().map(|lead| (node, lead)));
+        leads.extend(leads_of_deliveries.max().map(|lead| (node, lead)));
     }
     leads
 }

@@ -10,11 +10,12 @@ use super::receiver::LogCut;
 use crate::ledger::messages::Id;
 use crate::logs::Flushing;
 
-/// Gives the busy threads at each cut of a receiver the missing messages that most need an excuse. `lost` has the
-/// excuses of other receivers.
+/// Chooses the missing messages that a receiver's busy threads are assumed to have been handling, each with the cut
+/// (the place of the kill in its log). Those that most need an excuse come first. `lost` has the excuses of other
+/// receivers.
 pub(super) fn assign(constraints: &Constraints<'_>, lost: &LostLines) -> BTreeMap<Id, LogCut> {
-    let Constraints { cx, receiver, .. } = constraints;
-    let ledger = cx.ledger;
+    let Constraints { context, receiver, .. } = constraints;
+    let ledger = context.ledger;
     let mut in_progress = BTreeMap::new();
     let (Some(Flushing::Declared | Flushing::Undeclared), Some(log)) =
         (ledger.flushing(receiver.node), ledger.logs.get(receiver.node))
@@ -29,19 +30,21 @@ pub(super) fn assign(constraints: &Constraints<'_>, lost: &LostLines) -> BTreeMa
 
     // Of workers that share a queue, only one needs an excuse for a message, and only if none has logged it.
     let is_in_progress_elsewhere = |id: Id| {
-        cx.receivers.iter().any(|other| lost.excuse(other.node, id).is_some_and(|excuse| excuse.is_in_progress))
+        context.receivers.iter().any(|other| lost.excuse(other.node, id).is_some_and(|excuse| excuse.is_in_progress))
     };
     let ids = ledger.messages.iter().map(|(id, _)| id);
     let mut missing = Vec::from_iter(ids.filter(|id| !receiver.logged.contains(id.at())));
+
+    // First the owed messages that nothing else explains, then the others that a property needs. `false` sorts first.
     missing.sort_by_cached_key(|&id| {
-        let is_nowhere = cx.is_owed(id) && !cx.is_logged(id) && !is_in_progress_elsewhere(id);
-        (!is_nowhere, !cx.is_needed(id), ledger.may_be_unsent(id) || ledger.logs.sends.has_failed(id))
+        let lacks_any_excuse = context.is_owed(id) && !context.is_logged(id) && !is_in_progress_elsewhere(id);
+        (!lacks_any_excuse, !context.is_needed(id), ledger.may_be_unsent(id) || ledger.logs.sends.has_failed(id))
     });
 
     for id in missing {
-        if let Some(nth) = constraints.possible_cuts(id).find(|nth| free_threads[*nth] > 0) {
-            free_threads[nth] -= 1;
-            in_progress.insert(id, receiver.cuts[nth]);
+        if let Some(cut_index) = constraints.possible_cuts(id).find(|cut_index| free_threads[*cut_index] > 0) {
+            free_threads[cut_index] -= 1;
+            in_progress.insert(id, receiver.cuts[cut_index]);
         }
     }
     in_progress

@@ -2,17 +2,17 @@
 
 use crate::ledger::messages::Id;
 
-/// A vertex. The first ones are the messages, by their positions.
+/// A vertex. The first ones are the messages, by their ids. The others are helpers from [`GraphBuilder::add_after`].
 pub type Vertex = u32;
 
 /// A graph that is being built.
-pub struct Builder {
+pub struct GraphBuilder {
     messages: usize,
     vertices: usize,
     edges: Vec<(Vertex, Vertex)>,
 }
 
-/// The successors of each vertex.
+/// A finished graph, as the successors of each vertex in compressed sparse row form.
 pub struct Precedence {
     messages: usize,
     /// By vertex: where its successors begin in `targets`. One more entry marks the end.
@@ -20,7 +20,7 @@ pub struct Precedence {
     targets: Vec<Vertex>,
 }
 
-impl Builder {
+impl GraphBuilder {
     pub fn new(messages: usize) -> Self {
         Self { messages, vertices: messages, edges: Vec::new() }
     }
@@ -34,21 +34,23 @@ impl Builder {
     }
 
     /// Puts a message after a vertex, if there is one.
-    pub fn order(&mut self, earlier: Option<Vertex>, later: Id) {
+    pub fn add_edge(&mut self, earlier: Option<Vertex>, later: Id) {
         if let Some(earlier) = earlier {
             self.edges.push((earlier, later.0));
         }
     }
 
+    /// The graph with edges from earlier to later vertices.
     pub fn forwards(&self) -> Precedence {
         self.build(self.edges.iter().copied())
     }
 
+    /// The graph with all edges reversed.
     pub fn backwards(&self) -> Precedence {
         self.build(self.edges.iter().map(|&(from, to)| (to, from)))
     }
 
-    /// Sorts the edges by counting.
+    /// Groups the edges by their source, with a counting sort.
     fn build(&self, edges: impl Iterator<Item = (Vertex, Vertex)> + Clone) -> Precedence {
         let mut offsets = vec![0_u32; self.vertices + 1];
         for (from, _) in edges.clone() {
@@ -68,7 +70,9 @@ impl Builder {
 }
 
 impl Precedence {
-    /// By message: the label of the first of these sources from which a path of one or more edges leads to it.
+    /// Searches from each source in turn, and gives its label to the messages that no earlier source has reached. A
+    /// source does not reach itself, except through a cycle. If the sources are sorted by label, that yields the
+    /// minimum or maximum over all predecessors in linear time.
     pub fn first_to_reach(&self, sources: impl IntoIterator<Item = (Vertex, u32)>) -> Vec<Option<u32>> {
         let mut labels = vec![None; self.messages];
         let mut is_reached = vec![false; self.offsets.len()];
@@ -80,8 +84,8 @@ impl Precedence {
                 if std::mem::replace(&mut is_reached[vertex as usize], true) {
                     continue;
                 }
-                if let Some(of_message) = labels.get_mut(vertex as usize) {
-                    *of_message = Some(label);
+                if let Some(message_label) = labels.get_mut(vertex as usize) {
+                    *message_label = Some(label);
                 }
                 stack.extend_from_slice(self.successors(vertex));
             }
@@ -96,12 +100,12 @@ impl Precedence {
             predecessors[target as usize] += 1;
         }
 
-        let mut free = Vec::from_iter((0..).zip(&predecessors).filter(|(_, count)| **count == 0).map(|(at, _)| at));
-        while let Some(vertex) = free.pop() {
+        let mut ready = Vec::from_iter((0..).zip(&predecessors).filter(|(_, count)| **count == 0).map(|(at, _)| at));
+        while let Some(vertex) = ready.pop() {
             for &next in self.successors(vertex) {
                 predecessors[next as usize] -= 1;
                 if predecessors[next as usize] == 0 {
-                    free.push(next);
+                    ready.push(next);
                 }
             }
         }

@@ -1,4 +1,7 @@
 //! The log of one receiver, and the places in it at which an order allows each message.
+//!
+//! A kill may lose the last lines of a program, at a [`LogCut`]. A missing message can be among them only if that cut
+//! lies within the message's [`Bounds`].
 
 use std::cmp::Reverse;
 use std::ops::Range;
@@ -14,8 +17,10 @@ use crate::op::Node;
 pub struct Receiver {
     pub node: Node,
     /// The first line of each message that it logged, in order.
-    pub firsts: Vec<FirstLine>,
+    pub first_lines: Vec<FirstLine>,
+    /// The ids of all messages that the node has logged.
     pub logged: Bits,
+    /// The places at which lines may be lost, in order.
     pub cuts: Vec<LogCut>,
     pub repeats: Repeats,
     /// By message: how many cuts provably came before it was sent. Empty if nothing depends on that.
@@ -56,7 +61,7 @@ pub struct Bounds {
 
 impl Receiver {
     pub fn new(node: Node, events: &[LogEvent]) -> Self {
-        let mut firsts: Vec<FirstLine> = Vec::new();
+        let mut first_lines: Vec<FirstLine> = Vec::new();
         let mut cuts: Vec<LogCut> = Vec::new();
         let mut repeats = Repeats::Never;
         let mut in_earlier_incarnations = Bits::default();
@@ -70,7 +75,7 @@ impl Receiver {
                 }
                 EventKind::Deliver(id) if !in_this_incarnation.contains(id.at()) => {
                     in_this_incarnation.insert(id.at());
-                    firsts.push(FirstLine { position, id });
+                    first_lines.push(FirstLine { position, id });
                 }
                 EventKind::DeliveryLogCut => {
                     in_earlier_incarnations.absorb(&mut in_this_incarnation);
@@ -81,12 +86,12 @@ impl Receiver {
         }
 
         in_earlier_incarnations.absorb(&mut in_this_incarnation);
-        Self { node, firsts, logged: in_earlier_incarnations, cuts, repeats, cuts_before_send: Vec::new() }
+        Self { node, first_lines, logged: in_earlier_incarnations, cuts, repeats, cuts_before_send: Vec::new() }
     }
 
     /// Whether the node logged a new message after this cut.
     pub fn delivers_after(&self, cut: LogCut) -> bool {
-        self.firsts.last().is_some_and(|last| last.position > cut.position)
+        self.first_lines.last().is_some_and(|last| last.position > cut.position)
     }
 
     /// The earliest position at which a logged message can have been delivered, if its line repeats a lost one.
@@ -95,24 +100,27 @@ impl Receiver {
         cut.map_or(first.position, |cut| cut.position.min(first.position))
     }
 
-    /// The bounds if each first line is a first delivery. A line that is out of order itself is no lower bound.
+    /// The bounds, assuming that each message was first delivered where it was first logged. A line that is out of
+    /// order itself sets no lower bound.
     pub fn bounds_as_logged(&self, order: &DeliveryOrder) -> Bounds {
         let upper = self.upper_bounds(order);
         let in_order =
-            self.firsts.iter().filter(|first| upper[first.id.at()].is_none_or(|upper| first.position < upper));
+            self.first_lines.iter().filter(|first| upper[first.id.at()].is_none_or(|upper| first.position < upper));
         let lower = order.to_later.first_to_reach(in_order.rev().map(|first| (first.id.0, first.position)));
         Bounds { lower, upper }
     }
 
     /// The bounds if any line may repeat a lost one.
     pub fn bounds_with_repeats(&self, order: &DeliveryOrder) -> Bounds {
-        let mut earliest = Vec::from_iter(self.firsts.iter().map(|first| (first.id.0, self.earliest_position(*first))));
+        let mut earliest =
+            Vec::from_iter(self.first_lines.iter().map(|first| (first.id.0, self.earliest_position(*first))));
         earliest.sort_unstable_by_key(|(_, position)| Reverse(*position));
         Bounds { lower: order.to_later.first_to_reach(earliest), upper: self.upper_bounds(order) }
     }
 
+    /// By message: the position of the first logged one that has to follow it.
     fn upper_bounds(&self, order: &DeliveryOrder) -> Vec<Option<u32>> {
-        order.to_earlier.first_to_reach(self.firsts.iter().map(|first| (first.id.0, first.position)))
+        order.to_earlier.first_to_reach(self.first_lines.iter().map(|first| (first.id.0, first.position)))
     }
 
     /// The cuts whose lost lines can hold a message, as a range of `cuts`.
@@ -121,6 +129,7 @@ impl Receiver {
         first..self.cuts_before(bounds.upper(id))
     }
 
+    /// How many cuts precede this position.
     pub fn cuts_before(&self, position: u32) -> usize {
         self.cuts.partition_point(|cut| cut.position < position)
     }

@@ -13,6 +13,7 @@ use crate::runner::engine::cause::Signature;
 use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
 
+// The phrases by which the state is recognized.
 const NEVER_STARTED: &str = "the system never started";
 const UNTRIED: &str = "not replayed yet; ";
 const UNREPRODUCED: &str = "not reproduced in ";
@@ -24,6 +25,7 @@ pub(crate) fn entries(lines: &[Line]) -> Entries {
     lines.iter().cloned().map(entry).collect()
 }
 
+/// A line with the state that its sentences show.
 pub(crate) fn entry(line: Line) -> Entry {
     match line {
         Line::Triage(triage) => {
@@ -48,6 +50,7 @@ pub(crate) fn entry(line: Line) -> Entry {
     }
 }
 
+/// The reason behind the sentence of a run that proves nothing.
 fn mark_reason(why: &str) -> Option<MarkReason> {
     match why {
         "a recording without faults" => Some(MarkReason::Recording),
@@ -57,6 +60,7 @@ fn mark_reason(why: &str) -> Option<MarkReason> {
     }
 }
 
+/// The state behind the sentence of a retry.
 fn retry_state(why: &str) -> RetryState {
     match why {
         "another shard runs it" => RetryState::OtherShard,
@@ -118,8 +122,8 @@ pub(crate) fn signature(property: &str, shape: &str, sentence: &str) -> Option<S
     }
 }
 
-/// The error of a saved failure. 0.5 cut that of a test out of the wrong place if the name of its case looked like a
-/// quote or a status.
+/// The error of a saved failure. If the name of a test's case looked like a quote or a status, release 0.5 stored the
+/// wrong part of the sentence. The error is then taken from the sentence again.
 pub(crate) fn error(property: &str, shape: &str, sentence: &str, stored: &str) -> String {
     if property == TESTS_PASS && signature_of_test(sentence).test_error() == stored {
         signature_of_test(without_case(shape, sentence)).test_error()
@@ -128,13 +132,14 @@ pub(crate) fn error(property: &str, shape: &str, sentence: &str, stored: &str) -
     }
 }
 
-/// The sentence about a test without the name of its case, with which it begins and its shape ends.
+/// The sentence about a test without the name of its case. That name begins the sentence, and ends the shape.
 fn without_case<'a>(shape: &str, sentence: &'a str) -> &'a str {
     let ends = sentence.match_indices(" of the test ").map(|(end, _)| end);
     let end_of_case = ends.filter(|end| shape.ends_with(&sentence[..*end])).last();
     &sentence[end_of_case.unwrap_or(0)..]
 }
 
+/// Parses a sentence such as `... of the test T failed (code 1) without any fault: "MESSAGE"`.
 fn signature_of_test(sentence: &str) -> Signature {
     let quote = sentence.split_once(": \"");
     let head = quote.map_or(sentence, |(head, _)| head);

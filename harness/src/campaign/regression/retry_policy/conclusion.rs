@@ -1,5 +1,5 @@
 //! Concludes from the tries of a saved failure whether it is back, fixed or unclear. Gives that in words, and saves the
-//! progress for the next campaign.
+//! progress for the next campaign. These methods are called after the last try, and read the policy's counts.
 //!
 //! After a fix, a saved plan may pass without being a clean try: it tests too little, or its fault waits for a step
 //! that no longer comes. Such passes count only with the further evidence that the parent module describes.
@@ -11,63 +11,67 @@ use anyhow::Result;
 
 use super::{Build, Priority, Purpose, RetryPolicy, SavedPlan, Try};
 use crate::campaign::records::identity::Symptom;
-use crate::campaign::records::record::{RegressionLine, Today};
+use crate::campaign::records::record::{RegressionLine, RetryOutcome};
 use crate::campaign::regression::situations;
 use crate::campaign::regression::state::RegressionState;
-use crate::campaign::regression::try_result::Return;
+use crate::campaign::regression::try_result::ReturnedFailure;
 use crate::config::options::Executor;
 use crate::host::text::counted;
 
 impl RetryPolicy {
     /// The tries of a saved plan that count towards a fix: the clean ones, or all passes once a substitute and the
     /// other steps have passed.
-    fn credit(&self, saved: &SavedPlan) -> u32 {
-        let has_open_steps = saved.steps.as_ref().is_some_and(|steps| steps.open > 0);
-        if self.new.clean == 0 || has_open_steps { saved.clean } else { saved.passes() }
+    fn counted_passes(&self, saved: &SavedPlan) -> u32 {
+        let has_open_steps = saved.other_steps.as_ref().is_some_and(|steps| steps.open > 0);
+        if self.new_plans.clean == 0 || has_open_steps { saved.clean } else { saved.passes() }
     }
 
-    /// The credit of a saved plan, with that of earlier searches.
-    fn total(&self, saved: &SavedPlan) -> u32 {
-        self.earlier_passes(saved) + self.credit(saved)
+    /// The passes that count for a saved plan, with those of earlier searches.
+    fn total_passes(&self, saved: &SavedPlan) -> u32 {
+        self.earlier_passes(saved) + self.counted_passes(saved)
     }
 
     /// The first saved plan that still needs a clean try. One that had no turn now may have had it in an earlier
     /// search.
-    fn unproven(&self) -> Option<&SavedPlan> {
-        self.saved.iter().find(|saved| self.total(saved) == 0 || saved.begun() > 0 && self.credit(saved) == 0)
+    fn first_unproven_plan(&self) -> Option<&SavedPlan> {
+        self.saved_plans
+            .iter()
+            .find(|saved| self.total_passes(saved) == 0 || saved.begun() > 0 && self.counted_passes(saved) == 0)
     }
 
+    /// Whether every saved plan has some pass that counts, and at least one is from this search.
     pub(super) fn has_clean_try(&self) -> bool {
-        self.unproven().is_none() && self.saved.iter().any(|saved| self.credit(saved) > 0)
+        self.first_unproven_plan().is_none() && self.saved_plans.iter().any(|saved| self.counted_passes(saved) > 0)
     }
 
     /// Whether some passes were not clean, and too few new plans have made up for that.
     fn lacks_substitutes(&self) -> bool {
         self.needs_substitutes()
-            && self.earlier.clean_new_plans.saturating_add(self.new.clean) < self.effort.substitutes
+            && self.earlier_state.clean_new_plans.saturating_add(self.new_plans.clean) < self.effort.substitutes
     }
 
     /// How many plans that are out of scope still lack the passes for a fix.
     fn skipped_unproven(&self) -> usize {
-        let passes = |key: &String| self.earlier.clean_tries.get(key).copied().unwrap_or(0);
+        let passes = |key: &String| self.earlier_state.clean_tries.get(key).copied().unwrap_or(0);
         self.skipped.iter().filter(|key| passes(key) < self.passes_needed()).count()
     }
 
     /// How many more runs it takes at least to say anything.
     pub fn required_runs(&self) -> usize {
-        if self.earlier.fixed || self.returned.is_some() || self.hidden_by.is_some() {
+        if self.earlier_state.fixed || self.returned.is_some() || self.hidden_by.is_some() {
             return 0;
         }
-        let plans = self.saved.iter().filter(|saved| self.is_due(saved, Priority::Required)).count();
-        let steps: usize = self.saved.iter().flat_map(|saved| &saved.steps).map(|steps| steps.waiting.len()).sum();
+        let plans = self.saved_plans.iter().filter(|saved| self.is_due(saved, Priority::Required)).count();
+        let steps: usize =
+            self.saved_plans.iter().flat_map(|saved| &saved.other_steps).map(|steps| steps.waiting.len()).sum();
         plans + steps + usize::from(self.lacks_new_plan(Priority::Required))
     }
 
     /// Whether the failure has returned, but the user expects that.
     pub fn is_expected(&self) -> bool {
-        self.returned.as_ref().is_some_and(|(_, now)| now.is_expected)
+        self.returned.as_ref().is_some_and(|(_, failure)| failure.is_expected)
             && self.hidden_by.is_none()
-            && self.without_faults.is_none()
+            && self.failure_without_faults.is_none()
     }
 
     /// Counts a violation of another property as one that may hide this failure, so that it is reported.
@@ -76,145 +80,161 @@ impl RetryPolicy {
     }
 
     /// What became of the failure.
-    pub fn today(&self) -> Today {
-        if self.returned.is_some() && self.without_faults.is_none() {
-            return Today::Fails;
+    pub fn outcome(&self) -> RetryOutcome {
+        if self.returned.is_some() && self.failure_without_faults.is_none() {
+            return RetryOutcome::Fails;
         }
         // Another bug breaks the plan now: it fails without the faults that this failure needed, or in another way.
-        if self.without_faults.is_some() || self.hidden_by.is_some() {
-            return Today::FailsOtherwise;
+        if self.failure_without_faults.is_some() || self.hidden_by.is_some() {
+            return RetryOutcome::FailsOtherwise;
         }
         // A fixed failure is only tried to notice a reverted fix. Without the time for that, it doesn't make the search
         // inconclusive.
-        if self.earlier.fixed {
-            return match self.saved.iter().any(|saved| saved.clean > 0) {
-                _ if self.was_cut => Today::Unclear,
-                true => Today::Fixed,
-                false => Today::NotRun,
+        if self.earlier_state.fixed {
+            return match self.saved_plans.iter().any(|saved| saved.clean > 0) {
+                _ if self.was_cut => RetryOutcome::Unclear,
+                true => RetryOutcome::Fixed,
+                false => RetryOutcome::NotRun,
             };
         }
         // A plan could not be read, drawn or run to its end, and that one may be the one that fails.
-        if self.unusable.is_some() || self.new.error.is_some() || self.was_cut {
-            return Today::Unclear;
+        if self.unusable.is_some() || self.new_plans.error.is_some() || self.was_cut {
+            return RetryOutcome::Unclear;
         }
         // Either the time ran out before the required tries, or they were made and proved nothing.
         if !self.has_clean_try() {
-            return if self.required_runs() > 0 { Today::Untried } else { Today::Unclear };
+            return if self.required_runs() > 0 { RetryOutcome::Untried } else { RetryOutcome::Unclear };
         }
         // The failure has not been seen again. It is fixed only if each saved plan has passed often enough, and all
         // further evidence is in.
-        let has_passed = self.saved.iter().all(|saved| self.total(saved) >= self.passes_needed());
-        let has_new_plans = u64::from(self.new.begun - self.new.running) >= self.effort.new_plans;
-        let has_neighbours = self.saved.iter().all(|saved| saved.steps.is_some() || saved.neighbours.open == 0);
+        let has_passed = self.saved_plans.iter().all(|saved| self.total_passes(saved) >= self.passes_needed());
+        let has_new_plans = u64::from(self.new_plans.begun - self.new_plans.running) >= self.effort.new_plans;
+        let has_neighbours =
+            self.saved_plans.iter().all(|saved| saved.other_steps.is_some() || saved.neighbours.open == 0);
         if has_passed && has_new_plans && has_neighbours && !self.lacks_substitutes() && self.skipped_unproven() == 0 {
-            Today::Fixed
+            RetryOutcome::Fixed
         } else {
-            Today::NotSeen
+            RetryOutcome::NotSeen
         }
     }
 
-    /// The result for the journal. Its identity describes what failed today, so that the summary can group it with
-    /// today's runs.
+    /// The result for the journal. Its identity describes what has failed now, so that the summary can group it with
+    /// the campaign's runs.
     pub fn line(&self) -> RegressionLine {
-        let today = self.today();
+        let result = self.outcome();
         let mut identity = self.regression.identity();
-        let why = match (&self.without_faults, &self.returned, &self.hidden_by) {
+
+        // In `identity`, `needs` has the kinds of fault, and `shows` all symptoms.
+        let why = match (&self.failure_without_faults, &self.returned, &self.hidden_by) {
             (Some(other), ..) => {
-                // What fails today needs no kind of fault.
+                // The plan now fails without any fault.
                 identity.needs.clear();
                 other.sentence.clone()
             }
-            (_, Some((tried, now)), _) => {
+            (_, Some((tried, failure)), _) => {
                 // A shrunk plan shows only one bug, so everything that it breaks today belongs to this failure.
-                if identity.is_small {
-                    identity.shows.clone_from(&now.symptoms);
+                if identity.is_shrunk() {
+                    identity.shows.clone_from(&failure.symptoms);
                 }
                 // Earlier releases saved crashes without their errors. Failures in `sim` are never told apart by
                 // errors.
-                if now.cause.error.is_some()
+                if failure.cause.error.is_some()
                     && identity.error().is_none()
                     && self.regression.executor != Executor::Sim.name()
                 {
-                    identity.symptom = Symptom::of_cause(&now.cause);
+                    identity.symptom = Symptom::of_cause(&failure.cause);
                 }
-                self.return_in_words(tried, now)
+                self.return_in_words(tried, failure)
             }
             (.., Some(other)) => {
                 // The summary lists the other failure under this symptom.
                 identity.shows = [Symptom::of_cause(other)].into();
                 other.sentence.clone()
             }
-            _ => self.absence_in_words(today),
+            _ => self.absence_in_words(result),
         };
         let is_changed = self.build == Build::Changed;
-        RegressionLine { name: self.regression.name(), identity, today, is_changed, why }
+        RegressionLine { name: self.regression.name(), identity, today: result, is_changed, why }
     }
 
-    fn return_in_words(&self, tried: &Try, now: &Return) -> String {
+    /// Describes the returned failure, and in which plan it came if that isn't the regression's own.
+    fn return_in_words(&self, tried: &Try, failure: &ReturnedFailure) -> String {
         let location = match &tried.purpose {
-            Purpose::SavedPlan(at) => match &self.saved[*at].file {
-                Some(file) if self.saved[0].passes() > 0 => format!("its first plan passes, but in {file}: "),
+            Purpose::SavedPlan(at) => match &self.saved_plans[*at].file {
+                Some(file) if self.saved_plans[0].passes() > 0 => format!("its first plan passes, but in {file}: "),
                 _ => String::new(),
             },
-            Purpose::Step { fault, is_neighbour: true, .. } => format!("the saved plan passes, but with {fault}: "),
-            Purpose::Step { saved, fault, .. } => format!("{}, but with {fault}: ", self.saved[*saved].why_unproven),
+            Purpose::MovedFault { fault, is_neighbour: true, .. } => {
+                format!("the saved plan passes, but with {fault}: ")
+            }
+            Purpose::MovedFault { saved, fault, .. } => {
+                format!("{}, but with {fault}: ", self.saved_plans[*saved].why_unproven)
+            }
             Purpose::New(_) => "the saved plan passes, but a new one violates the same property: ".to_owned(),
             Purpose::WithoutFaults => String::new(),
         };
-        let prefix = if self.earlier.fixed { "it was marked as fixed, but is back: " } else { "" };
-        format!("{prefix}{location}{}", now.cause.sentence)
+        let prefix = if self.earlier_state.fixed { "it was marked as fixed, but is back: " } else { "" };
+        format!("{prefix}{location}{}", failure.cause.sentence)
     }
 
-    fn absence_in_words(&self, today: Today) -> String {
-        let why_unproven = self.unproven().map_or(String::new(), |saved| match &saved.file {
+    /// Describes why the failure counts as fixed or not seen, or why nothing can be said.
+    fn absence_in_words(&self, result: RetryOutcome) -> String {
+        let why_unproven = self.first_unproven_plan().map_or(String::new(), |saved| match &saved.file {
             Some(file) if !saved.why_unproven.is_empty() => format!("in {file}, {}", saved.why_unproven),
             _ => saved.why_unproven.clone(),
         });
-        match (today, &self.unusable, &self.new.error) {
+        match (result, &self.unusable, &self.new_plans.error) {
             _ if self.was_cut => "a run of its plan was stopped before it had a verdict".to_owned(),
-            (Today::NotRun, ..) => "marked as fixed".to_owned(),
-            (Today::Fixed, ..) if self.earlier.fixed => "its plan still passes".to_owned(),
-            (Today::Fixed | Today::NotSeen, ..) => self.passes_in_words(today),
+            (RetryOutcome::NotRun, ..) => "marked as fixed".to_owned(),
+            (RetryOutcome::Fixed, ..) if self.earlier_state.fixed => "its plan still passes".to_owned(),
+            (RetryOutcome::Fixed | RetryOutcome::NotSeen, ..) => self.passes_in_words(result),
             (_, Some(why), _) => why.clone(),
             (_, _, Some(why)) => format!("the saved plan passes, but new plans did not run: {why}"),
-            (Today::Untried, ..) if why_unproven.is_empty() => "time ran out".to_owned(),
-            (Today::Untried, ..) => format!("{why_unproven}, and time ran out for other plans"),
-            _ if self.new.begun > 0 && self.new.clean == 0 => {
-                let why = if self.new.why_unproven == why_unproven {
+            (RetryOutcome::Untried, ..) if why_unproven.is_empty() => "time ran out".to_owned(),
+            (RetryOutcome::Untried, ..) => format!("{why_unproven}, and time ran out for other plans"),
+            _ if self.new_plans.begun > 0 && self.new_plans.clean == 0 => {
+                let why = if self.new_plans.why_unproven == why_unproven {
                     String::new()
                 } else {
-                    format!(": {}", self.new.why_unproven)
+                    format!(": {}", self.new_plans.why_unproven)
                 };
-                let new = counted(self.new.begun, "new plan", "new plans");
+                let new = counted(self.new_plans.begun, "new plan", "new plans");
                 format!("no run could have shown it: {why_unproven}; {new} proved nothing either{why}")
             }
             _ => format!("it could not be checked: {why_unproven}"),
         }
     }
 
-    fn passes_in_words(&self, today: Today) -> String {
+    /// Describes the passes so far and, unless the failure is fixed, what is still missing.
+    fn passes_in_words(&self, result: RetryOutcome) -> String {
         let regression = &self.regression;
-        let passes = self.saved.iter().map(|saved| self.total(saved)).min().unwrap_or(0);
+        let passes = self.saved_plans.iter().map(|saved| self.total_passes(saved)).min().unwrap_or(0);
         let runs = counted(passes, "run", "runs");
         let mut parts = vec![match regression.found {
             _ if !regression.needs_real_time() => format!("its plan now passes in {}", regression.executor),
-            Some(then) => format!("0 of {runs} failed, {} of {} before", then.failed, then.of),
+            Some(earlier_rate) => format!("0 of {runs} failed, {} of {} before", earlier_rate.failed, earlier_rate.of),
             None => format!("0 of {runs} failed, its earlier rate is unknown"),
         }];
         if self.build == Build::Unchanged {
             parts.push("nothing has changed in the files that temblor fingerprints".to_owned());
         }
-        if let Some(saved) = self.saved.iter().find(|saved| saved.clean == 0 && saved.untested > 0) {
+
+        // What was tried besides the regression's own plan.
+        if let Some(saved) = self.saved_plans.iter().find(|saved| saved.clean == 0 && saved.untested > 0) {
             parts.push(format!(
                 "this rests on new plans, because the saved one proved nothing ({})",
                 saved.why_unproven
             ));
         }
-        if self.saved.len() > 1 {
-            parts
-                .push(format!("{} passed too", counted(self.saved.len() - 1, "other saved plan", "other saved plans")));
+        if self.saved_plans.len() > 1 {
+            parts.push(format!(
+                "{} passed too",
+                counted(self.saved_plans.len() - 1, "other saved plan", "other saved plans")
+            ));
         }
-        if let Some((saved, steps)) = self.saved.iter().find_map(|saved| Some((saved, saved.steps.as_ref()?))) {
+        if let Some((saved, steps)) =
+            self.saved_plans.iter().find_map(|saved| Some((saved, saved.other_steps.as_ref()?)))
+        {
             parts.push(match steps.count {
                 0 => format!("{}, and no such step is left", saved.why_unproven),
                 count => format!(
@@ -224,20 +244,22 @@ impl RetryPolicy {
                 ),
             });
         }
-        if self.new.begun > 0 {
+        if self.new_plans.begun > 0 {
             let others = BTreeSet::from_iter(self.unrelated.iter().map(|cause| cause.property.as_str()));
             let but = if others.is_empty() { "" } else { ", but some runs violated " };
-            let new = counted(self.new.begun, "new plan", "new plans");
+            let new = counted(self.new_plans.begun, "new plan", "new plans");
             parts.push(format!("it did not appear in {new} either{but}{}", Vec::from_iter(others).join(", ")));
         } else if let Some(other) = self.unrelated.first() {
             parts.push(format!("it violated {} instead", other.property));
         }
-        if today == Today::NotSeen && self.skipped_unproven() > 0 {
+
+        // What is missing for a fix.
+        if result == RetryOutcome::NotSeen && self.skipped_unproven() > 0 {
             let plans = counted(self.skipped_unproven(), "saved plan needs", "saved plans need");
             parts.push(format!("{plans} other faults or options; `temblor regressions verify` runs all"));
-        } else if today == Today::NotSeen && passes < self.passes_needed() {
+        } else if result == RetryOutcome::NotSeen && passes < self.passes_needed() {
             parts.push(format!("{} runs would show whether it is fixed", self.passes_needed()));
-        } else if today == Today::NotSeen {
+        } else if result == RetryOutcome::NotSeen {
             parts.push("too few other plans have tested it so far".to_owned());
         }
         parts.join("; ")
@@ -255,7 +277,7 @@ impl RetryPolicy {
         let name = self.regression.name();
         if let Some((tried, _)) = &self.returned {
             // The clean tries so far are void.
-            let mut progress = self.earlier.reopened();
+            let mut progress = self.earlier_state.reopened();
             if !matches!(tried.purpose, Purpose::SavedPlan(_)) {
                 situations::keep_latest(folder, &name, &tried.plan)?;
                 // Later tries of that plan need only the faults that had an effect in this run.
@@ -265,22 +287,25 @@ impl RetryPolicy {
             }
             return progress.save(folder, &name);
         }
-        let has_any_clean_try = self.new.clean > 0 || self.saved.iter().any(|saved| saved.clean > 0);
+
+        let has_any_clean_try = self.new_plans.clean > 0 || self.saved_plans.iter().any(|saved| saved.clean > 0);
         // Another shard may have seen it meanwhile.
-        let is_current = RegressionState::read(folder, &name) == self.earlier;
-        if self.earlier.fixed || self.was_cut || self.hidden_by.is_some() || !has_any_clean_try || !is_current {
+        let is_current = RegressionState::read(folder, &name) == self.earlier_state;
+        if self.earlier_state.fixed || self.was_cut || self.hidden_by.is_some() || !has_any_clean_try || !is_current {
             return Ok(());
         }
-        let mut clean = self.earlier.clean_tries.clone();
+
+        // Plans that are out of scope keep their counts. Counts of plans that no longer exist are dropped.
+        let mut clean = self.earlier_state.clean_tries.clone();
         clean.retain(|key, _| self.skipped.contains(key));
-        clean.extend(self.saved.iter().map(|saved| (saved.key.clone(), self.total(saved))));
+        clean.extend(self.saved_plans.iter().map(|saved| (saved.key.clone(), self.total_passes(saved))));
         let progress = RegressionState {
-            fixed: self.today() == Today::Fixed,
+            fixed: self.outcome() == RetryOutcome::Fixed,
             clean_tries: clean,
-            passed_step_plans: &self.earlier.passed_step_plans | &self.passed_steps,
-            new_plans_drawn: self.earlier.new_plans_drawn.saturating_add(self.new.begun),
-            clean_new_plans: self.earlier.clean_new_plans.saturating_add(self.new.clean),
-            ..self.earlier.clone()
+            passed_step_plans: &self.earlier_state.passed_step_plans | &self.passed_steps,
+            new_plans_drawn: self.earlier_state.new_plans_drawn.saturating_add(self.new_plans.begun),
+            clean_new_plans: self.earlier_state.clean_new_plans.saturating_add(self.new_plans.clean),
+            ..self.earlier_state.clone()
         };
         progress.save(folder, &name)
     }

@@ -3,6 +3,9 @@
 //! A try runs a saved plan, a new random plan, or a saved plan whose fault is aimed at another step. Its [`TryResult`]
 //! may call for further tries: at the steps that are left if the fault's own is gone, or at calls similar to a step
 //! that still comes. Those that passed in earlier campaigns are skipped.
+//!
+//! The retry runner calls `record` after each try. It updates the counts of the plan that was tried, and the policy's
+//! `returned`, `hidden_by` and `unrelated`.
 
 use super::{BY_CHANCE, Purpose, Retarget, RetryPolicy, Try};
 use crate::campaign::regression::situations::plan_hash;
@@ -16,8 +19,8 @@ impl RetryPolicy {
         }
 
         match &tried.purpose {
-            Purpose::SavedPlan(at) => self.count_saved(*at, &result),
-            Purpose::Step { .. } => self.count_step(tried.clone(), &result),
+            Purpose::SavedPlan(saved_index) => self.count_saved(*saved_index, &result),
+            Purpose::MovedFault { .. } => self.count_step(tried.clone(), &result),
             Purpose::New(_) => self.count_new(&result),
             Purpose::WithoutFaults => unreachable!("it only follows a return"),
         }
@@ -53,7 +56,7 @@ impl RetryPolicy {
         }
 
         if tried.purpose == Purpose::WithoutFaults {
-            self.without_faults = Some(failure.cause);
+            self.failure_without_faults = Some(failure.cause);
             return true;
         }
         let was_expected = self.returned.as_ref().is_some_and(|(_, first)| first.is_expected);
@@ -64,11 +67,11 @@ impl RetryPolicy {
     }
 
     /// Counts a try of the saved plan at this position, and queues the tries at other steps that it calls for.
-    fn count_saved(&mut self, at: usize, result: &TryResult) {
+    fn count_saved(&mut self, saved_index: usize, result: &TryResult) {
         // Only one saved plan gets tries at neighbours.
-        let by_chance = self.by_chance();
         let has_neighbours = self.has_neighbours();
-        let saved = &mut self.saved[at];
+        let misses_needed = self.runs_to_rule_out_chance();
+        let saved = &mut self.saved_plans[saved_index];
         saved.running -= 1;
 
         match result {
@@ -76,8 +79,12 @@ impl RetryPolicy {
             TryResult::Clean { similar, .. } => {
                 saved.clean += 1;
                 if !has_neighbours {
-                    saved.neighbours =
-                        saved.steps_with(at, similar, Retarget::Neighbour, &self.earlier.passed_step_plans);
+                    saved.neighbours = saved.retargeted_tries(
+                        saved_index,
+                        similar,
+                        Retarget::Neighbour,
+                        &self.earlier_state.passed_step_plans,
+                    );
                 }
             }
             TryResult::Untested(_) => saved.untested += 1,
@@ -85,9 +92,13 @@ impl RetryPolicy {
             TryResult::StepGone { instead, .. } => {
                 saved.step_gone += 1;
                 // Each clean try has hit the step, so it takes more misses to believe that the step is gone.
-                if saved.steps.is_none() && saved.step_gone >= by_chance * (1 + saved.clean) {
-                    saved.steps =
-                        Some(saved.steps_with(at, instead, Retarget::OtherStep, &self.earlier.passed_step_plans));
+                if saved.other_steps.is_none() && saved.step_gone >= misses_needed * (1 + saved.clean) {
+                    saved.other_steps = Some(saved.retargeted_tries(
+                        saved_index,
+                        instead,
+                        Retarget::OtherStep,
+                        &self.earlier_state.passed_step_plans,
+                    ));
                 }
             }
         }
@@ -99,11 +110,12 @@ impl RetryPolicy {
 
     /// Counts a try at another step. One without a verdict is queued again, up to [`BY_CHANCE`] times.
     fn count_step(&mut self, mut tried: Try, result: &TryResult) {
-        let Purpose::Step { saved, fault, is_neighbour, no_verdict } = &mut tried.purpose else {
+        let Purpose::MovedFault { saved, fault, is_neighbour, no_verdict } = &mut tried.purpose else {
             unreachable!("it is a step")
         };
-        let saved = &mut self.saved[*saved];
-        let steps = if *is_neighbour { &mut saved.neighbours } else { saved.steps.as_mut().expect("it was listed") };
+        let saved = &mut self.saved_plans[*saved];
+        let steps =
+            if *is_neighbour { &mut saved.neighbours } else { saved.other_steps.as_mut().expect("it was listed") };
         // `steps.open` counts the tries that have not passed, so a failed one stays open.
         match result {
             TryResult::Returned(_) | TryResult::Hidden(_) => {}
@@ -123,13 +135,13 @@ impl RetryPolicy {
 
     /// Counts a try of a new random plan.
     fn count_new(&mut self, result: &TryResult) {
-        self.new.running -= 1;
+        self.new_plans.running -= 1;
         match result {
-            TryResult::Clean { .. } => self.new.clean += 1,
+            TryResult::Clean { .. } => self.new_plans.clean += 1,
             TryResult::Untested(why) | TryResult::NoVerdict(why) | TryResult::StepGone { why, .. } => {
-                self.new.why_unproven.clone_from(why);
+                self.new_plans.why_unproven.clone_from(why);
             }
-            TryResult::Hidden(other) => self.new.why_unproven.clone_from(&other.sentence),
+            TryResult::Hidden(other) => self.new_plans.why_unproven.clone_from(&other.sentence),
             TryResult::Returned(_) => {}
         }
     }

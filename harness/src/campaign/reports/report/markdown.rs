@@ -21,7 +21,7 @@ use crate::store::excused_exits;
 use crate::store::history::History;
 
 /// The most distinct failures to explain in full.
-const EXPLAINED: usize = 50;
+const EXPLAINED_MAX: usize = 50;
 
 /// FAILURES.md, which does not depend on the number of shards.
 pub fn failures(summary: &Summary, folder: &Path) -> String {
@@ -36,11 +36,13 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
         text.push_str(&earlier(summary));
         return text;
     }
+
     let _ = writeln!(text, "{}\n", plain(&closing_line(summary, folder)));
     text.push_str(&earlier(summary));
-    // A directory that the user chose may differ from shard to shard, and `regressions` names it.
-    let is_chosen = SearchReport::read(folder).is_none() && explored::of_all(summary).is_none();
-    let option = if is_chosen { String::new() } else { regressions_option(folder) };
+    // Name the regressions' directory only for a search or an exploration. A directory that the user chose may differ
+    // from shard to shard, and this file must not.
+    let is_user_chosen = SearchReport::read(folder).is_none() && explored::of_all(summary).is_none();
+    let option = if is_user_chosen { String::new() } else { regressions_option(folder) };
     let _ = writeln!(
         text,
         "Run these commands from where the campaign was started. If you moved the results, replace {} with \
@@ -49,10 +51,13 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
         code(&folder.to_string_lossy()),
         code(&format!("temblor regressions verify --close{option}"))
     );
-    for (at, failure) in summary.failures.iter().enumerate() {
-        let level = if first_at_same_step(summary, at).is_some() { "###" } else { "##" };
-        let _ = writeln!(text, "{level} {}. {}\n", at + 1, plain(&headline_at(summary, at)));
+
+    for (position, failure) in summary.failures.iter().enumerate() {
+        let level = if first_at_same_step(summary, position).is_some() { "###" } else { "##" };
+        let _ = writeln!(text, "{level} {}. {}\n", position + 1, plain(&headline_at(summary, position)));
         let _ = writeln!(text, "{}\n", plain(&details(failure)));
+
+        // Where the failure was seen, and the commands that show it.
         if !failure.runs.is_empty() {
             let runs = failure.runs.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
             let more = if failure.count > failure.runs.len() as u64 { ", ..." } else { "" };
@@ -65,22 +70,24 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
                 failure.seed
             );
         }
-        text.extend(failed_item_lines(summary, at, usize::MAX).map(|line| format!("- {}\n\n", plain(&line))));
+        text.extend(failed_item_lines(summary, position, usize::MAX).map(|line| format!("- {}\n\n", plain(&line))));
         let commands = commands_in(summary, failure, folder);
         if !commands.is_empty() {
             let commands = commands.join("\n");
             let _ = writeln!(text, "``{0}sh\n{commands}\n``{0}\n", backticks(&commands));
         }
-        if let Some(below) = failure.folder.as_ref().filter(|_| at < EXPLAINED) {
-            if let Ok(account) = read_within(&folder.join(below), CRASH_REPORT) {
+
+        // Its crash report, if it has one, and its witness. The first failure also gets a diagram.
+        if let Some(run_folder) = failure.folder.as_ref().filter(|_| position < EXPLAINED_MAX) {
+            if let Ok(account) = read_within(&folder.join(run_folder), CRASH_REPORT) {
                 let _ = writeln!(text, "```text\n{}\n```\n", account.trim_end().replace("```", "'''"));
             }
             let style = Style { charset: Charset::Unicode, colours: Colours::Without };
-            match violations::first(&folder.join(below), style) {
+            match violations::first(&folder.join(run_folder), style) {
                 Ok(Some(shown)) => {
                     let _ = writeln!(text, "```text\n{}\n```\n", shown.trim_end().replace("```", "'''"));
-                    if let (0, Some(drawn)) = (at, drawn(&folder.join(below))) {
-                        let _ = writeln!(text, "```mermaid\n{}\n```\n", drawn.trim_end());
+                    if let (0, Some(diagram)) = (position, diagram(&folder.join(run_folder))) {
+                        let _ = writeln!(text, "```mermaid\n{}\n```\n", diagram.trim_end());
                     }
                 }
                 Ok(None) => {}
@@ -89,7 +96,7 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
                 }
             }
         }
-        text.push_str(&other_wordings::markdown(summary, at, folder));
+        text.push_str(&other_wordings::markdown(summary, position, folder));
     }
     text
 }
@@ -122,8 +129,8 @@ fn list_with_runs(heading: &str, listed: Vec<(String, Option<String>)>) -> Strin
     if items.is_empty() { items } else { format!("{heading}\n\n{items}\n") }
 }
 
-/// A failure as a diagram for GitHub and GitLab.
-fn drawn(run: &Path) -> Option<String> {
+/// The first violation of a run as a Mermaid diagram, which GitHub and GitLab render.
+fn diagram(run: &Path) -> Option<String> {
     violations::first_as_mermaid(&History::open(run).ok()?).ok()?
 }
 

@@ -42,20 +42,24 @@ pub(super) fn matrix(outline: &Outline, runs: &[Runs<'_>], shards: &[Shard]) -> 
         let is_searched = searched.contains(&any_workload(place));
         let has_started = is_searched || all.iter().any(|runs| !runs.line.outcome().never_started());
 
-        // An untested cell is left out if another workload of its search was tested, or another shard may test it.
-        // An idle cell waits for other shards only if its runs were idle themselves, not made so by `mark_in_cell`.
+        // An untested cell is left out if another workload of its search was tested, or another shard may test it. A
+        // hardly tested cell waits for other shards only if its runs had that mark themselves, not from `mark_in_cell`.
         let mark = match all.iter().map(|runs| mark_in_cell(runs.line, has_started)).reduce(combine) {
-            None | Some(RunMark::Idle) if is_searched => continue,
+            None | Some(RunMark::HardlyTested) if is_searched => continue,
             None if is_complete && scheduled.contains(&place) => RunMark::Missed,
             None => continue,
-            Some(RunMark::Idle) if !is_complete && all.iter().all(|runs| runs.line.mark == RunMark::Idle) => continue,
+            Some(RunMark::HardlyTested)
+                if !is_complete && all.iter().all(|runs| runs.line.mark == RunMark::HardlyTested) =>
+            {
+                continue;
+            }
             Some(mark) => mark,
         };
 
         // A cell that proves nothing takes its reason from a run: preferably one that had this mark from the start,
         // and that was not just a search's recording without faults.
         let mut example = None;
-        if !matches!(mark, RunMark::Held | RunMark::Found | RunMark::Violation) {
+        if !matches!(mark, RunMark::Ok | RunMark::Found | RunMark::Violation) {
             let alike = all.iter().map(|runs| runs.line).filter(|run| mark_in_cell(run, has_started) == mark);
             example = alike.min_by_key(|run| (run.mark != mark, run.is_recording()));
         }
@@ -92,15 +96,15 @@ fn sum_by_name<'a>(maps: impl Iterator<Item = &'a BTreeMap<String, u64>>) -> BTr
     sums
 }
 
-/// The mark that a run contributes to its cell. Failed starts and runs on an overloaded host count as idle here,
-/// because whether there are too many of them is decided for the whole campaign.
+/// The mark that a run contributes to its cell. Failed starts and runs on an overloaded host count as hardly tested
+/// here, because whether there are too many of them is decided for the whole campaign.
 fn mark_in_cell(run: &RunLine, has_cell_started: bool) -> RunMark {
     match run.outcome() {
         // The run has violations, but the user has declared all of them as known failures.
-        RunOutcome::Expected => RunMark::Held,
+        RunOutcome::Expected => RunMark::Ok,
         // The run proves nothing, because the host was late or for a reason that the user has declared.
-        RunOutcome::NoVerdict(Doubt::Host | Doubt::Expected) => RunMark::Idle,
-        outcome if outcome.never_started() && has_cell_started => RunMark::Idle,
+        RunOutcome::NoVerdict(Doubt::Host | Doubt::Expected) => RunMark::HardlyTested,
+        outcome if outcome.never_started() && has_cell_started => RunMark::HardlyTested,
         _ => run.mark,
     }
 }
@@ -120,8 +124,8 @@ pub(super) fn without_run(
     let ran = finished.cells(outline.cells.len());
     let searched = searched_places(outline, runs);
     let mut missing = Vec::new();
-    for (at, cell) in outline.cells.iter().enumerate() {
-        if !ran.contains(&at) && !searched.contains(&any_workload(cell.place())) {
+    for (cell_index, cell) in outline.cells.iter().enumerate() {
+        if !ran.contains(&cell_index) && !searched.contains(&any_workload(cell.place())) {
             // `row` is the system, `under` the faults, and `on` the cluster sizes and the executor.
             missing.push(format!("{} under {} ({})", cell.row, cell.under, cell.on));
         }
@@ -139,10 +143,10 @@ fn scheduled_places<'a>(outline: &'a Outline, shards: &[Shard]) -> BTreeSet<Plac
     let runs_max = outline.runs.unwrap_or(u64::MAX);
     let shard_count = shards.first().map_or(1, |shard| shard.of) as usize;
     let mut scheduled = BTreeSet::new();
-    for (at, cell) in outline.cells.iter().enumerate() {
+    for (cell_index, cell) in outline.cells.iter().enumerate() {
         // The assignment repeats after one round for each shard.
-        let mut numbers = (at as u64..runs_max).step_by(outline.cells.len()).take(shard_count);
-        if numbers.any(|k| shards.iter().any(|shard| shard.has(k))) {
+        let mut numbers = (cell_index as u64..runs_max).step_by(outline.cells.len()).take(shard_count);
+        if numbers.any(|run_number| shards.iter().any(|shard| shard.has(run_number))) {
             scheduled.insert(cell.place());
         }
     }
@@ -156,7 +160,7 @@ fn searched_places<'a>(outline: &'a Outline, all: &[Runs<'a>]) -> BTreeSet<[&'a 
         // Only a search sets `new_behaviours`. A system's name includes the workload only if it has several.
         let is_searched = run.reached.as_ref().is_some_and(|reached| reached.new_behaviours.is_some());
         if is_searched
-            && mark_in_cell(run, true) != RunMark::Idle
+            && mark_in_cell(run, true) != RunMark::HardlyTested
             && run.system.contains(&format!(" ({}", run.workload))
         {
             places.insert(any_workload(outline.place(run)));

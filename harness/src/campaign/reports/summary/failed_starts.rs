@@ -1,4 +1,4 @@
-//! Applies the rule for failed starts to each system of a campaign.
+//! Applies the rule for failed starts ([`Starts`]) to each system of a campaign.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,8 @@ use crate::campaign::records::run_numbers::RunNumbers;
 use crate::campaign::settings::shard::Shard;
 use crate::runner::engine::starts::{StartProblem, Starts};
 
-/// Which runs were made, and of which combinations. A sum of runs doesn't say where among the others they were.
+/// Which runs were made, and of which cells. A streak of failed starts ends with any good run between two of them. Such
+/// a run may only be part of a sum, which doesn't say where it was, so it is looked up here.
 pub(super) struct Schedule<'a> {
     pub outline: &'a Outline,
     pub finished: &'a RunNumbers,
@@ -17,16 +18,19 @@ pub(super) struct Schedule<'a> {
 }
 
 impl Schedule<'_> {
-    /// The starts of a shard's runs in some rows of the matrix, which are in the order of their numbers.
+    /// Counts the starts of a shard's runs among these, which are in the order of their numbers.
     fn starts(&self, all: &[Runs<'_>], shard: Shard) -> Starts {
         let rows = BTreeSet::from_iter(all.iter().map(|runs| self.outline.place(runs.line).0));
-        let is_own = |k: u64| shard.has(k) && rows.contains(self.outline.cell(k).row.as_str());
-        let (mut starts, mut last_failed) = (Starts::default(), None::<u64>);
-        for Runs { line, count } in all.iter().filter(|runs| shard.has(runs.line.k)) {
+        let is_own =
+            |run_number: u64| shard.has(run_number) && rows.contains(self.outline.cell(run_number).row.as_str());
+        let mut starts = Starts::default();
+        let mut last_failed: Option<u64> = None;
+        for Runs { line, count } in all.iter().filter(|runs| shard.has(runs.line.number())) {
             let outcome = line.outcome();
+            // Another run of these rows since the previous failed start has ended the streak.
             if outcome.never_started()
-                && let Some(last) = last_failed.replace(line.k)
-                && self.finished.within(last.saturating_add(1)..line.k, self.outline.cells.len()).any(is_own)
+                && let Some(last) = last_failed.replace(line.number())
+                && self.finished.within(last.saturating_add(1)..line.number(), self.outline.cells.len()).any(is_own)
             {
                 starts.end_streak();
             }
@@ -36,7 +40,7 @@ impl Schedule<'_> {
     }
 }
 
-/// The systems whose starts have a problem. One that never started has its cells to say so.
+/// The systems whose starts have a problem. A system that never started is left out, because its cells report that.
 pub(super) fn start_problems(all: &[Runs<'_>], schedule: &Schedule<'_>) -> Vec<(String, StartProblem)> {
     let mut systems: BTreeMap<String, Vec<Runs<'_>>> = BTreeMap::new();
     for runs in all {
@@ -50,7 +54,9 @@ pub(super) fn start_problems(all: &[Runs<'_>], schedule: &Schedule<'_>) -> Vec<(
             // The system may fail to start for one of its workloads only, or on the machine of one shard.
             None => {
                 let mut rows: BTreeMap<String, Vec<Runs<'_>>> = BTreeMap::new();
-                all.iter().for_each(|runs| rows.entry(runs.line.place().0).or_default().push(*runs));
+                for runs in &all {
+                    rows.entry(runs.line.place().0).or_default().push(*runs);
+                }
                 let of_rows = rows.into_iter().map(|(row, all)| (row, schedule.starts(&all, Shard::default())));
                 let of_shards = schedule
                     .shards

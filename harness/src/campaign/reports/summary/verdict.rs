@@ -1,10 +1,13 @@
-//! The exit code of a campaign, and the reasons for it.
+//! Decides the exit code of a campaign, and the reasons for it.
+//!
+//! `Summary::of_entries` calls `decide` last. It reads the summary's counts, failures, regressions and matrix, and
+//! fills in its `reasons`. Each reason comes with an exit code, and the worst one counts.
 
 use super::failed_starts::{Schedule, start_problems};
 use super::{CellSummary, Summary, UNTESTED, any_workload};
 use crate::campaign::records::entry::Runs;
 use crate::campaign::records::line_state::MarkReason;
-use crate::campaign::records::record::Today;
+use crate::campaign::records::record::RetryOutcome;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::regression::earlier::others;
 use crate::campaign::reports::coverage::{unevaluated, unexercised};
@@ -15,48 +18,47 @@ use crate::runner::engine::outcome::{Doubt, RunOutcome};
 use crate::runner::engine::tally::{Objection, Tally, Tolerance};
 
 /// The most combinations to name.
-const NAMED: usize = 3;
+const NAMED_MAX: usize = 3;
 
 impl Summary {
     /// The exit code, and the reasons for it.
     pub(super) fn decide(&mut self, runs: &[Runs<'_>], schedule: &Schedule<'_>) -> Exit {
-        let (mut exit, mut reasons) = (Exit::Clean, Vec::new());
-        let mut say = |worse: Exit, reason: String| {
+        let mut exit = Exit::Clean;
+        let mut reasons = Vec::new();
+        let mut add_reason = |worse: Exit, reason: String| {
             exit = exit.worst(worse);
             reasons.push(reason);
         };
-        let of = |mark: RunMark| self.runs.get(mark.name()).copied().unwrap_or(0);
-        let several = |count: u64, what: &str| format!("{count} {} {what}", if count == 1 { "run" } else { "runs" });
-        if !self.failures.is_empty() || of(RunMark::Violation) > 0 {
-            let runs = counted(self.finished, "run", "runs");
-            say(
-                Exit::Violation,
-                match (self.finished, explored::of_all(self)) {
-                    (0, _) => "only regressions ran".to_owned(),
-                    (_, Some(explored)) => crate::campaign::records::reached::in_brief(&explored),
-                    _ if of(RunMark::Violation) == 0 => format!("apart from retries, 0 of {runs} had a violation"),
-                    _ => format!("{} of {runs} had a violation", of(RunMark::Violation)),
-                },
-            );
+        let counted_runs =
+            |count: u64, what: &str| format!("{count} {} {what}", if count == 1 { "run" } else { "runs" });
+
+        if !self.failures.is_empty() || self.runs_with(RunMark::Violation) > 0 {
+            add_reason(Exit::Violation, self.violations_in_words());
         }
-        let unclear = Vec::from_iter(self.regressions.iter().filter(|regression| regression.today == Today::Unclear));
+
+        // Regressions without a result.
+        let unclear =
+            Vec::from_iter(self.regressions.iter().filter(|regression| regression.outcome() == RetryOutcome::Unclear));
         for alike in unclear.chunk_by(|one, other| one.why == other.why) {
             let names = listed(alike.iter().map(|regression| regression.name.as_str()));
-            say(Exit::Inconclusive, format!("{names} could not be tried again: {}", alike[0].why));
+            add_reason(Exit::Inconclusive, format!("{names} could not be tried again: {}", alike[0].why));
         }
-        let untried =
-            others(&self.regressions, &self.failures).filter(|regression| regression.today == Today::Untried).count();
+        let untried = others(&self.regressions, &self.failures)
+            .filter(|regression| regression.outcome() == RetryOutcome::Untried)
+            .count();
         if untried > 0 {
             let those = counted(untried, "regression was", "regressions were");
-            say(Exit::Inconclusive, format!("{those} not tried again"));
+            add_reason(Exit::Inconclusive, format!("{those} not tried again"));
         }
+
+        // The runs as a whole: an interrupt, and too many that proved nothing.
         let interrupted = self.here.ended.last().and_then(|ended| ended.interrupted.as_ref());
         if let Some(signal) = interrupted {
-            say(Exit::Inconclusive, format!("interrupted by {signal}"));
+            add_reason(Exit::Inconclusive, format!("interrupted by {signal}"));
         }
         for objection in tally_of(runs).objections() {
             let example = match objection {
-                // Each system has its own count of starts.
+                // Violations are reported above, and starts below, for each system.
                 Objection::Violations(_) | Objection::Starts(_) => continue,
                 Objection::NoRun if !self.failures.is_empty() => continue,
                 Objection::NoRun | Objection::NothingTested if interrupted.is_some() => continue,
@@ -65,29 +67,64 @@ impl Summary {
                 Objection::TooManyLate(_) => first_reason(runs, Doubt::Host),
                 _ => String::new(),
             };
-            say(objection.exit(), format!("{objection}{example}"));
+            add_reason(objection.exit(), format!("{objection}{example}"));
         }
+
+        // Planted bugs that were missed.
         for canary in self.canaries.iter().filter(|canary| !canary.found) {
             let text = format!("temblor missed the planted bug {} in {}", canary.bug, canary.executor);
-            say(Exit::Inconclusive, text);
+            add_reason(Exit::Inconclusive, text);
         }
-        if of(RunMark::Missed) > 0 {
-            say(Exit::Inconclusive, several(of(RunMark::Missed), "missed a planted bug"));
+        if self.runs_with(RunMark::Missed) > 0 {
+            add_reason(Exit::Inconclusive, counted_runs(self.runs_with(RunMark::Missed), "missed a planted bug"));
         }
-        self.failed_starts(runs, schedule).into_iter().for_each(|(exit, reason)| say(exit, reason));
-        self.untested(interrupted.is_some()).into_iter().for_each(|reason| say(Exit::Inconclusive, reason));
-        self.futile_faults().chain(unevaluated(&self.matrix)).for_each(|reason| say(Exit::Inconclusive, reason));
-        if self.matrix.iter().flat_map(|cell| &cell.reached).any(|reached| reached.fail_unexercised) {
-            unexercised(&self.matrix).for_each(|reason| say(Exit::Inconclusive, reason));
+
+        // Systems, cells, faults and promises that were not tested.
+        for (worse, reason) in self.failed_starts(runs, schedule) {
+            add_reason(worse, reason);
         }
-        if let Some(named) = named(&self.without_run) {
-            say(Exit::Inconclusive, format!("{named} never ran"));
+        for reason in self.coverage_gaps(interrupted.is_some()) {
+            add_reason(Exit::Inconclusive, reason);
+        }
+
+        // Runs that are missing.
+        if let Some(cells) = first_few(&self.without_run) {
+            add_reason(Exit::Inconclusive, format!("{cells} never ran"));
         }
         if let Some(asked) = self.asked.filter(|asked| *asked > self.finished && interrupted.is_none()) {
-            say(Exit::Inconclusive, format!("{} of {asked} runs are missing", asked - self.finished));
+            add_reason(Exit::Inconclusive, format!("{} of {asked} runs are missing", asked - self.finished));
         }
+
         self.reasons = reasons;
         exit
+    }
+
+    /// The number of runs with this mark.
+    fn runs_with(&self, mark: RunMark) -> u64 {
+        self.runs.get(mark.name()).copied().unwrap_or(0)
+    }
+
+    /// How many runs had a violation or, for an exploration, how many states were tried.
+    fn violations_in_words(&self) -> String {
+        let runs = counted(self.finished, "run", "runs");
+        let violations = self.runs_with(RunMark::Violation);
+        match (self.finished, explored::of_all(self)) {
+            (0, _) => "only regressions ran".to_owned(),
+            (_, Some(explored)) => crate::campaign::records::reached::in_brief(&explored),
+            _ if violations == 0 => format!("apart from retries, 0 of {runs} had a violation"),
+            _ => format!("{violations} of {runs} had a violation"),
+        }
+    }
+
+    /// The reasons for the cells, faults, assertions and promises that were not tested.
+    fn coverage_gaps(&self, is_interrupted: bool) -> Vec<String> {
+        let mut reasons = self.untested(is_interrupted);
+        reasons.extend(self.faults_without_effect());
+        reasons.extend(unevaluated(&self.matrix));
+        if self.matrix.iter().flat_map(|cell| &cell.reached).any(|reached| reached.fail_unexercised) {
+            reasons.extend(unexercised(&self.matrix));
+        }
+        reasons
     }
 
     /// The reasons for a cell that never started, and for the systems whose starts have a problem.
@@ -106,37 +143,46 @@ impl Summary {
         cell.into_iter().chain(systems).collect()
     }
 
-    /// The reasons for the cells that tested too little. The checker's own reasons already contain any advice that applies.
+    /// The reasons for the cells that tested too little. The checker's own reasons already contain any advice.
     fn untested(&self, is_interrupted: bool) -> Vec<String> {
-        let idle = self.matrix.iter().filter(|cell| cell.mark == RunMark::Idle);
-        let (recorded, idle): (Vec<_>, Vec<_>) = idle.partition(|cell| cell.reason() == Some(MarkReason::Recording));
+        let hardly_tested = self.matrix.iter().filter(|cell| cell.mark == RunMark::HardlyTested);
+
+        // In some cells, a search has only made recordings.
+        let (recorded, hardly_tested): (Vec<_>, Vec<_>) =
+            hardly_tested.partition(|cell| cell.reason() == Some(MarkReason::Recording));
         let more_time = if is_interrupted { "" } else { " (try a longer --for)" };
-        let recorded = named(&Vec::from_iter(recorded.iter().map(|cell| cell.system.clone())))
-            .map(|named| format!("the search of {named} stopped before it had tested a fault{more_time}"));
-        let (untested, idle): (Vec<_>, Vec<_>) = idle.into_iter().partition(|cell| cell.is_untested());
+        let recorded = first_few(&Vec::from_iter(recorded.iter().map(|cell| cell.system.clone())))
+            .map(|systems| format!("the search of {systems} stopped before it had tested a fault{more_time}"));
+
+        let (untested, hardly_tested): (Vec<_>, Vec<_>) =
+            hardly_tested.into_iter().partition(|cell| cell.is_untested());
         let reason = |class: &str, cells: Vec<&CellSummary>| {
             let each = cells.iter().map(|cell| {
                 let advice = if cell.reason() == Some(MarkReason::TooLate) { "; try a longer time limit" } else { "" };
                 format!("{} under {} ({}{advice})", cell.system, cell.under, cell.why)
             });
-            named(&Vec::from_iter(each)).map(|named| format!("{class}: {named}"))
+            first_few(&Vec::from_iter(each)).map(|cells| format!("{class}: {cells}"))
         };
-        [recorded, reason(UNTESTED, untested), reason(RunMark::Idle.name(), idle)].into_iter().flatten().collect()
+        [recorded, reason(UNTESTED, untested), reason(RunMark::HardlyTested.name(), hardly_tested)]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
-    /// A reason for each named fault that had no effect in a whole search.
-    fn futile_faults(&self) -> impl Iterator<Item = String> {
+    /// A reason for each named fault that had no effect in a whole search, under any workload of its system.
+    fn faults_without_effect(&self) -> impl Iterator<Item = String> {
         self.matrix.iter().flat_map(|cell| {
-            let futile = cell.reached.iter().flat_map(|reached| &reached.faults).filter(|(_, count)| **count == 0);
+            let without_effect =
+                cell.reached.iter().flat_map(|reached| &reached.faults).filter(|(_, count)| **count == 0);
             let place = any_workload((&cell.system, &cell.under));
-            let beside = self
+            let of_all_workloads = self
                 .matrix
                 .iter()
                 .filter(move |other| any_workload((&other.system, &other.under)) == place)
                 .flat_map(|other| &other.reached);
-            futile
+            without_effect
                 .filter(move |(name, _)| {
-                    beside.clone().all(|reached| reached.faults.get(*name).is_none_or(|count| *count == 0))
+                    of_all_workloads.clone().all(|reached| reached.faults.get(*name).is_none_or(|count| *count == 0))
                 })
                 .map(|(name, _)| {
                     format!(
@@ -148,6 +194,7 @@ impl Summary {
     }
 }
 
+/// Counts the outcomes of the runs, and the attempts that were repeated on a late host.
 fn tally_of(runs: &[Runs<'_>]) -> Tally {
     let mut tally = Tally::new(Tolerance::SEARCH);
     runs.iter().for_each(|runs| tally.add_many(&runs.line.outcome(), runs.count));
@@ -162,13 +209,13 @@ fn first_reason(runs: &[Runs<'_>], doubt: Doubt) -> String {
         .iter()
         .map(|runs| runs.line)
         .find(|run| run.outcome() == RunOutcome::NoVerdict(doubt) && run.reason() != Some(MarkReason::NeverStarted));
-    first.map_or(String::new(), |run| format!(" (run {}: {})", run.k, run.why))
+    first.map_or(String::new(), |run| format!(" (run {}: {})", run.number(), run.why))
 }
 
 /// The first of some combinations, and the number of the others.
-fn named(all: &[String]) -> Option<String> {
-    let first = all.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
-    match all.len().saturating_sub(NAMED) {
+fn first_few(all: &[String]) -> Option<String> {
+    let first = all.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>().join(", ");
+    match all.len().saturating_sub(NAMED_MAX) {
         0 if all.is_empty() => None,
         0 => Some(first),
         more => Some(format!("{first} and {more} more combinations")),

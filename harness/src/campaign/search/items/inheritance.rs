@@ -1,4 +1,5 @@
-//! Finds out what all shards of a search know about a worklist when they begin.
+//! Splits a worklist among the shards of a search. The shards never talk to each other, so the split may only depend on
+//! what they all knew when they began.
 
 use anyhow::Result;
 use temblor_workloads::draw::items::{Item, Recordings};
@@ -17,8 +18,9 @@ use crate::systems::needs::can_serve_disks;
 pub(super) fn share(definition: &Definition, cell: &Cell, shard: Shard) -> ShardShare {
     let cells = &definition.cells;
     let name = progress_name(cells, cell, None);
-    let has_same_list =
-        |at: &usize| cells[*at].system.search.is_some() && progress_name(cells, &cells[*at], None) == name;
+    let has_same_list = |cell_index: &usize| {
+        cells[*cell_index].system.search.is_some() && progress_name(cells, &cells[*cell_index], None) == name
+    };
     ShardShare::new(definition, &Vec::from_iter((0..cells.len()).filter(has_same_list)), shard)
 }
 
@@ -40,6 +42,7 @@ pub(super) fn ownership(
     let mut unrecorded = planner.list(&Recordings::new());
     unrecorded.retain(|item| item.is_recording() && !item.is_of_calls());
 
+    // Collect the recordings, items and kinds of recovery that all shards have inherited.
     let mut recordings = Recordings::new();
     for item in &unrecorded {
         if let Some(recording) = progress.recordings.get(&item.situation) {

@@ -72,7 +72,8 @@ fn the_items_of_a_situation_whose_recording_has_failed_run_alone() {
     let mut list =
         Worklist::new("etcd".to_owned(), SearchContext::default(), planner(), Arc::default(), Arc::default());
     let items = recorded_items(&list.planner);
-    let listed = items.iter().map(|item| list.list(item.clone(), &WorklistProgress::default(), &Findings::default()));
+    let listed =
+        items.iter().map(|item| list.listed_item(item.clone(), &WorklistProgress::default(), &Findings::default()));
     list.items = listed.collect();
 
     let mut knowledge = Knowledge::default();

@@ -11,46 +11,50 @@ use temblor_workloads::draw::items::{ChainPosition, Item};
 use temblor_workloads::generator::Generator;
 
 use super::Wanted;
-use crate::campaign::search::failed_recoveries::Goal;
+use crate::campaign::search::failed_recoveries::RecoveryGoal;
 use crate::campaign::search::ownership::Claim;
 use crate::runner::sources::worklist::Urgency;
 
 /// What each level adds to a rank. The last is for items without a new class.
 const LEVEL_PENALTIES: [u32; 5] = [0, 1, 2, 6, 10];
 /// What each earlier try adds, so that repetitions go round the whole list.
-const PER_TRY: u32 = 8;
+const PENALTY_PER_TRY: u32 = 8;
 /// A class is covered by one verdict, or by this many tries that were not met.
 const MISSES_MAX: u32 = 2;
 
 /// An item that may run now.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Queued<'a> {
+pub(super) struct QueuedItem<'a> {
     /// The item's position in the worklist.
-    pub at: usize,
+    pub list_index: usize,
     pub item: &'a Item,
+    /// Whether the item is this shard's work.
     pub claim: Claim,
     /// The failed recovery that the item has to reproduce, if screening has added it.
-    pub goal: Option<&'a Goal>,
+    pub goal: Option<&'a RecoveryGoal>,
+    /// How much the item needs a run, given its earlier results.
     pub urgency: Urgency,
     /// How often the item has been tried in vain, or repeated.
     pub tries: u32,
+    /// Where in a chain the item may run.
     pub position: ChainPosition,
 }
 
+/// The items that may run now. A queue is built anew for each plan.
 #[derive(Debug)]
 pub(super) struct Queue<'a> {
     /// The items, in the order of the list.
-    pub waiting: Vec<Queued<'a>>,
+    pub waiting: Vec<QueuedItem<'a>>,
     /// How many picks the search has made.
     pub picks: u64,
     /// Whether the recordings are made under another workload, whose steps come more or less often.
     pub has_other_requests: bool,
-    /// The misses of each class.
-    coverage: HashMap<u32, u32, RandomState>,
+    /// How often each class was missed. A verdict, or an item that is running, counts as [`MISSES_MAX`].
+    misses_by_class: HashMap<u32, u32, RandomState>,
     rng: Generator,
 }
 
-impl Queued<'_> {
+impl QueuedItem<'_> {
     /// Whether the item still lacks a result, so that its run is no mere repetition.
     pub fn is_open(&self) -> bool {
         self.urgency <= Urgency::Missed
@@ -77,7 +81,7 @@ impl Queued<'_> {
             other => other,
         };
         let rank = self.item.rank + LEVEL_PENALTIES[level];
-        (urgency, rank.saturating_add(self.tries.saturating_mul(PER_TRY)))
+        (urgency, rank.saturating_add(self.tries.saturating_mul(PENALTY_PER_TRY)))
     }
 }
 
@@ -87,7 +91,7 @@ impl<'a> Queue<'a> {
             waiting: Vec::new(),
             picks,
             has_other_requests: false,
-            coverage: HashMap::default(),
+            misses_by_class: HashMap::default(),
             rng: Generator::new(seed),
         }
     }
@@ -99,19 +103,19 @@ impl<'a> Queue<'a> {
             Some(Urgency::Missed) => 1,
             Some(_) => return,
         };
-        item.classes.iter().for_each(|class| *self.coverage.entry(*class).or_default() += misses);
+        item.classes.iter().for_each(|class| *self.misses_by_class.entry(*class).or_default() += misses);
     }
 
     /// Whether some pair of a step and a fault has yet to be tried, or recorded.
-    pub fn is_at_first_level(&self) -> bool {
+    pub fn has_untried_pairs(&self) -> bool {
         self.waiting.iter().any(|queued| queued.is_open() && self.level(queued.item) == 0)
     }
 
     /// Keeps only the first of these groups that has any items: this shard's open items, those of other shards, and
     /// this shard's repetitions.
     pub fn keep_most_needed(&mut self) {
-        // To help with another's situation costs a recording, so a shard keeps to one while it lasts.
-        let need = |queued: &Queued<'_>| {
+        // Helping with another shard's situation costs a recording, so a shard finishes one before it records the next.
+        let need = |queued: &QueuedItem<'_>| {
             let is_extra_recording = queued.claim != Claim::Own && queued.item.is_recording();
             (!queued.is_open(), queued.claim, is_extra_recording, is_extra_recording && !queued.item.is_short())
         };
@@ -124,18 +128,19 @@ impl<'a> Queue<'a> {
         // The first workload tries most items, so their steps should be counted with its requests.
         let may_record = !self.has_other_requests || self.waiting.iter().all(|queued| queued.item.is_recording());
         let is_left_to_first_workload =
-            |queued: &Queued<'_>| queued.is_shared_recording() && queued.urgency != Urgency::Unfinished;
+            |queued: &QueuedItem<'_>| queued.is_shared_recording() && queued.urgency != Urgency::Unfinished;
         self.waiting.retain(|queued| wanted(queued) && (may_record || !is_left_to_first_workload(queued)));
     }
 
     /// Takes the items of the next plan, in their order.
-    pub fn take_chain(&mut self, length_max: usize) -> Vec<Queued<'a>> {
+    pub fn take_chain(&mut self, length_max: usize) -> Vec<QueuedItem<'a>> {
         if length_max > 1
             && let Some(alone) = self.take_best_if_alone()
         {
             return vec![alone];
         }
 
+        // The other items must have the first one's role, and a position in the chain that is still free.
         let Some(first) = self.take(|_| true) else { return Vec::new() };
         let mut chain = vec![first];
         while first.position != ChainPosition::Alone && chain.len() < length_max {
@@ -155,18 +160,20 @@ impl<'a> Queue<'a> {
         chain
     }
 
-    /// Takes the best item if it needs a run of its own while others don't. Their chains would pass it over many times.
-    fn take_best_if_alone(&mut self) -> Option<Queued<'a>> {
+    /// Takes the best item if it needs a run of its own while others don't. Otherwise their chains would skip it again
+    /// and again.
+    fn take_best_if_alone(&mut self) -> Option<QueuedItem<'a>> {
         let best = self.best(|_| true)?;
         let has_chains =
             self.waiting.iter().any(|queued| queued.position == ChainPosition::Anywhere && !queued.item.is_sweep());
         (best.position == ChainPosition::Alone && best.claim == Claim::Own && has_chains).then(|| self.remove(best))
     }
 
-    fn take(&mut self, fits: impl Fn(&Queued<'_>) -> bool) -> Option<Queued<'a>> {
+    /// Takes the next item that fits: the best one, or at every other pick a random one.
+    fn take(&mut self, fits: impl Fn(&QueuedItem<'_>) -> bool) -> Option<QueuedItem<'a>> {
         let mut picked = self.best(&fits)?;
         if picked.claim != Claim::Own {
-            // Its owner goes by ranks and levels, so a random item is the least likely to be done twice.
+            // The item's owner goes by ranks and levels, so a random item is the least likely to be done twice.
             let candidates = Vec::from_iter(self.waiting.iter().copied().filter(fits));
             picked = candidates[self.rng.random_range(0..candidates.len())];
         } else if picked.urgency >= Urgency::Untried && !picked.item.is_recording() && !picked.is_early() {
@@ -179,18 +186,19 @@ impl<'a> Queue<'a> {
         Some(self.remove(picked))
     }
 
-    fn remove(&mut self, picked: Queued<'a>) -> Queued<'a> {
-        let position = self.waiting.binary_search_by_key(&picked.at, |queued| queued.at).expect("it was waiting");
+    fn remove(&mut self, picked: QueuedItem<'a>) -> QueuedItem<'a> {
+        let position =
+            self.waiting.binary_search_by_key(&picked.list_index, |queued| queued.list_index).expect("it was waiting");
         self.waiting.remove(position);
         self.count(picked.item, None);
         picked
     }
 
     /// The first item with the lowest order, among those that fit.
-    fn best(&self, fits: impl Fn(&Queued<'_>) -> bool) -> Option<Queued<'a>> {
+    fn best(&self, fits: impl Fn(&QueuedItem<'_>) -> bool) -> Option<QueuedItem<'a>> {
         let mut best = None;
         for queued in &self.waiting {
-            // Levels are slow to look up, and most items would lose even at the lowest.
+            // Levels are slow to look up, and most items would lose even at level 0.
             let is_beaten = best.is_some_and(|(order, _)| order <= queued.order(0));
             if is_beaten || !fits(queued) {
                 continue;
@@ -205,7 +213,7 @@ impl<'a> Queue<'a> {
     }
 
     /// Draws a situation, and one of its items of the lowest level. Those that no build has tried come first.
-    fn draw(&mut self, fits: impl Fn(&Queued<'_>) -> bool) -> Option<Queued<'a>> {
+    fn draw(&mut self, fits: impl Fn(&QueuedItem<'_>) -> bool) -> Option<QueuedItem<'a>> {
         let mut lowest = None;
         let mut candidates = Vec::new();
         for queued in
@@ -232,14 +240,16 @@ impl<'a> Queue<'a> {
         Some(candidates[self.rng.random_range(0..candidates.len())])
     }
 
+    /// The position of the item's widest class that is not covered yet. An item without a step is at level 0.
     fn level(&self, item: &Item) -> usize {
         if item.classes.is_empty() && item.step().is_none() {
             return 0;
         }
+        // An item that counts calls is unreliable under another workload than the recorded one, so it comes last.
         if self.has_other_requests && item.counts_steps() {
             return LEVEL_PENALTIES.len() - 1;
         }
-        let is_open = |class: &u32| self.coverage.get(class).is_none_or(|misses| *misses < MISSES_MAX);
+        let is_open = |class: &u32| self.misses_by_class.get(class).is_none_or(|misses| *misses < MISSES_MAX);
         item.classes.iter().position(is_open).unwrap_or(LEVEL_PENALTIES.len() - 1)
     }
 }
@@ -251,7 +261,7 @@ mod tests {
     use temblor_workloads::draw::Wishes;
     use temblor_workloads::draw::items::{ItemPlanner, Recordings, Step};
 
-    use super::{ChainPosition, Claim, Item, Queue, Queued, Urgency};
+    use super::{ChainPosition, Claim, Item, Queue, QueuedItem, Urgency};
     use crate::config::options::SystemArgs;
     use crate::systems::System;
 
@@ -279,9 +289,9 @@ mod tests {
 
     fn queue(items: &[Item]) -> Queue<'_> {
         let mut queue = Queue::new(0, 1);
-        for (at, item) in items.iter().enumerate() {
-            queue.waiting.push(Queued {
-                at,
+        for (list_index, item) in items.iter().enumerate() {
+            queue.waiting.push(QueuedItem {
+                list_index,
                 item,
                 claim: Claim::Own,
                 goal: None,
@@ -357,7 +367,7 @@ mod tests {
             queue.waiting[4].urgency = Urgency::Repeated;
             queue.waiting.drain(..first);
             queue.keep_most_needed();
-            assert_eq!(Vec::from_iter(queue.waiting.iter().map(|queued| queued.at)), [first]);
+            assert_eq!(Vec::from_iter(queue.waiting.iter().map(|queued| queued.list_index)), [first]);
         }
     }
 
@@ -378,7 +388,7 @@ mod tests {
         }
 
         let mut queue = queue(&items);
-        let taken = BTreeSet::from_iter((0..3).flat_map(|_| queue.take_chain(16)).map(|queued| queued.at));
+        let taken = BTreeSet::from_iter((0..3).flat_map(|_| queue.take_chain(16)).map(|queued| queued.list_index));
         assert_eq!(taken, BTreeSet::from([0, 1, 2]));
     }
 

@@ -1,12 +1,16 @@
 //! Decides from a finished run whether each of its items has held, has failed or was not met, and records that.
+//!
+//! `Worklist::end` calls `record_run`. The run's [`ItemPlan`] has an episode and faults for each item, and [`Observed`]
+//! says what really happened. The results and recordings go into the search's [`Knowledge`], and the worklist's own
+//! `chain_length` adapts to them.
 
 use temblor_workloads::draw::items::{Episode, Item, ItemPlan, Step};
 
-use super::{CHAIN_MAX, Worklist, key, key_for, now};
+use super::{CHAIN_LENGTH_MAX, Worklist, key, key_for, now};
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::search::chains;
-use crate::campaign::search::failed_recoveries::Goal;
+use crate::campaign::search::failed_recoveries::RecoveryGoal;
 use crate::campaign::search::learned::Recording;
 use crate::campaign::search::source::{Knowledge, PlannedRun};
 use crate::campaign::settings::cells::Cell;
@@ -16,7 +20,7 @@ use crate::runner::sources::worklist::Outcome;
 /// This many scenes after a situation may still show its events, because logs are read at intervals.
 const LATE_SCENES: usize = 3;
 
-/// Why an item was not met.
+/// Why an item was not met. `in_words` explains each reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Miss {
     NoPlan,
@@ -64,17 +68,21 @@ impl Worklist {
         line: &RunLine,
         observed: &Observed,
     ) {
-        let (items, drawn) = planned.items.as_ref().expect("the run has items");
+        let (items, item_plan) = planned.items.as_ref().expect("the run has items");
         let goal = planned.goal.as_ref();
-        let blamed = (line.mark == RunMark::Violation).then(|| chains::blamed(drawn, observed));
-        for (at, item) in items.iter().enumerate().take(chains::played(drawn, observed)) {
-            let has_own_reads = self.planner.judges_each_read && !drawn.episodes[at].readers.is_empty();
+
+        // In a failed chain, `blamed` has the positions of the episodes that may have caused the violation.
+        let blamed = (line.mark == RunMark::Violation).then(|| chains::blamed_episodes(item_plan, observed));
+        for (position, item) in items.iter().enumerate().take(chains::episodes_played(item_plan, observed)) {
+            // Find the result of the run as far as it concerns this item.
+            let has_own_reads = self.planner.judges_each_read && !item_plan.episodes[position].readers.is_empty();
             let lacks_reads = observed.has_unread_writes && !has_own_reads;
             let mark = match &blamed {
                 // The items after a violation stay in the queue, and so do earlier ones if it has cost them their
                 // reads.
-                Some(blamed) if at > *blamed.end() || at < *blamed.start() && lacks_reads => continue,
-                Some(blamed) if at < *blamed.start() => RunMark::Ok,
+                Some(blamed) if position > *blamed.end() || position < *blamed.start() && lacks_reads => continue,
+                Some(blamed) if position < *blamed.start() => RunMark::Ok,
+                // Several episodes may be to blame, so each of their items has to run alone.
                 Some(blamed) if blamed.start() < blamed.end() => {
                     self.state(knowledge).alone.insert(key(item));
                     continue;
@@ -83,7 +91,8 @@ impl Worklist {
                 _ => line.mark,
             };
 
-            let mut outcome = Self::outcome(planned, at, mark, observed);
+            // An episode that has checked its own reads holds, even if the failure prevented the final ones.
+            let mut outcome = Self::outcome(planned, position, mark, observed);
             if blamed.is_some() && outcome == Err(Miss::UnreadWrites) && has_own_reads {
                 outcome = Ok(Outcome::Held);
             }
@@ -93,9 +102,11 @@ impl Worklist {
                 outcome = Err(Miss::NotProven);
             }
             self.adapt_chains(outcome);
-            let shows_steps = outcome.is_ok() || mark == RunMark::HardlyTested && drawn.faults[at].is_empty();
+
+            // A recording yields the steps of its situation, and crash states for screening.
+            let shows_steps = outcome.is_ok() || mark == RunMark::HardlyTested && item_plan.faults[position].is_empty();
             if item.is_recording() && shows_steps {
-                let is_met = self.keep_steps(knowledge, item, drawn, observed);
+                let is_met = self.keep_steps(knowledge, item, item_plan, observed);
                 if let Some(recording) = planned.take_recording(cell).filter(|_| is_met) {
                     if self.ownership.screens(&item.situation) {
                         self.screener.add(recording, &self.planner);
@@ -103,6 +114,7 @@ impl Worklist {
                         self.screener.add_files(&recording, &self.planner);
                     }
                 }
+                // A recording of remote calls only has to list them, however little its run has tested.
                 if item.is_of_calls() {
                     outcome = Ok(outcome.unwrap_or(Outcome::Held).max(Outcome::Held));
                 }
@@ -110,6 +122,7 @@ impl Worklist {
                     outcome = Err(Miss::NoSituation);
                 }
             }
+
             if let Some(step) = item.step() {
                 knowledge.memory(cell).count_aim(&step.event, outcome.is_ok_and(|outcome| outcome >= Outcome::Held));
             }
@@ -126,38 +139,41 @@ impl Worklist {
     /// run.
     fn adapt_chains(&mut self, outcome: Result<Outcome, Miss>) {
         self.chain_length = match outcome {
-            Ok(Outcome::Held) => CHAIN_MAX.min(self.chain_length + 1),
+            Ok(Outcome::Held) => CHAIN_LENGTH_MAX.min(self.chain_length + 1),
             Err(Miss::UnreadEpisode | Miss::UnreadWrites | Miss::NoVerdict) => self.chain_length.saturating_sub(3),
             _ => self.chain_length,
         };
     }
 
     /// What became of the item at this position in a run.
-    fn outcome(planned: &PlannedRun, at: usize, mark: RunMark, observed: &Observed) -> Result<Outcome, Miss> {
-        let (items, drawn) = planned.items.as_ref().expect("the run has items");
+    fn outcome(planned: &PlannedRun, position: usize, mark: RunMark, observed: &Observed) -> Result<Outcome, Miss> {
+        let (items, item_plan) = planned.items.as_ref().expect("the run has items");
+        // A crash that changes no files has had its effect if the node was killed.
         let has_effect = |id: &u32| {
-            observed.effective.contains(id) || !items[at].changes_files() && observed.crashes.contains(&u64::from(*id))
+            observed.effective.contains(id)
+                || !items[position].changes_files() && observed.crashes.contains(&u64::from(*id))
         };
-        let episode = &drawn.episodes[at];
+        let episode = &item_plan.episodes[position];
+        // `ending` has the scenes in which the nodes must serve again, and `proofs` the events of the situation.
         let has_ending = episode.ending.iter().all(|scene| was_met(*scene, observed));
-        let has_situation = items[at].proofs.iter().all(|event| has_preceded_fault(event, episode, observed));
+        let has_situation = items[position].proofs.iter().all(|event| has_preceded_fault(event, episode, observed));
         // A chain is cut short if the system takes too long to recover, and then the heal gives it a second chance.
-        let played = chains::played(drawn, observed);
-        let has_stopped_chain = at + 1 == played && played < items.len();
+        let played = chains::episodes_played(item_plan, observed);
+        let has_stopped_chain = position + 1 == played && played < items.len();
         // The final reads judge the last episode of a run.
-        let was_read = at + 1 == played || has_served_its_keys(episode, observed);
+        let was_read = position + 1 == played || has_served_its_keys(episode, observed);
 
         match mark {
-            _ if !drawn.faults[at].iter().all(has_effect) => Err(Miss::NoEffect),
+            _ if !item_plan.faults[position].iter().all(has_effect) => Err(Miss::NoEffect),
             _ if planned.has_met_goal == Some(false) => Err(Miss::OtherState),
             RunMark::Violation => Ok(Outcome::Failed),
             _ if planned.goal.is_some() && planned.has_met_goal.is_none() => Ok(Outcome::NotTried),
             RunMark::Ok if !has_situation => Err(Miss::NoSituation),
-            RunMark::Ok if !has_ending && items[at].is_of_connection() => Err(Miss::NoReturn),
+            RunMark::Ok if !has_ending && items[position].is_of_connection() => Err(Miss::NoReturn),
             RunMark::Ok if !episode.needs_data.iter().all(|id| observed.met_data.contains(id)) => Err(Miss::NoData),
             RunMark::Ok if !has_ending || has_stopped_chain => Err(Miss::NoEnding),
             RunMark::Ok if !was_read => Err(Miss::UnreadEpisode),
-            RunMark::Ok if drawn.is_approximate => Err(Miss::OtherCall),
+            RunMark::Ok if item_plan.is_approximate => Err(Miss::OtherCall),
             RunMark::Ok if observed.has_unread_writes => Err(Miss::UnreadWrites),
             RunMark::Ok => Ok(Outcome::Held),
             RunMark::HardlyTested => Err(Miss::HardlyTested),
@@ -166,13 +182,13 @@ impl Worklist {
     }
 
     /// Records that an item was not met.
-    pub(super) fn record_miss(&self, knowledge: &mut Knowledge, item: &Item, goal: Option<&Goal>, miss: Miss) {
+    pub(super) fn record_miss(&self, knowledge: &mut Knowledge, item: &Item, goal: Option<&RecoveryGoal>, miss: Miss) {
         self.record(knowledge, item, goal, Outcome::NotMet);
         self.progress(knowledge).results.set_reason(&key_for(item, goal), &self.context, miss.in_words());
     }
 
     /// Records what became of an item.
-    pub(super) fn record(&self, knowledge: &mut Knowledge, item: &Item, goal: Option<&Goal>, outcome: Outcome) {
+    pub(super) fn record(&self, knowledge: &mut Knowledge, item: &Item, goal: Option<&RecoveryGoal>, outcome: Outcome) {
         self.progress(knowledge).results.record(&key_for(item, goal), &self.context, outcome, now());
         if let Some(goal) = goal.filter(|_| outcome != Outcome::NotTried) {
             self.screener.with_findings(|findings| {
@@ -183,18 +199,24 @@ impl Worklist {
     }
 
     /// Keeps the steps of a recording. Returns whether its situation has come about.
-    fn keep_steps(&self, knowledge: &mut Knowledge, item: &Item, drawn: &ItemPlan, observed: &Observed) -> bool {
-        let seen = observed.steps.iter().filter(|step| step.node == drawn.victim && drawn.scenes.contains(&step.scene));
-        let steps = match item.is_of_calls() {
-            true => observed.calls.steps(&drawn.scenes),
-            false => Step::of_events(seen.map(|step| (step.at_us, &*step.event, step.times))),
+    fn keep_steps(&self, knowledge: &mut Knowledge, item: &Item, item_plan: &ItemPlan, observed: &Observed) -> bool {
+        let steps_of_victim = observed
+            .steps
+            .iter()
+            .filter(|step| step.node == item_plan.victim && item_plan.scenes.contains(&step.scene));
+        let steps = if item.is_of_calls() {
+            observed.calls.steps(&item_plan.scenes)
+        } else {
+            Step::of_events(steps_of_victim.map(|step| (step.at_us, &*step.event, step.times)))
         };
-        let is_met = observed.scenes >= drawn.scenes.end
-            && drawn.proof.is_none_or(|proof| steps.iter().any(|step| step.event == proof));
+
+        // The run must have got through the situation's scenes, and shown the event that proves it, if there is one.
+        let is_met = observed.scenes >= item_plan.scenes.end
+            && item_plan.proof.is_none_or(|proof| steps.iter().any(|step| step.event == proof));
         if is_met {
             let recording = Recording { build: self.context.build.clone(), at: now(), steps };
             self.progress(knowledge).recordings.entry(item.situation.clone()).or_default().unite(recording);
-            knowledge.recorded += 1;
+            knowledge.recordings_made += 1;
         }
         is_met
     }
@@ -253,20 +275,20 @@ mod tests {
                 listed.iter().find(|item| item.situation == *name && item.text == "power loss at the last step");
             items.push(crash.unwrap_or_else(|| panic!("no item for {name}")).clone());
         }
-        let drawn = planner.draw(&items, 0, 1).unwrap();
+        let item_plan = planner.draw(&items, 0, 1).unwrap();
 
-        let scenes = drawn.plan.scenes.len();
+        let scenes = item_plan.plan.scenes.len();
         let observed = Observed {
-            effective: drawn.plan.faults.iter().map(|fault| fault.id).collect(),
+            effective: item_plan.plan.faults.iter().map(|fault| fault.id).collect(),
             scenes,
             scenes_ns: (0..scenes as u64).collect(),
             served: (0..scenes)
-                .flat_map(|scene| drawn.plan.nodes.iter().map(move |node| (scene, node.clone())))
+                .flat_map(|scene| item_plan.plan.nodes.iter().map(move |node| (scene, node.clone())))
                 .collect(),
             ..Observed::default()
         };
-        let planned = PlannedRun::new(GeneratedPlan::new(drawn.plan.clone(), Vec::new()), Duration::ZERO);
-        (PlannedRun { items: Some((items, drawn)), ..planned }, observed)
+        let planned = PlannedRun::new(GeneratedPlan::new(item_plan.plan.clone(), Vec::new()), Duration::ZERO);
+        (PlannedRun { items: Some((items, item_plan)), ..planned }, observed)
     }
 
     #[test]
@@ -292,15 +314,15 @@ mod tests {
     #[test]
     fn one_item_is_blamed_only_if_no_earlier_one_may_be_the_cause() {
         let (planned, mut observed) = chain(&["follows", "leads", "follows"]);
-        let (_, drawn) = planned.items.as_ref().unwrap();
-        let third_ns = drawn.episodes[2].scenes.start as u64;
+        let (_, item_plan) = planned.items.as_ref().unwrap();
+        let third_ns = item_plan.episodes[2].scenes.start as u64;
         for (harm_ns, blamed, is_one_item) in [
             (third_ns..=third_ns + 1, 2..=2, true),
             (third_ns - 1..=third_ns + 1, 1..=2, false),
             (third_ns - 1..=third_ns - 1, 1..=1, true),
         ] {
             observed.harm_ns = Some(harm_ns);
-            assert_eq!(chains::blamed(drawn, &observed), blamed);
+            assert_eq!(chains::blamed_episodes(item_plan, &observed), blamed);
             assert_eq!(
                 planned.item(Some(&observed)).unwrap().text,
                 match is_one_item {
@@ -318,12 +340,15 @@ mod tests {
         let wishes = Wishes { workload: "lin-kv".to_owned(), nemesis: vec!["kill".to_owned()], ..Wishes::default() };
         let planner = ItemPlanner::new(system.setting(system.node_names(3)), wishes).unwrap();
         let items = Vec::from_iter(planner.list(&Default::default()).into_iter().find(|item| item.is_sweep()));
-        let drawn = planner.draw(&items, 0, 1).unwrap();
-        assert!(drawn.plan.surroundings.keeps_evidence);
-        let mut observed =
-            Observed { effective: drawn.faults[0].clone(), scenes: drawn.plan.scenes.len(), ..Observed::default() };
-        let planned = PlannedRun::new(GeneratedPlan::new(drawn.plan.clone(), Vec::new()), Duration::ZERO);
-        let planned = PlannedRun { items: Some((items, drawn)), ..planned };
+        let item_plan = planner.draw(&items, 0, 1).unwrap();
+        assert!(item_plan.plan.surroundings.keeps_evidence);
+        let mut observed = Observed {
+            effective: item_plan.faults[0].clone(),
+            scenes: item_plan.plan.scenes.len(),
+            ..Observed::default()
+        };
+        let planned = PlannedRun::new(GeneratedPlan::new(item_plan.plan.clone(), Vec::new()), Duration::ZERO);
+        let planned = PlannedRun { items: Some((items, item_plan)), ..planned };
         assert_eq!(Worklist::outcome(&planned, 0, RunMark::Ok, &observed), Ok(Outcome::Held));
         observed.has_unread_writes = true;
         assert_eq!(Worklist::outcome(&planned, 0, RunMark::Ok, &observed), Err(Miss::UnreadWrites));

@@ -1,4 +1,7 @@
 //! Divides the time of a search of a real system. The kind of work that is furthest behind its share gets the next run.
+//!
+//! A [`Schedule`] is the source of plans that a cell asks before its random plans. It gives those their turn by
+//! returning no plan.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,9 +9,9 @@ use std::time::Duration;
 use anyhow::Result;
 use temblor_workloads::draw::items::Item;
 
-use super::{Listed, Queued, Worklist, values};
+use super::{ListedItem, QueuedItem, Worklist, values};
 use crate::campaign::records::record::RunLine;
-use crate::campaign::search::failed_recoveries::Goal;
+use crate::campaign::search::failed_recoveries::RecoveryGoal;
 use crate::campaign::search::source::{Knowledge, PlanRequest, PlannedRun, Source, Work};
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::Budget;
@@ -27,11 +30,12 @@ const RUNS_FOR_RANDOM_PLAN: u32 = 3;
 
 /// The worklists of one cell.
 pub(in super::super) struct Schedule {
+    /// The worklist of the system with its default configuration.
     defaults: Worklist,
     /// The worklists of the values of drawn variants. They take turns.
     values: Vec<Worklist>,
-    /// In a search of this many runs, the fixed time that an episode counts for beyond its plan. Measured times would
-    /// let the load of the host decide which items such a search tries.
+    /// If the budget is a number of runs: the fixed time that an episode is charged beyond its plan. Measured times
+    /// would let the load of the host decide which items such a search tries.
     fixed_overhead: Option<Duration>,
 }
 
@@ -59,9 +63,9 @@ impl Schedule {
         *self.spent(knowledge, Work::RandomPlans) < owed
     }
 
-    /// The few items that come before the head start of random plans.
+    /// The plan for one of the few items that come before the head start of random plans.
     fn next_promising(&mut self, knowledge: &mut Knowledge, request: &PlanRequest<'_>) -> Option<PlannedRun> {
-        // The steps were counted with the requests of the first workload.
+        // An item that counts calls is only promising under the first workload, with which its steps were recorded.
         let has_same_counts = self.defaults.context.is_first_workload;
         let is_promising = |item: &Item| item.is_promising() && (has_same_counts || !item.counts_steps());
         self.next_first_try(knowledge, request, &Item::is_early)
@@ -88,7 +92,7 @@ impl Schedule {
         let results = &knowledge.learned.worklists[name].results;
         let taken = &knowledge.lists[name].taken;
         let is_open = |entry| results.urgency(entry, context).is_some_and(|urgency| urgency <= Urgency::Missed);
-        items.iter().any(|Listed { entry, item, goal, .. }| {
+        items.iter().any(|ListedItem { entry, item, goal, .. }| {
             is_wanted(item) && !taken.contains_key(&entry.key) && (goal.is_some() || is_open(entry))
         })
     }
@@ -100,6 +104,7 @@ impl Schedule {
             || items.iter().flat_map(|listed| &listed.goal).any(|goal| goal.is_urgent)
     }
 
+    /// The plan for an open item of a drawn value. The values take turns.
     fn next_of_values(&mut self, knowledge: &mut Knowledge, request: &PlanRequest<'_>) -> Option<PlannedRun> {
         for _ in 0..self.values.len() {
             self.values.rotate_left(1);
@@ -120,11 +125,13 @@ impl Source for Schedule {
     }
 
     fn next(&mut self, knowledge: &mut Knowledge, request: &PlanRequest<'_>) -> Result<Option<PlannedRun>> {
-        // A short random plan gives the first verdict, but it would seldom hit a remote call.
+        // A short random plan gives the first verdict, unless the worklist has only remote calls, which it would miss.
         let has_only_calls = self.defaults.planner.has_only_calls();
         if request.is_first && !has_only_calls {
             return Ok(None);
         }
+
+        // Urgent items come before all shares of the time.
         self.defaults.refresh(knowledge, request.cell);
         if (has_only_calls || self.may_have_urgent(knowledge))
             && let Some(planned) = self
@@ -134,6 +141,7 @@ impl Source for Schedule {
             return Ok(Some(planned));
         }
 
+        // Offer the turn to each kind of work, the one furthest behind its share first.
         let fits_random_plan = request.left > RUNS_FOR_RANDOM_PLAN * self.shortest(request.cell);
         let mut shares = SHARES;
         shares.sort_by_key(|(work, share)| *self.spent(knowledge, *work) / *share);
@@ -152,6 +160,8 @@ impl Source for Schedule {
                 return Ok(planned);
             }
         }
+
+        // Nothing fits the time, so only a run that is owed may begin.
         Ok(self.defaults.next(knowledge, request, &is_owed))
     }
 
@@ -159,7 +169,7 @@ impl Source for Schedule {
         Some(Arc::clone(&self.defaults.screener))
     }
 
-    fn holds_back(&self, knowledge: &Knowledge) -> bool {
+    fn waits_for_recording(&self, knowledge: &Knowledge) -> bool {
         self.defaults.planner.has_only_calls() && self.defaults.is_recording(knowledge)
     }
 
@@ -179,6 +189,7 @@ impl Source for Schedule {
         planned: &PlannedRun,
         result: Option<(&RunLine, &Observed)>,
     ) {
+        // Replace the expected time, which `begin` has charged, by the real one.
         let took = Duration::from_millis(result.map_or(0, |(line, _)| line.took_ms));
         let spent = self.spent(knowledge, planned.work);
         *spent = *spent - self.cost(planned, planned.expected) + self.cost(planned, took);
@@ -203,13 +214,13 @@ impl Source for Schedule {
 }
 
 /// Whether an item comes before all shares: its run was cut short, or its node has failed to start alone.
-fn is_urgent(queued: &Queued<'_>) -> bool {
+fn is_urgent(queued: &QueuedItem<'_>) -> bool {
     queued.urgency == Urgency::Unfinished || queued.goal.is_some_and(|goal| goal.is_urgent)
 }
 
 /// Whether an item is for a failed recovery that the search must try before it ends.
-fn is_owed(queued: &Queued<'_>) -> bool {
-    queued.goal.is_some_and(Goal::is_owed)
+fn is_owed(queued: &QueuedItem<'_>) -> bool {
+    queued.goal.is_some_and(RecoveryGoal::is_owed)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The items that drawn variants add to a worklist. They add, and never multiply: each value is tried alone.
+//! The items that drawn variants add to a worklist. Each value is tried alone, never in combination with others.
 //!
 //! A value gets one recording, and items only for the steps that the defaults never showed. Another number of nodes
 //! changes every situation, so it gets a whole list.
@@ -54,21 +54,26 @@ impl Worklist {
 }
 
 impl DrawnValue {
-    /// Keeps those of its items that add something to the defaults' list. `own` are its recordings.
+    /// Keeps those of the value's items that add something to the defaults' list.
     pub fn keep_new(&self, items: &mut Vec<Item>, own_recordings: &Recordings, learned: &Learned) {
         let Some(defaults) = &self.defaults else { return };
-        let Some(usual) = learned.worklists.get(defaults).map(|progress| &progress.recordings) else {
+        let Some(default_recordings) = learned.worklists.get(defaults).map(|progress| &progress.recordings) else {
             return items.clear();
         };
+
         let is_own_recording = |item: &&Item| item.is_recording() && !item.is_of_calls();
         // The situation with the most steps has the best chance to show a new one.
-        let steps = |item: &&Item| usual.get(&item.situation).map(|recording| recording.steps.len());
-        let richest = items.iter().filter(is_own_recording).filter(|item| steps(item).is_some()).max_by_key(steps);
-        let situation = own_recordings.keys().next().or(richest.map(|item| &item.situation)).cloned();
-        let seen = BTreeSet::from_iter(usual.values().flat_map(|recording| &recording.steps).map(|step| &step.event));
+        let step_count = |item: &&Item| default_recordings.get(&item.situation).map(|recording| recording.steps.len());
+        let with_most_steps =
+            items.iter().filter(is_own_recording).filter(|item| step_count(item).is_some()).max_by_key(step_count);
+        let situation = own_recordings.keys().next().or(with_most_steps.map(|item| &item.situation)).cloned();
+
+        let default_events = BTreeSet::from_iter(
+            default_recordings.values().flat_map(|recording| &recording.steps).map(|step| &step.event),
+        );
         items.retain(|item| {
             Some(&item.situation) == situation.as_ref()
-                && (item.is_recording() || item.step().is_some_and(|step| !seen.contains(&step.event)))
+                && (item.is_recording() || item.step().is_some_and(|step| !default_events.contains(&step.event)))
         });
     }
 }

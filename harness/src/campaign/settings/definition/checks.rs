@@ -1,5 +1,5 @@
-//! Checks of the names in a scenario. A name that none of its systems knows is a mistake; one that only some know
-//! leaves the others out.
+//! Checks the faults, workloads and programs that a scenario names. A name that none of its systems knows is a mistake.
+//! If only some know it, the others are left out.
 
 use temblor_workloads::draw::nearest;
 use temblor_workloads::faults::FAULTS;
@@ -12,9 +12,10 @@ use crate::config::options::Executor;
 use crate::host::text::suggested;
 use crate::systems::{System, upgrade};
 
-/// What the systems of a scenario add to the table of faults.
+/// The names that a scenario's systems add to temblor's own faults.
 #[derive(Default)]
 pub(super) struct KnownFaults {
+    /// The actions of their descriptions.
     actions: Vec<String>,
     /// What may follow a colon: `db`, `db.patroni`, `patroni`, `db/dcs`.
     aims: Vec<String>,
@@ -44,6 +45,7 @@ impl KnownFaults {
         Ok(())
     }
 
+    /// Checks one name, such as `kill` or `kill:db`.
     fn check_name(&self, text: &str) -> Result<(), String> {
         let hint = |meant: Option<&str>| meant.map_or(String::new(), |meant| format!("; did you mean {meant}?"));
         let (name, aim) = text.split_once(':').map_or((text, None), |(name, aim)| (name, Some(aim)));
@@ -61,7 +63,8 @@ impl KnownFaults {
         }
     }
 
-    /// The faults name an upgrade only if every program has one. An action may have the same name.
+    /// Checks that the faults name an upgrade only if every program has a new version. An action may have the same
+    /// name.
     pub fn check_new_versions(
         &self,
         programs: &[&Spanned<NodeCommand>],
@@ -77,7 +80,7 @@ impl KnownFaults {
     }
 }
 
-/// Each entry names a program, and each executor can run its upgrade.
+/// Checks that each entry names a program, and that each executor can run its upgrade.
 pub(super) fn check_programs(programs: &[&Spanned<NodeCommand>], executors: &[Executor]) -> Result<(), Mistake> {
     for program in programs {
         if program.get_ref().all_files().next().is_none() {
@@ -89,14 +92,14 @@ pub(super) fn check_programs(programs: &[&Spanned<NodeCommand>], executors: &[Ex
     Ok(())
 }
 
+/// Checks that a workload exists.
 pub(super) fn check_workload(name: &Spanned<String>) -> Result<(), Mistake> {
     let known: Vec<&str> = WORKLOADS.iter().map(|workload| workload.name).collect();
-    match known.contains(&name.get_ref().as_str()) {
-        true => Ok(()),
-        false => {
-            let meant = suggested(name.get_ref(), known.iter().copied());
-            let message = format!("unknown workload {}{meant} (known: {})", name.get_ref(), known.join(", "));
-            Err(Mistake::at(name, message))
-        }
+    if known.contains(&name.get_ref().as_str()) {
+        return Ok(());
     }
+
+    let meant = suggested(name.get_ref(), known.iter().copied());
+    let message = format!("unknown workload {}{meant} (known: {})", name.get_ref(), known.join(", "));
+    Err(Mistake::at(name, message))
 }

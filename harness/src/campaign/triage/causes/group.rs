@@ -13,13 +13,13 @@ use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::{Identity, Symptom, split_error, without_workload};
 use crate::campaign::records::line_state::{ReplayFailure, Shrinking};
 use crate::campaign::records::reached::{FailedItems, RunItem, Wording};
-use crate::campaign::records::record::{RegressionLine, Today};
-use crate::host::sort::SortCold;
+use crate::campaign::records::record::{RegressionLine, RetryOutcome};
+use crate::host::sort::StableSort;
 use crate::runner::engine::cause::wording;
 use crate::store::crashes::FIRST_START;
 
 /// The most runs of a failure that its summary names.
-const NAMED: usize = 10;
+const NAMED_RUNS_MAX: usize = 10;
 /// The most runs of one failure whose suspects are tried alone.
 const ISOLATED_MAX: usize = 3;
 
@@ -79,20 +79,22 @@ impl<'g> Group<'g> {
         }
 
         // Crashes are no candidates, because their errors already tell them apart.
-        let open = self.cases.iter().filter(|case| {
-            !case.is_dropped && !case.is_isolated() && case.cause.crash().is_none() && case.triage.is_some()
+        let candidates = self.cases.iter().filter(|case| {
+            !case.is_dropped && !case.is_isolated() && case.cause.crash_error().is_none() && case.triage.is_some()
         });
-        let unexplained = open.clone().filter(|case| self.lacks_needed_fault(case)).min_by_key(|case| case.run.took_ms);
+        let unexplained =
+            candidates.clone().filter(|case| self.lacks_needed_fault(case)).min_by_key(|case| case.run.took_ms);
         // After a second isolation, only unexplained runs are still tried.
         if unexplained.is_some() || isolated > 1 {
             return unexplained;
         }
 
-        open.filter(|case| self.unneeded_hits(case) > 0).max_by_key(|case| self.unneeded_hits(case))
+        candidates.filter(|case| self.unneeded_hits(case) > 0).max_by_key(|case| self.unneeded_hits(case))
     }
 
     /// How often faults that the group was never proven to need had an effect in a run.
     fn unneeded_hits(&self, case: &Case<'_>) -> u64 {
+        // `bites` counts the hits of each fault class.
         let unneeded =
             case.run.bites.iter().filter(|(class, _)| !self.needed_fault_sets().any(|faults| faults.contains(class)));
         unneeded.map(|(_, hits)| hits).sum()
@@ -111,7 +113,8 @@ impl<'g> Group<'g> {
 
     /// Whether a run lacks a fault of each set that another run was proven to need.
     fn lacks_needed_fault(&self, case: &Case<'_>) -> bool {
-        let others = self.cases.iter().filter(|other| other.run.k != case.run.k).filter_map(|other| other.state);
+        let others =
+            self.cases.iter().filter(|other| other.run.number() != case.run.number()).filter_map(|other| other.state);
         others.map(|state| &state.needed_faults).all(|faults| faults.is_empty() || !case.has_all(faults))
     }
 
@@ -125,7 +128,7 @@ impl<'g> Group<'g> {
             // `failed_with` has the faults of the smaller plans that still failed.
             let has_smaller_failure = !state.failed_with.is_empty();
             if is_outlier && (self.lacks_needed_fault(case) || has_smaller_failure) {
-                notes += &format!("; run {} failed without that, so it may be another bug", case.run.k);
+                notes += &format!("; run {} failed without that, so it may be another bug", case.run.number());
                 if state.shrinking != Shrinking::Pending {
                     notes += &format!(": {}", state.shrinking_note);
                 }
@@ -137,8 +140,9 @@ impl<'g> Group<'g> {
     /// A clause for the outliers that the search had no time to try. Without it, they would pass for the example's bug.
     fn untried_outliers_note(&self, example: &Case<'_>) -> String {
         // Until it is isolated, the example may need no fault at all. Crashes are told apart by their errors.
+        // `size.1` is the number of faults in the smallest plan.
         let has_faults = !example.run.bites.is_empty() && example.triage.is_some_and(|triage| triage.size.1 > 0);
-        if !example.is_isolated() || !has_faults || example.cause.crash().is_some() {
+        if !example.is_isolated() || !has_faults || example.cause.crash_error().is_some() {
             return String::new();
         }
 
@@ -152,19 +156,19 @@ impl<'g> Group<'g> {
             }
         }
 
-        let Some(first) = outliers.iter().min_by_key(|case| (case.is_dropped, case.run.k)) else {
+        let Some(first) = outliers.iter().min_by_key(|case| (case.is_dropped, case.run.number())) else {
             return String::new();
         };
         let runs = match outliers.iter().map(|case| case.count).sum::<u64>() {
-            1 => format!("run {}", first.run.k),
-            count => format!("run {} and {} more", first.run.k, count - 1),
+            1 => format!("run {}", first.run.number()),
+            count => format!("run {} and {} more", first.run.number(), count - 1),
         };
         format!("; {runs} lacked one of its faults, and may show another bug")
     }
 
     /// Puts the best example first.
     pub(super) fn sort_cases(&mut self) {
-        self.cases.sort_cold_by_key(ExampleRank::new);
+        self.cases.stable_sort_by_key(ExampleRank::new);
     }
 
     /// The cases whose run tried an item that is to blame for the failure, each with that item. An item `is_blocked` if
@@ -191,7 +195,7 @@ impl<'g> Group<'g> {
                 failure,
                 situation: item.situation.clone(),
                 is_new: false,
-                run: case.run.k,
+                run: case.run.number(),
                 items: BTreeSet::new(),
                 shown_with: None,
             });
@@ -207,13 +211,13 @@ impl<'g> Group<'g> {
     pub(super) fn wordings(&self, failure: usize, example: &str) -> Vec<Wording> {
         // Crashes and tests are told apart by their errors already.
         let mut cases = Vec::from_iter(self.cases.iter().filter(|case| case.cause.error.is_none()));
-        cases.sort_cold_by_key(|case| (case.is_dropped, case.run.k));
+        cases.stable_sort_by_key(|case| (case.is_dropped, case.run.number()));
 
         let mut all: BTreeMap<String, Wording> = BTreeMap::new();
         for case in cases {
             let others = case.run.reached.iter().flat_map(|reached| &reached.other_witnesses);
             for sentence in [&case.cause.sentence].into_iter().chain(others) {
-                let first = Wording { failure, sentence: sentence.clone(), run: case.run.k, count: 0 };
+                let first = Wording { failure, sentence: sentence.clone(), run: case.run.number(), count: 0 };
                 // `wording` strips numbers, names and data. A case may stand for several runs (`count`).
                 all.entry(wording(sentence)).or_insert(first).count += case.count;
             }
@@ -229,50 +233,51 @@ impl<'g> Group<'g> {
 
     /// The group's entry in the campaign's summary. `regressions` are the results of all retries.
     pub(super) fn summary(&self, regressions: &[RegressionLine]) -> FailureSummary {
-        let known = self.known(regressions);
+        let known_regression = self.known_regression(regressions);
         let Some(example) = self.cases.first() else {
-            return of_regression(self.regressions[0], known.is_none());
+            return of_regression(self.regressions[0], known_regression.is_none());
         };
-        let Case { run, cause: failure, triage, .. } = example;
+        let Case { run, cause, triage, .. } = example;
 
-        let mut others: Vec<u64> = self.cases[1..].iter().map(|case| case.run.k).collect();
-        others.sort_unstable();
+        let mut other_runs: Vec<u64> = self.cases[1..].iter().map(|case| case.run.number()).collect();
+        other_runs.sort_unstable();
         let scenarios = self.cases.iter().map(|case| &case.run.scenario).filter(|name| !name.is_empty());
-        // Unlike the cause `failure` above, `case.failure` is the run's first violation.
+        // Unlike `cause`, `case.failure` is the run's first violation.
         let symptoms = self.cases.iter().flat_map(|case| &case.failure.symptoms).map(|symptom| &symptom.property);
         let violated = self.cases.iter().map(|case| &case.failure.property).chain(symptoms);
-        let also = violated.filter(|name| **name != failure.property);
+        let other_properties = violated.filter(|name| **name != cause.property);
 
-        let own = triage.and_then(|triage| triage.regression.as_ref());
+        let own_regression = triage.and_then(|triage| triage.regression.as_ref());
         let folder = triage.and_then(|triage| triage.folder.as_ref()).or(run.folder.as_ref());
         // If the regression's plan has passed, and no error identifies it, this is only perhaps that failure again.
-        let back = known.filter(|line| line.today == Today::NotSeen && line.identity.error().is_none());
+        let maybe_returned =
+            known_regression.filter(|line| line.outcome() == RetryOutcome::NotSeen && line.identity.error().is_none());
         FailureSummary {
             system: run.system.clone(),
             scenarios: distinct(scenarios),
-            property: failure.property.clone(),
-            also: distinct(also),
+            property: cause.property.clone(),
+            also: distinct(other_properties),
             // The faults under which it appeared.
             under: distinct(self.cases.iter().map(|case| &case.run.under)),
             // Whether the last campaign violated this property too, along with another failure.
-            was_hidden: known.is_none() && triage.is_some_and(|triage| triage.was_hidden),
+            was_hidden: known_regression.is_none() && triage.is_some_and(|triage| triage.was_hidden),
             // A stored shape may have an error appended, which is cut off here.
-            shape: split_error(triage.map_or(&failure.shape, |triage| &triage.shape)).0.to_owned(),
-            sentence: triage.map_or(&failure.sentence, |triage| &triage.sentence).clone(),
-            is_new: known.is_none(),
+            shape: split_error(triage.map_or(&cause.shape, |triage| &triage.shape)).0.to_owned(),
+            sentence: triage.map_or(&cause.sentence, |triage| &triage.sentence).clone(),
+            is_new: known_regression.is_none(),
             // The regression that may be back, and what it violated.
-            back: back.map(|line| line.name.clone()),
-            was: back.map_or_else(String::new, |line| line.identity.symptom.to_string()),
+            back: maybe_returned.map(|line| line.name.clone()),
+            was: maybe_returned.map_or_else(String::new, |line| line.identity.symptom.to_string()),
             // Whether the user's program has changed since the failure became known.
-            is_changed: known.is_some_and(|line| line.is_changed),
+            is_changed: known_regression.is_some_and(|line| line.is_changed),
             count: self.cases.iter().map(|case| case.count).sum(),
-            runs: std::iter::once(run.k).chain(others).take(NAMED).collect(),
+            runs: std::iter::once(run.number()).chain(other_runs).take(NAMED_RUNS_MAX).collect(),
             seed: run.seed,
             reproduced: triage.and_then(|triage| triage.reproduced.clone()),
             unshrunk: self.triage_note(example),
             size: triage.map(|triage| triage.size),
             folder: if example.is_dropped { None } else { folder.cloned() },
-            regression: known.map(|line| &line.name).or(own).cloned(),
+            regression: known_regression.map(|line| &line.name).or(own_regression).cloned(),
         }
     }
 
@@ -285,8 +290,8 @@ impl<'g> Group<'g> {
     }
 
     /// The regression that this failure is: one whose plan still fails, or else a matching one that is not fixed.
-    fn known<'a>(&'a self, regressions: &'a [RegressionLine]) -> Option<&'a RegressionLine> {
-        if let Some(member) = self.regressions.iter().find(|line| line.today == Today::Fails) {
+    fn known_regression<'a>(&'a self, regressions: &'a [RegressionLine]) -> Option<&'a RegressionLine> {
+        if let Some(member) = self.regressions.iter().find(|line| line.outcome() == RetryOutcome::Fails) {
             return Some(member);
         }
         if let Some(shared) = regressions.iter().find(|line| self.shares_regression(line)) {
@@ -301,29 +306,32 @@ impl<'g> Group<'g> {
     /// Whether an exploration found this group, and this failing regression already had a plan for its cause. One
     /// regression can hold the plans of several causes, but is a member of only one of their groups.
     fn shares_regression(&self, line: &RegressionLine) -> bool {
-        line.today == Today::Fails
+        line.outcome() == RetryOutcome::Fails
             && self.cases.iter().all(|case| case.new_explored_cause().is_none())
             && self.cases.iter().any(|case| case.explored_cause().is_some() && case.is_saved_as(&line.name))
     }
 
     /// Whether a regression that is not known to be fixed is this group, whose members have these identities.
     fn matches_unfixed(&self, line: &RegressionLine, members: &[Identity]) -> bool {
-        // The error of a crash or test identifies a failure, whatever the saved plan shows today. `is_cause_of`
+        // The error of a crash or test identifies a failure, whatever the saved plan shows now. `is_cause_of`
         // compares the systems and causes of two identities.
         let saved = &line.identity;
         if saved.error().is_some() {
-            return line.today != Today::Fixed && saved.is_cause_of(&self.identity);
+            return line.outcome() != RetryOutcome::Fixed && saved.is_cause_of(&self.identity);
         }
 
-        let lacks_result = matches!(line.today, Today::NotSeen | Today::NotRun | Today::Untried | Today::Unclear);
+        let lacks_result = matches!(
+            line.outcome(),
+            RetryOutcome::NotSeen | RetryOutcome::NotRun | RetryOutcome::Untried | RetryOutcome::Unclear
+        );
         if !lacks_result {
             return false;
         }
 
-        // A regression that was never shrunk (not `is_small`) is matched by its recorded cause. Any other must also
+        // A regression that was never shrunk is matched by its recorded cause. Any other must also
         // resemble a member, by sharing a symptom or needing the same kinds of fault.
         let by_cause = self.cases.iter().any(Case::has_recorded_causes);
-        if by_cause && !saved.is_small {
+        if by_cause && !saved.is_shrunk() {
             return saved.is_cause_of(&self.identity);
         }
         is_same(saved, &self.identity, by_cause) && members.iter().any(|member| saved.resembles(member))
@@ -337,15 +345,18 @@ fn distinct<'a>(names: impl Iterator<Item = &'a String>) -> Vec<String> {
 
 /// The summary of a failure that only the retry of a regression showed.
 fn of_regression(regression: &RegressionLine, is_new: bool) -> FailureSummary {
-    // The plan's failure today may differ from the saved one.
-    let Identity { system, symptom, .. } = regression.failure_today();
+    // The plan's current failure may differ from the saved one.
+    let Identity { system, symptom, .. } = regression.current_failure();
     let is_changed = !is_new && regression.is_changed;
     FailureSummary { is_new, is_changed, ..without_runs(system, symptom, &regression.why, &regression.name) }
 }
 
-/// A failure that only a replay of run `k` showed.
-pub(super) fn of_replay(k: u64, ReplayFailure { system, cause, regression }: &ReplayFailure) -> FailureSummary {
-    let folder = Some(format!("{}/{regression}", CampaignFolder::run(k)));
+/// A failure that only a replay of this run showed.
+pub(super) fn of_replay(
+    run_number: u64,
+    ReplayFailure { system, cause, regression }: &ReplayFailure,
+) -> FailureSummary {
+    let folder = Some(format!("{}/{regression}", CampaignFolder::run(run_number)));
     FailureSummary { folder, ..without_runs(system.clone(), Symptom::of_cause(cause), &cause.sentence, regression) }
 }
 

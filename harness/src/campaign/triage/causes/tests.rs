@@ -249,6 +249,6 @@ fn a_known_failure_does_not_hide_a_new_one_in_the_same_run() {
 #[test]
 fn failures_at_the_same_step_follow_each_other() {
     let steps = [&["rename"][..], &[], &["fsync"], &["unlink", "rename"], &["unlink"], &["fsync"]];
-    let order = by_step(&steps.map(BTreeSet::from_iter));
+    let order = order_by_shared_step(&steps.map(BTreeSet::from_iter));
     assert_eq!(order, [(0, None), (3, Some(0)), (1, None), (2, None), (5, Some(3)), (4, None)]);
 }

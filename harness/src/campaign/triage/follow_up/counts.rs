@@ -1,5 +1,5 @@
 //! Leaves what a campaign has measured about a failure in the folder of its run, for `explain`, the page and the bug
-//! report.
+//! report. The parent module calls `keep_counts` after the replays.
 
 use std::path::{Path, PathBuf};
 
@@ -25,12 +25,13 @@ pub(super) enum Replayed {
 impl PendingFailure<'_> {
     /// The folder of the failed run.
     pub(super) fn folder(&self) -> PathBuf {
-        self.context.folder.below(&CampaignFolder::run(self.run.k))
+        self.context.folder.below(&CampaignFolder::run(self.run.number()))
     }
 
-    /// Whether this is the failure that the files of its run are about: `explain` opens with the first violation.
+    /// Whether this is the run's first failure. The run's files are about that one, because `explain` opens with it.
     fn is_first_of_its_run(&self) -> bool {
-        !self.is_outlier && self.run.failure.as_ref().is_some_and(|failure| failure.cause().is(&self.cause))
+        !self.is_outlier
+            && self.run.failure.as_ref().is_some_and(|failure| failure.cause().is_same_failure(&self.cause))
     }
 
     /// Stores how often the replays and the control have failed.

@@ -55,30 +55,31 @@ impl PendingFailure<'_> {
             return Ok(self.postponed());
         }
         let depth = self.depth(stage);
-        progress(&format!("run {}: shrinking its plan", self.run.k));
+        progress(&format!("run {}: shrinking its plan", self.run.number()));
 
-        // `RealSearch` runs the candidate plans, and calls `save_plan` to save its progress. `past` is the failed run.
+        // `RealSearch` runs the candidate plans, and calls `save_plan` to save its progress.
         let cell = self.cell();
-        let past = self.past()?;
+        let failed_run = self.failed_run()?;
         let scratch = self.context.scratch()?;
         let runner = cell.settings().on(Executor::Processes).runner()?;
-        let checkpoint = Checkpoint::new(self.run, &self.cause, &past);
+        let checkpoint = Checkpoint::new(self.run, &self.cause, &failed_run);
         let save_plan =
             |plan: &Plan, failed_with: &FailingFaults| checkpoint.save(plan, &Progress::unconfirmed(failed_with));
-        let search = RealSearch::new(&runner, scratch.path(), &past, self.cause.clone(), budget, save_plan)?;
+        let search = RealSearch::new(&runner, scratch.path(), &failed_run, self.cause.clone(), budget, save_plan)?;
         let mut search = search.beside_others(pool);
         // Pass on what earlier stages have found out: a plan that needs all its faults, and the faults that sufficed.
         search.proven_plan = if self.state.needed_faults.is_empty() { None } else { self.shown_plan() };
         search.failed_with = self.state.failed_with.clone().into();
-        let first = match self.first_plan(&mut search, &checkpoint, &past, &runner.settings.system) {
+        let first = match self.first_plan(&mut search, &checkpoint, &failed_run, &runner.settings.system) {
             ControlFlow::Continue(plan) => plan,
             ControlFlow::Break(result) => return Ok(result),
         };
 
-        // `evidence` is the folder of a failed run of the smallest plan, with the counts of that plan's reruns. `needs`
-        // has the configuration variants and background requests that the plan still uses. `is_proven` means that it
-        // fails reliably, and passes without any one of its faults.
-        let Smallest { plan, lacked_time, evidence, needs, is_proven, .. } = on_processes(&mut search, first, depth);
+        // `smallest_run` is the folder of a failed run of the smallest plan, with the counts of that plan's reruns.
+        // `needs` has the configuration variants and background requests that the plan still uses. `is_proven` means
+        // that it fails reliably, and passes without any one of its faults.
+        let Smallest { plan, lacked_time, failing_run: smallest_run, needs, is_proven, .. } =
+            on_processes(&mut search, first, depth);
         // Isolation counts as done unless it was interrupted, or time ran out before any run had ended.
         self.state.is_isolated |= (search.tried > 0 || !lacked_time) && !self.context.is_interrupted();
         self.state.failed_with = search.failed_with.take();
@@ -87,7 +88,7 @@ impl PendingFailure<'_> {
 
         // If the reports already show this plan, only reruns with a verdict add anything.
         let is_shown = self.shown_plan().as_ref() == Some(&plan);
-        let Some((evidence, reruns)) = evidence.filter(|(_, reruns)| !is_shown || reruns.judged > 0) else {
+        let Some((smallest_run, reruns)) = smallest_run.filter(|(_, reruns)| !is_shown || reruns.judged > 0) else {
             return match search.error.take() {
                 Some(error) => Err(error),
                 None if is_done => Ok((Shrinking::Finished, "no smaller plan failed".to_owned())),
@@ -95,21 +96,22 @@ impl PendingFailure<'_> {
             };
         };
 
+        // Store the plan and its counts with that run, and make it the one that the reports show.
         let progress = Progress { is_finished: is_done, is_proven, failed_with: self.state.failed_with.clone() };
-        Shrunk::write(&evidence, &plan, &self.cause.property, &progress)
+        Shrunk::write(&smallest_run, &plan, &self.cause.property, &progress)
             .context("failed to write the smallest plan")?;
         // The control was of the larger plan, but a failure that needs no fault there needs none here.
         if reruns.judged > 0 {
             Replays::of_plan(&self.folder(), reruns.judged, reruns.failed)
-                .write(&evidence)
+                .write(&smallest_run)
                 .context("failed to write the counts")?;
         }
         checkpoint.save(&plan, &progress);
-        self.show(&evidence)?;
+        self.show_in_reports(&smallest_run)?;
 
-        // The failure rate includes the run that is the evidence.
+        // The failure rate includes the run that the reports show.
         let tries = Tries { failed: 1 + reruns.failed as u32, of: 1 + reruns.judged as u32 };
-        let verb = if plan == past.plan { "its plan has" } else { "shrunk to" };
+        let verb = if plan == failed_run.plan { "its plan has" } else { "shrunk to" };
         let mut note = format!("{verb} {}", size_and_rate(&plan, tries));
         self.state.needed_faults.clear();
         if is_proven {
@@ -137,12 +139,12 @@ impl PendingFailure<'_> {
         &self,
         search: &mut RealSearch<'_>,
         checkpoint: &Checkpoint<'_>,
-        past: &PastRun,
+        failed_run: &PastRun,
         system: &System,
     ) -> ControlFlow<(Shrinking, String), Plan> {
         let saved = checkpoint.load(system).filter(|plan| search.still_fails(plan));
         if let Some(plan) = saved.or_else(|| self.shown_plan()) {
-            progress(&format!("run {}: resuming from {SHRUNK}", self.run.k));
+            progress(&format!("run {}: resuming from {SHRUNK}", self.run.number()));
             return ControlFlow::Continue(plan);
         }
         if search.lacked_time || self.context.is_interrupted() {
@@ -159,13 +161,13 @@ impl PendingFailure<'_> {
             };
         }
         if self.regression.percent() > 0 {
-            return ControlFlow::Continue(past.plan.clone());
+            return ControlFlow::Continue(failed_run.plan.clone());
         }
 
         // No replay of the original plan has failed. Try its neighbours: variations that each keep only the scene of
         // one suspect.
         let tries_of_saved = search.tried;
-        if let Some(plan) = search.failing_neighbour(past) {
+        if let Some(plan) = search.failing_neighbour(failed_run) {
             checkpoint.save(&plan, &Progress::unconfirmed(&self.state.failed_with));
             return ControlFlow::Continue(plan);
         }
@@ -198,7 +200,7 @@ impl PendingFailure<'_> {
         if self.is_outlier {
             // Save it as a further plan of the regression, so that a fix of the other bug does not close this one.
             let run = self.context.folder.below(self.line.folder.as_deref().unwrap_or_default());
-            let situation = format!("run {} of seed {}", self.run.k, self.context.seed);
+            let situation = format!("run {} of seed {}", self.run.number(), self.context.seed);
             situations::keep(&self.context.definition.regressions, &self.regression.name(), &situation, &run)?;
             return Ok(());
         }
@@ -231,7 +233,7 @@ impl PendingFailure<'_> {
     }
 
     /// Makes the run in this folder the one that the reports show.
-    fn show(&mut self, run: &Path) -> Result<()> {
+    fn show_in_reports(&mut self, run: &Path) -> Result<()> {
         let shrunk_run = shrunk_folder(self.context, &self.line, &self.cause);
         // An interrupted invocation may have left a larger run of this failure.
         if self.line.folder.as_ref() == Some(&shrunk_run) {

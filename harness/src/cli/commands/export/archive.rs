@@ -23,6 +23,7 @@ use crate::store::manifest::{Project, SYSTEM};
 use crate::store::record::facts::{RunFile, SystemIdentity};
 use crate::systems::sources::{Sources, relative};
 
+/// Writes the archive, and tells the user what it contains and what a replay still needs.
 pub(super) fn pack(args: &ExportArgs) -> Result<Exit> {
     if !args.run.is_dir() || !is_there(&history_of(&args.run))? {
         refuse_campaign(&args.run)?;
@@ -32,9 +33,11 @@ pub(super) fn pack(args: &ExportArgs) -> Result<Exit> {
     let failed = || format!("failed to pack {}", args.run.display());
     let record = RunFile::read(&args.run);
     let (mut additions, notes) = system_files(&args.run, &record).with_context(failed)?;
-    additions.page = page(&args.run);
+    additions.page = report_page(&args.run);
+
     write_atomically(&path, |file| {
         let names = zip_with(&args.run, &additions, BufWriter::new(file)).with_context(failed)?;
+
         let (logs, run_files): (Vec<_>, Vec<_>) =
             names.iter().map(String::as_str).partition(|name| name.starts_with("nodes/"));
         note(&wrap(
@@ -55,6 +58,7 @@ pub(super) fn pack(args: &ExportArgs) -> Result<Exit> {
 fn system_files(run: &Path, record: &RunFile) -> Result<(Additions, Vec<String>)> {
     // A history without a plan can be packed too.
     let Ok(mut past) = PastRun::open(run) else { return Ok(Default::default()) };
+    // A run that was unpacked from an archive already has these files.
     if let Some(manifest) = past.manifest {
         let root = run.join(SYSTEM);
         manifest.files.iter().try_for_each(|file| open_within(&root, &file.to_string_lossy()).map(drop))?;
@@ -64,6 +68,7 @@ fn system_files(run: &Path, record: &RunFile) -> Result<(Additions, Vec<String>)
         return Ok(Default::default());
     }
 
+    // The run's paths are relative to where it began, so collect the files from there.
     let original_dir = std::env::current_dir()?;
     past.enter_working_directory(&mut original_dir.clone())?;
     let description = past.description().map(absolute).transpose()?;
@@ -76,14 +81,14 @@ fn system_files(run: &Path, record: &RunFile) -> Result<(Additions, Vec<String>)
         return Ok((Additions::default(), vec![text]));
     };
 
-    let shown = |path: &Path| {
+    let display_path = |path: &Path| {
         (if path == original_dir { original_dir.clone() } else { relative(&original_dir, path) }).display().to_string()
     };
     let omitted = sources.omissions().into_iter().map(|(why, paths)| {
-        let each = if paths.len() > 1 { "; each is" } else { "," };
+        let separator = if paths.len() > 1 { "; each is" } else { "," };
         format!(
-            "not packed: {}{each} {}",
-            first_listed(paths.iter().map(|path| shown(path)), paths.len()),
+            "not packed: {}{separator} {}",
+            first_listed(paths.iter().map(|path| display_path(path)), paths.len()),
             why.reason()
         )
     });
@@ -110,21 +115,21 @@ fn changed_files(description: &Path, identity: &Value) -> Vec<String> {
 
 /// Notes on the versions and images that a replay needs.
 fn replay_requirements(record: &RunFile) -> Vec<String> {
-    let needs_of = |bin: &Option<PathBuf>, system: &SystemIdentity| {
+    let requirements_of = |bin: &Option<PathBuf>, system: &SystemIdentity| {
         let images = system.image_hashes().map(|(name, hash)| format!("the image {name} {hash:.19}"));
         let program = system.version().map(str::to_owned).or(bin.as_ref().map(|bin| bin.display().to_string()));
         Vec::from_iter(program.into_iter().chain(images).map(|what| format!("a replay needs: {what}")))
     };
-    let mut needs = needs_of(&record.bin, &record.system);
+    let mut needs = requirements_of(&record.bin, &record.system);
     if let Some(new) = &record.upgrade {
-        needs.extend(needs_of(&new.bin, &new.system));
+        needs.extend(requirements_of(&new.bin, &new.system));
     }
     needs
 }
 
 /// A report whose commands work in the unpacked archive; `None` if the run's own report shows more, or none can be
 /// built.
-fn page(run: &Path) -> Option<String> {
+fn report_page(run: &Path) -> Option<String> {
     let history = History::open(run).ok()?;
     let verdict = history.judge(&history.options().ok()?).ok()?;
     let is_needed = Exit::from(&verdict) == Exit::Violation || !run.join(REPORT).exists();

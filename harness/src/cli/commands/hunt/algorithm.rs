@@ -38,11 +38,11 @@ pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
     let budget = Duration::from_micros(args.budget);
     let mut runs = 0;
     let mut without_verdict = Vec::new();
-    let mut hardly_tested = Vec::new();
+    let mut untested_runs = Vec::new();
     let mut tally = Tally::new(Tolerance::HUNT);
-    // With feedback, some plans are variants of earlier ones. Those can't be drawn from a seed alone (`is_of_seed`).
+    // With feedback, some plans are variants of earlier ones. Those can't be drawn from a seed alone.
     let uses_feedback = true;
-    explore_typed(&trials, args.seed, uses_feedback, &mut |plan, is_of_seed, trial| {
+    explore_typed(&trials, args.seed, uses_feedback, &mut |plan, is_drawn_from_seed, trial| {
         let seed = args.seed.wrapping_add(runs);
         runs += 1;
         let outcome = Tolerance::HUNT.apply(RunOutcome::of(&trial.judged));
@@ -56,23 +56,26 @@ pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
                 answer(&format!("VIOLATION: {}: {property}seed {seed}, {extent}\n", system.name()))?;
                 // A description is named by its path.
                 let name = system.name().rsplit('/').next().unwrap_or_default().replace(' ', "-");
-                save_plan(args, &format!("{name}-{seed}"), plan, is_of_seed)?;
+                save_plan(args, &format!("{name}-{seed}"), plan, is_drawn_from_seed)?;
             }
             RunOutcome::Ok | RunOutcome::Expected => {}
-            RunOutcome::Untested { .. } => hardly_tested.push((seed, reason(verdict))),
+            RunOutcome::Untested { .. } => untested_runs.push((seed, reason(verdict))),
             RunOutcome::NoVerdict(_) => without_verdict.push((seed, reason(verdict))),
         }
         Ok(tally.failed == 0 && clock.spent() < budget)
     })?;
+
     if tally.failed > 0 {
         return Ok(Exit::Violation);
     }
+
     // If too many runs tested little, they are why there is no verdict, so they are listed with the runs without one.
     if tally.objections().iter().any(|objection| !matches!(objection, Objection::NoVerdict(_))) {
-        without_verdict.append(&mut hardly_tested);
-    } else if !hardly_tested.is_empty() {
-        note(&format!("{} hardly tested", counted(hardly_tested.len(), "run was", "runs were")));
+        without_verdict.append(&mut untested_runs);
+    } else if !untested_runs.is_empty() {
+        note(&format!("{} hardly tested", counted(untested_runs.len(), "run was", "runs were")));
     }
+
     let (label, exit) =
         if tally.exit() == Exit::Clean { ("OK", Exit::Clean) } else { ("INCONCLUSIVE", Exit::Inconclusive) };
     let extent = format!("no violation in {}, {clock}", counted(runs, "plan", "plans"));
@@ -89,9 +92,14 @@ fn no_verdict_text(runs: &[(u64, String)]) -> String {
 }
 
 /// Saves the plan, or explains how to get it.
-fn save_plan(args: &HuntArgs, name: &str, plan: &temblor_workloads::plan::Plan, is_of_seed: bool) -> Result<()> {
+fn save_plan(
+    args: &HuntArgs,
+    name: &str,
+    plan: &temblor_workloads::plan::Plan,
+    is_drawn_from_seed: bool,
+) -> Result<()> {
     let Some(folder) = &args.save else {
-        let hint = match is_of_seed {
+        let hint = match is_drawn_from_seed {
             true => format!("--seed {} --save DIR finds it immediately and saves its plan", plan.seed),
             false => format!("--seed {} --save DIR finds it again and saves its plan", args.seed),
         };

@@ -44,8 +44,8 @@ pub(super) fn remove_duplicates(
     invocation: &Invocation,
     summary: &Summary,
 ) -> Result<()> {
-    // Only a failure in this journal is certainly in the summary, under some regression. One of a replaced result may
-    // not be.
+    // A duplicate is a regression that a triage in this journal created, and that the summary does not use. Regressions
+    // from replaced results stay, because the summary may lack their failures.
     let created = entries.triages().filter(|(triage, _)| triage.is_new);
     let mut duplicates = BTreeSet::from_iter(created.filter_map(|(triage, _)| triage.regression.clone()));
     let needed = BTreeSet::from_iter(summary.failures.iter().filter_map(|failure| failure.regression.clone()));

@@ -32,6 +32,7 @@ pub(crate) fn system(args: &NewSystemArgs, from: &Path, test: Option<&str>, vari
     let mut host_files = HostFiles::new(from, &folder)?;
     let refused = |why: String| usage(format!("{}: {why}", texts::one_line(&from.display().to_string())));
     let project = parse::read(resolved).map_err(|why| refused(texts::one_line(&why)))?;
+
     let workload = match test {
         None => Workload::Checks,
         Some(test) if project.service(test).is_some() => Workload::Service(test.to_owned()),
@@ -40,6 +41,7 @@ pub(crate) fn system(args: &NewSystemArgs, from: &Path, test: Option<&str>, vari
             Workload::Command(test_keys(&folder, test)?)
         }
     };
+
     let translation = translate(name, project, &workload, &mut host_files, notes);
     let translation = translation.map_err(|why| refused(texts::one_line(&why)))?;
     if let Err(mistake) = Description::parse(&translation.text, None) {
@@ -47,6 +49,7 @@ pub(crate) fn system(args: &NewSystemArgs, from: &Path, test: Option<&str>, vari
         let why = texts::one_line(&format!("{} (at `{excerpt}`)", mistake.message));
         return Err(refused(format!("the generated description is not valid: {why}")));
     }
+
     write(name, &folder, &translation, &host_files)?;
     answer(&report(&shell_word(&folder.join(format!("{name}.toml"))), &translation))?;
     Ok(Exit::Clean)
@@ -58,8 +61,8 @@ fn check_command(test: &str, project: &Project) -> Result<(), String> {
     if !is_word || crate::host::programs::find(test).is_some() {
         return Ok(());
     }
-    let meant = suggested(test, project.services.iter().map(|service| &*service.name));
-    Err(texts::one_line(&format!("--test {test} is neither a service in this file nor a program in PATH{meant}")))
+    let suggestion = suggested(test, project.services.iter().map(|service| &*service.name));
+    Err(texts::one_line(&format!("--test {test} is neither a service in this file nor a program in PATH{suggestion}")))
 }
 
 /// Writes all files, or none.
@@ -76,11 +79,12 @@ fn write(name: &str, folder: &Path, translation: &Translation, host_files: &Host
         let why = format!("{} already exists and will not be overwritten; choose another directory", copies.display());
         return Err(usage(why));
     }
-    let was_there = folder.exists();
+
+    let folder_existed = folder.exists();
     write_all(folder, files.to_vec())?;
     host_files.copy(&copies).map_err(|why| {
         // The first failure is the one to report.
-        let _ = fs::remove_dir_all(if was_there { &copies } else { folder });
+        let _ = fs::remove_dir_all(if folder_existed { &copies } else { folder });
         files.iter().for_each(|(file, ..)| drop(fs::remove_file(folder.join(file))));
         anyhow!(texts::one_line(&why))
     })

@@ -29,7 +29,7 @@ const DESCRIPTION: &str = include_str!("../../templates/launcher/description.tom
 const ETCD: &str = include_str!("../../templates/launcher/etcd.toml");
 const PORT_CHECK: &str = include_str!("../../templates/launcher/port-check.toml");
 /// A launcher that takes longer than this gets an explicit `limit`.
-const SLOW: Duration = Duration::from_secs(15);
+const SLOW_LAUNCH: Duration = Duration::from_secs(15);
 
 /// The client that checks the servers.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -51,7 +51,8 @@ pub(super) fn system(args: &NewSystemArgs, flags: &SystemFlags) -> Result<Exit> 
     ));
     let survey =
         run_once(&folder, |logs, path| block_on(survey(command.clone(), &std::env::current_dir()?, logs, path)))?;
-    let (servers, others) = choose(groups(&survey.listeners), &flags.servers)?;
+    // `survey.listeners` has each program that listened during that trial run.
+    let (servers, others) = split_servers_from_helpers(groups(&survey.listeners), &flags.servers)?;
 
     let client = match flags.test.as_deref() {
         Some(test) => Client::Test(test),
@@ -66,12 +67,14 @@ pub(super) fn system(args: &NewSystemArgs, flags: &SystemFlags) -> Result<Exit> 
         ("%REGRESSIONS%", regressions_path(&folder)?),
         ("sys.argv[1], %PORT%  # this machine's address, not localhost", "sys.argv[1], int(sys.argv[2])".to_owned()),
     ];
+
     let mut files = common_files(DESCRIPTION, SYSTEM_CAMPAIGN).to_vec();
     match client {
         Client::Test(_) => {}
         Client::Etcd => {
-            let of_adapter = files_of("etcd").filter(|(file, _)| !file.contains("admin") && !file.contains("replicas"));
-            files.extend(of_adapter.map(|(file, text)| (file, text, text.starts_with("#!"))));
+            let adapter_files =
+                files_of("etcd").filter(|(file, _)| !file.contains("admin") && !file.contains("replicas"));
+            files.extend(adapter_files.map(|(file, text)| (file, text, text.starts_with("#!"))));
         }
         Client::Missing => files.extend(adapter(AdapterLanguage::Python).files),
     }
@@ -109,7 +112,7 @@ pub(super) fn run_once<T>(folder: &Path, survey: impl FnOnce(&Path, String) -> R
 }
 
 /// Splits the groups into servers and others. Without the user's choice, a single program beside a cluster is a helper.
-fn choose(groups: Vec<Group>, chosen: &[String]) -> Result<(Vec<Group>, Vec<Group>)> {
+fn split_servers_from_helpers(groups: Vec<Group>, chosen: &[String]) -> Result<(Vec<Group>, Vec<Group>)> {
     let is_named = |group: &Group, name: &String| {
         let words = || group.patterns[0].split(' ').take(2);
         group.name == *name || words().any(|word| Some(word) == name.rsplit('/').next())
@@ -131,13 +134,13 @@ fn launcher_keys(command: &[String], folder: &Path, survey: &Survey) -> Result<S
     if survey.has_exited {
         keys += "launcher.wait = \"exit\"\n";
     }
-    if survey.time > SLOW {
+    if survey.time > SLOW_LAUNCH {
         writeln!(keys, "launcher.limit = \"{}s\"", 4 * survey.time.as_secs())?;
     }
     Ok(keys)
 }
 
-/// The keys of one group. The first group is the top level, and each other one a role.
+/// The TOML keys of one group of servers. The first group is the top level, and each other one a role.
 fn role_keys(position: usize, group: &Group, client: Client<'_>) -> String {
     let role = if position == 0 { String::new() } else { format!("role.{}.", group.name) };
     let mut keys = if position == 0 { String::new() } else { format!("\n[role.{}]\n", group.name) };
@@ -163,8 +166,8 @@ fn role_keys(position: usize, group: &Group, client: Client<'_>) -> String {
 
 /// A command that succeeds on a node of this group while its server accepts connections.
 fn port_check(group: &Group) -> Option<String> {
-    let first = |server: &servers::Server| server.addresses.first().map(|address| address.ip());
-    let hosts = Vec::from_iter(group.servers.iter().filter_map(first).map(|ip| match ip.is_unspecified() {
+    let first_ip = |server: &servers::Server| server.addresses.first().map(|address| address.ip());
+    let hosts = Vec::from_iter(group.servers.iter().filter_map(first_ip).map(|ip| match ip.is_unspecified() {
         true => "127.0.0.1".to_owned(),
         false => ip.to_string(),
     }));
@@ -185,6 +188,7 @@ fn client_keys(client: Client<'_>, folder: &Path, main: &Group, name: &str) -> R
         Client::Etcd => ETCD.to_owned(),
         Client::Missing => {
             let check = port_check(main)
+                // Without a known port, any listening socket will do: `0A` is the state LISTEN.
                 .unwrap_or_else(|| "[\"grep\", \"-q\", \" 0A \", \"/proc/net/tcp\", \"/proc/net/tcp6\"]".to_owned());
             PORT_CHECK.replace("%CHECK%", &check).replace("%NAME%", name)
         }
@@ -219,7 +223,7 @@ fn listing(servers: &[Group], others: &[Group]) -> String {
 
 fn next_steps(path: &Path, client: Client<'_>, name: &str) -> String {
     let description = shell_word(path);
-    let judged = match client {
+    let how_checked = match client {
         Client::Test(_) => "which runs your test on them.".to_owned(),
         Client::Etcd => "with temblor's adapter for etcd.".to_owned(),
         Client::Missing => format!(
@@ -227,7 +231,7 @@ fn next_steps(path: &Path, client: Client<'_>, name: &str) -> String {
         ),
     };
     format!(
-        "Wrote {description}, {judged}\n\n\
+        "Wrote {description}, {how_checked}\n\n\
          Run it first without faults, then search for bugs:\n\
          \x20 temblor run {description} --nemesis none\n\
          \x20 temblor run {description} --for 10m\n"

@@ -13,23 +13,26 @@ use crate::cli::commands::{answer, schema};
 use crate::host::exit::Exit;
 use crate::host::paths::seen_from;
 
-const SHARED: &[(&str, &str, bool)] = &[
+/// Files to create: the name and the text of each, and whether it is executable.
+type Templates = &'static [(&'static str, &'static str, bool)];
+
+const SHARED: Templates = &[
     ("campaign.toml", include_str!("../../templates/system/campaign.toml"), false),
     ("description.schema.json", schema::DESCRIPTION, false),
 ];
-const DAEMON: &[(&str, &str, bool)] = &[("%NAME%.toml", include_str!("../../templates/log/daemon.toml"), false)];
-const ELECTION: &[(&str, &str, bool)] = &[("%NAME%.toml", include_str!("../../templates/log/election.toml"), false)];
-const BROADCAST: &[(&str, &str, bool)] = &[("%NAME%.toml", include_str!("../../templates/log/broadcast.toml"), false)];
-const BROKER: &[(&str, &str, bool)] = &[
+const DAEMON: Templates = &[("%NAME%.toml", include_str!("../../templates/log/daemon.toml"), false)];
+const ELECTION: Templates = &[("%NAME%.toml", include_str!("../../templates/log/election.toml"), false)];
+const BROADCAST: Templates = &[("%NAME%.toml", include_str!("../../templates/log/broadcast.toml"), false)];
+const BROKER: Templates = &[
     ("%NAME%.toml", include_str!("../../templates/log/broker.toml"), false),
     ("publish.sh", include_str!("../../templates/log/publish.sh"), true),
 ];
-const WORK_QUEUE: &[(&str, &str, bool)] = &[
+const WORK_QUEUE: Templates = &[
     ("%NAME%.toml", include_str!("../../templates/log/work_queue.toml"), false),
     ("produce.sh", include_str!("../../templates/log/produce.sh"), true),
 ];
-const SINGLETON: &[(&str, &str, bool)] = &[("%NAME%.toml", include_str!("../../templates/log/singleton.toml"), false)];
-const LIBRARY: &[(&str, &str, bool)] = &[
+const SINGLETON: Templates = &[("%NAME%.toml", include_str!("../../templates/log/singleton.toml"), false)];
+const LIBRARY: Templates = &[
     ("%NAME%.toml", include_str!("../../templates/log/library.toml"), false),
     ("%NAME%-adapter.py", include_str!("../../templates/log/replica.py"), true),
     ("adapter.py", include_str!("../../../../systems/adapter.py"), false),

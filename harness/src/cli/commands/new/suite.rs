@@ -21,9 +21,9 @@ use crate::testbed::launcher::{DataFolder, Pattern};
 
 const DESCRIPTION: &str = include_str!("../../templates/launcher/suite.toml");
 /// A suite's time limit is this multiple of the time that its trial run took.
-const SLOWDOWN: u64 = 5;
+const LIMIT_FACTOR: u64 = 5;
 /// The shortest time limit of a suite, in minutes.
-const USUAL_LIMIT: u64 = 5;
+const LIMIT_MIN_MINUTES: u64 = 5;
 
 pub(super) fn system(args: &NewSystemArgs, test: Option<&str>, patterns: &[String]) -> Result<Exit> {
     let test = test.ok_or_else(|| usage("--server needs --launch or --test, the command that starts the servers"))?;
@@ -35,11 +35,13 @@ pub(super) fn system(args: &NewSystemArgs, test: Option<&str>, patterns: &[Strin
 
     note(&format!("running `{}` once, in a private copy of the project", harmless(test)));
     let survey = run_once(&folder, |logs, path| block_on(survey_suite(split_command(test), patterns, logs, path)))?;
+
     let mut keys = String::new();
     let mut listing = String::new();
     let mut names = Vec::new();
     for (pattern, servers) in patterns.iter().zip(&survey.servers) {
         let mut name = name_of(pattern);
+        // Two patterns with the same program get a letter as a suffix.
         if names.contains(&name) {
             name += &format!("-{}", char::from(b'a' + (names.len() % 26) as u8));
         }
@@ -55,10 +57,13 @@ pub(super) fn system(args: &NewSystemArgs, test: Option<&str>, patterns: &[Strin
         names.push(name);
     }
 
-    let limit = format!("limit = \"{}m\"", (SLOWDOWN * survey.time.as_secs()).div_ceil(60).max(USUAL_LIMIT));
+    let limit = format!("limit = \"{}m\"", (LIMIT_FACTOR * survey.time.as_secs()).div_ceil(60).max(LIMIT_MIN_MINUTES));
     let values = [
         ("%SERVERS%", keys),
-        ("%TEST%", test_keys(&folder, test)?.replace(&format!("\nlimit = \"{USUAL_LIMIT}m\""), &format!("\n{limit}"))),
+        (
+            "%TEST%",
+            test_keys(&folder, test)?.replace(&format!("\nlimit = \"{LIMIT_MIN_MINUTES}m\""), &format!("\n{limit}")),
+        ),
         ("%NAME%", args.name.clone()),
         ("%REGRESSIONS%", regressions_path(&folder)?),
     ];

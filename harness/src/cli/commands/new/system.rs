@@ -107,13 +107,13 @@ pub fn system(args: &NewSystemArgs, test: Option<&str>) -> Result<Exit> {
     let source = shell_word(&folder.join(fill_template(source_file, &values)));
     let campaign = shell_word(&folder.join(CAMPAIGN_FILE));
     let build = build_step(&folder, build);
-    let nodes = "This starts three nodes. For a standalone server, add `nodes = 1` below `about`.\n\n";
-    let nodes = if is_cluster(&command) { "" } else { nodes };
+    let nodes_hint = "This starts three nodes. For a standalone server, add `nodes = 1` below `about`.\n\n";
+    let nodes_hint = if is_cluster(&command) { "" } else { nodes_hint };
     answer(&format!(
         "Edit these two files to match your system:\n\
          \x20 {description}   how a node starts, and what the system promises\n\
          \x20 {source}   how each request reaches the system\n\n\
-         {nodes}Run the system first without faults, then with some:\n\
+         {nodes_hint}Run the system first without faults, then with some:\n\
          {build}\x20 temblor run {description} --nemesis none\n\
          \x20 temblor run {description} --nemesis partition,kill,pause\n\n\
          Then search it for bugs, here or in CI:\n\
@@ -205,14 +205,14 @@ fn step_script(folder: &Path, command: &str) -> Result<String> {
     Ok(format!("#!/bin/sh\nset -e\nexport PROJECT=\"${{0%/*}}\"/{project}\ncd \"$TEMBLOR_DATA_DIR\"\n{command}\n"))
 }
 
-/// Creates the files as a copy of the bundled system `model`.
-pub(super) fn copy_bundled(args: &NewSystemArgs, model: &str) -> Result<Exit> {
+/// Creates the files as a copy of the bundled system `bundled_name`.
+pub(super) fn copy_bundled(args: &NewSystemArgs, bundled_name: &str) -> Result<Exit> {
     let name = &args.name;
     let folder = target_folder(args);
-    let Some((_, description)) = bundled().find(|(name, _)| *name == model) else {
+    let Some((_, description)) = bundled().find(|(name, _)| *name == bundled_name) else {
         let known = Vec::from_iter(bundled().map(|(name, _)| name));
-        let suggestion = suggested(model, known.iter().copied());
-        return Err(usage(format!("unknown system {model}{suggestion} (known: {})", known.join(", "))));
+        let suggestion = suggested(bundled_name, known.iter().copied());
+        return Err(usage(format!("unknown system {bundled_name}{suggestion} (known: {})", known.join(", "))));
     };
 
     // Cut the campaign's template before its faults and length, because the system's own defaults suit it better.
@@ -225,12 +225,12 @@ pub(super) fn copy_bundled(args: &NewSystemArgs, model: &str) -> Result<Exit> {
         (CAMPAIGN_FILE.to_owned(), format!("{campaign}faults = [\"none\", \"{faults}\"]\n"), false),
         (SCHEMA_FILE.to_owned(), schema::DESCRIPTION.to_owned(), false),
     ];
-    files.extend(files_of(model).map(|(file, text)| (file.to_owned(), text.to_owned(), text.starts_with("#!"))));
+    files.extend(files_of(bundled_name).map(|(file, text)| (file.to_owned(), text.to_owned(), text.starts_with("#!"))));
     write_all(&folder, files)?;
 
     let path = shell_word(&folder.join(format!("{name}.toml")));
     answer(&format!(
-        "{path} is a copy of {model}, with its adapter next to it. Edit them, then run:\n  temblor run {path}\n"
+        "{path} is a copy of {bundled_name}, with its adapter next to it. Edit them, then run:\n  temblor run {path}\n"
     ))?;
     Ok(Exit::Clean)
 }

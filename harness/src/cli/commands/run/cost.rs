@@ -27,19 +27,21 @@ impl Cost {
     /// The cost of a run; `None` if it had no requests, or no messages between nodes. `temblor test` counts as
     /// Maelstrom does: everything that clients do, with one last read for each node.
     pub(super) fn of(args: &RunArgs, plan: &Plan, run: &RunRecord) -> Option<Self> {
+        let counts_as_maelstrom = args.wishes.may_miss;
         let verdict = run.verdict();
         let Traffic { mut frames, bytes, are_packets } = run.facts().traffic()?;
-        if args.wishes.may_miss {
+        if counts_as_maelstrom {
             // Maelstrom counts a service as a server too.
             frames += 2 * run.facts().served;
         }
-        let asked = verdict
+
+        let asked_by_kind = verdict
             .statistics
             .iter()
             .flat_map(|statistics| statistics.availability.values().map(|counts| counts.asked));
         let mut extra_reads = 0;
         let (requests, per) = match verdict.counts.broadcasts {
-            _ if args.wishes.may_miss => {
+            _ if counts_as_maelstrom => {
                 let asked = requests(verdict).asked;
                 if plan.workload == "broadcast" {
                     // Maelstrom waits and reads once; temblor reads until all is there, and such reads cost no
@@ -49,10 +51,11 @@ impl Cost {
                 (asked - extra_reads, "per operation (msgs-per-op)")
             }
             broadcasts @ 1.. => (broadcasts, "per broadcast"),
-            _ => (asked.sum::<u64>().max(verdict.counts.acknowledged), "per request"),
+            _ => (asked_by_kind.sum::<u64>().max(verdict.counts.acknowledged), "per request"),
         };
+
         let unit = if are_packets { "packets" } else { "messages" };
-        let bytes = (!args.wishes.may_miss).then_some(bytes);
+        let bytes = (!counts_as_maelstrom).then_some(bytes);
         (requests > 0 && frames > 0).then_some(Self { unit, frames, bytes, requests, per, extra_reads })
     }
 }

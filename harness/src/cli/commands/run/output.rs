@@ -34,25 +34,32 @@ pub(super) fn announce(args: &RunArgs, system: &System, plan: &Plan) {
     let unit = if roles.iter().any(|role| role.name == "node") { "machine" } else { "node" };
     let roles: Vec<String> = roles.iter().map(|role| format!("{} {}", role.nodes.len(), role.name)).collect();
     let roles = if roles.is_empty() { String::new() } else { format!(" ({})", roles.join(", ")) };
+
     let text = format!(
         "{}{bug}: {}{roles}, {}, {}, {} s, seed {}",
         system.name_in(plan),
         counted(plan.nodes.len(), unit, &format!("{unit}s")),
-        match system.real().filter(|real| real.description.is_test_workload(&plan.workload)) {
-            Some(real) if !real.description.has_tests() && real.description.has_replicas() =>
-                match real.compares_replicas(plan) {
-                    true => "its replicas are compared".to_owned(),
-                    false => "too few replicas to compare".to_owned(),
-                },
-            Some(real) if !real.description.has_tests() => "checked from its logs".to_owned(),
-            Some(_) => "its own tests".to_owned(),
-            None => counted(plan.operations.len() + plan.rules.len(), "operation", "operations"),
-        },
+        describe_load(system, plan),
         counted(plan.faults.len(), "fault", "faults"),
         seconds(plan.length_us / 1_000 * 1_000),
         plan.seed
     );
     note(&wrap(&text, 0));
+}
+
+/// Says what a run does to the system, such as `its own tests` or `40 operations`.
+fn describe_load(system: &System, plan: &Plan) -> String {
+    match system.real().filter(|real| real.description.is_test_workload(&plan.workload)) {
+        Some(real) if !real.description.has_tests() && real.description.has_replicas() => {
+            match real.compares_replicas(plan) {
+                true => "its replicas are compared".to_owned(),
+                false => "too few replicas to compare".to_owned(),
+            }
+        }
+        Some(real) if !real.description.has_tests() => "checked from its logs".to_owned(),
+        Some(_) => "its own tests".to_owned(),
+        None => counted(plan.operations.len() + plan.rules.len(), "operation", "operations"),
+    }
 }
 
 /// Prints a run's verdict, where its files are, and what to do next. For a scene of the lectures, it also draws the
@@ -62,6 +69,8 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Resul
     let folder = &record.folder;
     let verdict = record.verdict();
     notes.iter().for_each(|text| note(text));
+
+    // The verdict goes to stdout.
     if args.judge.json {
         let history = History::open(folder.path())?.with_verdict(&record.judged);
         answer_json(&verdict_json::complete(&history, verdict)?.to_string())?;
@@ -80,6 +89,7 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Resul
         answer(&summary)?;
     }
 
+    // The notes that follow go to stderr.
     let path: &Path = folder.path();
     let is_violation = Exit::from(verdict) == Exit::Violation;
     if is_violation {
@@ -93,12 +103,16 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Resul
         note(&format!("cost:  {}", wrap(&cost.to_string(), 7)));
     }
     note_reached("reached", run.reached.as_ref());
+    // `may_miss` is set by `temblor test`, which reports availability as Maelstrom does.
     if args.wishes.may_miss {
         note(&available(verdict));
     }
 
+    // A built-in example from the lectures ends with its diagram, instead of advice.
     let scene = args.plan.as_deref().and_then(Path::to_str).and_then(lectures::find);
-    if let (Some(scene), false) = (scene, args.judge.json) {
+    if let Some(scene) = scene
+        && !args.judge.json
+    {
         let history = History::open(path)?;
         let style = style(false);
         let picture = match is_violation {
@@ -107,9 +121,10 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Resul
         };
         return show(&format!("\n{picture}"), style);
     }
+
     if is_violation {
-        let known = broken(verdict).into_iter().map(|property| property.property.as_str());
-        let known: Vec<&str> = known.filter(|name| run.breaks.iter().any(|known| known == name)).collect();
+        let violated = broken(verdict).into_iter().map(|property| property.property.as_str());
+        let known: Vec<&str> = violated.filter(|name| run.breaks.iter().any(|known| known == name)).collect();
         if !known.is_empty() {
             note(&format!("known: the description lists {} under `breaks`", known.join(", ")));
         }
@@ -142,18 +157,16 @@ pub(super) fn brief(plan: &Plan, FinishedRun { record, .. }: &FinishedRun) -> St
     let text = match &verdict.outcome {
         Outcome::Clean if excused_losses::of_run(verdict).is_none() => {
             let requests = verdict.counts.invoked;
+            // `bites` counts the faults that had an effect.
             let faults = verdict.counts.bites.values().sum::<u64>();
-            let done = match verdict
-                .properties
-                .iter()
-                .find(|property| property.property == TESTS_PASS)
-                .filter(|_| requests == 0)
-            {
-                Some(tests) if tests.exercised > 0 => counted(tests.exercised, "test", "tests"),
+            // A run without requests is measured in tests.
+            let tests = verdict.properties.iter().find(|property| property.property == TESTS_PASS);
+            let work = match tests {
+                Some(tests) if requests == 0 && tests.exercised > 0 => counted(tests.exercised, "test", "tests"),
                 _ => counted(requests, "request", "requests"),
             };
             let result = if summary::is_tested(verdict) { "OK" } else { "OK, but untested" };
-            format!("{result}, {done}, {}", counted(faults, "fault", "faults"))
+            format!("{result}, {work}, {}", counted(faults, "fault", "faults"))
         }
         _ => summary::closing(verdict),
     };
@@ -164,14 +177,19 @@ pub(super) fn brief(plan: &Plan, FinishedRun { record, .. }: &FinishedRun) -> St
 
 /// Prints what the runs have covered, if anything.
 pub(super) fn note_reached(label: &str, reached: Option<&Reached>) {
-    if let Some(reached) = reached.filter(|reached| reached.is_notable()) {
+    let Some(reached) = reached else { return };
+    if reached.is_notable() {
         note(&wrap(&format!("{label}: {}", reached.in_words()), 2));
     }
-    reached.iter().flat_map(|reached| reached.roles.lines()).for_each(|line| note(&wrap(&line, 2)));
-    reached.and_then(Reached::idle_kinds).iter().for_each(|line| note(&wrap(line, 2)));
-    reached.iter().for_each(|reached| reached.load_failures.text().lines().for_each(note));
-    reached.iter().for_each(|reached| reached.logged_errors.text().lines().for_each(note));
-    reached.iter().for_each(|reached| reached.excused_exits.text(Path::new("")).lines().for_each(note));
+    for line in reached.roles.lines() {
+        note(&wrap(&line, 2));
+    }
+    if let Some(line) = reached.failing_background_kinds() {
+        note(&wrap(&line, 2));
+    }
+    reached.load_failures.text().lines().for_each(note);
+    reached.logged_errors.text().lines().for_each(note);
+    reached.excused_exits.text(Path::new("")).lines().for_each(note);
 }
 
 /// Wraps a note to the width of a terminal. A path or a command stays on one line, so that it can be pasted.

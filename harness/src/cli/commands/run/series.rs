@@ -19,7 +19,7 @@ use crate::cli::commands::campaign::Detail;
 use crate::config::options::Executor;
 use crate::executor::processes::{Interrupts, provide_descriptors};
 use crate::host::exit::Exit;
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::host::terminal::{answer, complain, note};
 use crate::host::text::{counted, wrap};
 use crate::report::excused_losses;
@@ -35,12 +35,13 @@ use crate::runner::engine::undecided::{NoVerdict, NoVerdictRuns};
 use crate::runner::execution::{ExecutedRun, open};
 use crate::runner::expected::sort;
 
-/// The runs so far.
+/// The state of a series of runs: its settings, the runs under way, and the totals so far.
 struct Series<'a> {
     args: &'a RunArgs,
     runner: &'a Runner,
     /// How many runs the user allows at once.
     jobs: usize,
+    /// When a run that proved nothing is repeated.
     policy: Policy,
     plans: &'a Plans<'a>,
     interrupts: Interrupts,
@@ -57,21 +58,23 @@ struct Series<'a> {
     /// The runs that pass only because dequeues without a reply may have taken the missing elements of a queue.
     runs_with_excused_losses: u64,
     /// The first violation, or else the last run.
-    shown: Option<FinishedRun>,
+    run_to_show: Option<FinishedRun>,
     /// The total coverage of the runs, with the failures and process exits that were tolerated.
-    reached: Option<Reached>,
-    undecided: NoVerdictRuns,
+    total_coverage: Option<Reached>,
+    /// The runs without a verdict, grouped by the reason.
+    no_verdict_runs: NoVerdictRuns,
     /// Whether no more runs are wanted.
     is_over: bool,
     /// How many runs have begun.
-    begun: u64,
+    runs_begun: u64,
     /// The runs that are not reported yet, by their numbers.
-    open: BTreeMap<u64, OpenRun>,
+    unreported: BTreeMap<u64, UnreportedRun>,
     /// The first error.
     error: Option<anyhow::Error>,
 }
 
-struct OpenRun {
+/// A run that is under way, or waits for earlier runs to be reported.
+struct UnreportedRun {
     plan: Plan,
     /// `None` while the run is under way.
     finished: Option<Repeated<Finished>>,
@@ -80,7 +83,7 @@ struct OpenRun {
 /// Makes all runs and reports them. `search_args` has the flags for a series, such as `--jobs`.
 pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, search_args: &SearchArgs) -> Result<Exit> {
     let jobs = if args.runs > 1 { search_args.jobs.unwrap_or(1) as usize } else { 1 };
-    let mut runs = Series {
+    let mut series = Series {
         args,
         runner,
         jobs,
@@ -94,45 +97,45 @@ pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, search
         detail: Detail::of(search_args.verbose),
         promises: Promises::default(),
         runs_with_excused_losses: 0,
-        shown: None,
-        reached: None,
-        undecided: NoVerdictRuns::default(),
+        run_to_show: None,
+        total_coverage: None,
+        no_verdict_runs: NoVerdictRuns::default(),
         is_over: false,
-        begun: 0,
-        open: BTreeMap::new(),
+        runs_begun: 0,
+        unreported: BTreeMap::new(),
         error: None,
     };
 
-    Pool::of_width(jobs, args.executor).run(&mut runs)?;
-    match runs.error.take() {
+    Pool::of_width(jobs, args.executor).run(&mut series)?;
+    match series.error.take() {
         // Later trouble never hides a violation.
-        Some(error) if runs.tally.failed > 0 => complain(&error),
+        Some(error) if series.tally.failed > 0 => complain(&error),
         Some(error) => return Err(error),
         None => {}
     }
-    runs.conclude()
+    series.conclude()
 }
 
 impl<'a> Series<'a> {
     /// Draws the next plan, and creates its run's folder with `open`.
     fn begin(&mut self) -> Result<Job<'a, Repeated<Finished>>> {
-        let Self { args, runner, policy, begun: at, .. } = *self;
-        let plan = self.plans.plan(&runner.settings.system, at)?;
+        let Self { args, runner, policy, runs_begun: run_number, .. } = *self;
+        let plan = self.plans.plan(&runner.settings.system, run_number)?;
         if self.jobs > 1 && args.executor == Executor::Processes {
             provide_descriptors(plan.nodes.len(), self.jobs)?;
         }
         let folder = open(&runner.spec(&plan, &args.out))?;
-        if at == 0 || self.jobs == 1 && !self.is_brief() {
+        if run_number == 0 || self.jobs == 1 && !self.is_brief() {
             announce(args, &runner.settings.system, &plan);
         }
 
-        self.begun += 1;
-        self.open.insert(at, OpenRun { plan: plan.clone(), finished: None });
+        self.runs_begun += 1;
+        self.unreported.insert(run_number, UnreportedRun { plan: plan.clone(), finished: None });
         // Without parallel runs, Ctrl-C goes straight to the run, which still heals its faults and gets a verdict.
         // Otherwise the pool aborts the run through `stop`, which sets `is_stopped`.
         let signals = (self.jobs == 1).then(|| self.interrupts.clone());
         let mut first_folder = Some(folder);
-        Ok(Job::new(at, move |slot| {
+        Ok(Job::new(run_number, move |slot| {
             slot.attempts(Request::new(policy), |stop| {
                 let folder = first_folder.take().map_or_else(|| open(&runner.spec(&plan, &args.out)), Ok);
                 let finished = runner.run_in(&plan, folder, signals.as_ref().unwrap_or(stop));
@@ -154,7 +157,7 @@ impl<'a> Series<'a> {
     }
 
     /// Reports the run of the last of these attempts, and counts it.
-    fn add(&mut self, plan: &Plan, mut run: FinishedRun, attempts: &[Attempt]) -> Result<()> {
+    fn report_run(&mut self, plan: &Plan, mut run: FinishedRun, attempts: &[Attempt]) -> Result<()> {
         let args = self.args;
         if self.fails_untested && run.exit == Exit::Clean {
             fail_if_untested(&mut run.record.judged.verdict);
@@ -204,9 +207,9 @@ impl<'a> Series<'a> {
         let system = &self.runner.settings.system;
         let expected = if self.args.runs > 1 { system.expected_failures() } else { Vec::new() };
         // `sort` divides the violations: `met` has 1 or 0 for each expected failure, and `others` has the rest.
-        let sorted = sort(&expected, &run.record.judged, run.record.path());
-        let mut class = Class::of(&run.record.judged, &sorted, (self.args.runs > 1).then_some(&run.record), system);
-        if sorted.are_all_expected() && class.outcome != RunOutcome::Expected {
+        let violations = sort(&expected, &run.record.judged, run.record.path());
+        let mut class = Class::of(&run.record.judged, &violations, (self.args.runs > 1).then_some(&run.record), system);
+        if violations.are_all_expected() && class.outcome != RunOutcome::Expected {
             run.notes.push(wrap(&format!("apart from expected failures, {}", class.why), 2));
         } else if run.exit != Exit::from(run.record.verdict()) {
             // The run was aborted, or has lost files.
@@ -214,10 +217,10 @@ impl<'a> Series<'a> {
         }
 
         // Unexpected witnesses go first, because only the first few are shown.
-        let unexpected = Vec::from_iter(sorted.others.iter().map(|(_, witness)| witness.sentence.clone()));
-        run.reached.get_or_insert_default().expected = sorted.met;
+        let unexpected = Vec::from_iter(violations.others.iter().map(|(_, witness)| witness.sentence.clone()));
+        run.reached.get_or_insert_default().expected = violations.expected_counts;
         for property in &mut run.record.judged.verdict.properties {
-            property.witnesses.sort_cold_by_key(|witness| !unexpected.contains(&witness.sentence));
+            property.witnesses.stable_sort_by_key(|witness| !unexpected.contains(&witness.sentence));
         }
         class
     }
@@ -228,29 +231,30 @@ impl<'a> Series<'a> {
             // The reason for the missing verdict may itself be an expected failure. Count it under that failure's
             // label.
             run.reached.get_or_insert_default().expected.extend(why.expected.clone().map(|label| (label, 1)));
-            self.undecided.add(why, Some(run.record.path().display().to_string()));
+            self.no_verdict_runs.add(why, Some(run.record.path().display().to_string()));
         }
         self.tally.add(&class.outcome);
-        self.reached = Reached::sum([&self.reached, &run.reached].into_iter());
+        self.total_coverage = Reached::sum([&self.total_coverage, &run.reached].into_iter());
     }
 
-    /// Lists an attempt that was repeated. A late one keeps its files, since a livelock makes the host late too.
+    /// Reports an attempt that was repeated. If the host was late, its files are kept: the cause may be a livelock in
+    /// the system under test.
     fn add_repeated(&mut self, plan: &Plan, earlier: Finished, attempt: &Attempt) -> Result<()> {
         let Ok(run) = earlier.execution else { return Ok(()) };
         if attempt.is_excused_by_limit() {
             note(&format!("seed {}: it was too close to a limit of the host, so it ran again", plan.seed));
-            return remove(&run);
+            return remove_run_folder(&run);
         }
         note(&format!("seed {}: the host was late, so it ran again", plan.seed));
         self.tally.late_attempts += 1;
         let why = NoVerdict::new(Doubt::Host, &format!("repeated, because {}", reason(run.record.verdict())));
-        self.undecided.add(why, Some(run.record.path().display().to_string()));
+        self.no_verdict_runs.add(why, Some(run.record.path().display().to_string()));
         Ok(())
     }
 
     /// Makes this the run that is shown at the end, unless an earlier one had a violation.
     fn keep_for_conclusion(&mut self, mut run: FinishedRun) {
-        if self.shown.as_ref().is_some_and(|shown| shown.exit == Exit::Violation) {
+        if self.run_to_show.as_ref().is_some_and(|kept| kept.exit == Exit::Violation) {
             return;
         }
         // These are printed with the totals, and would otherwise appear twice.
@@ -259,7 +263,7 @@ impl<'a> Series<'a> {
             reached.logged_errors = Default::default();
             reached.excused_exits = Default::default();
         }
-        self.shown = Some(run);
+        self.run_to_show = Some(run);
     }
 
     /// Reports all runs together, and returns the exit code.
@@ -287,7 +291,7 @@ impl<'a> Series<'a> {
 
         // The first violation, or what to do next.
         if self.is_brief()
-            && let Some(run) = &self.shown
+            && let Some(run) = &self.run_to_show
         {
             if tally.failed > 0 {
                 answer("\n")?;
@@ -301,17 +305,19 @@ impl<'a> Series<'a> {
 
     /// Prints the totals of several runs. Returns `exit`, unless a pass rests on assertions that were never evaluated.
     fn print_totals(&self, mut exit: Exit) -> Result<Exit> {
-        let text = wrap(&in_words(&self.tally, self.args.runs), 2);
+        let text = wrap(&totals_line(&self.tally, self.args.runs), 2);
         if self.is_brief() {
             answer(&format!("\n{text}\n"))?;
         } else {
             note(&text);
         }
-        note_reached("reached in total", self.reached.as_ref());
-        self.undecided.text(Path::new("")).lines().for_each(note);
+        note_reached("reached in total", self.total_coverage.as_ref());
+        self.no_verdict_runs.text(Path::new("")).lines().for_each(note);
 
         // `always_evaluated` counts how often the system evaluated its own `always` assertions, if it has assertions.
-        if exit == Exit::Clean && self.reached.as_ref().is_some_and(|reached| reached.always_evaluated == Some(0)) {
+        if exit == Exit::Clean
+            && self.total_coverage.as_ref().is_some_and(|reached| reached.always_evaluated == Some(0))
+        {
             note(&format!("INCONCLUSIVE: {}.", reached::UNEVALUATED));
             exit = Exit::Inconclusive;
         }
@@ -326,7 +332,7 @@ impl<'a> Series<'a> {
     /// Prints how often each expected failure has occurred.
     fn print_expected_failures(&self) {
         // A failure during the first start is not reported as missing, because only a search has faults that early.
-        let mut total = self.reached.clone().unwrap_or_default();
+        let mut total = self.total_coverage.clone().unwrap_or_default();
         for entry in self.runner.settings.system.expected_failures() {
             if entry.shape.as_deref() == Some("first-start") && total.expected.get(&entry.label()) == Some(&0) {
                 total.expected.remove(&entry.label());
@@ -339,14 +345,14 @@ impl<'a> Series<'a> {
 
     /// Reports the finished runs that wait for no earlier one. Runs that are no longer wanted leave no files behind.
     fn report_in_order(&mut self) -> Result<()> {
-        while let Some(entry) = self.open.first_entry().filter(|entry| entry.get().finished.is_some()) {
-            let OpenRun { plan, finished } = entry.remove();
+        while let Some(entry) = self.unreported.first_entry().filter(|entry| entry.get().finished.is_some()) {
+            let UnreportedRun { plan, finished } = entry.remove();
             let Some(Repeated { attempts, earlier, last, .. }) = finished else { continue };
             let Finished { execution, is_stopped, .. } = last;
             let is_surplus = self.is_over || is_stopped;
             for (earlier, attempt) in earlier.into_iter().zip(&attempts) {
                 if is_surplus {
-                    earlier.execution.iter().try_for_each(remove)?;
+                    earlier.execution.iter().try_for_each(remove_run_folder)?;
                 } else {
                     self.add_repeated(&plan, earlier, attempt)?;
                 }
@@ -362,9 +368,9 @@ impl<'a> Series<'a> {
             let is_wanted = if execution.exit() == Exit::Violation { wants_violation } else { !is_surplus };
             if is_wanted {
                 let run = finish(self.args, &self.runner.settings, &plan, execution)?;
-                self.add(&plan, run, &attempts)?;
+                self.report_run(&plan, run, &attempts)?;
             } else {
-                remove(&execution)?;
+                remove_run_folder(&execution)?;
             }
         }
         Ok(())
@@ -382,8 +388,8 @@ impl<'a> Source<'a> for Series<'a> {
 
     fn next(&mut self, _: usize) -> Option<Job<'a, Self::Output>> {
         // The first run begins even after an interrupt.
-        let is_first = self.begun == 0 && !self.is_over;
-        if self.begun == self.args.runs || !is_first && !self.wants_more() {
+        let is_first = self.runs_begun == 0 && !self.is_over;
+        if self.runs_begun == self.args.runs || !is_first && !self.wants_more() {
             return None;
         }
         self.begin().map_err(|error| self.stop_with(error)).ok()
@@ -393,35 +399,35 @@ impl<'a> Source<'a> for Series<'a> {
         self.wants_more()
     }
 
-    fn finished(&mut self, at: u64, finished: Self::Output) {
-        self.open.entry(at).and_modify(|open| open.finished = Some(finished));
+    fn finished(&mut self, run_number: u64, finished: Self::Output) {
+        self.unreported.entry(run_number).and_modify(|run| run.finished = Some(finished));
         if let Err(error) = self.report_in_order() {
             self.stop_with(error);
         }
     }
 }
 
-fn remove(run: &ExecutedRun) -> Result<()> {
+fn remove_run_folder(run: &ExecutedRun) -> Result<()> {
     let path = run.record.path();
     std::fs::remove_dir_all(path).with_context(|| format!("failed to remove {}", path.display()))
 }
 
 /// The line with the counts of all outcomes. `runs` is the number that was asked for.
-fn in_words(tally: &Tally, runs: u64) -> String {
+fn totals_line(tally: &Tally, runs: u64) -> String {
     let mut text = format!("{} of {}, {} with a violation", tally.runs, counted(runs, "run", "runs"), tally.failed);
     let others = [
         (tally.expected, "with an expected failure"),
-        (tally.unexercised, "untested"),
-        (tally.untested, "hardly tested"),
-        (tally.partial, "in which a requested fault had no effect"),
+        (tally.ok_but_untested, "untested"),
+        (tally.hardly_tested, "hardly tested"),
+        (tally.with_missed_fault, "in which a requested fault had no effect"),
         (tally.starts.failed, "that failed to start"),
         (tally.undecided + tally.late + tally.declared, "without a verdict"),
     ];
     text.extend(others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}")));
 
     // Add the reason against a pass, unless it is the runs without a verdict, which the counts already show.
-    let unnamed = tally.objections().into_iter().find(|objection| !matches!(objection, Objection::NoVerdict(_)));
-    if let (Some(objection), Exit::Inconclusive) = (unnamed, tally.exit()) {
+    let objection = tally.objections().into_iter().find(|objection| !matches!(objection, Objection::NoVerdict(_)));
+    if let (Some(objection), Exit::Inconclusive) = (objection, tally.exit()) {
         text += &format!("; inconclusive, because {objection}");
     } else if let Some(problem) = tally.starts.problem() {
         text += &format!("; {problem}");

@@ -33,7 +33,7 @@ use crate::systems::trust::remember;
 use crate::testbed::machines::control::CONTROL_INSIDE;
 
 /// The name of the script in the history and in logs, and that of the folder of its pipes.
-const NAME: &str = "script";
+const SCRIPT_NAME: &str = "script";
 /// The most requests in the replayable plan.
 const OPERATIONS_MAX: u64 = 100_000;
 
@@ -94,15 +94,16 @@ fn is_shell(script: &Script) -> bool {
 
 /// Makes one run with a script. Of the options for plans, only the nodes, the seed and `--beyond-model` apply.
 pub(super) async fn run_script(args: &RunArgs, script: &Script, interrupts: &Interrupts) -> Result<FinishedRun> {
-    let described = System::find(&args.system, None)?;
+    let base_system = System::find(&args.system, None)?;
     let mut relay = Relay::new().context("failed to open a terminal")?;
 
     // Turn the script into a test. Its failure is a violation, unless it is an interactive shell.
     let shell = [std::env::var("SHELL").unwrap_or("/bin/sh".to_owned())];
     let command = if script.command.is_empty() { &shell[..] } else { &script.command };
-    let mut test = Test::new(NAME, relay.command(command, &format!("{CONTROL_INSIDE}/{NAME}")), When::Script);
+    let mut test =
+        Test::new(SCRIPT_NAME, relay.command(command, &format!("{CONTROL_INSIDE}/{SCRIPT_NAME}")), When::Script);
     test.folder = Some(std::env::current_dir()?.to_string_lossy().into_owned());
-    let system = described.with_script(script.clone(), test.judging(!is_shell(script)))?;
+    let system = base_system.with_script(script.clone(), test.judging(!is_shell(script)))?;
     let launch = system.launch(args.foreign().as_ref())?;
     if system.real().is_some_and(|real| !real.can_find(&command[0])) {
         return Err(usage(format!("the program {} does not exist, or is not in PATH", command[0])));
@@ -117,14 +118,17 @@ pub(super) async fn run_script(args: &RunArgs, script: &Script, interrupts: &Int
     if let Some(launch) = script.launch() {
         remember(&launch);
     }
-    folder.write("plan.json", replayable_plan(&described, &plan, Vec::new(), 1)?.to_json().as_bytes())?;
+    folder.write("plan.json", replayable_plan(&base_system, &plan, Vec::new(), 1)?.to_json().as_bytes())?;
     // `temblor ctl` finds the cluster through this link.
     folder.make_latest()?;
 
     let logs = folder.file("nodes");
     let client = plan.nodes.last().expect("it has a client");
     // Start the relay, with a folder for its pipes and a log that gets a copy of the script's output.
-    relay.begin(&control_folder(&logs)?.join(NAME), Some(&logs.join(format!("{client}.test-{NAME}.log"))))?;
+    relay.begin(
+        &control_folder(&logs)?.join(SCRIPT_NAME),
+        Some(&logs.join(format!("{client}.test-{SCRIPT_NAME}.log"))),
+    )?;
     note(&format!("starting {}; its logs are in {}", system.name(), logs.display()));
     // This returns once the script has ended. `None`: no copies of a disk are wanted.
     let execution = execute_capturing(&spec, folder, interrupts, None).await;
@@ -136,7 +140,7 @@ pub(super) async fn run_script(args: &RunArgs, script: &Script, interrupts: &Int
     let folder = record.path();
     let ScriptedFaults { faults, length_us } =
         record.facts().scripted.clone().unwrap_or(ScriptedFaults { faults: Vec::new(), length_us: 1 });
-    record.folder.write("plan.json", replayable_plan(&described, &plan, faults, length_us)?.to_json().as_bytes())?;
+    record.folder.write("plan.json", replayable_plan(&base_system, &plan, faults, length_us)?.to_json().as_bytes())?;
     if execution.exit() == Exit::Violation {
         // Rewrite the HTML report, which shows the plan.
         html::run::write(&History::open(folder)?, record.verdict(), folder, &Path::join(folder, REPORT))?;

@@ -1,4 +1,7 @@
 //! Stops the daemons at the end of a run, so that they flush their logs.
+//!
+//! Teardown calls `stop_programs` before it kills the nodes. The conductor is finished by then, so this file waits for
+//! the machines' responses itself, and the last lines go only to `log_collector`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,7 +19,7 @@ impl ProcessExecutor<'_> {
         if self.log_collector.events.is_none() {
             return;
         }
-        self.log_collector.is_stopping = true;
+        self.log_collector.is_run_over = true;
         let mut running = Vec::from_iter(0..self.node_handles.len());
         running.retain(|&node| self.node_handles[node].process.is_some() && !self.logging_daemons(node).is_empty());
         if !self.conductor.is_aborted() {
@@ -26,6 +29,7 @@ impl ProcessExecutor<'_> {
             self.finish_logs(node);
         }
 
+        // Record how each node's programs flush their lines. The events are taken out, so that `self` can be borrowed.
         if let Some(mut events) = self.log_collector.events.take() {
             self.add_flushing(&mut events);
             self.log_collector.events = Some(events);
@@ -34,16 +38,16 @@ impl ProcessExecutor<'_> {
 
     /// Sends SIGTERM to the daemons of these nodes. Waits until they end, time runs out, or the user interrupts.
     async fn terminate_daemons(&mut self, nodes: &[usize]) {
-        let mut awaited = BTreeSet::new();
+        let mut terminating = BTreeSet::new();
         for &node in nodes {
             if self.node_handles[node].request(&Request::Terminate { fault: END_OF_RUN }) {
-                awaited.insert(node);
+                terminating.insert(node);
             }
         }
 
         let deadline = tokio::time::Instant::now() + STOP_LIMIT;
         let handled_interrupts = self.setup.interrupts.count();
-        while !awaited.is_empty() {
+        while !terminating.is_empty() {
             let event = tokio::select! {
                 event = tokio::time::timeout_at(deadline, self.events.recv()) => event.ok().flatten(),
                 () = self.setup.interrupts.beyond(handled_interrupts) => None,
@@ -52,12 +56,12 @@ impl ProcessExecutor<'_> {
                 Some(ControllerEvent::Responded { node, response }) => {
                     self.node_handles[node].note_finished(&response);
                     if matches!(response, Response::Terminated { .. }) {
-                        awaited.remove(&node);
+                        terminating.remove(&node);
                     }
                 }
                 Some(ControllerEvent::Exited { node, .. }) => {
                     self.node_handles[node].process = None;
-                    awaited.remove(&node);
+                    terminating.remove(&node);
                 }
                 Some(_) => {}
                 None => break,

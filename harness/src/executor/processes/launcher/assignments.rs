@@ -1,4 +1,7 @@
 //! Decides which node gets each server of a launcher or a suite. It does no I/O.
+//!
+//! A launcher or a suite starts stand-ins in place of its servers. Each asks for a node with a [`Match`]: the pattern
+//! that its command fits, and perhaps a number from that command. A pattern has a fixed list of nodes.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -8,10 +11,16 @@ use crate::systems::daemons::ServerPattern;
 use crate::testbed::launcher::{Match, ServerCommand};
 
 /// Identifies a server by its arguments, working directory and environment. The path of its program may be random.
-type ServerKey = (Vec<String>, PathBuf, BTreeMap<String, String>);
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ServerKey {
+    arguments: Vec<String>,
+    folder: PathBuf,
+    environment: BTreeMap<String, String>,
+}
 
 /// Which server runs on which node.
 pub(in crate::executor::processes) struct Assignments {
+    /// The description's patterns for servers, each with its nodes.
     patterns: Vec<ServerPattern>,
     /// The assignment of each node.
     assignments: BTreeMap<usize, Assignment>,
@@ -19,14 +28,17 @@ pub(in crate::executor::processes) struct Assignments {
     exits: Vec<(usize, String)>,
 }
 
+/// The state of one node.
 #[derive(Default)]
 struct Assignment {
+    /// The position of the node's pattern.
     pattern: usize,
     /// The command of the node's last server.
     command: Option<ServerKey>,
     is_running: bool,
     /// The server's stand-in; `None` once the server has gone into the background.
     stand_in: Option<usize>,
+    /// Whether the launcher has signalled the server, so that its exit is intended.
     is_signalled: bool,
 }
 
@@ -81,11 +93,16 @@ impl Assignments {
         };
         let command = Some(key_of(command));
         let vacant = nodes.iter().filter(|node| !self.assignments[node].is_running);
-        let difference = |node: &&usize| match (&self.assignments[*node].command, &command) {
-            (Some(last), Some(new)) if (&last.0, &last.1) == (&new.0, &new.1) => u8::from(last.2 != new.2),
+
+        // Prefer a node whose last server had the same arguments, directory and environment (0), then one that differed
+        // only in its environment (1), and then any other (2).
+        let distance = |node: &&usize| match (&self.assignments[*node].command, &command) {
+            (Some(previous), Some(new)) if previous.arguments == new.arguments && previous.folder == new.folder => {
+                u8::from(previous.environment != new.environment)
+            }
             _ => 2,
         };
-        let node = *vacant.min_by_key(difference).ok_or(Refusal::Taken)?;
+        let node = *vacant.min_by_key(distance).ok_or(Refusal::Taken)?;
 
         let assignment = Assignment {
             pattern: matched.pattern,
@@ -99,6 +116,7 @@ impl Assignments {
         Ok(node)
     }
 
+    /// The node of the server for which this stand-in runs.
     pub fn node_of(&self, stand_in: usize) -> Option<usize> {
         self.assignments.iter().find(|(_, assignment)| assignment.stand_in == Some(stand_in)).map(|(node, _)| *node)
     }
@@ -114,10 +132,12 @@ impl Assignments {
         self.process_of(node)
     }
 
+    /// Separates a node from its stand-in, and returns that.
     pub fn release_stand_in(&mut self, node: usize) -> Option<usize> {
         self.assignment(node).stand_in.take()
     }
 
+    /// Frees a node whose server has exited with this status.
     pub fn vacate(&mut self, node: usize, status: String) {
         self.assignment(node).is_running = false;
         if !self.assignments[&node].is_signalled {
@@ -125,6 +145,7 @@ impl Assignments {
         }
     }
 
+    /// The nodes without a running server.
     pub fn vacant(&self) -> Vec<usize> {
         self.assignments.iter().filter(|(_, assignment)| !assignment.is_running).map(|(node, _)| *node).collect()
     }
@@ -134,6 +155,7 @@ impl Assignments {
         self.exits.iter().find(|(other, _)| *other == node).map(|(_, status)| &**status)
     }
 
+    /// The first server that exited by itself: its node and its status.
     pub fn first_unforced_exit(&self) -> Option<(usize, &str)> {
         self.exits.first().map(|(node, status)| (*node, &**status))
     }
@@ -178,5 +200,9 @@ impl Assignments {
 }
 
 pub(super) fn key_of(command: &ServerCommand) -> ServerKey {
-    (command.arguments[1..].to_vec(), command.folder.clone(), command.environment.clone())
+    ServerKey {
+        arguments: command.arguments[1..].to_vec(),
+        folder: command.folder.clone(),
+        environment: command.environment.clone(),
+    }
 }

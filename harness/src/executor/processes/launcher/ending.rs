@@ -1,4 +1,7 @@
 //! Checks the result of a launcher once it is done, and writes the notes about it at the end of the run.
+//!
+//! `run_launcher` calls `end_launch` on success and `explain_missing` on failure, and teardown calls `end_launcher`.
+//! They use the [`Launch`] that is under way, and the executor's `launched`, which outlasts it.
 
 use std::collections::BTreeMap;
 
@@ -33,6 +36,7 @@ impl ProcessExecutor<'_> {
 
         self.check_ports(launch)?;
 
+        // From now on each start of a server is a restart, and what is written to the workspace comes from the run.
         let launched = &mut self.launched;
         launched.servers.values_mut().for_each(|server| server.has_run = true);
         launched.written = launched.workspace.as_ref().map(Workspace::written).unwrap_or_default();
@@ -42,18 +46,23 @@ impl ProcessExecutor<'_> {
 
     /// Checks that no server has the port of another node. That node's adapter would talk to it across the network.
     fn check_ports(&self, launch: &Launch<'_>) -> Result<()> {
-        let mut open = BTreeMap::new();
+        let mut open_ports = BTreeMap::new();
         for (node, _) in launch.assignments.ports() {
             let sockets = launch.network.within(node, || Ok(open_sockets()))?.into_iter().filter(OpenSocket::serves);
-            open.insert(node, Vec::from_iter(sockets.map(|socket| socket.address.port())));
+            open_ports.insert(node, Vec::from_iter(sockets.map(|socket| socket.address.port())));
         }
 
+        // If a node's server listens, but not on the node's port, look for that port on another node.
         let names = &self.setup.plan.nodes;
-        for (node, port) in
-            launch.assignments.ports().filter(|(node, port)| !open[node].is_empty() && !open[node].contains(port))
+        for (node, port) in launch
+            .assignments
+            .ports()
+            .filter(|(node, port)| !open_ports[node].is_empty() && !open_ports[node].contains(port))
         {
-            let is_its_own = |other: usize| launch.assignments.ports().any(|entry| entry == (other, port));
-            if let Some((other, _)) = open.iter().find(|(other, ports)| ports.contains(&port) && !is_its_own(**other)) {
+            let is_assigned_to = |other: usize| launch.assignments.ports().any(|entry| entry == (other, port));
+            if let Some((other, _)) =
+                open_ports.iter().find(|(other, ports)| ports.contains(&port) && !is_assigned_to(**other))
+            {
                 bail!(
                     "`ports` gives {} the port {port}, but the server of {} listens there; reorder `ports`, or tell the \
                      servers apart in `started-as`",
@@ -94,11 +103,12 @@ impl ProcessExecutor<'_> {
 
     /// A warning if the servers seem to keep data in a folder that was not copied to their disks.
     fn note_on_shared_files(&self) -> Option<String> {
+        // Find the folder that has grown most since the launcher was done.
         let written = self.launched.workspace.as_ref()?.written().into_iter();
-        let grown = written.map(|(folder, bytes)| {
+        let growth = written.map(|(folder, bytes)| {
             (bytes.saturating_sub(self.launched.written.get(&folder).copied().unwrap_or(0)), folder)
         });
-        let (bytes, folder) = grown.filter(|(_, folder)| !folder.ends_with("__pycache__")).max()?;
+        let (bytes, folder) = growth.filter(|(_, folder)| !folder.ends_with("__pycache__")).max()?;
         (bytes > 0).then(|| {
             format!(
                 "{} were written to {}, which disk faults don't affect; if the servers keep their data there, move it into \

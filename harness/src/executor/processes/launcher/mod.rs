@@ -2,6 +2,10 @@
 //!
 //! This happens before the conductor begins. The launcher may stop and start its servers as it likes, and no node gets
 //! `init` until it is done. To the conductor, the nodes then merely start very quickly.
+//!
+//! The launcher starts a stand-in for each server, which connects to the controller and asks for a node. `run_launcher`
+//! serves those requests, with its state in a [`Launch`]. What the rest of the run needs stays in the executor's
+//! `launched`.
 
 pub(super) mod assignments;
 mod ending;
@@ -45,13 +49,15 @@ const COMMAND_MAX: usize = 120;
 pub(super) struct Launched {
     /// The launcher's machine. It keeps running, because its other programs may serve too.
     process: Option<LauncherProcess>,
+    /// The command and the files of each node's server, for its restarts.
     servers: BTreeMap<usize, LaunchedServer>,
     /// The nodes that run, but that the conductor has yet to start.
-    pub unreported: BTreeSet<usize>,
+    pub unannounced: BTreeSet<usize>,
     /// The events of those nodes so far, which the conductor gets once it has started them.
     pub deferred: Vec<ControllerEvent>,
     /// What had been written to the workspace when the launcher was done.
     written: BTreeMap<PathBuf, u64>,
+    /// The launcher's private copy of the project.
     workspace: Option<Workspace>,
 }
 
@@ -60,16 +66,19 @@ struct Launch<'a> {
     real: &'a RealSystem,
     network: std::rc::Rc<MachineNetwork>,
     logs: PathBuf,
+    /// The connections to the stand-ins.
     stand_ins: StandIns,
+    /// Which server runs on which node.
     assignments: Assignments,
+    /// Decides when the launcher is done.
     progress: Progress,
     /// The servers that wait for a node, each with its stand-in.
-    pending: Vec<(usize, Match, ServerCommand)>,
+    unassigned: Vec<(usize, Match, ServerCommand)>,
 }
 
 impl Launched {
     /// The conductor's view of the members, with the servers of the launcher.
-    pub fn completed(&self, view: &MemberView) -> MemberView {
+    pub fn with_servers(&self, view: &MemberView) -> MemberView {
         MemberView { launched: self.servers.clone(), ..view.clone() }
     }
 }
@@ -88,10 +97,11 @@ impl<'a> ProcessExecutor<'a> {
             }
         };
 
+        // After a failure, end the launcher, and quote its output and that of the servers that have exited.
         if let Err(error) = &launched {
             if let Some(process) = &mut self.launched.process {
                 process.end().await;
-                self.failure_notes.extend(process.last_words());
+                self.failure_notes.extend(process.output_notes());
                 let exited = self.misbehaviours.iter().map(|(node, _)| &self.setup.plan.nodes[*node]);
                 let logs = exited.flat_map(|name| real.server_logs(name, &self.setup.folder.file("nodes")));
                 let lines = Vec::from_iter(logs.flat_map(|log| last_lines(&log, 8)).chain(process.last_lines()));
@@ -102,6 +112,7 @@ impl<'a> ProcessExecutor<'a> {
         launched.is_ok()
     }
 
+    /// Handles the launcher's reports, its stand-ins and the events of its servers, until it is done or has failed.
     async fn run_launcher(&mut self, real: &'a RealSystem) -> Result<()> {
         let mut launch = self.start_launcher(real)?;
         loop {
@@ -116,7 +127,7 @@ impl<'a> ProcessExecutor<'a> {
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
             self.release_background_servers(&mut launch);
-            self.start_pending(&mut launch)?;
+            self.start_unassigned_servers(&mut launch)?;
 
             let servers = self.state_of_servers(&launch);
             match launch.progress.status_at(servers, Instant::now(), || self.are_all_serving(&launch.network)) {
@@ -127,6 +138,7 @@ impl<'a> ProcessExecutor<'a> {
         }
     }
 
+    /// Creates the launcher's workspace and network, and starts its machine.
     fn start_launcher(&mut self, real: &'a RealSystem) -> Result<Launch<'a>> {
         let Network::Packets(network) = &self.network else { unreachable!("real systems run on machines") };
         let names = &self.setup.plan.nodes;
@@ -147,16 +159,17 @@ impl<'a> ProcessExecutor<'a> {
             stand_ins,
             assignments: Assignments::new(real.server_patterns(names)),
             progress: Progress::new(wait, limit, Instant::now()),
-            pending: Vec::new(),
+            unassigned: Vec::new(),
         })
     }
 
+    /// Handles a stand-in that asks for a node, passes on a signal, or has ended.
     fn handle_stand_in(&mut self, launch: &mut Launch<'_>, (stand_in, event): (usize, StandInEvent)) {
         let node = launch.assignments.node_of(stand_in);
         match (event, node) {
             (StandInEvent::Request(Request::Start(matched, command)), _) => {
                 launch.progress.note_stand_in(Instant::now());
-                launch.pending.push((stand_in, launch.assignments.numbered(matched, &command), *command));
+                launch.unassigned.push((stand_in, launch.assignments.numbered(matched, &command), *command));
             }
             (StandInEvent::Request(Request::Signal(signal)), Some(node)) => {
                 let daemon = launch.assignments.note_signal(node).to_owned();
@@ -169,37 +182,37 @@ impl<'a> ProcessExecutor<'a> {
             }
             // A server that has no node yet has no handler for a signal either.
             (StandInEvent::Request(Request::Signal(signal)), None) => {
-                launch.pending.retain(|(waiting, ..)| *waiting != stand_in);
+                launch.unassigned.retain(|(waiting, ..)| *waiting != stand_in);
                 launch.stand_ins.reply(stand_in, &Reply::Ended(format!("signal {signal}")));
             }
-            (StandInEvent::Closed, None) => launch.pending.retain(|(waiting, ..)| *waiting != stand_in),
+            (StandInEvent::Closed, None) => launch.unassigned.retain(|(waiting, ..)| *waiting != stand_in),
         }
     }
 
     /// Gives the waiting servers their nodes.
-    fn start_pending(&mut self, launch: &mut Launch<'_>) -> Result<()> {
+    fn start_unassigned_servers(&mut self, launch: &mut Launch<'_>) -> Result<()> {
         // Servers that start together arrive in any order. A replay needs each on the same node again, so they are
         // sorted.
-        launch.pending.sort_by_cached_key(|(.., command)| key_of(command));
-        let are_all_there = launch.progress.has_no_more_servers_now(Instant::now())
-            || launch.pending.len() >= launch.assignments.vacant().len();
+        launch.unassigned.sort_by_cached_key(|(.., command)| key_of(command));
+        let have_all_arrived = launch.progress.have_all_servers_arrived(Instant::now())
+            || launch.unassigned.len() >= launch.assignments.vacant().len();
 
-        for (stand_in, matched, command) in std::mem::take(&mut launch.pending) {
-            if !are_all_there && launch.assignments.has_choice(matched) {
-                launch.pending.push((stand_in, matched, command));
+        for (stand_in, matched, command) in std::mem::take(&mut launch.unassigned) {
+            if !have_all_arrived && launch.assignments.has_choice(matched) {
+                launch.unassigned.push((stand_in, matched, command));
                 continue;
             }
             match launch.assignments.assign(stand_in, matched, &command) {
                 Ok(node) => self.start_server(launch, stand_in, node, command)?,
                 // A server that the launcher has just stopped may still be on its way out.
                 Err(Refusal::Taken) if launch.progress.may_still_free_a_node(Instant::now()) => {
-                    launch.pending.push((stand_in, matched, command));
+                    launch.unassigned.push((stand_in, matched, command));
                 }
                 Err(refusal) => {
                     let why = launch.assignments.explain(
                         matched,
                         refusal,
-                        launch.pending_like(matched),
+                        launch.unassigned_like(matched),
                         &self.setup.plan.nodes,
                     );
                     bail!("the launcher started `{}`, but {why}", shown_command(&command));
@@ -209,6 +222,7 @@ impl<'a> ProcessExecutor<'a> {
         Ok(())
     }
 
+    /// Starts a server's command on the node that it has been assigned.
     fn start_server(
         &mut self,
         launch: &mut Launch<'_>,
@@ -225,11 +239,12 @@ impl<'a> ProcessExecutor<'a> {
         }
         self.launched.servers.insert(node, server);
 
+        // The stand-in echoes the server's logs from their present ends, as if they were its own output.
         let logs = launch.real.server_logs(name, &launch.logs);
         let ends = logs.map(|log| (log.metadata().map_or(0, |facts| facts.len()), log));
         launch.stand_ins.reply(stand_in, &Reply::Logs(ends.map(|(end, log)| (log, end)).into()));
         self.start_process(node).with_context(failed)?;
-        self.launched.unreported.insert(node);
+        self.launched.unannounced.insert(node);
         Ok(())
     }
 
@@ -245,7 +260,7 @@ impl<'a> ProcessExecutor<'a> {
 
     /// Ends the stand-ins of the servers that have gone into the background.
     fn release_background_servers(&self, launch: &mut Launch<'_>) {
-        for node in &self.launched.unreported {
+        for node in &self.launched.unannounced {
             let marker = Workspace::background_marker(&launch.logs, &self.setup.plan.nodes[*node]);
             if std::fs::remove_file(marker).is_ok()
                 && let Some(stand_in) = launch.assignments.release_stand_in(*node)
@@ -269,17 +284,18 @@ impl<'a> ProcessExecutor<'a> {
     }
 
     /// Reports the exit of a server to the launcher, which may have wanted it. A crash fails the launch.
-    fn handle_early_exit(&mut self, launch: &mut Launch<'_>, node: usize, of_machine: &str) -> Result<()> {
-        self.launched.unreported.remove(&node);
+    fn handle_early_exit(&mut self, launch: &mut Launch<'_>, node: usize, machine_status: &str) -> Result<()> {
+        self.launched.unannounced.remove(&node);
         self.launched.deferred.retain(|event| event.node() != Some(node));
         self.disks.of(node).inspect(|disk| disk.end_incarnation());
         let handle = &mut self.node_handles[node];
         handle.process = None;
 
+        // Only the server itself may end, and not by a crash.
         let ended = handle.ended_daemon.take();
         let is_server =
             handle.is_killed || ended.as_ref().is_some_and(|(daemon, _)| daemon == launch.assignments.process_of(node));
-        let status = ended.map_or(of_machine.to_owned(), |(_, status)| status);
+        let status = ended.map_or(machine_status.to_owned(), |(_, status)| status);
         if !is_server || crash_signal(&status).is_some() {
             self.misbehaviours.push((node, format!("exited by itself ({status})")));
             return Err(anyhow!("{} exited during the start ({status})", self.setup.plan.nodes[node]));
@@ -299,7 +315,7 @@ impl<'a> ProcessExecutor<'a> {
             launch.assignments.unforced_exit(*node).is_some_and(|status| !ProcessStatus::parse(status).is_success())
         };
         match vacant.is_empty() {
-            _ if !launch.pending.is_empty() => ServerStatus::Pending,
+            _ if !launch.unassigned.is_empty() => ServerStatus::Pending,
             true => ServerStatus::AllRunning,
             false if vacant.iter().any(has_failed) => ServerStatus::Failed,
             false => ServerStatus::Missing,
@@ -313,7 +329,7 @@ impl<'a> ProcessExecutor<'a> {
             return false;
         }
         self.launched
-            .unreported
+            .unannounced
             .iter()
             .all(|node| network.within(*node, || Ok(open_sockets().iter().any(OpenSocket::serves))).unwrap_or(false))
     }
@@ -321,8 +337,8 @@ impl<'a> ProcessExecutor<'a> {
 
 impl Launch<'_> {
     /// How many more servers with this pattern wait for a node.
-    fn pending_like(&self, matched: Match) -> usize {
-        self.pending.iter().filter(|(_, other, _)| other.pattern == matched.pattern).count()
+    fn unassigned_like(&self, matched: Match) -> usize {
+        self.unassigned.iter().filter(|(_, other, _)| other.pattern == matched.pattern).count()
     }
 }
 

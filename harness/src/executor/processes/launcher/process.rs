@@ -1,4 +1,6 @@
 //! Runs a launcher's machine as a child of the controller.
+//!
+//! The machine runs a tracer, which runs the launcher and writes a [`Report`] to stdout for what it sees.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -20,9 +22,12 @@ use crate::testbed::machines::{MachineSpec, Namespace};
 /// How many lines of a launcher's output explain its failure.
 const LOG_LINES: usize = 8;
 
+/// The launcher's machine.
 pub(super) struct LauncherProcess {
     process: NodeProcess,
+    /// The machine's output and exit.
     events: mpsc::Receiver<ControllerEvent>,
+    /// The file with the launcher's output.
     log: PathBuf,
     has_exited: bool,
     /// The number of stand-ins when the launcher was done.
@@ -32,7 +37,9 @@ pub(super) struct LauncherProcess {
 /// What a launcher has done since it counted as done.
 #[derive(Default)]
 pub(super) struct LateActivity {
+    /// The number of further stand-ins that the launcher has started.
     pub stand_ins: usize,
+    /// The launcher's exit status, if it has exited since.
     pub status: Option<String>,
 }
 
@@ -76,6 +83,8 @@ impl LauncherProcess {
             return late;
         }
         let _ = signals::send(self.process.pid, Signal::SIGKILL);
+
+        // Read the remaining reports, until the exit ends them with an error.
         while let Ok(Ok(reports)) = timeout(Duration::from_nanos(END_TIMEOUT_NS), self.reports()).await {
             let Some(before) = self.stand_ins else { continue };
             for report in reports {
@@ -96,7 +105,7 @@ impl LauncherProcess {
     }
 
     /// Notes for the user that quote the end of the launcher's output.
-    pub fn last_words(&self) -> Vec<String> {
+    pub fn output_notes(&self) -> Vec<String> {
         let mut notes = Vec::from_iter(self.last_lines().iter().map(|line| format!("{LAUNCHER}: {line}")));
         notes.push(if notes.is_empty() {
             "the launcher wrote nothing".to_owned()

@@ -18,10 +18,12 @@ const GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// The time between those checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
+/// The state of the launcher's servers as a whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ServerStatus {
     /// A server waits for its node.
     Pending,
+    /// Some node has no server.
     Missing,
     /// A server is missing because it has exited with an error.
     Failed,
@@ -36,17 +38,24 @@ pub(super) enum LaunchStatus {
     Failed(String),
 }
 
+/// What a launcher has done so far.
 pub(super) struct Progress {
+    /// How long to wait for a launcher that does not exit.
     wait: Wait,
+    /// The time limit of the whole launch.
     limit: Duration,
     begun: Instant,
+    /// What the launcher's processes are doing. The values are ordered from busy to gone.
     activity: Activity,
-    status: Option<String>,
-    /// The stand-ins that the tracer has reported, and those that have asked for a node.
-    announced: usize,
-    arrived: usize,
+    /// The launcher's exit status, once it has exited.
+    exit_status: Option<String>,
+    /// The number of stand-ins that the tracer has seen start.
+    reported_stand_ins: usize,
+    /// The number of stand-ins that have asked for a node.
+    connected_stand_ins: usize,
     /// When a server last started or ended.
-    changed: Instant,
+    last_change: Instant,
+    /// The number of consecutive checks in which the launcher was waiting and all servers were serving.
     idle_checks: u32,
     last_check: Instant,
 }
@@ -58,10 +67,10 @@ impl Progress {
             limit,
             begun: now,
             activity: Activity::Running,
-            status: None,
-            announced: 0,
-            arrived: 0,
-            changed: now,
+            exit_status: None,
+            reported_stand_ins: 0,
+            connected_stand_ins: 0,
+            last_change: now,
             idle_checks: 0,
             last_check: now,
         }
@@ -71,57 +80,63 @@ impl Progress {
         match report {
             Report::Activity { activity, stand_ins } => {
                 self.activity = activity;
-                self.announced = stand_ins;
+                self.reported_stand_ins = stand_ins;
                 self.idle_checks = 0;
             }
-            Report::Ended(status) => self.status = Some(status),
+            Report::Ended(status) => self.exit_status = Some(status),
             Report::Listeners(_) | Report::NewCommand | Report::Server { .. } => {}
         }
     }
 
     pub fn stand_ins(&self) -> usize {
-        self.arrived
+        self.connected_stand_ins
     }
 
     pub fn note_stand_in(&mut self, now: Instant) {
-        self.arrived += 1;
+        self.connected_stand_ins += 1;
         self.note_change(now);
     }
 
+    /// Records that a server has started or ended.
     pub fn note_change(&mut self, now: Instant) {
-        self.changed = now;
+        self.last_change = now;
         self.idle_checks = 0;
     }
 
     /// Whether all servers that the launcher starts together have asked for their nodes.
-    pub fn has_no_more_servers_now(&self, now: Instant) -> bool {
-        self.activity != Activity::Running && self.arrived == self.announced || now >= self.changed + GRACE_PERIOD
+    pub fn have_all_servers_arrived(&self, now: Instant) -> bool {
+        self.activity != Activity::Running && self.connected_stand_ins == self.reported_stand_ins
+            || now >= self.last_change + GRACE_PERIOD
     }
 
     pub fn may_still_free_a_node(&self, now: Instant) -> bool {
-        now < self.changed + GRACE_PERIOD
+        now < self.last_change + GRACE_PERIOD
     }
 
+    /// Decides whether the launcher is done, has failed, or needs more time. `are_all_serving` is costly, and is called
+    /// only when a check is due.
     pub fn status_at(
         &mut self,
         servers: ServerStatus,
         now: Instant,
         are_all_serving: impl FnOnce() -> bool,
     ) -> LaunchStatus {
-        if let Some(status) = self.status.as_ref().filter(|status| !ProcessStatus::parse(status).is_success()) {
+        if let Some(status) = self.exit_status.as_ref().filter(|status| !ProcessStatus::parse(status).is_success()) {
             return LaunchStatus::Failed(format!("exited ({status})"));
         }
-        let is_waiting = self.activity >= Activity::Waiting && self.arrived >= self.announced;
-        let is_gone = is_waiting && self.activity == Activity::Gone && self.status.is_some();
-        let is_settled = now >= self.changed + GRACE_PERIOD;
+        let is_waiting = self.activity >= Activity::Waiting && self.connected_stand_ins >= self.reported_stand_ins;
+        let has_exited = is_waiting && self.activity == Activity::Gone && self.exit_status.is_some();
+        let is_grace_over = now >= self.last_change + GRACE_PERIOD;
 
         match servers {
-            ServerStatus::AllRunning if is_gone => return LaunchStatus::Done,
+            ServerStatus::AllRunning if has_exited => return LaunchStatus::Done,
             ServerStatus::AllRunning if self.is_done(is_waiting, now, are_all_serving) => return LaunchStatus::Done,
-            ServerStatus::Missing | ServerStatus::Failed if is_gone => {
+            ServerStatus::Missing | ServerStatus::Failed if has_exited => {
                 return LaunchStatus::Failed("has finished".to_owned());
             }
-            ServerStatus::Failed if is_waiting && is_settled => return LaunchStatus::Failed("only waits".to_owned()),
+            ServerStatus::Failed if is_waiting && is_grace_over => {
+                return LaunchStatus::Failed("only waits".to_owned());
+            }
             _ => {}
         }
         if now >= self.begun + self.limit {
@@ -133,7 +148,7 @@ impl Progress {
     /// Whether a launcher that still has processes is done, now that all servers run.
     fn is_done(&mut self, is_waiting: bool, now: Instant, are_all_serving: impl FnOnce() -> bool) -> bool {
         let time_limit = match self.wait {
-            Wait::Exit if self.status.is_none() => return false,
+            Wait::Exit if self.exit_status.is_none() => return false,
             // The launcher has exited, and left a helper process behind.
             Wait::Exit => GRACE_PERIOD,
             Wait::AtMost(time) => time,
@@ -145,7 +160,7 @@ impl Progress {
             self.last_check = now;
             self.idle_checks = if are_all_serving() { self.idle_checks + 1 } else { 0 };
         }
-        self.idle_checks >= IDLE_CHECKS || now >= self.changed + time_limit
+        self.idle_checks >= IDLE_CHECKS || now >= self.last_change + time_limit
     }
 }
 

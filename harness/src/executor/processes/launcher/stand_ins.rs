@@ -1,4 +1,7 @@
 //! The controller's end of the connections to a launcher's stand-ins.
+//!
+//! A stand-in sends a [`Request`] as a line of JSON, to get a node or to pass on a signal. A [`Reply`] tells it where
+//! its server's logs are, or how the server has ended.
 
 use std::io::{self, Write as _};
 use std::os::linux::net::SocketAddrExt as _;
@@ -21,7 +24,9 @@ pub(super) enum StandInEvent {
 /// The connections to the stand-ins, numbered in the order in which they connect. Dropping this closes them all.
 pub(super) struct StandIns {
     listener: UnixListener,
+    /// The connection to each stand-in, for replies.
     writers: Vec<net::UnixStream>,
+    /// The tasks that read the requests, and pass them to `events`.
     readers: JoinSet<()>,
     sender: mpsc::UnboundedSender<(usize, StandInEvent)>,
     events: mpsc::UnboundedReceiver<(usize, StandInEvent)>,
@@ -37,6 +42,7 @@ impl StandIns {
         Ok(Self { listener, writers: Vec::new(), readers: JoinSet::new(), sender, events })
     }
 
+    /// Accepts connections until some stand-in has an event. Returns it with the stand-in's number.
     pub async fn next(&mut self) -> (usize, StandInEvent) {
         loop {
             tokio::select! {

@@ -16,9 +16,10 @@ use crate::testbed::launcher::suite::{PrivateCopy, SuiteSpec};
 use crate::testbed::launcher::{Activity, LauncherSpec, Listener, Report, View, Workspace, machine_spec};
 use crate::testbed::machines::{MachineNetwork, SwitchSettings};
 
-/// How long nothing new may happen before the survey ends: if the launcher only waits, and if it sleeps or polls.
-const QUIET: Duration = Duration::from_secs(2);
-const QUIET_WHILE_BUSY: Duration = Duration::from_secs(15);
+/// How long nothing new may happen before the survey ends, if the launcher only waits.
+const IDLE_WHILE_WAITING: Duration = Duration::from_secs(2);
+/// The same time for a launcher that sleeps or polls.
+const IDLE_WHILE_BUSY: Duration = Duration::from_secs(15);
 /// The time limit of a survey, which may include a build.
 const LIMIT: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -26,6 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// What a launcher has started.
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
+    /// The programs that listen on a port.
     pub listeners: Vec<Listener>,
     pub has_exited: bool,
     /// The time until the launcher's last new command or port.
@@ -42,9 +44,11 @@ pub(crate) struct SuiteSurvey {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SuiteServers {
+    /// How often the suite has started such a server.
     pub starts: usize,
-    /// The most servers that ran at once, and the arguments of the last of those.
+    /// The most servers that ran at once.
     pub most: usize,
+    /// The arguments of the last of those servers.
     pub example: Vec<String>,
     /// The position of a pattern in [`DataFolder::USUAL`](crate::testbed::launcher::DataFolder::USUAL).
     pub data_folder: Option<usize>,
@@ -60,7 +64,7 @@ pub(crate) async fn survey(command: Vec<String>, folder: &Path, logs: &Path, pat
     let machine_spec = job.machine_spec(BTreeMap::from([("PATH".to_owned(), path)]))?;
     let mut process = LauncherProcess::start(&machine_spec, network.begin_life(0)?, Vec::new())?;
 
-    let watched = watch(&mut process).await;
+    let watched = watch_launcher(&mut process).await;
     process.end().await;
     watched.map_err(|what| failure(&process, &what))
 }
@@ -121,17 +125,15 @@ fn failure(process: &LauncherProcess, what: &str) -> anyhow::Error {
     })
 }
 
-async fn watch(process: &mut LauncherProcess) -> Result<Survey, String> {
+/// Collects the launcher's listening programs, until nothing new has happened for a while.
+async fn watch_launcher(process: &mut LauncherProcess) -> Result<Survey, String> {
     let begun = Instant::now();
     let mut survey = Survey::default();
     let mut activity = Activity::Running;
     let mut waiting_since = begun;
     while begun.elapsed() < LIMIT {
-        for report in timeout(POLL_INTERVAL, process.reports())
-            .await
-            .unwrap_or(Ok(Vec::new()))
-            .map_err(|error| error.to_string())?
-        {
+        let reports = timeout(POLL_INTERVAL, process.reports()).await.unwrap_or(Ok(Vec::new()));
+        for report in reports.map_err(|error| error.to_string())? {
             match report {
                 Report::Activity { activity: now, .. } => (activity, waiting_since) = (now, Instant::now()),
                 Report::Ended(status) if ProcessStatus::parse(&status).is_success() => survey.has_exited = true,
@@ -141,11 +143,12 @@ async fn watch(process: &mut LauncherProcess) -> Result<Survey, String> {
             }
         }
 
-        let unchanged = begun.elapsed() - survey.time;
-        let is_waiting = activity >= Activity::Waiting && unchanged.min(waiting_since.elapsed()) >= QUIET;
+        let unchanged_for = begun.elapsed() - survey.time;
+        let is_waiting =
+            activity >= Activity::Waiting && unchanged_for.min(waiting_since.elapsed()) >= IDLE_WHILE_WAITING;
         let has_listeners = !survey.listeners.is_empty();
         // A build runs for a long time without a new command.
-        let is_stalled = unchanged >= QUIET_WHILE_BUSY && (has_listeners || activity != Activity::Running);
+        let is_stalled = unchanged_for >= IDLE_WHILE_BUSY && (has_listeners || activity != Activity::Running);
         if is_stalled || is_waiting && (has_listeners || activity == Activity::Gone) {
             break;
         }

@@ -14,8 +14,9 @@ use crate::testbed::disk::served::{Digest, DiskState, Footprint};
 const TRANSCRIPT_MAX: usize = 500_000;
 /// The size at which the cache is emptied, in bytes.
 const BYTES_MAX: usize = 64_000_000;
-/// The memory for an entry beside its replies, and for a page of a footprint, in bytes.
+/// The memory for an entry beside its replies, in bytes.
 const ENTRY_COST: usize = 8_000;
+/// The memory for one page of a footprint, in bytes.
 const PAGE_COST: usize = 32;
 /// The most footprints for one key. Each costs a digest for every state.
 const FOOTPRINTS_MAX: usize = 6;
@@ -35,6 +36,7 @@ struct ByPages {
 pub(crate) struct ReplyCache {
     /// The footprints seen for each key, newest first.
     by_key: HashMap<Key, VecDeque<ByPages>>,
+    /// The approximate memory of all entries.
     bytes: usize,
 }
 

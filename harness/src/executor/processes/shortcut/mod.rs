@@ -133,7 +133,7 @@ fn run_to_end(setup: &Setup<'_>, mut conductor: Conductor<'_>, store: &mut dyn S
                 }
                 Order::Ask { node, request } => {
                     let OutgoingRequest { client, msg_id: in_reply_to, .. } = request;
-                    // 0 is the fixed `msg_id`.
+                    // The transcript identifies a request by its body, with 0 as a fixed `msg_id`.
                     let text = wire_body(request.asked, setup.plan, 0);
                     let reply = store.ask(request, text)?;
                     Event::Said { node, said: NodeOutput::Answer(Answer { client, in_reply_to, reply }) }

@@ -1,4 +1,7 @@
 //! The controller's end of the connections to a suite's tracer, for one execution.
+//!
+//! The tracer runs the suite, and intercepts the starts of its servers. It opens two connections: one for lines of JSON
+//! in both directions, and one over which it passes file descriptors.
 
 use std::cell::OnceCell;
 use std::io::{self, Write as _};
@@ -20,6 +23,7 @@ use crate::testbed::machines::control::line;
 
 /// The connection to the tracer. Dropping it ends the tracer, and so the suite.
 pub(super) struct Connection {
+    /// The id of the suite's execution.
     pub execution: u32,
     /// The stream for lines and the one for descriptors, once the tracer has connected.
     streams: Rc<OnceCell<[net::UnixStream; 2]>>,
@@ -62,6 +66,7 @@ impl Connection {
         Ok(Self { execution, streams, _reader: reader })
     }
 
+    /// Writes a reply or an order to the tracer, if it has connected.
     pub fn send(&self, message: &Message) {
         let Some([stream, _]) = self.streams.get() else { return };
         let mut stream = stream;

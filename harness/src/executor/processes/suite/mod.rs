@@ -2,6 +2,9 @@
 //!
 //! These nodes have no machine, only a network address, a disk and a log. A node is up even without a server.
 //! `reports.rs` handles what the suite does, `nodes.rs` the conductor's orders, and `loans.rs` the disks.
+//!
+//! The executor calls `begin_suite` when the suite's test starts, `handle_suite_report` for each report of its tracer,
+//! and `end_suite` when it ends. The state is the executor's `suite`.
 
 mod connection;
 mod loans;
@@ -23,7 +26,7 @@ use crate::testbed::launcher::Workspace;
 use crate::testbed::launcher::suite::{Message, Order, Reply, Report, ServerId};
 use crate::testbed::machines::seen_inside;
 use connection::Connection;
-use loans::Loan;
+use loans::ServedFolder;
 use nodes::Node;
 
 /// The controls that this process has run, keyed by all that they depend on. So a campaign needs only one.
@@ -39,11 +42,13 @@ pub(super) struct Suite {
 
 /// The execution of the suite that is under way.
 struct Execution {
+    /// The connection to the tracer, which runs the suite.
     connection: Connection,
+    /// Which server runs on which node.
     assignments: Assignments,
     servers: BTreeMap<ServerId, Server>,
     /// The data folder on each node's disk.
-    loans: BTreeMap<usize, Loan>,
+    served_folders: BTreeMap<usize, ServedFolder>,
     /// The data folders in which some server has synced.
     synced: BTreeSet<PathBuf>,
     /// How long each server's log was when the present case began, in bytes.
@@ -59,6 +64,7 @@ struct Server {
     state: ServerState,
     /// Whether a fault has killed the server, so that its next start is a restart.
     is_restart: bool,
+    /// Whether the server has ever opened a port.
     has_listened: bool,
 }
 
@@ -83,11 +89,13 @@ impl Suite {
         self.nodes.contains_key(&node)
     }
 
+    /// The server that the suite has on this node, if any.
     fn server_on(&mut self, node: usize) -> Option<(ServerId, &mut Server)> {
         let mut servers = self.execution.as_mut()?.servers.iter_mut();
         servers.find(|(_, server)| server.node == Some(node)).map(|(id, server)| (*id, server))
     }
 
+    /// Asks a server's stand-in to start, kill, pause or resume it.
     fn order(&self, server: ServerId, order: Order) {
         self.execution.iter().for_each(|execution| execution.connection.send(&Message::Order(server, order)));
     }
@@ -99,10 +107,11 @@ impl<'a> ProcessExecutor<'a> {
         self.setup.launch.real.as_deref().filter(|real| real.description.has_suite())
     }
 
-    fn logs(&self) -> io::Result<PathBuf> {
+    fn absolute_log_folder(&self) -> io::Result<PathBuf> {
         absolute(self.setup.folder.file("nodes"))
     }
 
+    /// The key of this run's control in `CONTROLS`; `None` if the run has no control.
     fn control_key(&self) -> Option<String> {
         let real = self.real_with_suite().filter(|real| real.description.script.is_none())?;
         let plan = self.setup.plan;
@@ -110,7 +119,7 @@ impl<'a> ProcessExecutor<'a> {
     }
 
     /// Gives the conductor the control of an earlier run, if there was one.
-    pub(super) fn reuse_control(&mut self) {
+    pub(super) fn reuse_suite_control(&mut self) {
         let controls = || CONTROLS.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(control) = self.control_key().and_then(|key| controls().get(&key).cloned()) {
             self.report(Input::Suite(SuiteEvent::Control(control)));
@@ -118,7 +127,7 @@ impl<'a> ProcessExecutor<'a> {
     }
 
     /// Offers this run's control to later runs.
-    pub(super) fn share_control(&self) {
+    pub(super) fn cache_suite_control(&self) {
         if let Some((control, key)) = self.conductor.control().and_then(|control| Some((control, self.control_key()?)))
         {
             CONTROLS.lock().unwrap_or_else(PoisonError::into_inner).entry(key).or_insert(control);
@@ -137,7 +146,7 @@ impl<'a> ProcessExecutor<'a> {
             connection: Connection::listen(&network, node, id, self.sender.clone())?,
             assignments: Assignments::new(real.server_patterns(names)),
             servers: BTreeMap::new(),
-            loans: BTreeMap::new(),
+            served_folders: BTreeMap::new(),
             synced: BTreeSet::new(),
             log_lengths: self
                 .server_logs()
@@ -146,7 +155,7 @@ impl<'a> ProcessExecutor<'a> {
                 .collect(),
         });
 
-        let logs = self.logs()?;
+        let logs = self.absolute_log_folder()?;
         real.suite_command(names, &seen_inside(&logs, &logs), Connection::name(id), command)
     }
 
@@ -156,7 +165,7 @@ impl<'a> ProcessExecutor<'a> {
         if id.is_some_and(|id| id != execution.connection.execution) {
             return;
         }
-        execution.loans.keys().filter_map(|node| self.disks.of(*node)).for_each(|disk| disk.end_incarnation());
+        execution.served_folders.keys().filter_map(|node| self.disks.of(*node)).for_each(|disk| disk.end_incarnation());
         for server in Vec::from_iter(execution.servers.keys().copied()) {
             self.end_server(server, "signal 9".to_owned(), true);
         }
@@ -168,7 +177,7 @@ impl<'a> ProcessExecutor<'a> {
     pub(super) fn remove_suite_files(&self) {
         if self.real_with_suite().is_some() {
             // Whatever stays is removed before the next execution, or with the run's folder.
-            let _ = self.logs().and_then(|logs| remove(&Workspace::folder_in(&logs)));
+            let _ = self.absolute_log_folder().and_then(|logs| remove(&Workspace::folder_in(&logs)));
         }
     }
 

@@ -2,6 +2,9 @@
 //!
 //! A node exists even while the suite runs no server on it. So each order changes the [`Node`], and is passed on to the
 //! server's stand-in only if there is one.
+//!
+//! The states are in the executor's `suite`. The `report_*` methods answer the conductor once the tracer confirms an
+//! order.
 
 use super::ServerState;
 use crate::executor::processes::node_handle::NodeHandle;

@@ -1,4 +1,7 @@
 //! Handles what a suite does with its servers, and passes it on to the conductor.
+//!
+//! The suite's tracer sends a [`Report`] and waits until `reply_to` has handled it. These methods update the servers in
+//! the suite's current execution, and send a [`SuiteEvent`] to the conductor for each change.
 
 use std::io;
 use std::path::PathBuf;
@@ -17,14 +20,20 @@ use crate::testbed::machines::seen_inside;
 const CASE_VARIABLE: &str = "PYTEST_CURRENT_TEST";
 
 impl ProcessExecutor<'_> {
+    /// Handles a report, and returns the tracer's reply.
     pub(super) fn reply_to(&mut self, report: Report) -> io::Result<Reply> {
         match report {
             Report::New { server, found: matched, pid, command, folder } => {
                 return self.assign_node(server, matched, pid, &command, folder);
             }
-            Report::Lend(server) => return self.borrow_folder(server),
+
+            // The server's data folder is to be moved onto a served disk.
+            Report::Lend(server) => return self.load_folder_onto_disk(server),
+            // Only the stand-in runs, and it waits for the order to start its server.
             Report::Parked(server) => self.handle_stand_in_waiting(server),
-            Report::Starting { server, has_loan, is_abandoned } => self.connect(server, has_loan, is_abandoned)?,
+            Report::Starting { server, has_loan, is_abandoned } => {
+                self.attach_server(server, has_loan, is_abandoned)?
+            }
             Report::Listens { server, pid, port } => {
                 if let Some(node) = self.node_of(server) {
                     self.execution().servers.entry(server).and_modify(|server| server.has_listened = true);
@@ -38,6 +47,8 @@ impl ProcessExecutor<'_> {
                     self.report_suite_event(SuiteEvent::Crashed { node, status });
                 }
             }
+
+            // The suite has sent a fatal signal to one of the server's processes.
             Report::Provoked { server, is_main } => {
                 if let Some(node) = self.node_of(server) {
                     self.read_logs(node, Extent::Lines);
@@ -47,9 +58,10 @@ impl ProcessExecutor<'_> {
             Report::Dying(server) => self.release_disk(server),
             Report::Paused(server) => self.node_of(server).into_iter().for_each(|node| self.report_paused(node, true)),
             Report::Shared(server) => self.note_shared_folder(server),
+            // The server no longer uses its data folder.
             Report::Returned { server, is_killed } => self.return_folder(server, is_killed),
             Report::Ended { server, status, is_signalled } => self.end_server(server, status, is_signalled),
-            Report::Synced => self.sync_loans(),
+            Report::Synced => self.sync_served_folders(),
             Report::Case(case) => self.end_case(case),
         }
         Ok(Reply::Done)
@@ -74,9 +86,10 @@ impl ProcessExecutor<'_> {
         let matched = execution.assignments.numbered(matched, command);
         let assigned = execution.assignments.assign(id as usize, matched, command);
 
+        // Remember the server even if it gets no node. The count of those without one goes into the explanation.
         let without_node =
             execution.servers.values().filter(|other| other.node.is_none() && other.pattern == matched.pattern).count();
-        let shown = folder.as_ref().map(|folder| folder.display().to_string());
+        let folder_text = folder.as_ref().map(|folder| folder.display().to_string());
         let node = assigned.ok();
         let pattern = matched.pattern;
         execution.servers.insert(
@@ -90,6 +103,7 @@ impl ProcessExecutor<'_> {
                 has_listened: false,
             },
         );
+
         let node = match assigned {
             Ok(node) => node,
             Err(refusal) => {
@@ -108,15 +122,15 @@ impl ProcessExecutor<'_> {
             node,
             process,
             pid,
-            folder: shown,
+            folder: folder_text,
             case: case.map(str::to_owned),
         });
-        let logs = self.logs()?;
+        let logs = self.absolute_log_folder()?;
         Ok(Reply::Placed(real.place(&names[node], &seen_inside(&logs, &logs), command, self.disks.of(node).is_some())))
     }
 
     /// Gives a server that is about to run the network and the disk of its node.
-    fn connect(&mut self, id: ServerId, has_loan: bool, is_abandoned: bool) -> io::Result<()> {
+    fn attach_server(&mut self, id: ServerId, has_loan: bool, is_abandoned: bool) -> io::Result<()> {
         let node = self.node_of(id).expect("only a server with a node starts");
         let namespace = self.execution().connection.descriptor()?;
         if has_loan {
@@ -147,6 +161,7 @@ impl ProcessExecutor<'_> {
         self.report_suite_event(SuiteEvent::Case(case));
     }
 
+    /// The paths of the logs of all nodes for servers.
     pub(super) fn server_logs(&self) -> Vec<PathBuf> {
         let logs = self.suite.nodes.keys().flat_map(|node| &self.node_handles[*node].logs);
         logs.map(|(_, log)| log.path().to_owned()).collect()
@@ -159,12 +174,13 @@ impl ProcessExecutor<'_> {
         self.read_logs(node, Extent::Lines);
     }
 
+    /// Frees the node of a server that has ended, and reports that.
     pub(super) fn end_server(&mut self, id: ServerId, status: String, is_signalled: bool) {
         let execution = self.execution();
         let Some(node) = execution.servers.remove(&id).and_then(|server| server.node) else { return };
         execution.assignments.vacate(node, status.clone());
         // A fault must not write to the folder any more.
-        execution.loans.retain(|_, loan| loan.owner != id || loan.is_mounted);
+        execution.served_folders.retain(|_, served_folder| served_folder.owner != id || served_folder.is_mounted);
         if self.conductor.is_over() {
             return;
         }
@@ -173,6 +189,8 @@ impl ProcessExecutor<'_> {
         self.read_logs(node, Extent::All);
         let is_signalled = is_signalled || self.suite.nodes[&node].is_killed();
         self.report_suite_event(SuiteEvent::Ended { node, status, is_signalled });
+
+        // Answer whatever the conductor still awaits from this node: a pause, an exit or its readiness.
         self.report_paused(node, false);
         self.report_killed(node);
         self.report_ready(node);

@@ -4,8 +4,9 @@
 //! caused, unless something happened in between. So the drawing distinguishes a delay on the link from a delay at the
 //! node. Times within [`LAG_NS`] count as simultaneous.
 //!
-//! An `op` here is an index into `evidence.seen`. The parent module calls `drop_irrelevant_frames`, then `add_arrows`
-//! once the other rows exist, and `drawn_arrows` at the end.
+//! These methods turn the draft's `drawn_frames` into its `arrows`, and add rows to its `entries` where an arrow needs
+//! them. The parent module calls `drop_irrelevant_frames`, then `add_arrows` once the other rows exist, and
+//! `drawn_arrows` at the end. An op is passed as its position in `history.ops()`.
 
 use super::super::drawn_frame::{DrawnFrame, LAG_NS};
 use super::super::evidence::OpMeaning;
@@ -17,9 +18,9 @@ impl DiagramDraft<'_> {
     /// violation's last step, unless their message was never delivered.
     pub(super) fn drop_irrelevant_frames(&mut self) {
         let mut drawn_frames = std::mem::take(&mut self.drawn_frames);
-        let last = self.window().1;
+        let last = self.witness_period_ns().1;
         drawn_frames.retain(|frame| match frame.delivery {
-            Some(op) => self.find(RowSource::Op(op)).is_some(),
+            Some(op) => self.find_row(RowSource::Op(op)).is_some(),
             None => self.lane(frame.to).is_some() && (frame.ended <= last || self.is_never_delivered(frame)),
         });
         self.drawn_frames = drawn_frames;
@@ -31,7 +32,7 @@ impl DiagramDraft<'_> {
             let frame = self.drawn_frames[at].clone();
             let Some(to) = self.lane(frame.to) else { continue };
             let Some(from) = self.lane(frame.from) else {
-                self.name_sender(&frame);
+                self.note_undrawn_sender(&frame);
                 continue;
             };
 
@@ -53,9 +54,10 @@ impl DiagramDraft<'_> {
     /// is that a message is missing at the end of the run, any running node without it.
     fn is_never_delivered(&self, frame: &DrawnFrame) -> bool {
         // The witness's `node` is the one that broke the property, and its `shape` is the kind of violation.
-        let is_violating_node = Some(&self.evidence.nodes[frame.to]) == self.witness.node.as_ref();
+        let is_violating_node = Some(&self.history.nodes[frame.to]) == self.witness.node.as_ref();
         let stays_undelivered = match self.witness.shape.as_str() {
-            // Under gap-free order, a gap only shows that two sequences differ. The message may be delivered later.
+            // The node skipped the message. Under `gap-free-order`, that only shows that two sequences differ, and it
+            // may still deliver the message later.
             "gap" => is_violating_node && self.property != "gap-free-order",
             "missing" | "undelivered" => !self.final_state.is_down(frame.to),
             _ => false,
@@ -64,9 +66,9 @@ impl DiagramDraft<'_> {
     }
 
     /// Names the sender in the note of a frame's delivery, for a sender that has no lane.
-    fn name_sender(&mut self, frame: &DrawnFrame) {
-        let Some(row) = frame.delivery.and_then(|op| self.find(RowSource::Op(op))) else { return };
-        let note = format!("from {}{}", self.evidence.nodes[frame.from], with_comma(&frame.note));
+    fn note_undrawn_sender(&mut self, frame: &DrawnFrame) {
+        let Some(row) = frame.delivery.and_then(|op| self.find_row(RowSource::Op(op))) else { return };
+        let note = format!("from {}{}", self.history.nodes[frame.from], with_comma(&frame.note));
         append_note(&mut self.entries[row].row.note, &note);
     }
 
@@ -74,7 +76,7 @@ impl DiagramDraft<'_> {
     /// between.
     fn arrival_row(&mut self, at: usize, frame: &DrawnFrame) -> RowSource {
         if let Some(source) = frame.delivery.map(RowSource::Op)
-            && let Some(row) = self.find(source)
+            && let Some(row) = self.find_row(source)
         {
             let is_immediate = self.entries[row].row.time <= frame.ended + LAG_NS;
             if is_immediate || !self.has_row_between(frame.ended, self.entries[row].row.time) {
@@ -118,7 +120,7 @@ impl DiagramDraft<'_> {
     /// Whether a row is the broadcast by which a frame was sent.
     fn is_broadcast_of(&self, entry: &RowEntry, frame: &DrawnFrame) -> bool {
         let (RowSource::Op(op), Some(message)) = (entry.source, frame.message) else { return false };
-        let op = &self.evidence.seen[op];
+        let op = &self.history.ops()[op];
         op.node == Some(frame.from) && op.what == OpMeaning::Broadcast(message) && frame.sent < entry.row.time + LAG_NS
     }
 
@@ -126,12 +128,12 @@ impl DiagramDraft<'_> {
     fn infer_arrows(&mut self) {
         for at in 0..self.entries.len() {
             let RowSource::Op(op) = self.entries[at].source else { continue };
-            let OpMeaning::Deliver(message) = self.evidence.seen[op].what else { continue };
+            let OpMeaning::Deliver(message) = self.history.ops()[op].what else { continue };
             if self.drawn_frames.iter().any(|frame| frame.delivery == Some(op)) {
                 continue;
             }
 
-            if self.has_one_frame(message, op) {
+            if self.is_redelivery_without_frame(message, op) {
                 append_note(&mut self.entries[at].row.note, "no second copy arrived");
             } else if let Some(arrow) = self.arrow_from_broadcast(message, op) {
                 self.arrows.push(arrow);
@@ -141,11 +143,11 @@ impl DiagramDraft<'_> {
 
     /// The arrow from the broadcast of a message to its delivery `op`, if both are drawn, on different lanes.
     fn arrow_from_broadcast(&self, message: u64, op: usize) -> Option<DraftArrow> {
-        let seen = &self.evidence.seen;
-        let broadcast = seen.iter().position(|seen| seen.what == OpMeaning::Broadcast(message))?;
-        let from = self.lane(seen[broadcast].node?)?;
-        let to = self.lane(seen[op].node?)?;
-        if from == to || self.find(RowSource::Op(broadcast)).is_none() {
+        let ops = self.history.ops();
+        let broadcast = ops.iter().position(|op| op.what == OpMeaning::Broadcast(message))?;
+        let from = self.lane(ops[broadcast].node?)?;
+        let to = self.lane(ops[op].node?)?;
+        if from == to || self.find_row(RowSource::Op(broadcast)).is_none() {
             return None;
         }
 
@@ -158,10 +160,10 @@ impl DiagramDraft<'_> {
         })
     }
 
-    /// Whether a single frame brought the message to the node of a delivery, and led to another delivery there.
-    fn has_one_frame(&self, message: u64, op: usize) -> bool {
-        let seen = &self.evidence.seen;
-        let Some(arrived) = seen[op].node.and_then(|node| self.frames.arrived.get(&(message, node))) else {
+    /// Whether the node of the delivery `op` got its message in a single frame, which already caused another delivery.
+    fn is_redelivery_without_frame(&self, message: u64, op: usize) -> bool {
+        let ops = self.history.ops();
+        let Some(arrived) = ops[op].node.and_then(|node| self.frames.arrived.get(&(message, node))) else {
             return false;
         };
         // A frame that a fault has duplicated does not count as a single one.
@@ -170,7 +172,7 @@ impl DiagramDraft<'_> {
         }
 
         let carriers = self.drawn_frames.iter().filter(|frame| frame.message == Some(message));
-        carriers.filter_map(|frame| frame.delivery).any(|other| other != op && seen[other].node == seen[op].node)
+        carriers.filter_map(|frame| frame.delivery).any(|other| other != op && ops[other].node == ops[op].node)
     }
 
     /// Whether any row lies strictly between two times.
@@ -183,11 +185,12 @@ impl DiagramDraft<'_> {
         self.arrows.iter().filter_map(|arrow| self.resolve(arrow)).collect()
     }
 
+    /// Replaces the sources of an arrow's rows with their final positions; `None` if one of them was removed.
     fn resolve(&self, arrow: &DraftArrow) -> Option<Arrow> {
         let (from, to) = arrow.lanes;
-        let end = self.find(arrow.rows.1)?;
+        let end = self.find_row(arrow.rows.1)?;
         // A node may report a broadcast after its delivery, but an arrow never goes back in time.
-        let begin = self.find(arrow.rows.0)?.min(end);
+        let begin = self.find_row(arrow.rows.0)?.min(end);
         Some(Arrow {
             from: (from, begin),
             to: (to, end),

@@ -1,13 +1,15 @@
 //! Adds a diagram's rows for what nodes and clients did: the steps of the witness, and the ops that give them context.
+//!
+//! These are the draft's first rows (`entries`). They come from the ops of its `history`, for the nodes in its `lanes`.
 
 use temblor_checkers::status::ProcessStatus;
 
 use super::super::drawn_frame::DrawnFrame;
-use super::super::evidence::{Evidence, OpMeaning, RelevantOp};
+use super::super::evidence::{HistoryExcerpt, OpMeaning, RelevantOp};
 use super::super::faults::FaultSpan;
 use super::super::{Mark, MarkKind, Row, drawn_frame, lanes};
-use super::{DiagramDraft, RowEntry, RowSource};
-use crate::host::sort::SortCold;
+use super::{DiagramDraft, RowEntry, RowSource, cluster};
+use crate::host::sort::StableSort;
 use crate::host::text::{clipped, harmless};
 
 /// The greatest width of the label of an op that has no symbol of its own, in columns.
@@ -18,18 +20,19 @@ const EVENTS_MAX: usize = 5;
 impl DiagramDraft<'_> {
     /// Adds a row for each op that is a step, has the same messages, or starts or ends a node in the drawing.
     pub(super) fn add_ops(&mut self) {
-        let (first, last) = self.window();
-        for (at, op) in self.evidence.seen.iter().enumerate() {
-            let step = self.step(op.index);
+        let (first, last) = self.witness_period_ns();
+        for (at, op) in self.history.ops().iter().enumerate() {
+            let step = self.step_number(op.index);
             let lane = op.node.and_then(|node| self.lane(node));
 
-            // The broadcast of a message is always interesting, however long ago it was, and so is the node that led.
+            // Show the ops during the witness. From before it, show broadcasts, elections, and the exits and restarts
+            // that a blamed fault caused.
             let is_earlier_context =
                 matches!(op.what, OpMeaning::Broadcast(_) | OpMeaning::Leads(_)) && op.time < first;
-            let is_timely = is_earlier_context
+            let is_in_period = is_earlier_context
                 || (first..=last).contains(&op.time)
                 || op.time < first && self.is_caused_by_blamed_fault(at);
-            if step.is_none() && (lane.is_none() || !is_timely || !self.is_context(op)) {
+            if step.is_none() && (lane.is_none() || !is_in_period || !self.is_context(op)) {
                 continue;
             }
 
@@ -43,14 +46,16 @@ impl DiagramDraft<'_> {
 
     /// Adds rows for the named events of the nodes in the drawing that are nearest to a step.
     pub(super) fn add_events(&mut self) {
-        let named = self.evidence.seen.iter().enumerate().filter_map(|(at, op)| match &op.what {
-            OpMeaning::Other(name) if self.step(op.index).is_none() => Some((at, op.time, self.lane(op.node?)?, name)),
+        let events = self.history.ops().iter().enumerate().filter_map(|(at, op)| match &op.what {
+            OpMeaning::Other(name) if self.step_number(op.index).is_none() => {
+                Some((at, op.time, self.lane(op.node?)?, name))
+            }
             _ => None,
         });
-        let mut named: Vec<_> = named.collect();
-        named.sort_cold_by_key(|(_, time, ..)| self.distance_ns(*time));
+        let mut events: Vec<_> = events.collect();
+        events.stable_sort_by_key(|(_, time, ..)| self.distance_to_witness_ns(*time));
 
-        for (at, time, lane, name) in named.into_iter().take(EVENTS_MAX) {
+        for (at, time, lane, name) in events.into_iter().take(EVENTS_MAX) {
             let marks = vec![Mark { lane, sort: MarkKind::Other, label: String::new() }];
             let row = Row { time, marks, note: format!("event: {name}"), ..Row::default() };
             self.entries.push(RowEntry { source: RowSource::Op(at), row });
@@ -63,7 +68,7 @@ impl DiagramDraft<'_> {
             OpMeaning::Deliver(message) => {
                 let passed_on = |frame: &DrawnFrame| Some(frame.from) == op.node && frame.message == Some(*message);
                 let is_own_message =
-                    drawn_frame::broadcast(self.evidence, *message).is_some_and(|(node, _)| Some(node) == op.node);
+                    drawn_frame::broadcast(self.history, *message).is_some_and(|(node, _)| Some(node) == op.node);
                 !is_own_message && self.drawn_frames.iter().any(passed_on)
             }
             OpMeaning::Starts(incarnation) => *incarnation > 1,
@@ -107,10 +112,10 @@ impl DiagramDraft<'_> {
     /// The text of an op's row. `step` is its number in the witness, if it is a step.
     fn note(&self, op: &RelevantOp, step: Option<usize>) -> String {
         if let OpMeaning::Exits(status) = &op.what {
-            return self.ended_by(op).map_or_else(|| format!("exits by itself: {status}"), exit_note);
+            return self.killing_fault(op).map_or_else(|| format!("exits by itself: {status}"), exit_note);
         }
         match (&op.what, step) {
-            (OpMeaning::Starts(_), None) => self.start_note(op),
+            (OpMeaning::Starts(_), None) => cluster::start_note(self.roster, op),
             (OpMeaning::Drained, _) => "in the end".to_owned(),
             (OpMeaning::Client(_), Some(step)) => {
                 format!("{} {}", self.witness.steps[step - 1].process, self.witness.steps[step - 1].what)
@@ -124,14 +129,14 @@ impl DiagramDraft<'_> {
     }
 
     /// The fault that caused this op, if the op is a node's exit.
-    pub(super) fn ended_by(&self, op: &RelevantOp) -> Option<&FaultSpan> {
+    pub(super) fn killing_fault(&self, op: &RelevantOp) -> Option<&FaultSpan> {
         let OpMeaning::Exits(status) = &op.what else { return None };
         if !status.is_empty() && ProcessStatus::parse(status) != ProcessStatus::KILLED {
             return None;
         }
 
         // A kill is a fault of its own, or part of a larger one such as a crash loop. The latest one counts.
-        let Evidence { faults, kills, .. } = self.evidence;
+        let HistoryExcerpt { faults, kills, .. } = self.history;
         let direct_kills = faults.iter().filter(|fault| fault.f == "kill" && fault.node == op.node);
         let inner_kill = kills.iter().rev().find(|kill| Some(kill.node) == op.node && kill.index < op.index);
         let larger_fault =
@@ -145,15 +150,17 @@ impl DiagramDraft<'_> {
     /// Whether a step shows the violation itself: what the node did to break the property, or failed to do.
     fn is_wrong(&self, op: &RelevantOp) -> bool {
         let is_violating_node =
-            op.node.is_some_and(|node| Some(&self.evidence.nodes[node]) == self.witness.node.as_ref());
+            op.node.is_some_and(|node| Some(&self.history.nodes[node]) == self.witness.node.as_ref());
+        let operations = &self.witness.bars;
+
         match op.what {
             OpMeaning::Drained => true,
-            // The last step may only support the proof, so the operations say which one is wrong.
+            // The last step may only support the proof, so prefer the operation that the checker has marked as wrong.
             OpMeaning::Client(_)
                 if temblor_checkers::isolation::is_level(self.property)
-                    || self.witness.bars.iter().any(|operation| operation.is_wrong) =>
+                    || operations.iter().any(|operation| operation.is_wrong) =>
             {
-                self.witness.bars.iter().any(|operation| operation.is_wrong && operation.lines.contains(&op.index))
+                operations.iter().any(|operation| operation.is_wrong && operation.lines.contains(&op.index))
             }
             OpMeaning::Client(_) => {
                 lanes::is_about_requests(self.witness)
@@ -174,7 +181,7 @@ fn exit_note(fault: &FaultSpan) -> String {
     let how = match fault.f.as_str() {
         "kill" => "killed".to_owned(),
         "shutdown" => format!("stopped by {} {}", fault.name(), fault.result).trim_end().to_owned(),
-        _ if fault.is_change => format!("stops for {}", fault.name()),
+        _ if fault.changes_cluster => format!("stops for {}", fault.name()),
         _ => format!("killed by {}", fault.name()),
     };
     if fault.damage.is_empty() { how } else { format!("{how}, which {}", fault.damage) }

@@ -6,7 +6,7 @@
 use super::super::evidence::OpMeaning;
 use super::super::{Arrangement, Holders, NodeOrder, OrderOf, messages_of};
 use super::{DiagramDraft, RowSource};
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 
 impl DiagramDraft<'_> {
     /// The orders to compare, with those of broadcasts first; empty unless the violation is about an order.
@@ -15,16 +15,18 @@ impl DiagramDraft<'_> {
             return Vec::new();
         }
         let mut orders = Vec::new();
-        for track in &self.evidence.tracks {
+
+        let excerpts = &self.history.tracks;
+        for excerpt in excerpts {
             // The order of a node's broadcasts only matters if it has several messages of the witness.
-            let witness_messages = track.items.iter().filter(|item| item.named).count();
-            if track.of == OrderOf::Deliveries || witness_messages > 1 {
-                let node = self.evidence.nodes[track.node].clone();
-                orders.push(NodeOrder { node, of: track.of, items: track.items.clone() });
+            let witness_messages = excerpt.items.iter().filter(|item| item.named).count();
+            if excerpt.of == OrderOf::Deliveries || witness_messages > 1 {
+                let node = self.history.nodes[excerpt.node].clone();
+                orders.push(NodeOrder { node, of: excerpt.of, items: excerpt.items.clone() });
             }
         }
-        // A stable sort, like `sort_by_key` but quicker to compile.
-        orders.sort_cold_by_key(|order| order.of == OrderOf::Deliveries);
+
+        orders.stable_sort_by_key(|order| order.of == OrderOf::Deliveries);
         orders
     }
 
@@ -44,7 +46,7 @@ impl DiagramDraft<'_> {
     pub(super) fn is_about_liveness(&self) -> bool {
         self.entries
             .iter()
-            .any(|entry| matches!(entry.source, RowSource::Op(op) if self.evidence.seen[op].what == OpMeaning::Drained))
+            .any(|entry| matches!(entry.source, RowSource::Op(op) if self.history.ops()[op].what == OpMeaning::Drained))
     }
 
     /// The holders of each message of the witness; empty unless the violation is about liveness.

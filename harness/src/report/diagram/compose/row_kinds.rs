@@ -1,4 +1,6 @@
 //! Gives each row of the finished diagram its [`RowKind`], from the op or the fault that it shows.
+//!
+//! The draft calls this last, once its rows (`entries`) are final. Nothing here changes the draft.
 
 use temblor_checkers::steps::Actor;
 use temblor_workloads::faults::{self, FaultEntry};
@@ -11,15 +13,15 @@ use super::{DiagramDraft, RowEntry, RowSource};
 impl DiagramDraft<'_> {
     pub(super) fn row_kinds(&self) -> Vec<RowKind> {
         let kind = |entry: &RowEntry| match entry.source {
-            RowSource::Op(at) => self.kind_of_op(&self.evidence.seen[at]),
-            RowSource::Begin(at) => self.kind_of_fault(&self.evidence.faults[at]),
+            RowSource::Op(at) => self.kind_of_op(&self.history.ops()[at]),
+            RowSource::Begin(at) => self.kind_of_fault(&self.history.faults[at]),
             RowSource::End(_) | RowSource::Leaves(_) | RowSource::Arrives(_) | RowSource::Joined => RowKind::Other,
         };
         self.entries.iter().map(kind).collect()
     }
 
     fn kind_of_op(&self, op: &RelevantOp) -> RowKind {
-        if let Some(fault) = self.ended_by(op) {
+        if let Some(fault) = self.killing_fault(op) {
             return kind_of_exit(fault);
         }
         let step = self.witness.steps.iter().find(|step| step.index == op.index);
@@ -33,29 +35,30 @@ impl DiagramDraft<'_> {
     }
 
     fn kind_of_fault(&self, fault: &FaultSpan) -> RowKind {
-        let nodes = &self.evidence.nodes;
+        let nodes = &self.history.nodes;
         if fault.is_action() {
             let place = fault.node.map_or(String::new(), |node| format!(" ran on {}", nodes[node]));
             let summary = format!("{}{place}", fault.name());
             return RowKind::Action { name: fault.action.clone(), summary, result: fault.result.clone() };
         }
-        match fault.effect(nodes) {
+        match fault.begin_clause(nodes) {
             Some(effect) => RowKind::Fault { name: fault.name(), place: effect },
             None if fault.links.is_empty() => {
-                RowKind::Fault { name: fault.name() + &fault.aim(), place: String::new() }
+                RowKind::Fault { name: fault.name() + &fault.aim_suffix(), place: String::new() }
             }
-            None => RowKind::Fault { name: fault.name(), place: fault.place(nodes, &self.lanes) + &fault.aim() },
+            None => RowKind::Fault { name: fault.name(), place: fault.place(nodes, &self.lanes) + &fault.aim_suffix() },
         }
     }
 }
 
 /// The kind of a node's exit that this fault has caused.
 fn kind_of_exit(fault: &FaultSpan) -> RowKind {
-    let is_plain = ["kill", "shutdown"].contains(&fault.f.as_str());
+    let is_kill_or_shutdown = ["kill", "shutdown"].contains(&fault.f.as_str());
     // A node that stops for an upgrade or a change of members is not killed.
-    if fault.is_change && !is_plain {
+    if fault.changes_cluster && !is_kill_or_shutdown {
         return RowKind::Other;
     }
-    let is_of_disk = faults::find(&fault.f).is_some_and(FaultEntry::is_of_machines);
-    RowKind::Kill { has_separate_sentence: is_of_disk && fault.damage.is_empty() }
+    // Of the faults that need machines, only those of disks kill a node.
+    let is_disk_fault = faults::find(&fault.f).is_some_and(FaultEntry::is_of_machines);
+    RowKind::Kill { has_separate_sentence: is_disk_fault && fault.damage.is_empty() }
 }

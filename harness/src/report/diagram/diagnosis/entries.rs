@@ -75,16 +75,20 @@ impl Entries {
     }
 }
 
+/// The claims in a reply of a key-value store with revisions, or of a Kafka-like log.
 fn claims_of_reply(Other { f, value }: &Other) -> Vec<(EntryId, u64)> {
+    // All revisions of a store form one log, which has no name.
     let revisions = &Value::Null;
     let rows = |list: &Value| list.as_array().cloned().unwrap_or_default();
     match f.as_str() {
         "put" | "remove" => Vec::from_iter(claim(revisions, &value["revision"], json!([value["key"], value["value"]]))),
+        // Each event is `[revision, key, value]`.
         "watch" => {
             let events = rows(&value["changes"]["events"]);
             events.iter().filter_map(|event| claim(revisions, &event[0], json!([event[1], event[2]]))).collect()
         }
         "send" => Vec::from_iter(claim(&value["key"], &value["offset"], value["msg"].clone())),
+        // Each message is `[offset, value]`.
         "poll" => {
             let mut claims = Vec::new();
             for (key, messages) in value["msgs"].as_object().into_iter().flatten() {
@@ -96,6 +100,7 @@ fn claims_of_reply(Other { f, value }: &Other) -> Vec<(EntryId, u64)> {
     }
 }
 
+/// The claim that a log has this content at a position: the entry's id, and a hash of the content.
 fn claim(log: &Value, position: &Value, content: Value) -> Option<(EntryId, u64)> {
     let hash = |value: &Value| of_bytes(value.to_string().as_bytes());
     Some(((position.as_u64()?, hash(log)), hash(&content)))

@@ -27,14 +27,16 @@ const TIME_WEIGHT_MIN: f64 = 0.001;
 /// on the lost message's path.
 const DECAY: f64 = 0.5;
 /// The log line of a send may be read this long after the send, in ns.
-const LATENESS_NS: u64 = 30_000_000;
+const LOG_LAG_NS: u64 = 30_000_000;
 /// A sender counts as cut off if at least this many of its later messages are lost too.
 const LATER_LOSSES_MIN: usize = 2;
 
 /// The lost message that a witness is about.
 #[derive(Debug)]
 pub(super) struct LostMessage<'a> {
+    /// All messages of the history, to compare with.
     messages: &'a Messages,
+    /// When the lost message was acknowledged, and where it was delivered.
     timeline: &'a MessageTimeline,
     send: Send,
     /// The nodes that lack the message, although all of them, or one of them, should have it.
@@ -42,7 +44,7 @@ pub(super) struct LostMessage<'a> {
     /// The nodes that only pass messages on.
     brokers: BTreeSet<usize>,
     /// Whether several nodes lack a message that each should have got by itself.
-    is_shared: bool,
+    is_lacked_by_several: bool,
     /// When a node that lacks the message first delivered a later one of its sender, in ns.
     overtaken_ns: Option<u64>,
 }
@@ -51,7 +53,7 @@ impl<'a> LostMessage<'a> {
     /// Finds the lost message of a witness. `None` for other violations, and if the trace shows what became of the
     /// message's frames.
     pub fn find(inputs: DiagramInputs<'_>, messages: &'a Messages) -> Option<Self> {
-        let DiagramInputs { property, witness, evidence, frames, roster, .. } = inputs;
+        let DiagramInputs { property, witness, history, frames, roster, .. } = inputs;
         if !frames.arrived.is_empty() || !frames.lost.is_empty() {
             return None;
         }
@@ -64,11 +66,12 @@ impl<'a> LostMessage<'a> {
         let timeline = messages.get(*message?)?;
         let send = timeline.sent?;
 
-        let witness_node = evidence.nodes.iter().position(|name| Some(name) == witness.node.as_ref());
+        let witness_node = history.violating_node(witness);
         let mut lacking = messages.receivers.clone();
         lacking.extend(witness_node.filter(|node| *node != send.node));
         lacking.retain(|node| !timeline.delivered_ns.contains_key(node));
-        // The others may have been down, or have other subscriptions.
+        // If the message reached some node, only the witness's node surely owed it. The others that lack it may have
+        // been down, or have other subscriptions.
         let has_arrived = timeline.delivered_ns.keys().any(|node| *node != send.node);
         if let Some(witness_node) = witness_node.filter(|node| has_arrived && lacking.contains(node)) {
             lacking = BTreeSet::from([witness_node]);
@@ -79,7 +82,7 @@ impl<'a> LostMessage<'a> {
         Some(Self {
             overtaken_ns: arrivals.min().copied(),
             brokers: brokers(roster, messages),
-            is_shared: lacking.len() > 1 && messages.fan_out(),
+            is_lacked_by_several: lacking.len() > 1 && messages.reach_several_nodes(),
             messages,
             timeline,
             send,
@@ -99,7 +102,7 @@ impl<'a> LostMessage<'a> {
     /// before it.
     pub fn time_weight(&self, suspect: &Suspect, earlier_faults: usize) -> f64 {
         let end_ns = suspect.end_ns.unwrap_or(u64::MAX);
-        if end_ns.saturating_add(LATENESS_NS) < self.send.time {
+        if end_ns.saturating_add(LOG_LAG_NS) < self.send.time {
             // The harm of a restart shows in the first message after it, however long that takes.
             return (NEARLY_IN_FORCE * DECAY.powi(self.arrivals_since(end_ns) as i32)).max(TIME_WEIGHT_MIN);
         }
@@ -114,7 +117,7 @@ impl<'a> LostMessage<'a> {
 
     /// Whether a fault was on the message's path while that was under way.
     pub fn was_on_path(&self, suspect: &Suspect, fault: &FaultSpan) -> bool {
-        let is_under_way = suspect.end_ns.is_none_or(|end_ns| end_ns.saturating_add(LATENESS_NS) >= self.send.time)
+        let is_under_way = suspect.end_ns.is_none_or(|end_ns| end_ns.saturating_add(LOG_LAG_NS) >= self.send.time)
             && self.overtaken_ns.is_none_or(|overtaken_ns| suspect.begin_ns <= overtaken_ns);
         is_under_way && self.place_weight(suspect, fault) > PARTLY_ON_PATH
     }
@@ -128,40 +131,43 @@ impl<'a> LostMessage<'a> {
         let crash = cause.filter(|(_, fault)| is_crash(fault)).map(|(suspect, _)| suspect);
         let crashed_among = |nodes: &BTreeSet<usize>| crash?.nodes.intersection(nodes).next().copied();
 
-        // A broker that forgets takes a message only from those that have not fetched it yet.
-        let has_crashed_since = crash.is_some_and(|crash| crash.begin_ns + LATENESS_NS >= self.send.time);
+        // If some nodes got the message, a broker may have lost it in a crash before the others fetched it.
+        let has_crashed_since = crash.is_some_and(|crash| crash.begin_ns + LOG_LAG_NS >= self.send.time);
         let crashed_broker = if has_crashed_since { crashed_among(&self.brokers) } else { None };
         if !self.timeline.delivered_ns.is_empty() {
             return crashed_broker.or(witness_node.filter(|node| self.lacking.contains(node)));
         }
+
+        // No node got it. Look for an end of its path that stopped working, and then for a crash on the path.
         if self.is_sender_cut_off() {
             return Some(self.send.node);
         }
         if let Some(stalled) = self.only_receiver_if_stalled() {
             return Some(stalled);
         }
-        let crashed_receiver = if self.is_shared { None } else { crashed_among(&self.lacking) };
+        let crashed_receiver = if self.is_lacked_by_several { None } else { crashed_among(&self.lacking) };
         if let Some(node) = crashed_broker.or(crashed_receiver) {
             return Some(node);
         }
 
         match cause {
             // The sender may never have handed it over, and may even have taken a failure for a success.
-            Some((suspect, fault)) if self.has_kept_sender_out(suspect, fault) => None,
+            Some((suspect, fault)) if self.has_blocked_sender(suspect, fault) => None,
             _ if self.brokers.len() == 1 => self.brokers.first().copied(),
             _ => None,
         }
     }
 
+    /// How well a fault at this node explains the loss.
     fn node_weight(&self, node: usize, suspect: &Suspect) -> f64 {
         if self.brokers.contains(&node) {
             1.0
         } else if node == self.send.node {
-            // Between peers, the sender is needed until each has the message.
+            // The sender no longer matters once a broker has the message. Without brokers, it always does.
             let is_done = !self.brokers.is_empty() && self.has_reached_broker(suspect.begin_ns);
             if is_done { OFF_PATH } else { 1.0 }
         } else if self.lacking.contains(&node) {
-            if self.is_shared { PARTLY_ON_PATH } else { 1.0 }
+            if self.is_lacked_by_several { PARTLY_ON_PATH } else { 1.0 }
         } else if self.brokers.is_empty() {
             // A peer may relay or order messages.
             PARTLY_ON_PATH
@@ -199,8 +205,8 @@ impl<'a> LostMessage<'a> {
     }
 
     /// Whether a fault kept the sender from reaching a broker when it sent the message.
-    fn has_kept_sender_out(&self, suspect: &Suspect, fault: &FaultSpan) -> bool {
-        let is_in_force = suspect.begin_ns <= self.send.time + LATENESS_NS && self.was_on_path(suspect, fault);
+    fn has_blocked_sender(&self, suspect: &Suspect, fault: &FaultSpan) -> bool {
+        let is_in_force = suspect.begin_ns <= self.send.time + LOG_LAG_NS && self.was_on_path(suspect, fault);
         let is_acknowledged_later =
             self.timeline.acknowledged_ns.zip(suspect.end_ns).is_some_and(|(ns, end_ns)| ns > end_ns);
         let hits_link = fault.links.iter().any(|(from, to)| [*from, *to].contains(&self.send.node));

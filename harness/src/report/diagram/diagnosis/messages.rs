@@ -78,7 +78,7 @@ impl Messages {
     }
 
     /// Whether most messages reach several nodes, unlike the tasks of a work queue.
-    pub fn fan_out(&self) -> bool {
+    pub fn reach_several_nodes(&self) -> bool {
         let count = |least: usize| self.all.values().filter(|timeline| timeline.delivered_ns.len() >= least).count();
         2 * count(2) > count(1)
     }

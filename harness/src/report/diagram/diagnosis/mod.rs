@@ -29,7 +29,7 @@ pub(crate) use self::suspect::Suspect;
 use self::window::Window;
 pub(crate) use self::wording::DiagnosisText;
 use super::DiagramInputs;
-use super::evidence::Evidence;
+use super::evidence::HistoryExcerpt;
 use crate::store::replays::Count;
 use crate::store::shrunk::Shrunk;
 
@@ -41,11 +41,14 @@ const SHRUNK_MAX: usize = 6;
 /// Where and when a violation arose, and the faults that may have caused it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Diagnosis {
+    /// The node that went wrong, and the period in which it did.
     window: Window,
     /// The likeliest cause comes first.
     pub suspects: Vec<Suspect>,
-    /// How many suspects are likelier than a bug that needs no fault.
+    /// How many suspects are likelier than a bug that needs no fault. So that explanation would take this position
+    /// among the suspects.
     no_fault_rank: usize,
+    /// The faults of the smallest failing plan, if shrinking has found one that says more than the ranking.
     shrunk: Option<Shrunk>,
     /// Whether the smallest plan has a fault that began after this violation. It may then show a later one.
     is_shrunk_to_later: bool,
@@ -55,10 +58,11 @@ pub(crate) struct Diagnosis {
 /// What is known about the run's plan without any fault.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Control {
-    /// The history came without its plan.
+    /// No such run can be made, because the history came without its plan.
     #[default]
     Impossible,
     Untried,
+    /// How many runs were made, and in how many the violation `returned`.
     Measured(Count),
 }
 
@@ -67,24 +71,27 @@ impl Diagnosis {
     pub fn with_control(mut self, control: Control) -> Self {
         match control {
             Control::Measured(Count { returned: 1.., .. }) => self.no_fault_rank = 0,
+            // Every run without faults passed, so every suspect is likelier than no fault.
             Control::Measured(_) if self.shrunk.is_none() => self.no_fault_rank = self.suspects.len().max(1),
             _ => {}
         }
         Self { control, ..self }
     }
 
+    /// Ranks the faults of a violation. `shrunk` is the result of shrinking, if the plan was shrunk.
     pub fn new(inputs: DiagramInputs<'_>, observations: &Observations, shrunk: Option<Shrunk>) -> Self {
+        // Ignore a shrunk plan that is still large, or that has ruled nothing out.
         let shrunk = shrunk.filter(|shrunk| {
             let count = shrunk.faults.len();
-            count <= SHRUNK_MAX
-                && (shrunk.is_proven
-                    || shrunk.has_failed_with_fewer
-                    || count <= 1
-                    || count < inputs.evidence.faults.len())
+            let is_reduced = count <= 1 || count < inputs.history.faults.len();
+            count <= SHRUNK_MAX && (shrunk.is_proven || shrunk.has_failed_with_fewer || is_reduced)
         });
+
         let mut window = Window::find(inputs, observations);
         let loss = LostMessage::find(inputs, &observations.messages);
-        let mut later_faults = inputs.evidence.faults.iter().filter(|fault| fault.began.1 > window.certain_ns);
+
+        // A shrunk plan with a fault that began after this violation proves nothing about it.
+        let mut later_faults = inputs.history.faults.iter().filter(|fault| fault.begin_ns() > window.certain_ns);
         let is_shrunk_to_later =
             shrunk.as_ref().is_some_and(|shrunk| later_faults.any(|fault| shrunk.has(fault.id, &fault.f)));
 
@@ -93,9 +100,11 @@ impl Diagnosis {
         if proof.is_some_and(|shrunk| shrunk.faults.is_empty() && !shrunk.leaves_node_out) {
             no_fault_rank = 0;
         }
+
+        // The likeliest fault shows where on its path a lost message disappeared.
         if let Some(loss) = loss {
             let cause = suspects[..no_fault_rank.min(suspects.len())].first();
-            let cause = cause.map(|suspect| (suspect, &inputs.evidence.faults[suspect.position]));
+            let cause = cause.map(|suspect| (suspect, &inputs.history.faults[suspect.position]));
             window.node = loss.losing_node(window.node, cause);
         }
         Self { window, suspects, no_fault_rank, shrunk, is_shrunk_to_later, control: Control::Impossible }
@@ -125,8 +134,9 @@ impl Diagnosis {
         others.fold(best.begin_ns, u64::min).min(self.first_bad_ns())
     }
 
-    /// The suspects that the picture and the log lines follow: those that shrinking has left, or else the first.
-    pub fn followed(&self) -> &[Suspect] {
+    /// The suspects that the diagram and the log excerpt focus on: those that shrinking has left, or else the
+    /// likeliest.
+    pub fn blamed_suspects(&self) -> &[Suspect] {
         if self.needs_no_fault() {
             return &[];
         }
@@ -140,12 +150,12 @@ impl Diagnosis {
     }
 
     /// The field `diagnosis` of a verdict.
-    pub fn to_json(&self, property: &str, evidence: &Evidence) -> Value {
+    pub fn to_json(&self, property: &str, history: &HistoryExcerpt) -> Value {
         let suspects = self.suspects.iter().take(LISTED_MAX).map(|suspect| {
             json!({
                 "id": suspect.id,
-                "fault": evidence.faults[suspect.position].f,
-                "nodes": Vec::from_iter(suspect.nodes.iter().map(|node| node_name(evidence, *node))),
+                "fault": history.faults[suspect.position].f,
+                "nodes": Vec::from_iter(suspect.nodes.iter().map(|node| node_name(history, *node))),
                 "begin_ns": suspect.begin_ns,
                 "end_ns": suspect.end_ns,
                 "basis": suspect.basis,
@@ -153,7 +163,7 @@ impl Diagnosis {
         });
         json!({
             "property": property,
-            "node": self.window.node.map(|node| node_name(evidence, node)),
+            "node": self.window.node.map(|node| node_name(history, node)),
             "last_good": self.window.last_good.as_ref().map(Observation::to_json),
             "first_bad": self.window.first_bad.to_json(),
             "no_fault_rank": self.no_fault_rank,
@@ -162,7 +172,7 @@ impl Diagnosis {
     }
 }
 
-/// A history without a header may name a node only after the part that the evidence covers.
-fn node_name(evidence: &Evidence, node: usize) -> &str {
-    evidence.nodes.get(node).map_or("another node", String::as_str)
+/// A history without a header may name a node only after the part that the excerpt covers.
+fn node_name(history: &HistoryExcerpt, node: usize) -> &str {
+    history.nodes.get(node).map_or("another node", String::as_str)
 }

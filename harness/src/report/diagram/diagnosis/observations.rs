@@ -27,16 +27,21 @@ const OUTPUTS_MAX: usize = 200_000;
 /// The observations for one witness. Nodes are positions in the history's names.
 #[derive(Debug, Default)]
 pub(crate) struct Observations {
+    /// What each fault's ops add up to, by its id.
     pub(super) faults: BTreeMap<u64, FaultProgress>,
     /// The nodes that became leaders, by the time of that.
     pub(super) leaders: BTreeMap<u64, usize>,
+    /// When the heal began.
     pub(super) heal_ns: Option<u64>,
     /// The first element that a step of the witness adds.
     pub(super) element: Option<Element>,
     /// For each node, the messages of the witness in the order of their first deliveries.
     pub(super) deliveries: BTreeMap<usize, Vec<u64>>,
+    /// The comparisons of replicas.
     pub(super) copies: Copies,
+    /// Who sent and delivered each message.
     pub(super) messages: Messages,
+    /// What each node claims about the entries of a shared log.
     pub(super) entries: Entries,
     /// The latest outputs up to the last step.
     outputs: VecDeque<Output>,
@@ -59,10 +64,12 @@ pub(super) struct Output {
 /// What all ops of one fault add up to, including its restarts.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FaultProgress {
+    /// The nodes that its ops name.
     pub nodes: BTreeSet<usize>,
     /// The nodes that the fault has restarted, and that are not ready yet.
     pub starting: BTreeSet<usize>,
     pub last_op_ns: u64,
+    /// Whether an op other than a resume completed with evidence of an effect.
     pub has_effect: bool,
     /// Whether the fault completed without evidence of an effect.
     pub has_missed: bool,
@@ -72,13 +79,14 @@ pub(super) struct FaultProgress {
 #[derive(Debug)]
 pub(super) struct Element {
     pub value: Value,
+    /// The reply to its insertion.
     pub acknowledged: Observation,
     /// What the reads of each node showed.
     pub reads: BTreeMap<usize, Presence>,
     /// The first dequeue that returned a later element.
     pub overtaken: Option<Observation>,
     /// The elements that were enqueued after it, until one of them overtakes it.
-    later: BTreeSet<String>,
+    later_elements: BTreeSet<String>,
 }
 
 /// Whether the reads of one node had an element.
@@ -93,12 +101,14 @@ pub(super) struct Presence {
 #[derive(Clone, Copy, Debug, Default)]
 struct Request {
     began_ns: u64,
+    /// Whether the request or its reply is a step of the witness.
     is_step: bool,
     /// Whether an earlier part of a long reply had the element.
     has_element: bool,
 }
 
 impl Observations {
+    /// Reads a history up to [`LOOKAHEAD_OPS`] after the witness's last step.
     pub fn read(history: impl Read, witness: &Witness) -> Result<Self, HistoryError> {
         let steps = BTreeSet::from_iter(witness.steps.iter().map(|step| step.index));
         let last_step = steps.last().copied().unwrap_or(0);
@@ -116,6 +126,7 @@ impl Observations {
 
             match (op.process, &op.event) {
                 _ if op.index > last_step.saturating_add(LOOKAHEAD_OPS) => break,
+                // A long reply is split into `part` ops, which come before the op that completes the request.
                 (_, Event::Other(other)) if other.f == "part" => observations.record_reply_part(&other.value),
                 (Process::Nemesis, Event::Other(other)) if other.f == ROUND => {
                     observations.copies.record_round(&op, &other.value, reader.names());
@@ -265,7 +276,7 @@ impl Element {
             acknowledged,
             reads: BTreeMap::new(),
             overtaken: None,
-            later: BTreeSet::new(),
+            later_elements: BTreeSet::new(),
         })
     }
 
@@ -274,6 +285,7 @@ impl Element {
         Some(read["value"].as_array()?.contains(&self.value))
     }
 
+    /// Records a reply that may show whether the element is still there.
     fn observe(&mut self, Other { f, value }: &Other, request: Request, observation: Observation) {
         match f.as_str() {
             "read" => {
@@ -288,9 +300,9 @@ impl Element {
                 }
             }
             "enqueue" if self.overtaken.is_none() => {
-                self.later.insert(value["value"].to_string());
+                self.later_elements.insert(value["value"].to_string());
             }
-            "dequeue" if self.later.contains(&value["value"].to_string()) => {
+            "dequeue" if self.later_elements.contains(&value["value"].to_string()) => {
                 self.overtaken.get_or_insert(observation);
             }
             _ => {}

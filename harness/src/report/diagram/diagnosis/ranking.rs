@@ -1,7 +1,8 @@
 //! Orders the faults of a run by how likely each is to have caused a violation.
 //!
 //! The score of a fault is the product of weights for its place and its kind, and the likelihood of its [`Timing`]. The
-//! weights are relative to a kill or a pause of the wrong node. `ground_truth -- diagnosis` measures the result.
+//! weights are relative to a kill or a pause of the node that went wrong. `ground_truth -- diagnosis` measures the
+//! result.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,14 +28,14 @@ const DAMAGING: f64 = 2.0;
 /// The weight of a partition or a stutter.
 const DISRUPTIVE: f64 = 0.7;
 /// The weight of an admin action.
-const ROUTINE: f64 = 0.3;
+const ADMIN_ACTION: f64 = 0.3;
 /// The weight of a fault that only slows things down.
 const MILD: f64 = 0.2;
 /// Each earlier fault of the same class and place that did no harm makes a fault this much less likely, up to so many.
-const REPEATED: f64 = 0.6;
+const REPEAT_DISCOUNT: f64 = 0.6;
 const REPEATS_MAX: usize = 4;
 /// The weight of a fault that bears directly on what went wrong.
-const DIRECT: f64 = 10.0;
+const DIRECT_CAUSE: f64 = 10.0;
 /// The weight of a bug that needs no fault.
 const NO_FAULT: f64 = 1.0;
 /// The score of a bug that needs no fault, against the faults that may have lost a message.
@@ -47,7 +48,7 @@ const NO_FAULT_MARGIN: f64 = 2.5;
 /// A node's last output may be read this long after its exit, in ns.
 const EXIT_LAG_NS: u64 = 100_000_000;
 /// Damage that stays may take so many times longer to show.
-const DAMAGE_DELAY: u64 = 10;
+const DAMAGE_DELAY_FACTOR: u64 = 10;
 /// Harm is expected within half the usual length of the run's faults. These are the bounds of that length, in ns.
 const FAULT_LENGTH_MIN_NS: u64 = 20_000_000;
 const FAULT_LENGTH_MAX_NS: u64 = 1_000_000_000;
@@ -60,6 +61,7 @@ struct Ranking<'a> {
     /// The nodes of the witness.
     concerned: Vec<usize>,
     timing: Timing,
+    /// The median time from a fault to its harm, estimated as half the median length of the suspects.
     delay_ns: u64,
 }
 
@@ -72,11 +74,12 @@ pub(super) fn rank(
     loss: Option<&LostMessage<'_>>,
     shrunk: Option<&Shrunk>,
 ) -> (Vec<Suspect>, usize) {
-    let concerned = lanes::concerned(inputs.witness, inputs.evidence);
+    let concerned = lanes::concerned(inputs.witness, inputs.history);
     let traced = traced_faults(inputs, &concerned);
 
+    // A fault that shrinking has left is always a suspect. Any other must have begun in time, and had an effect.
     let mut suspects = Vec::new();
-    for (position, fault) in inputs.evidence.faults.iter().enumerate() {
+    for (position, fault) in inputs.history.faults.iter().enumerate() {
         let basis = match shrunk.filter(|shrunk| shrunk.has(fault.id, &fault.f)) {
             Some(shrunk) if shrunk.is_proven => Basis::Needed,
             Some(_) => Basis::SmallestPlan,
@@ -85,7 +88,12 @@ pub(super) fn rank(
         };
         let suspect = Suspect::new(position, fault, basis, observations);
         let is_in_time = suspect.begin_ns <= window.certain_ns;
-        if basis < Basis::Trace || is_in_time && (basis == Basis::Trace || !had_no_effect(fault, observations)) {
+        let is_suspect = match basis {
+            Basis::Needed | Basis::SmallestPlan => true,
+            Basis::Trace => is_in_time,
+            Basis::Guess => is_in_time && !had_no_effect(fault, observations),
+        };
+        if is_suspect {
             suspects.push(suspect);
         }
     }
@@ -94,28 +102,33 @@ pub(super) fn rank(
     let timing = Timing::new(window, observations, delay_ns);
     let ranking = Ranking { inputs, observations, window, concerned, timing, delay_ns };
     for suspect in &mut suspects {
-        let fault = &inputs.evidence.faults[suspect.position];
+        let fault = &inputs.history.faults[suspect.position];
         let place_factor =
             loss.map_or_else(|| ranking.place_weight(suspect, fault), |loss| loss.place_weight(suspect, fault));
         suspect.is_near = place_factor > OTHER_NODE;
     }
 
-    let scores = loss
-        .map_or_else(|| ranking.scores(&suspects), |loss| scores_for_loss(loss, &suspects, &inputs.evidence.faults));
+    // Sort by the strength of the basis first, and by the score within each basis.
+    let scores =
+        loss.map_or_else(|| ranking.scores(&suspects), |loss| scores_for_loss(loss, &suspects, &inputs.history.faults));
     let mut scored = Vec::from_iter(scores.into_iter().zip(suspects));
     scored.sort_by(|(score, suspect), (other_score, other)| {
         suspect.basis.cmp(&other.basis).then(other_score.total_cmp(score))
     });
 
-    let is_disturbed = scored.iter().any(|(_, suspect)| ranking.was_in_force(suspect));
-    let no_fault = match loss {
+    // A bug that needs no fault is much less likely if a fault was in force when the node went wrong.
+    let had_fault_in_force = scored.iter().any(|(_, suspect)| ranking.was_in_force(suspect));
+    let no_fault_score = match loss {
         Some(_) => NO_FAULT_FOR_LOSS,
-        None => ranking.timing.without_fault() * if is_disturbed { NO_FAULT / DIRECT } else { NO_FAULT },
+        None => ranking.timing.without_fault() * if had_fault_in_force { NO_FAULT / DIRECT_CAUSE } else { NO_FAULT },
     };
+
+    // Count the suspects that beat it. One that is more than a guess always does.
     let count_above =
         |least: f64| scored.partition_point(|(score, suspect)| suspect.basis < Basis::Guess || *score >= least);
-    let likelier = if count_above(no_fault / NO_FAULT_MARGIN) == 0 { 0 } else { count_above(no_fault).max(1) };
-    (scored.into_iter().map(|(_, suspect)| suspect).collect(), likelier)
+    let likelier_count =
+        if count_above(no_fault_score / NO_FAULT_MARGIN) == 0 { 0 } else { count_above(no_fault_score).max(1) };
+    (scored.into_iter().map(|(_, suspect)| suspect).collect(), likelier_count)
 }
 
 /// The scores of suspects for a lost message. They are in the order in which they began.
@@ -130,7 +143,7 @@ fn scores_for_loss(loss: &LostMessage<'_>, suspects: &[Suspect], faults: &[Fault
             _ => kind_weight(fault),
         };
         scores.push(loss.place_weight(suspect, fault) * kind_factor * loss.time_weight(suspect, earlier_faults));
-        // A fault that only holds the message up leaves it to the next one.
+        // A fault that can lose the message makes later ones less likely. A pause only delays it, and doesn't count.
         if loss.was_on_path(suspect, fault) && kind_factor > PAUSE_FOR_LOSS {
             earlier_faults += 1;
         }
@@ -140,10 +153,10 @@ fn scores_for_loss(loss: &LostMessage<'_>, suspects: &[Suspect], faults: &[Fault
 
 /// The ids of the faults that dropped, delayed or duplicated a message of the witness.
 fn traced_faults(
-    DiagramInputs { property, evidence, frames, traffic, .. }: DiagramInputs<'_>,
+    DiagramInputs { property, history, frames, traffic, .. }: DiagramInputs<'_>,
     concerned: &[usize],
 ) -> BTreeSet<u64> {
-    let drawn = drawn_frame::all(evidence, frames, concerned).into_iter();
+    let drawn = drawn_frame::all(history, frames, concerned).into_iter();
     // A frame that arrived late or twice explains a wrong order or a repeat, but no loss.
     let is_about_arrival = property.ends_with("-order") || property == "no-duplication";
     let relevant = drawn.filter(|frame| {
@@ -158,7 +171,7 @@ fn traced_faults(
 /// Whether the history says that a fault had no effect.
 fn had_no_effect(fault: &FaultSpan, observations: &Observations) -> bool {
     // A command that failed or timed out may have done part of its work, and histories of other tools complete nothing.
-    let is_measured = !fault.is_action() && !fault.is_change && faults::find(&fault.f).is_some();
+    let is_measured = !fault.is_action() && !fault.changes_cluster && faults::find(&fault.f).is_some();
     is_measured
         && observations.faults.get(&fault.id).is_some_and(|progress| progress.has_missed && !progress.has_effect)
 }
@@ -178,25 +191,30 @@ impl Ranking<'_> {
         let mut counts: BTreeMap<_, usize> = BTreeMap::new();
         let mut scores = Vec::new();
         for suspect in suspects {
-            let fault = &self.inputs.evidence.faults[suspect.position];
+            let fault = &self.inputs.history.faults[suspect.position];
             let place_factor = self.place_weight(suspect, fault);
 
+            // The system survived the earlier faults of the same class and place, so it probably survives this one too.
             let class = faults::find(&fault.f).map_or(fault.f.as_str(), |entry| entry.class);
             let earlier = counts.entry((class, &fault.action, place_factor.to_bits())).or_default();
-            let repeat_factor = REPEATED.powi((*earlier).min(REPEATS_MAX) as i32);
+            let repeat_factor = REPEAT_DISCOUNT.powi((*earlier).min(REPEATS_MAX) as i32);
             if self.timing.has_outputs() {
                 *earlier += 1;
             }
 
-            let kind_factor = kind_weight(fault) * if self.is_direct(suspect, fault) { DIRECT } else { 1.0 };
+            let kind_factor =
+                kind_weight(fault) * if self.is_direct_cause(suspect, fault) { DIRECT_CAUSE } else { 1.0 };
             scores.push(place_factor * kind_factor * repeat_factor * self.time_weight(suspect, fault));
         }
         scores
     }
 
-    /// Whether the wrong node crashed before it had recovered from this fault, claimed to lead while the fault cut it
-    /// off, or went wrong as a watcher after this compaction.
-    fn is_direct(&self, suspect: &Suspect, fault: &FaultSpan) -> bool {
+    /// Whether a fault bears directly on what went wrong, which depends on the property:
+    ///
+    /// - a second leader appeared while the fault was in force;
+    /// - a watcher went wrong, and the fault is a compaction;
+    /// - a node crashed or failed an assertion before it had recovered from the fault.
+    fn is_direct_cause(&self, suspect: &Suspect, fault: &FaultSpan) -> bool {
         if self.inputs.property == "one-leader-per-term" {
             return self.was_in_force(suspect);
         }
@@ -206,7 +224,7 @@ impl Ranking<'_> {
 
         let Window { node, first_bad, .. } = self.window;
         let is_ongoing = suspect.end_ns.is_none_or(|end_ns| end_ns.saturating_add(EXIT_LAG_NS) >= first_bad.time);
-        // A second crash may have interrupted the recovery that would have met the damage.
+        // Damage stays suspect until the node has served again, since another crash may have cut its recovery short.
         let has_served =
             self.observations.outputs_of(*node).next_back().is_none_or(|last| Some(last.time) > suspect.end_ns);
         let is_unrecovered = is_ongoing || leaves_damage(fault) && !has_served;
@@ -216,26 +234,28 @@ impl Ranking<'_> {
 
     /// Whether a fault was disturbing the wrong node at the moment when that went wrong.
     fn was_in_force(&self, suspect: &Suspect) -> bool {
-        let fault = &self.inputs.evidence.faults[suspect.position];
+        let fault = &self.inputs.history.faults[suspect.position];
         let period = suspect.begin_ns..suspect.end_ns.unwrap_or(u64::MAX).saturating_add(EXIT_LAG_NS);
         self.window.wrong_output.as_ref().is_some_and(|wrong| period.contains(&wrong.time))
             && self.place_weight(suspect, fault) * kind_weight(fault) >= DISRUPTIVE
     }
 
+    /// The likelihood of the violation's time, if this fault caused it.
     fn time_weight(&self, suspect: &Suspect, fault: &FaultSpan) -> f64 {
         let end_ns = suspect.end_ns.unwrap_or(self.window.first_bad.time).max(suspect.begin_ns);
         let period = suspect.begin_ns..end_ns;
         let soon = self.timing.with_fault(&period, self.delay_ns);
         if leaves_damage(fault) {
-            soon.max(self.timing.with_fault(&period, DAMAGE_DELAY * self.delay_ns))
+            soon.max(self.timing.with_fault(&period, DAMAGE_DELAY_FACTOR * self.delay_ns))
         } else {
             soon
         }
     }
 
+    /// How close a fault was to the node that went wrong, from [`OTHER_NODE`] to 1.
     fn place_weight(&self, suspect: &Suspect, fault: &FaultSpan) -> f64 {
-        // A call that was hit belongs to the application, wherever that shows.
-        if fault.hit.is_some() {
+        // The harm of a failed remote call may show at any node, so its place doesn't matter.
+        if fault.hit_call.is_some() {
             return 1.0;
         }
 
@@ -244,12 +264,13 @@ impl Ranking<'_> {
             weight = weight.max(self.node_weight(*node, suspect));
         }
         for node in BTreeSet::from_iter(fault.links.iter().flat_map(|(from, to)| [*from, *to])) {
-            let share = if is_cut_off(node, fault, self.inputs.evidence.nodes.len()) { 1.0 } else { SOME_LINKS };
+            let share = if is_cut_off(node, fault, self.inputs.history.nodes.len()) { 1.0 } else { SOME_LINKS };
             weight = weight.max(share * self.node_weight(node, suspect));
         }
         weight
     }
 
+    /// The weight of a fault at this node. If it is unknown which node went wrong, the leader is assumed.
     fn node_weight(&self, node: usize, suspect: &Suspect) -> f64 {
         let leader = self.observations.leaders.range(..=suspect.begin_ns).next_back().map(|(_, node)| *node);
         let is_involved = leader == Some(node) || self.concerned.contains(&node) || self.inputs.roster.is_backend(node);
@@ -262,10 +283,11 @@ impl Ranking<'_> {
     }
 }
 
+/// How likely a fault of this kind is to expose a bug, relative to a kill.
 fn kind_weight(fault: &FaultSpan) -> f64 {
     match fault.f.as_str() {
         _ if leaves_damage(fault) => DAMAGING,
-        _ if fault.is_action() => ROUTINE,
+        _ if fault.is_action() => ADMIN_ACTION,
         "fsync-error" | "read-error" | "disk-full" => DAMAGING,
         "partition" | "flap" | "stutter" => DISRUPTIVE,
         name if name == "disk-slow" || faults::find(name).is_some_and(|entry| entry.class == "link") => MILD,
@@ -286,6 +308,6 @@ fn is_cut_off(node: usize, fault: &FaultSpan, nodes: usize) -> bool {
 
 /// Whether the effect of a fault outlasts it: it changed files, hit a call, or left connections half open.
 fn leaves_damage(fault: &FaultSpan) -> bool {
-    let files = fault.evidence.as_ref().and_then(|evidence| evidence["files"].as_array());
-    fault.lingers || fault.f != "disk-slow" && files.is_some_and(|files| !files.is_empty())
+    let files = fault.completion_value.as_ref().and_then(|value| value["files"].as_array());
+    fault.has_lasting_effect || fault.f != "disk-slow" && files.is_some_and(|files| !files.is_empty())
 }

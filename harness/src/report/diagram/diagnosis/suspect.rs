@@ -11,7 +11,7 @@ use super::observations::Observations;
 #[derive(Clone, Debug)]
 pub(crate) struct Suspect {
     pub id: u64,
-    /// The fault's position in `Evidence::faults`.
+    /// The fault's position in `history.faults`.
     pub position: usize,
     pub begin_ns: u64,
     /// A kill lasts until its node is ready again. `None` if the fault never ended.
@@ -41,11 +41,11 @@ impl Suspect {
     pub(super) fn new(position: usize, fault: &FaultSpan, basis: Basis, observations: &Observations) -> Self {
         let progress = observations.faults.get(&fault.id).cloned().unwrap_or_default();
         let ended_ns = fault.ended.map(|(_, ns)| ns);
-        let begin_ns = match (&fault.hit, fault.f.as_str()) {
+        let begin_ns = match (&fault.hit_call, fault.f.as_str()) {
             (Some(hit), _) => hit.at_ns,
             // These faults may wait for a disk call, and only lose data as they complete.
-            (None, "power-failure" | "crash-at-io") => ended_ns.unwrap_or(fault.began.1),
-            _ => fault.began.1,
+            (None, "power-failure" | "crash-at-io") => ended_ns.unwrap_or(fault.begin_ns()),
+            _ => fault.begin_ns(),
         };
         let end_ns = if progress.starting.is_empty() { ended_ns.map(|ns| ns.max(progress.last_op_ns)) } else { None };
 

@@ -21,7 +21,9 @@ const ELEMENT_MAX: usize = 40;
 pub(super) struct Window {
     /// The node that is wrong; `None` if several are, or if only their clients saw it.
     pub node: Option<usize>,
+    /// The last op that shows things to be right, if there is one.
     pub last_good: Option<Observation>,
+    /// The first op that shows them to be wrong.
     pub first_bad: Observation,
     pub harm_time: HarmTime,
     /// The reply, delivery or exit with which the node may have gone wrong on the spot. For a loss, that is the
@@ -45,6 +47,7 @@ pub(super) enum HarmTime {
 }
 
 impl Observation {
+    /// A copy that says what the node did with the element, as in `lacked 7`.
     fn with_fact(&self, verb: &str, element: &Element) -> Self {
         let value = clipped(&harmless(&element.value.to_string()), ELEMENT_MAX);
         Self { fact: Some(format!("{verb} {value}")), ..self.clone() }
@@ -52,15 +55,16 @@ impl Observation {
 }
 
 impl Window {
+    /// Starts with the witness's first and last step, and narrows that window by rules for each property.
     pub fn find(inputs: DiagramInputs<'_>, observations: &Observations) -> Self {
         let mut window = Self::between_steps(inputs, observations);
         match inputs.property {
             "acknowledged-survives" | "reads-complete" => {
                 if let Some(element) = &observations.element {
-                    window.follow_element(element);
+                    window.narrow_by_element(element);
                 }
             }
-            "replicas-agree" => window.follow_copies(inputs.witness, &observations.copies),
+            "replicas-agree" => window.narrow_by_replicas(inputs.witness, &observations.copies),
             "total-order" | "uniform-total-order" | "gap-free-order" | "one-order" => {
                 window.node = odd_one_out(&observations.deliveries);
                 window.begin_at_broadcast(inputs);
@@ -84,15 +88,16 @@ impl Window {
             }
             "tests-pass" => window.node = None,
             _ => {
-                window.follow_operations(inputs);
+                window.narrow_by_operations(inputs);
                 if let Some(read) = window.last_good_read(observations) {
                     window.last_good = Some(read);
                 }
             }
         }
 
+        // A node that is alone with its claim about a log entry is likelier to be wrong than the witness's node.
         if let Some(odd) = observations.entries.odd_claim().filter(|odd| odd.node != window.node) {
-            window.follow_odd_claim(odd);
+            window.move_to_odd_claim(odd);
         }
 
         // A client only passes on what the servers behind it say.
@@ -106,10 +111,10 @@ impl Window {
 
     /// The window from the first step of the witness to its last.
     fn between_steps(
-        DiagramInputs { property, witness, evidence, .. }: DiagramInputs<'_>,
+        DiagramInputs { property, witness, history, .. }: DiagramInputs<'_>,
         observations: &Observations,
     ) -> Self {
-        let steps = witness.steps.iter().filter(|step| !is_fault(step, &evidence.steps));
+        let steps = witness.steps.iter().filter(|step| !is_fault(step, history.typed_steps()));
         // The proof that a watcher has skipped a change may come after the skip.
         let last = if is_about_watches(property) {
             steps.clone().next_back()
@@ -118,6 +123,7 @@ impl Window {
         };
         let first_bad = last.or(witness.steps.last()).map(Observation::of_step).unwrap_or_default();
 
+        // A violation that only shows after the heal was found by a final check, long after the harm was done.
         let heal_ns = observations.heal_ns.unwrap_or(u64::MAX);
         let first = steps.min_by_key(|step| step.index);
         let last_good =
@@ -128,7 +134,7 @@ impl Window {
             None => HarmTime::Anywhere,
         };
 
-        let node = evidence.nodes.iter().position(|name| Some(name) == witness.node.as_ref());
+        let node = history.violating_node(witness);
         let is_output = observations.outputs_of(None).any(|output| output.index == first_bad.index);
         let wrong_output = (is_output || harm_time == HarmTime::End).then(|| first_bad.clone());
         Self { node, certain_ns: first_bad.time, last_good, first_bad, harm_time, wrong_output }
@@ -142,7 +148,7 @@ impl Window {
     }
 
     /// The window of a divergence begins at the last comparison that the odd copy passed.
-    fn follow_copies(&mut self, witness: &Witness, copies: &Copies) {
+    fn narrow_by_replicas(&mut self, witness: &Witness, copies: &Copies) {
         if witness.shape == "diverged" {
             self.node = copies.odd_node();
             self.first_bad.node = self.node;
@@ -155,7 +161,7 @@ impl Window {
     }
 
     /// The checker has believed the one node that disagrees with all others, so the witness is about an innocent one.
-    fn follow_odd_claim(&mut self, odd: Observation) {
+    fn move_to_odd_claim(&mut self, odd: Observation) {
         self.node = odd.node;
         self.last_good = None;
         self.certain_ns = odd.time;
@@ -165,12 +171,10 @@ impl Window {
     }
 
     /// Narrows the window to the request that does not fit, and the last one that had ended before it.
-    fn follow_operations(&mut self, DiagramInputs { witness, evidence, .. }: DiagramInputs<'_>) {
-        let Some(wrong) =
-            witness.bars.iter().filter(|operation| operation.is_wrong).max_by_key(|operation| operation.end_ns)
-        else {
-            return;
-        };
+    fn narrow_by_operations(&mut self, DiagramInputs { witness, history, .. }: DiagramInputs<'_>) {
+        let operations = &witness.bars;
+        let wrong = operations.iter().filter(|operation| operation.is_wrong).max_by_key(|operation| operation.end_ns);
+        let Some(wrong) = wrong else { return };
         let Some(end_ns) = wrong.end_ns else { return };
         let observation = |operation: &Bar, time| {
             let step = witness.steps.iter().rfind(|step| operation.lines.contains(&step.index));
@@ -178,14 +182,14 @@ impl Window {
             Observation { index, time, node: None, fact: None }
         };
 
-        let earlier = witness.bars.iter().filter(|operation| operation.end_ns.is_some_and(|ns| ns < wrong.begin_ns));
+        let earlier = operations.iter().filter(|operation| operation.end_ns.is_some_and(|ns| ns < wrong.begin_ns));
         self.last_good = earlier
             .max_by_key(|operation| operation.begin_ns)
             .map(|operation| observation(operation, operation.begin_ns));
         self.first_bad = observation(wrong, end_ns);
         self.certain_ns = end_ns;
         self.wrong_output = Some(self.first_bad.clone());
-        self.node = evidence.nodes.iter().position(|name| *name == wrong.node);
+        self.node = history.nodes.iter().position(|name| *name == wrong.node);
         self.harm_time = if self.last_good.is_some() { HarmTime::Start } else { HarmTime::End };
     }
 
@@ -208,7 +212,7 @@ impl Window {
     }
 
     /// Narrows the window of a lost element by the reads or dequeues during the run.
-    fn follow_element(&mut self, element: &Element) {
+    fn narrow_by_element(&mut self, element: &Element) {
         self.harm_time = HarmTime::Start;
         self.last_good = Some(element.acknowledged.with_fact("acknowledged", element));
         self.wrong_output = self.last_good.clone();
@@ -217,26 +221,28 @@ impl Window {
             self.first_bad = dequeue.with_fact("returned a later element than", element);
         }
 
+        // Among the nodes that end without the element, find the last read that had it, and the next one that didn't.
         let lacking = Vec::from_iter(element.reads.iter().filter(|(_, reads)| reads.first_absent.is_some()));
-        let absences = lacking.iter().filter_map(|(_, reads)| reads.first_absent.as_ref());
-        let presences = Vec::from_iter(lacking.iter().filter_map(|(_, reads)| reads.last_present.as_ref()));
-        let last_present = presences.iter().max_by_key(|read| read.time);
+        let reads_without = lacking.iter().filter_map(|(_, reads)| reads.first_absent.as_ref());
+        let reads_with = Vec::from_iter(lacking.iter().filter_map(|(_, reads)| reads.last_present.as_ref()));
+        let last_present = reads_with.iter().max_by_key(|read| read.time);
         let since_ns = last_present.map_or(0, |read| read.time);
-        let Some(first_absent) = absences.filter(|read| read.time >= since_ns).min_by_key(|read| read.time) else {
+        let Some(first_absent) = reads_without.filter(|read| read.time >= since_ns).min_by_key(|read| read.time) else {
             return;
         };
         self.first_bad = first_absent.with_fact("lacked", element);
 
         // An element that never reached all nodes was at risk from the start, however long some of them still showed
         // it.
-        let has_stayed_put = presences.iter().all(|read| read.node == element.acknowledged.node);
+        let was_only_at_origin = reads_with.iter().all(|read| read.node == element.acknowledged.node);
         let has_missed_a_node = lacking.iter().any(|(_, reads)| {
             reads.last_present.is_none() && reads.first_absent.as_ref().is_some_and(|read| read.time < since_ns)
         });
-        if lacking.len() > 1 && (has_stayed_put || has_missed_a_node) {
+        if lacking.len() > 1 && (was_only_at_origin || has_missed_a_node) {
             return;
         }
 
+        // The element had spread, so it was lost between those two reads.
         self.node = if let [(node, _)] = lacking[..] { Some(*node) } else { None };
         self.wrong_output = Some(first_absent.clone());
         if let Some(read) = last_present {
@@ -246,8 +252,8 @@ impl Window {
     }
 
     /// A delivery in the wrong order is no good observation, so the window begins where the first message was sent.
-    fn begin_at_broadcast(&mut self, DiagramInputs { evidence, .. }: DiagramInputs<'_>) {
-        let broadcast = evidence.seen.iter().find_map(|op| match op.what {
+    fn begin_at_broadcast(&mut self, DiagramInputs { history, .. }: DiagramInputs<'_>) {
+        let broadcast = history.ops().iter().find_map(|op| match op.what {
             OpMeaning::Broadcast(message) => Some((op, message)),
             _ => None,
         });
@@ -260,10 +266,11 @@ impl Window {
 
     /// The witness of a total order may end with a correct node, but the harm shows in the first delivery of the odd
     /// one.
-    fn end_at_odd_delivery(&mut self, DiagramInputs { witness, evidence, .. }: DiagramInputs<'_>) {
-        let name = self.node.and_then(|node| evidence.nodes.get(node));
+    fn end_at_odd_delivery(&mut self, DiagramInputs { witness, history, .. }: DiagramInputs<'_>) {
+        let name = self.node.and_then(|node| history.nodes.get(node));
         let own_steps = witness.steps.iter().filter(|step| Some(&step.process) == name);
-        let deliveries = own_steps.filter(|step| matches!(evidence.steps.action(step.index), Action::Delivers(_)));
+        let deliveries =
+            own_steps.filter(|step| matches!(history.typed_steps().action(step.index), Action::Delivers(_)));
         if let Some(step) = deliveries.min_by_key(|step| step.index) {
             self.first_bad = Observation::of_step(step);
             self.wrong_output = Some(self.first_bad.clone());
@@ -274,8 +281,8 @@ impl Window {
     }
 
     /// The witness of an order goes on until the overtaken message arrives, but the harm shows when it is overtaken.
-    fn end_at_overtaking(&mut self, DiagramInputs { witness, evidence, .. }: DiagramInputs<'_>) {
-        let action = |step: &Step| evidence.steps.action(step.index);
+    fn end_at_overtaking(&mut self, DiagramInputs { witness, history, .. }: DiagramInputs<'_>) {
+        let action = |step: &Step| history.typed_steps().action(step.index);
         let last_broadcast = witness.steps.iter().rposition(|step| matches!(action(step), Action::Broadcasts(_)));
         let later = &witness.steps[last_broadcast.unwrap_or(0)..];
         let mut own_steps = later.iter().filter(|step| Some(&step.process) == witness.node.as_ref());

@@ -3,7 +3,7 @@
 use temblor_checkers::steps::Actor;
 
 use super::super::DiagramInputs;
-use super::super::evidence::Evidence;
+use super::super::evidence::HistoryExcerpt;
 use super::observation::Observation;
 use super::{Basis, Control, Diagnosis, Suspect, node_name};
 use crate::host::text::{and_listed, clipped, counted, harmless};
@@ -38,8 +38,8 @@ pub(crate) struct DiagnosisText {
 impl Diagnosis {
     /// The diagnosis in sentences; `None` for a run without faults, which has nothing to diagnose.
     pub fn diagnosis_text(&self, inputs: DiagramInputs<'_>) -> Option<DiagnosisText> {
-        let evidence = inputs.evidence;
-        if evidence.faults.is_empty() && self.shrunk.is_none() {
+        let history = inputs.history;
+        if history.faults.is_empty() && self.shrunk.is_none() {
             return None;
         }
 
@@ -51,23 +51,25 @@ impl Diagnosis {
         let window = good
             .chain([format!("First seen wrong {}", describe_observation(&self.window.first_bad, inputs))])
             .collect();
+
+        // A control run outweighs shrinking, which outweighs the ranking.
         let (cause, others) = match &self.shrunk {
             _ if self.needs_no_fault() => (self.control_sentence(), None),
             Some(shrunk) if self.is_shrunk_to_later => {
-                (self.likeliest_cause(evidence), Some(self.later_faults(shrunk, evidence)))
+                (self.likeliest_cause(history), Some(self.later_faults(shrunk, history)))
             }
             Some(shrunk) if self.left_by_shrinking().is_none() => {
-                (Some(self.result_of_shrinking(shrunk, evidence)), self.likeliest_cause(evidence))
+                (Some(self.result_of_shrinking(shrunk, history)), self.likeliest_cause(history))
             }
-            Some(shrunk) => (Some(self.result_of_shrinking(shrunk, evidence)), self.doubt_about_shrinking(evidence)),
-            None => (self.likeliest_cause(evidence), self.other_suspects(evidence)),
+            Some(shrunk) => (Some(self.result_of_shrinking(shrunk, history)), self.doubt_about_shrinking(history)),
+            None => (self.likeliest_cause(history), self.other_suspects(history)),
         };
 
         let fault_ns =
-            self.followed().first().map(|first| (first.begin_ns, first.end_ns.unwrap_or(self.first_bad_ns())));
+            self.blamed_suspects().first().map(|first| (first.begin_ns, first.end_ns.unwrap_or(self.first_bad_ns())));
         let has_cleared_faults =
-            self.needs_no_fault() || self.left_by_shrinking().is_some_and(|left| left.len() < evidence.faults.len());
-        let fault_name = self.followed().first().map(|first| evidence.faults[first.position].name());
+            self.needs_no_fault() || self.left_by_shrinking().is_some_and(|left| left.len() < history.faults.len());
+        let fault_name = self.blamed_suspects().first().map(|first| history.faults[first.position].name());
         let control = if self.needs_no_fault() { None } else { self.control_sentence() };
         Some(DiagnosisText { window, cause, others, control, has_cleared_faults, fault_ns, fault_name })
     }
@@ -90,11 +92,11 @@ impl Diagnosis {
     }
 
     /// The sentence for a smallest plan whose faults came too late for this violation.
-    fn later_faults(&self, shrunk: &Shrunk, evidence: &Evidence) -> String {
-        let late = evidence
+    fn later_faults(&self, shrunk: &Shrunk, history: &HistoryExcerpt) -> String {
+        let late = history
             .faults
             .iter()
-            .filter(|fault| fault.began.1 > self.window.certain_ns && shrunk.has(fault.id, &fault.f));
+            .filter(|fault| fault.begin_ns() > self.window.certain_ns && shrunk.has(fault.id, &fault.f));
         let names = Vec::from_iter(late.map(|fault| fault.name()));
         format!(
             "The smallest failing plan so far has {}, but that began after this violation, and so is not its cause",
@@ -102,14 +104,14 @@ impl Diagnosis {
         )
     }
 
-    fn result_of_shrinking(&self, shrunk: &Shrunk, evidence: &Evidence) -> String {
+    fn result_of_shrinking(&self, shrunk: &Shrunk, history: &HistoryExcerpt) -> String {
         let name = |(id, kind): &(u64, &str)| match self
             .left_by_shrinking()
             .into_iter()
             .flatten()
             .find(|suspect| suspect.id == *id)
         {
-            Some(suspect) => suspect.name(evidence),
+            Some(suspect) => suspect.name(history),
             None => format!("{kind} #{id} of shrunk.json"),
         };
         let names = Vec::from_iter(shrunk.faults.iter().map(name));
@@ -131,7 +133,7 @@ impl Diagnosis {
     }
 
     /// Shrinking accepts any violation of the same property, so it may have ended at another bug.
-    fn doubt_about_shrinking(&self, evidence: &Evidence) -> Option<String> {
+    fn doubt_about_shrinking(&self, history: &HistoryExcerpt) -> Option<String> {
         let left = self.left_by_shrinking().filter(|left| !left.is_empty())?;
         let guess = self.suspects.get(left.len()).filter(|guess| guess.is_near)?;
         if left.iter().any(|suspect| suspect.is_near) {
@@ -139,17 +141,17 @@ impl Diagnosis {
         }
         Some(format!(
             "That plan hits no node of this violation, so it may show another bug. The closest fault here is {}",
-            guess.name(evidence)
+            guess.name(history)
         ))
     }
 
-    fn likeliest_cause(&self, evidence: &Evidence) -> Option<String> {
+    fn likeliest_cause(&self, history: &HistoryExcerpt) -> Option<String> {
         let Some(first) = self.suspects.first() else { return Some("No fault had taken effect by then".to_owned()) };
         if first.basis == Basis::Trace {
-            return (self.suspects.len() > 1).then(|| format!("The trace points to {}", first.name(evidence)));
+            return (self.suspects.len() > 1).then(|| format!("The trace points to {}", first.name(history)));
         }
 
-        let fault = format!("{}, {}", first.name(evidence), first.period());
+        let fault = format!("{}, {}", first.name(history), first.period());
         Some(if self.may_need_no_fault() {
             format!("No fault stands out, so the bug may need none. The closest is {fault}")
         } else if self.suspects.len() == 1 {
@@ -159,8 +161,8 @@ impl Diagnosis {
         })
     }
 
-    fn other_suspects(&self, evidence: &Evidence) -> Option<String> {
-        let mut names = Vec::from_iter(self.suspects.iter().map(|suspect| suspect.name(evidence)).take(SUSPECTS_MAX));
+    fn other_suspects(&self, history: &HistoryExcerpt) -> Option<String> {
+        let mut names = Vec::from_iter(self.suspects.iter().map(|suspect| suspect.name(history)).take(SUSPECTS_MAX));
         let is_guess = self.suspects.first()?.basis == Basis::Guess;
         if is_guess && (1..names.len()).contains(&self.no_fault_rank) {
             names.insert(self.no_fault_rank, "no fault at all".to_owned());
@@ -178,11 +180,11 @@ impl Diagnosis {
 /// An observation in words: `at 2.7 s: n2 had 1`.
 fn describe_observation(
     observation: &Observation,
-    DiagramInputs { witness, evidence, .. }: DiagramInputs<'_>,
+    DiagramInputs { witness, history, .. }: DiagramInputs<'_>,
 ) -> String {
     let step = witness.steps.iter().find(|step| step.index == observation.index);
     let what = match (&observation.fact, step) {
-        (Some(fact), _) => format!("{} {fact}", observation.node.map_or("a node", |node| node_name(evidence, node))),
+        (Some(fact), _) => format!("{} {fact}", observation.node.map_or("a node", |node| node_name(history, node))),
         (None, Some(step)) if step.actor() == Actor::Nemesis => "the final check".to_owned(),
         // The headline has said it all.
         (None, Some(step)) if witness.sentence.contains(&step.what) => return format!("at {}", time(observation.time)),
@@ -198,12 +200,12 @@ fn time(ns: u64) -> String {
 
 impl Suspect {
     /// The fault with its place: `kill #3 at n2`, `partition #1 (n1 | n2, n3)`.
-    fn name(&self, evidence: &Evidence) -> String {
-        let fault = &evidence.faults[self.position];
+    fn name(&self, history: &HistoryExcerpt) -> String {
+        let fault = &history.faults[self.position];
         if !self.nodes.is_empty() {
-            format!("{} at {}", fault.name(), and_listed(self.nodes.iter().map(|node| node_name(evidence, *node))))
+            format!("{} at {}", fault.name(), and_listed(self.nodes.iter().map(|node| node_name(history, *node))))
         } else if !fault.links.is_empty() {
-            format!("{} ({})", fault.name(), fault.place(&evidence.nodes, &[]))
+            format!("{} ({})", fault.name(), fault.place(&history.nodes, &[]))
         } else {
             fault.name()
         }

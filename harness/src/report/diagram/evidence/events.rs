@@ -21,7 +21,7 @@ const NAME_MAX: usize = 32;
 #[derive(Debug)]
 pub(super) struct Events {
     /// The times of the steps of nodes and clients, ns.
-    steps: Vec<u64>,
+    step_times_ns: Vec<u64>,
     /// The line and time of an event, by node, name and the time of the step.
     nearest: BTreeMap<(usize, String, u64), (u64, u64)>,
 }
@@ -29,18 +29,22 @@ pub(super) struct Events {
 impl Events {
     pub(super) fn of(witness: &Witness) -> Self {
         let steps = witness.steps.iter().filter(|step| step.actor() != Actor::Nemesis);
-        Self { steps: steps.map(|step| step.time).collect(), nearest: BTreeMap::new() }
+        Self { step_times_ns: steps.map(|step| step.time).collect(), nearest: BTreeMap::new() }
     }
 
     /// Records an `event` op, if it is the nearest to a step so far.
     pub(super) fn record(&mut self, op: &Op, node: Node, event: &Other) {
-        let step = self.steps.iter().copied().min_by_key(|step| step.abs_diff(op.time));
-        let step = step.filter(|step| step.abs_diff(op.time) <= NEAR_NS && self.nearest.len() < EVENTS_MAX);
-        let Some((step, name)) = step.zip(event.value["name"].as_str()) else { return };
-        let nearest_so_far =
-            self.nearest.entry((node.at(), clipped(&harmless(name), NAME_MAX), step)).or_insert((op.index, op.time));
-        if op.time.abs_diff(step) < nearest_so_far.1.abs_diff(step) {
-            *nearest_so_far = (op.index, op.time);
+        let Some(name) = event.value["name"].as_str() else { return };
+        let Some(&step_ns) = self.step_times_ns.iter().min_by_key(|step_ns| step_ns.abs_diff(op.time)) else { return };
+        if step_ns.abs_diff(op.time) > NEAR_NS || self.nearest.len() >= EVENTS_MAX {
+            return;
+        }
+
+        let key = (node.at(), clipped(&harmless(name), NAME_MAX), step_ns);
+        let (nearest_line, nearest_ns) = self.nearest.entry(key).or_insert((op.index, op.time));
+        if op.time.abs_diff(step_ns) < nearest_ns.abs_diff(step_ns) {
+            *nearest_line = op.index;
+            *nearest_ns = op.time;
         }
     }
 

@@ -18,7 +18,7 @@ use super::super::elections::Elections;
 use super::super::faults::Faults;
 use super::super::payments::Payments;
 use super::super::probes::Probes;
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::host::text::clipped;
 use crate::store::roster::Roster;
 
@@ -38,8 +38,8 @@ pub struct Acts {
     publishers: Vec<usize>,
     /// The acts, in the order of the history.
     pub all: Vec<Act>,
-    /// Operations on registers.
-    pub bars: Vec<Bar>,
+    /// The clients' operations on registers, each from its request to its reply.
+    pub operations: Vec<Bar>,
     pub faults: Faults,
     /// The terms and votes, for a table below the figure.
     pub elections: Elections,
@@ -50,9 +50,10 @@ pub struct Acts {
     /// The registers that were written.
     pub registers: BTreeSet<u32>,
     /// The broadcasts that clients asked for: a node reports them a little later, or never.
-    requested: BTreeMap<Message, Act>,
-    /// How far each node has delivered or charged, if that is numbered: after a restart it begins anew.
-    positions: BTreeMap<usize, u64>,
+    requested_broadcasts: BTreeMap<Message, Act>,
+    /// The highest position at which each node has delivered a message or charged a card. A node that restarts reports
+    /// the earlier ones again.
+    highest_positions: BTreeMap<usize, u64>,
     /// The nodes that lead.
     leaders: Vec<usize>,
     /// The `drained` op: its line in the history and its time, in ns.
@@ -119,12 +120,12 @@ impl ActKind {
     }
 
     /// Whether a message can have caused this.
-    pub fn is_caused(&self) -> bool {
+    pub fn can_be_caused_by_message(&self) -> bool {
         matches!(self, Self::Delivers(_) | Self::Leads(_) | Self::StepsDown(_) | Self::Charges | Self::Replied(..))
     }
 
     /// The symbol that marks the act in the drawing.
-    pub fn sort(&self) -> MarkKind {
+    pub fn mark_kind(&self) -> MarkKind {
         match self {
             Self::Broadcasts(_) => MarkKind::Broadcast,
             Self::Delivers(_) => MarkKind::Delivery,
@@ -186,8 +187,8 @@ pub fn read(input: impl Read) -> Result<Option<Acts>, HistoryError> {
     }
     // Some algorithms don't report what their nodes broadcast. The clients' requests stand in for that.
     if !acts.all.iter().any(|act| matches!(act.what, ActKind::Broadcasts(_))) {
-        acts.all.extend(std::mem::take(&mut acts.requested).into_values());
-        acts.all.sort_cold_by_key(|act| act.index);
+        acts.all.extend(std::mem::take(&mut acts.requested_broadcasts).into_values());
+        acts.all.stable_sort_by_key(|act| act.index);
     }
 
     acts.nodes = reader.names().iter().map(|(_, name)| name.to_owned()).collect();
@@ -207,7 +208,7 @@ impl Acts {
     }
 
     /// Whether a node did this.
-    pub fn is_at(&self, node: usize, what: &ActKind) -> bool {
+    pub fn has_done(&self, node: usize, what: &ActKind) -> bool {
         self.all.iter().any(|act| (act.node, &act.what) == (node, what))
     }
 
@@ -252,20 +253,22 @@ impl Acts {
         let node_and_act = match (&op.process, &op.event) {
             (Process::Node(node), event) => self.node_act(*node, event).map(|what| (node.at(), what)),
             (Process::Client(client), event) => {
-                self.update_bars(*client, op, names);
+                self.update_operations(*client, op, names);
                 self.client_act(op, event, names)
             }
             (Process::Nemesis, _) => None,
         };
         let Some((node, what)) = node_and_act else { return };
-        // Nodes are read until they agree, so the same reply in a row is drawn only once.
+
+        // The final reads are repeated until the nodes agree, so the same reply in a row is drawn only once.
         let latest = self.all.iter().rev().find(|act| act.node == node);
         if matches!(&what, ActKind::Replied(note, alone) if note == alone) && latest.is_some_and(|act| act.what == what)
         {
             return;
         }
         // A broadcast is drawn at the time of its request.
-        let asked = if let ActKind::Broadcasts(message) = &what { self.requested.get(message) } else { None };
+        let asked =
+            if let ActKind::Broadcasts(message) = &what { self.requested_broadcasts.get(message) } else { None };
         let time = asked.map_or(op.time, |act| act.time);
         self.all.push(Act { index: op.index, time, node, what, note_suffix: String::new() });
     }
@@ -279,7 +282,7 @@ impl Acts {
             _ => return false,
         };
 
-        let highest = self.positions.entry(node.at()).or_default();
+        let highest = self.highest_positions.entry(node.at()).or_default();
         let is_repeated = position <= *highest;
         *highest = position.max(*highest);
         is_repeated
@@ -336,11 +339,11 @@ impl Acts {
             (Event::Request { node, message }, Kind::Invoke) => {
                 let what = ActKind::Broadcasts(*message);
                 let act = Act { index: op.index, time: op.time, node: node.at(), what, note_suffix: String::new() };
-                self.requested.insert(*message, act);
+                self.requested_broadcasts.insert(*message, act);
                 return None;
             }
             (Event::Request { node, message }, Kind::Fail) => {
-                self.requested.remove(message);
+                self.requested_broadcasts.remove(message);
                 let why = if self.is_up(node.at()) { "refuses" } else { "is down, and can't take" };
                 (node.at(), ActKind::Unanswered(format!("{} {why} m{message}", names.name(*node))))
             }
@@ -374,7 +377,7 @@ impl Acts {
     }
 
     /// Opens or closes the interval of an operation on a register, from its request to its reply.
-    fn update_bars(&mut self, client: u32, op: &Op, names: &Names) {
+    fn update_operations(&mut self, client: u32, op: &Op, names: &Names) {
         let (node, what) = match &op.event {
             Event::Read { node, value, .. } if op.kind == Kind::Ok => (node, format!("read {}", value_of(*value))),
             Event::Read { node, .. } => (node, "read".to_owned()),
@@ -386,11 +389,12 @@ impl Acts {
         if op.kind == Kind::Invoke {
             let node = names.name(*node).to_owned();
             let lines = vec![op.index];
-            self.bars.push(Bar { client, node, what, begin_ns: op.time, end_ns: None, lines, is_wrong: false });
+            self.operations.push(Bar { client, node, what, begin_ns: op.time, end_ns: None, lines, is_wrong: false });
             return;
         }
         // After an `info` the bar stays open, because the operation may still take effect.
-        let open = self.bars.iter_mut().find(|operation| operation.client == client && operation.end_ns.is_none());
+        let open =
+            self.operations.iter_mut().find(|operation| operation.client == client && operation.end_ns.is_none());
         if let (Kind::Ok | Kind::Fail, Some(operation)) = (op.kind, open) {
             operation.what = what;
             operation.end_ns = Some(op.time);

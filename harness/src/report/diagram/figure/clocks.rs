@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use super::super::{Table, TableRow};
 use super::acts::{ActKind, Acts};
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 
 /// A node's Lamport timestamp and vector clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,7 +65,8 @@ fn events(acts: &Acts) -> (Vec<(String, Clock)>, BTreeMap<u64, Clock>) {
     let mut events = Vec::new();
     let mut sent = BTreeMap::new();
     let mut remaining: Vec<(usize, &ActKind)> = acts.all.iter().map(|act| (act.node, &act.what)).collect();
-    // The first act of a node is due if it receives nothing that has not been sent yet.
+
+    // Replay the acts in a causal order: take a node's next act, unless it delivers a message that is not yet sent.
     while let Some(at) = (0..remaining.len()).find(|at| {
         let (node, what) = remaining[*at];
         let is_first = remaining[..*at].iter().all(|(other, _)| *other != node);
@@ -79,7 +80,7 @@ fn events(acts: &Acts) -> (Vec<(String, Clock)>, BTreeMap<u64, Clock>) {
                 sent.insert(*message, clocks[node].clone());
                 events.push((format!("{name} sends m{message}"), clocks[node].clone()));
             }
-            ActKind::Delivers(message) if !acts.is_at(node, &ActKind::Broadcasts(*message)) => {
+            ActKind::Delivers(message) if !acts.has_done(node, &ActKind::Broadcasts(*message)) => {
                 clocks[node].receive(&sent[message]);
                 clocks[node].tick(node);
                 events.push((format!("{name} receives m{message}"), clocks[node].clone()));
@@ -93,22 +94,23 @@ fn events(acts: &Acts) -> (Vec<(String, Clock)>, BTreeMap<u64, Clock>) {
 /// `m1 happened before m2. m2 and m3 are concurrent.`, and what Lamport timestamps say of that.
 fn relations(sent: &BTreeMap<u64, Clock>) -> String {
     let mut text = String::new();
-    let mut misleading = None;
+    let mut misleading_pair = None;
     for (message, clock) in sent {
-        for (other, later) in sent.range(message + 1..) {
-            let (before, after) = if later.is_before(clock) { (other, message) } else { (message, other) };
-            if clock.is_before(later) || later.is_before(clock) {
+        for (other, other_clock) in sent.range(message + 1..) {
+            let (before, after) = if other_clock.is_before(clock) { (other, message) } else { (message, other) };
+            if clock.is_before(other_clock) || other_clock.is_before(clock) {
                 text.push_str(&format!("m{before} happened before m{after}. "));
                 continue;
             }
             text.push_str(&format!("m{message} and m{other} are concurrent. "));
-            if clock.lamport != later.lamport {
-                misleading = misleading.or(Some([(message, clock), (other, later)]));
+            // Different Lamport timestamps suggest an order that concurrent messages don't have.
+            if clock.lamport != other_clock.lamport {
+                misleading_pair = misleading_pair.or(Some([(message, clock), (other, other_clock)]));
             }
         }
     }
-    if let Some(mut pair) = misleading {
-        pair.sort_cold_by_key(|(_, clock)| clock.lamport);
+    if let Some(mut pair) = misleading_pair {
+        pair.stable_sort_by_key(|(_, clock)| clock.lamport);
         let [(low, small), (high, great)] = pair;
         text.push_str(&format!(
             "Lamport timestamps can't show that: m{low} has the timestamp {}, and m{high} has {}, as if m{low} had happened \

@@ -18,7 +18,7 @@ use anyhow::Result;
 use temblor_checkers::verdict::{Bar, Witness};
 
 use super::{Diagram, Item, NodeOrder, OrderOf, Table, frames};
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use acts::{Act, ActKind, Acts};
 use phrases::FrameSubject;
 
@@ -43,7 +43,7 @@ pub struct Figure {
 /// What a figure should emphasize.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Focus<'a> {
-    /// Steps of algorithms that are drawn here, though not usually.
+    /// Message types of algorithms, such as `vote`, that are drawn here although they usually aren't.
     pub steps: &'a [&'a str],
     /// The witness of a violated property: the last row says what is missing in the end.
     pub lost: Option<&'a Witness>,
@@ -60,31 +60,37 @@ pub fn draw(history: impl Read, trace: Option<Box<dyn Read + '_>>, focus: Focus<
     if acts.all.is_empty() || acts.nodes.len() > NODES_MAX {
         return Ok(None);
     }
+
+    // Read the frames, without those of temblor's own probes.
     let mut described = Vec::new();
     if let Some(trace) = trace {
         frames::each(trace, &acts.nodes, |frame| {
             let is_probe =
-                |content: &FrameSubject| content.message.is_some_and(|message| acts.probes.asked_for(message));
-            let content = FrameSubject::of_key(&frame.key).filter(|content| !is_probe(content));
-            described.extend(content.map(|content| (frame, content)));
+                |subject: &FrameSubject| subject.message.is_some_and(|message| acts.probes.asked_for(message));
+            let subject = FrameSubject::of_key(&frame.key).filter(|subject| !is_probe(subject));
+            described.extend(subject.map(|subject| (frame, subject)));
             described.len() < FRAMES_MAX
         })?;
     }
-    let until = acts.all.iter().map(|act| act.time).max().unwrap_or(0) + AFTERMATH_NS;
-    described.sort_cold_by_key(|(frame, _)| frame.sent);
-    let drawn_count = described.partition_point(|(frame, _)| frame.sent <= until);
+
+    // Choose the messages among the frames that were sent up to the last act.
+    let until_ns = acts.all.iter().map(|act| act.time).max().unwrap_or(0) + AFTERMATH_NS;
+    described.stable_sort_by_key(|(frame, _)| frame.sent);
+    let drawn_count = described.partition_point(|(frame, _)| frame.sent <= until_ns);
     messages::add_timeouts(&mut acts, &described[..drawn_count]);
     let stamps = stamps::count(&mut acts, &described[..drawn_count]);
-    let mut sent = messages::choose(&acts, &described, drawn_count, &stamps, focus.steps);
-    if sent.len() > DRAWN_MAX {
-        sent.retain(|sent| sent.act.is_some());
+    let mut chosen = messages::choose(&acts, &described, drawn_count, &stamps, focus.steps);
+    if chosen.len() > DRAWN_MAX {
+        chosen.retain(|message| message.act.is_some());
     }
-    let diagram = rows::diagram(&acts, &sent, focus.lost);
+
+    let diagram = rows::diagram(&acts, &chosen, focus.lost);
     let clocks = focus.clocks.then(|| clocks::table(&acts));
     let tables = acts.tables().into_iter().chain(clocks).collect();
     let orders = acts.orders();
     // A witness's operations are preferred, because they mark the one that does not fit.
-    let bars = focus.lost.map(|witness| witness.bars.clone()).filter(|bars| !bars.is_empty()).unwrap_or(acts.bars);
+    let bars =
+        focus.lost.map(|witness| witness.bars.clone()).filter(|bars| !bars.is_empty()).unwrap_or(acts.operations);
     Ok(Some(Figure { diagram: Diagram { tables, orders, ..diagram }, bars }))
 }
 

@@ -16,16 +16,16 @@ pub enum DrawRule {
     Always,
 }
 
-/// The captions of one step of a protocol. `{from}` and `{to}` are the nodes, `{m}` is the broadcast message that it is
-/// about, and `{t}` the term.
+/// One type of message in a protocol, with its captions. `{from}` and `{to}` are the nodes, `{m}` is the broadcast
+/// message that it is about, and `{t}` the term.
 #[derive(Debug)]
 pub struct MessageType {
-    /// The name of the step in keys of frames.
-    pub step: &'static str,
+    /// The name of the type in keys of frames.
+    pub name: &'static str,
     /// What the numbers in its key mean.
-    pub about: KeyMeaning,
+    pub key_meaning: KeyMeaning,
     /// When to draw it.
-    pub shown: DrawRule,
+    pub draw_rule: DrawRule,
     /// The text if it arrives.
     pub arrives: &'static str,
     /// The text if it is lost.
@@ -44,13 +44,13 @@ pub enum KeyMeaning {
 }
 
 const fn message_type(
-    step: &'static str,
-    about: KeyMeaning,
-    shown: DrawRule,
+    name: &'static str,
+    key_meaning: KeyMeaning,
+    draw_rule: DrawRule,
     arrives: &'static str,
     lost: &'static str,
 ) -> MessageType {
-    MessageType { step, about, shown, arrives, lost }
+    MessageType { name, key_meaning, draw_rule, arrives, lost }
 }
 
 /// All known message types. Any other key with one number carries a broadcast message.
@@ -122,10 +122,10 @@ const MESSAGE_TYPES: &[MessageType] = {
     ]
 };
 
-/// The steps with which a node asks to lead.
+/// The message types with which a node asks to lead.
 pub const CANDIDACIES: &[&str] = &["request-vote", "p1a", "start-view-change"];
 
-/// The steps that explain nothing: acknowledgements, heartbeats, and how a node catches up.
+/// The message types that explain nothing: acknowledgements, heartbeats, and how a node catches up.
 const NEVER_DRAWN: &[&str] = &[
     "ask",
     "heartbeat",
@@ -169,36 +169,40 @@ impl FrameSubject {
     pub fn of_key(key: &str) -> Option<Self> {
         let parts: Vec<&str> = key.split('/').collect();
         let numbers: Vec<u64> = parts.iter().filter_map(|part| part.parse().ok()).collect();
-        let mut steps = parts.iter().filter(|part| part.parse::<u64>().is_err());
-        // Zab acknowledges an entry, and links a message.
-        let acknowledges = key.starts_with("ack/") && (steps.clone().count(), numbers.len()) != (1, 2);
-        if acknowledges || steps.clone().any(|step| NEVER_DRAWN.contains(step)) {
+        let mut words = parts.iter().filter(|part| part.parse::<u64>().is_err());
+
+        // Acknowledgements of the link layer are never drawn. Zab's `ack/EPOCH/INDEX`, with one word and two numbers,
+        // is not one of those.
+        let acknowledges = key.starts_with("ack/") && (words.clone().count(), numbers.len()) != (1, 2);
+        if acknowledges || words.clone().any(|name| NEVER_DRAWN.contains(name)) {
             return None;
         }
-        // A timestamp's step also names its sender: `stamp-n2/17`.
-        let step = *steps.next_back()?;
-        // Raft proposes a message to the leader, and Zab's leader an entry of the log.
+
+        // The last word names the type. That of a timestamp also has its sender: `stamp-n2/17`.
+        let name = *words.next_back()?;
+        // Two types are called `propose`. Raft's has one number, a message. Zab's has two, for an entry of the log.
         let fits = |message_type: &MessageType| {
-            numbers.len() == 1 || message_type.step != "propose" || message_type.about == KeyMeaning::Entry
+            numbers.len() == 1 || message_type.name != "propose" || message_type.key_meaning == KeyMeaning::Entry
         };
-        let is_of = |message_type: &&MessageType| {
-            message_type.step == step && fits(message_type)
-                || step.starts_with("stamp-") && message_type.step == "stamp"
+        let matches_key = |message_type: &&MessageType| {
+            message_type.name == name && fits(message_type)
+                || name.starts_with("stamp-") && message_type.name == "stamp"
         };
-        let message_type = MESSAGE_TYPES.iter().find(is_of);
+        let message_type = MESSAGE_TYPES.iter().find(matches_key);
+
         let term = *numbers.first()?;
         let last = *numbers.last()?;
-        let is_of_message =
-            message_type.map_or(numbers.len() == 1, |message_type| message_type.about == KeyMeaning::Message);
-        Some(Self { message_type, message: is_of_message.then_some(last), term, last })
+        let names_message =
+            message_type.map_or(numbers.len() == 1, |message_type| message_type.key_meaning == KeyMeaning::Message);
+        Some(Self { message_type, message: names_message.then_some(last), term, last })
     }
 
     /// Whether a leader wants to have an entry of its log accepted.
     pub fn is_proposal(&self) -> bool {
-        self.message_type.is_some_and(|message_type| message_type.shown == DrawRule::IfLost)
+        self.message_type.is_some_and(|message_type| message_type.draw_rule == DrawRule::IfLost)
     }
 
-    /// The broadcast message that the frame carries. A step of a protocol only refers to its `message`, and has no
+    /// The broadcast message that the frame carries. A protocol's own message only refers to its `message`, and has no
     /// payload.
     pub fn payload(&self) -> Option<u64> {
         self.message.filter(|_| self.message_type.is_none())

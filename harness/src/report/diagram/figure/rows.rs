@@ -12,7 +12,7 @@ use super::super::faults::FaultSpan;
 use super::super::{Arrow, Cluster, Diagram, Fate, Mark, MarkKind, Row, Span, SpanKind};
 use super::acts::{Act, ActKind, Acts};
 use super::messages::DrawnMessage;
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::host::text::listed;
 
 /// A message that leaves within this time after a broadcast was sent by that broadcast, in ns.
@@ -24,7 +24,7 @@ enum RowSource {
     /// An act, as a position in [`Acts::all`].
     Act(usize),
     /// A message that is lost or causes no act, as a position among the chosen messages.
-    Sent(usize),
+    Message(usize),
     /// The beginning of the fault at this position.
     Begin(usize),
     /// The end of the fault at this position.
@@ -53,16 +53,16 @@ struct RowEntry {
 }
 
 /// The diagram of a run with the chosen messages. `violation` is the witness of a violated property, if there is one.
-pub fn diagram(acts: &Acts, sent: &[DrawnMessage], violation: Option<&Witness>) -> Diagram {
+pub fn diagram(acts: &Acts, messages: &[DrawnMessage], violation: Option<&Witness>) -> Diagram {
     let mut entries = Vec::new();
-    add_acts(acts, sent, &mut entries);
-    add_messages(sent, &mut entries);
+    add_acts(acts, messages, &mut entries);
+    add_messages(messages, &mut entries);
     add_faults(acts, &mut entries);
     entries.extend(closing_row(acts, violation));
-    // A stable sort, like `sort_by_key` but quicker to compile.
-    entries.sort_cold_by_key(|entry| (entry.row.time, entry.order));
 
-    let arrows = (0..sent.len()).filter_map(|at| arrow(acts, sent, at, &entries)).collect();
+    entries.stable_sort_by_key(|entry| (entry.row.time, entry.order));
+
+    let arrows = (0..messages.len()).filter_map(|at| arrow(acts, messages, at, &entries)).collect();
     let spans = spans(acts, &entries);
     // A lane's title is its node's name. The payment workload appends `service` or `shop`.
     let lanes = acts.nodes.iter().enumerate().map(|(at, name)| acts.payments.lane_title(at, name)).collect();
@@ -71,17 +71,17 @@ pub fn diagram(acts: &Acts, sent: &[DrawnMessage], violation: Option<&Witness>) 
     Diagram { lanes, rows, arrows, spans, cluster, ..Diagram::default() }
 }
 
-fn add_acts(acts: &Acts, sent: &[DrawnMessage], entries: &mut Vec<RowEntry>) {
-    let mut latest = vec![0; acts.nodes.len()];
+fn add_acts(acts: &Acts, messages: &[DrawnMessage], entries: &mut Vec<RowEntry>) {
+    let mut latest_ns_by_node = vec![0; acts.nodes.len()];
     let mut previous_time = 0;
     let mut tie_break = TieBreak::Event;
     for (at, act) in acts.all.iter().enumerate() {
-        let cause = sent.iter().find(|sent| sent.act == Some(at));
-        let Some(note) = note(acts, at, cause, sent) else { continue };
+        let cause = messages.iter().find(|message| message.act == Some(at));
+        let Some(note) = note(acts, at, cause, messages) else { continue };
         // A node reports an act a little after its cause arrived. Use the arrival, but keep the node's acts in order.
         let begun = cause.and_then(|cause| cause.frame.arrived).unwrap_or(act.time);
-        let time = begun.max(latest[act.node]);
-        latest[act.node] = time;
+        let time = begun.max(latest_ns_by_node[act.node]);
+        latest_ns_by_node[act.node] = time;
         // Simultaneous events after a crash stay behind it.
         if matches!(act.what, ActKind::Crashes(_)) {
             tie_break = TieBreak::Crash;
@@ -90,7 +90,7 @@ fn add_acts(acts: &Acts, sent: &[DrawnMessage], entries: &mut Vec<RowEntry>) {
         }
         previous_time = time;
 
-        let mark = Mark { lane: act.node, sort: act.what.sort(), label: act.what.label() };
+        let mark = Mark { lane: act.node, sort: act.what.mark_kind(), label: act.what.label() };
         let row = Row { time, marks: vec![mark], note, ..Row::default() };
         entries.push(RowEntry {
             source: RowSource::Act(at),
@@ -102,13 +102,15 @@ fn add_acts(acts: &Acts, sent: &[DrawnMessage], entries: &mut Vec<RowEntry>) {
 }
 
 /// What the row of an act says; `None` for a request that was answered at once, whose reply says it all.
-fn note(acts: &Acts, at: usize, cause: Option<&DrawnMessage>, sent: &[DrawnMessage]) -> Option<String> {
+fn note(acts: &Acts, at: usize, cause: Option<&DrawnMessage>, messages: &[DrawnMessage]) -> Option<String> {
     let act = &acts.all[at];
     let suffix = &act.note_suffix;
     // A reply has two texts. `alone` is the one for when its request has no row.
     let act_note = match &act.what {
-        ActKind::Requested(_) if replied_at_once(acts, at, sent) => return None,
-        ActKind::Replied(_, alone) if request_of(acts, at).is_none_or(|asked| replied_at_once(acts, asked, sent)) => {
+        ActKind::Requested(_) if replied_at_once(acts, at, messages) => return None,
+        ActKind::Replied(_, alone)
+            if request_of(acts, at).is_none_or(|request| replied_at_once(acts, request, messages)) =>
+        {
             alone.clone() + suffix
         }
         what => what.note(&acts.nodes[act.node]) + suffix,
@@ -116,7 +118,7 @@ fn note(acts: &Acts, at: usize, cause: Option<&DrawnMessage>, sent: &[DrawnMessa
     let Some(cause) = cause else { return Some(act_note) };
 
     if matches!(act.what, ActKind::Replied(..)) {
-        let quorum = quorum(acts, cause, sent);
+        let quorum = quorum(acts, cause, messages);
         if !quorum.is_empty() {
             return Some(format!("{quorum} are a quorum: {act_note}"));
         }
@@ -132,19 +134,19 @@ fn note(acts: &Acts, at: usize, cause: Option<&DrawnMessage>, sent: &[DrawnMessa
 }
 
 /// The nodes whose answers a reply needed, if it needed some; `n1 and n2`.
-fn quorum(acts: &Acts, cause: &DrawnMessage, sent: &[DrawnMessage]) -> String {
-    // A frame's key begins with its protocol step, as in `vote/3`. Only the answers of a register's replicas, to a
+fn quorum(acts: &Acts, cause: &DrawnMessage, messages: &[DrawnMessage]) -> String {
+    // A frame's key begins with its message type, as in `vote/3`. Only the answers of a register's replicas, to a
     // query (`have`) or to a write (`stored`), form a quorum.
-    let step = cause.frame.key.split('/').next();
-    if !matches!(step, Some("have" | "stored")) {
+    let message_type = cause.frame.key.split('/').next();
+    if !matches!(message_type, Some("have" | "stored")) {
         return String::new();
     }
 
-    let answered = sent.iter().filter(|sent| {
-        (&sent.frame.key, sent.frame.to) == (&cause.frame.key, cause.frame.to)
-            && sent.frame.arrived.is_some_and(|time| Some(time) <= cause.frame.arrived)
+    let answered = messages.iter().filter(|message| {
+        (&message.frame.key, message.frame.to) == (&cause.frame.key, cause.frame.to)
+            && message.frame.arrived.is_some_and(|time| Some(time) <= cause.frame.arrived)
     });
-    let nodes: BTreeSet<usize> = answered.map(|sent| sent.frame.from).chain([cause.frame.to]).collect();
+    let nodes: BTreeSet<usize> = answered.map(|message| message.frame.from).chain([cause.frame.to]).collect();
     let names = listed(nodes.iter().map(|node| acts.nodes[*node].as_str()));
     names.rsplit_once(", ").map_or(names.clone(), |(others, last)| format!("{others} and {last}"))
 }
@@ -157,27 +159,29 @@ fn request_of(acts: &Acts, reply: usize) -> Option<usize> {
 }
 
 /// Whether nothing is drawn between a request and its reply.
-fn replied_at_once(acts: &Acts, asked: usize, sent: &[DrawnMessage]) -> bool {
-    let Act { node, time: from, .. } = acts.all[asked];
-    let later = acts.all[asked + 1..].iter().find(|act| act.node == node && matches!(act.what, ActKind::Replied(..)));
+fn replied_at_once(acts: &Acts, request: usize, messages: &[DrawnMessage]) -> bool {
+    let Act { node, time: from, .. } = acts.all[request];
+    let later = acts.all[request + 1..].iter().find(|act| act.node == node && matches!(act.what, ActKind::Replied(..)));
     let Some(to) = later.map(|act| act.time) else { return false };
 
     from == to
-        || !sent.iter().any(|sent| {
-            let time = if sent.frame.to == node { sent.frame.arrived } else { Some(sent.frame.sent) };
-            (sent.frame.to == node || sent.frame.from == node) && time.is_some_and(|time| from <= time && time <= to)
+        || !messages.iter().any(|DrawnMessage { frame, .. }| {
+            let time = if frame.to == node { frame.arrived } else { Some(frame.sent) };
+            (frame.to == node || frame.from == node) && time.is_some_and(|time| from <= time && time <= to)
         })
 }
 
 /// Adds a row for each message that caused no act.
-fn add_messages(sent: &[DrawnMessage], entries: &mut Vec<RowEntry>) {
-    for (at, DrawnMessage { frame, note, .. }) in sent.iter().enumerate().filter(|(_, sent)| sent.act.is_none()) {
+fn add_messages(messages: &[DrawnMessage], entries: &mut Vec<RowEntry>) {
+    for (at, DrawnMessage { frame, note, .. }) in
+        messages.iter().enumerate().filter(|(_, message)| message.act.is_none())
+    {
         let (order, nodes) = match frame.arrived {
             Some(_) => ((TieBreak::Event, 0), vec![frame.to]),
             None => ((TieBreak::Loss, at as u64), Vec::new()),
         };
         let row = Row { time: frame.arrived.unwrap_or(frame.sent), note: note.clone(), ..Row::default() };
-        entries.push(RowEntry { source: RowSource::Sent(at), order, nodes, row });
+        entries.push(RowEntry { source: RowSource::Message(at), order, nodes, row });
     }
 }
 
@@ -192,7 +196,7 @@ fn add_faults(acts: &Acts, entries: &mut Vec<RowEntry>) {
         let (begin_note, end_note) = fault_notes(fault, &acts.nodes);
         entries.push(fault_entry(RowSource::Begin(at), fault.began, begin_note));
         // A change of members or versions is permanent, so it has no end to show.
-        if !fault.is_change
+        if !fault.changes_cluster
             && let Some(ended) = fault.ended.filter(|(_, time)| *time <= last)
         {
             entries.push(fault_entry(RowSource::End(at), ended, end_note.to_owned()));
@@ -203,7 +207,7 @@ fn add_faults(acts: &Acts, entries: &mut Vec<RowEntry>) {
 /// Whether a fault gets rows: link faults, pauses, and those with a label, which hit one process or change members or
 /// versions. A kill shows as a crash, and `bites`, a list of rules for single frames, shows in the arrows.
 fn needs_rows(fault: &FaultSpan) -> bool {
-    fault.f != "bites" && (fault.node.is_none() || fault.pauses() || fault.label().is_some())
+    fault.f != "bites" && (fault.node.is_none() || fault.pauses() || fault.mark_label().is_some())
 }
 
 fn fault_entry(source: RowSource, (index, time): (u64, u64), note: String) -> RowEntry {
@@ -213,13 +217,13 @@ fn fault_entry(source: RowSource, (index, time): (u64, u64), note: String) -> Ro
 /// The notes for the beginning and the end of a fault.
 fn fault_notes(fault: &FaultSpan, nodes: &[String]) -> (String, &'static str) {
     // Faults of one process, and changes of members or versions, have their own text: `n2 leaves the cluster`.
-    if let Some(effect) = fault.effect(nodes) {
+    if let Some(effect) = fault.begin_clause(nodes) {
         return (effect, "it runs again");
     }
 
     // The links, and any groups of nodes that the fault was restricted to: `n1 | n2, between db and dcs`. With `&[]`,
     // no node's links are listed first.
-    let place = fault.place(nodes, &[]) + &fault.aim();
+    let place = fault.place(nodes, &[]) + &fault.aim_suffix();
     match (fault.f.as_str(), fault.mode.as_str()) {
         ("partition", "hold") => (format!("messages are held back: {place}"), "and arrive now"),
         ("partition", _) => (format!("a partition cuts {place}"), "the partition ends"),
@@ -238,7 +242,7 @@ fn fault_notes(fault: &FaultSpan, nodes: &[String]) -> (String, &'static str) {
 fn closing_row(acts: &Acts, violation: Option<&Witness>) -> Option<RowEntry> {
     // Nothing is missing until the run has drained: the faults have healed, and the system has settled.
     let (index, time) = acts.drained?;
-    let has = |node: usize, message: u64| acts.is_at(node, &ActKind::Delivers(message));
+    let has = |node: usize, message: u64| acts.has_done(node, &ActKind::Delivers(message));
     let up: Vec<usize> = (0..acts.nodes.len()).filter(|node| acts.is_up(*node) && acts.is_receiver(*node)).collect();
     // Prefer the message of a violation that is about this moment, and then any that some node delivered.
     let witnessed = violation.filter(|witness| witness.steps.iter().any(|step| step.index == index));
@@ -249,8 +253,8 @@ fn closing_row(acts: &Acts, violation: Option<&Witness>) -> Option<RowEntry> {
     });
     let message = witnessed.into_iter().chain(delivered).find(|message| up.iter().any(|node| !has(*node, *message)))?;
 
-    let sort = |node: usize| if has(node, message) { MarkKind::Has } else { MarkKind::Lacks };
-    let marks = up.iter().map(|node| Mark { lane: *node, sort: sort(*node), label: String::new() }).collect();
+    let mark_kind = |node: usize| if has(node, message) { MarkKind::Has } else { MarkKind::Lacks };
+    let marks = up.iter().map(|node| Mark { lane: *node, sort: mark_kind(*node), label: String::new() }).collect();
     let missing = up.iter().filter(|node| !has(**node, message)).map(|node| acts.nodes[*node].as_str());
     let note = format!("in the end, m{message} is missing at {}", listed(missing));
     let row = Row { time, marks, note, wrong: true, step: None };
@@ -260,7 +264,7 @@ fn closing_row(acts: &Acts, violation: Option<&Witness>) -> Option<RowEntry> {
 /// The arrow of the message at position `at`; `None` if the act that it caused has no row.
 fn arrow(acts: &Acts, all: &[DrawnMessage], at: usize, entries: &[RowEntry]) -> Option<Arrow> {
     let DrawnMessage { frame, act, carries, .. } = &all[at];
-    let source = act.map_or(RowSource::Sent(at), RowSource::Act);
+    let source = act.map_or(RowSource::Message(at), RowSource::Act);
     let end = entries.iter().position(|entry| entry.source == source)?;
     let from = departure_row(acts, &all[at], &entries[..end]).unwrap_or(end);
 
@@ -305,7 +309,7 @@ fn spans(acts: &Acts, entries: &[RowEntry]) -> Vec<Span> {
     for (row, entry) in entries.iter().enumerate() {
         match entry.source {
             // Of the faults with rows, those without a label are the link faults and the pauses of whole nodes.
-            RowSource::Begin(at) if acts.faults.all()[at].label().is_none() => {
+            RowSource::Begin(at) if acts.faults.all()[at].mark_label().is_none() => {
                 let node = acts.faults.all()[at].node;
                 let lasts = node.map_or(SpanKind::Links, SpanKind::Paused);
                 spans.push(Span { lasts, from: row, to: find(RowSource::End(at)) });

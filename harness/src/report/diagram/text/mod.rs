@@ -6,8 +6,18 @@
 //!   2   33.603  ◆ m1       │           │ broadcasts m1
 //! ```
 //!
-//! From left to right: the number of the step, the time, the lanes, a column for each link fault, and a note. Lines
-//! consist of cells (`canvas`), so lines can cross, lanes continue below a long note, and nothing shifts.
+//! From left to right: the event's number in the witness, its time, a lane for each node, a bracket for each link
+//! fault, and a note. Everything is drawn on a grid of characters (`canvas`), so lines can cross without shifting any
+//! text.
+//!
+//! [`diagram()`] draws that picture. Other functions format the parts that the caller prints below it:
+//!
+//! - [`bars()`]: the clients' operations, each as a bar from its request to its reply;
+//! - [`orders`]: the orders in which nodes broadcast and delivered;
+//! - [`holders`]: which nodes have a message, and which lack it;
+//! - [`tables()`]: tables, such as that of the election terms;
+//! - [`others`]: the nodes that have no lane;
+//! - [`legend`]: the meaning of the symbols.
 
 mod bars;
 mod canvas;
@@ -48,15 +58,16 @@ pub enum Colours {
 }
 
 impl Colours {
-    /// Whether the environment allows colours (`NO_COLOR`, no-color.org; `TERM=dumb`).
-    pub fn are_welcome(variable: impl Fn(&str) -> Option<String>) -> bool {
-        let unwanted = variable("NO_COLOR").is_some_and(|value| !value.is_empty());
-        !unwanted && variable("TERM").as_deref() != Some("dumb")
+    /// Whether the user's environment allows colours: `NO_COLOR` (no-color.org) is unset or empty, and `TERM` is not
+    /// `dumb`. `env_var` looks up an environment variable.
+    pub fn are_welcome(env_var: impl Fn(&str) -> Option<String>) -> bool {
+        let has_no_color = env_var("NO_COLOR").is_some_and(|value| !value.is_empty());
+        !has_no_color && env_var("TERM").as_deref() != Some("dumb")
     }
 }
 
 impl Style {
-    /// A text in this colour.
+    /// Wraps a text in the ANSI codes of a colour, if this style uses colours.
     pub fn paint(&self, text: &str, paint: Paint) -> String {
         match (self.colours, paint) {
             (Colours::Without, _) | (_, Paint::Plain) => text.to_owned(),
@@ -67,9 +78,11 @@ impl Style {
 
 /// The diagram itself: lanes, rows, arrows, faults.
 pub fn diagram(diagram: &Diagram, style: Style) -> String {
-    let mut roles = Canvas::default();
-    let mut canvas = Canvas::default();
-    plot::roles(diagram, &mut roles);
-    plot::plot(diagram, &mut canvas);
-    roles.print(style) + &canvas.print(style)
+    // The names of the nodes' roles get a line of their own, above the picture.
+    let mut role_heading = Canvas::default();
+    plot::roles(diagram, &mut role_heading);
+
+    let mut picture = Canvas::default();
+    plot::plot(diagram, &mut picture);
+    role_heading.print(style) + &picture.print(style)
 }

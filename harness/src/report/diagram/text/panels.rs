@@ -51,15 +51,19 @@ fn title(order: &NodeOrder) -> String {
 
 /// An order in one row. Brackets mark the messages of the witness, unless all of them are.
 fn row_of(items: &[Item], ids: &MessageIds) -> String {
-    let all = items.iter().all(|item| item.named);
+    let are_all_in_witness = items.iter().all(|item| item.named);
     let mut words = Vec::new();
-    let mut next = 1;
+    let mut next_position = 1;
     for item in items {
-        if item.position > next {
-            words.push(format!("({} more)", item.position - next));
+        if item.position > next_position {
+            words.push(format!("({} more)", item.position - next_position));
         }
-        next = item.position + 1;
-        words.push(if item.named && !all { format!("[{}]", ids.name(item.message)) } else { ids.name(item.message) });
+        next_position = item.position + 1;
+        words.push(if item.named && !are_all_in_witness {
+            format!("[{}]", ids.name(item.message))
+        } else {
+            ids.name(item.message)
+        });
     }
     words.join(" ")
 }
@@ -70,12 +74,12 @@ fn table(orders: &[&NodeOrder], ids: &MessageIds, style: Style) -> String {
     let cell = |text: &str| padded(&clipped(text, width), width + 2);
     let names: String = orders.iter().map(|order| cell(&harmless(&order.node))).collect();
     let mut text = style.charset.text(&format!("    delivered as  {names}")).trim_end().to_owned() + "\n";
-    let mut last = 0;
+    let mut last_position = 0;
     for ComparedPosition { position, items, is_first_difference } in compare_positions(orders) {
-        if position > last + 1 {
+        if position > last_position + 1 {
             text.push_str(style.charset.text(&format!("{:>16}\n", "...")).as_str());
         }
-        last = position;
+        last_position = position;
         let cells: String = items.iter().map(|item| cell(&item_text(*item, ids))).collect();
         text.push_str(&style.charset.text(&format!("{:>16}  {}", format!("{position}."), cells.trim_end())));
         if is_first_difference {
@@ -99,6 +103,7 @@ pub fn holders(diagram: &Diagram, style: Style) -> String {
     diagram.holders.iter().map(|holders| holders_of(holders, &diagram.cluster.ids, style)).collect()
 }
 
+/// The panel of one message: a line for each group of nodes, by whether they delivered it and whether they crashed.
 fn holders_of(holders: &Holders, ids: &MessageIds, style: Style) -> String {
     let message = style.charset.text(&clipped(&ids.name(holders.message), 20));
     let mut rows = vec![
@@ -109,10 +114,10 @@ fn holders_of(holders: &Holders, ids: &MessageIds, style: Style) -> String {
     ];
     rows.retain(|(_, names, _)| !names.is_empty());
 
-    let sent = format!("{message} was sent");
+    let attempts_title = format!("{message} was sent");
     let mut width = rows.iter().map(|(title, ..)| columns(title)).max().unwrap_or(0);
     if !holders.tried.is_empty() {
-        width = width.max(columns(&sent));
+        width = width.max(columns(&attempts_title));
     }
 
     let mut text = String::new();
@@ -125,9 +130,9 @@ fn holders_of(holders: &Holders, ids: &MessageIds, style: Style) -> String {
         }
     }
     // For nodes that lack the message, say who sent it there.
-    for tried in &holders.tried {
-        for (at, line) in folded(&harmless(tried), WIDTH - width - 6).iter().enumerate() {
-            let title = padded(if at == 0 { &sent } else { "" }, width);
+    for attempt in &holders.tried {
+        for (at, line) in folded(&harmless(attempt), WIDTH - width - 6).iter().enumerate() {
+            let title = padded(if at == 0 { &attempts_title } else { "" }, width);
             text.push_str(&format!("    {title}  {}\n", style.charset.text(line)));
         }
     }

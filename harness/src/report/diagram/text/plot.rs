@@ -19,7 +19,8 @@ const LANES_X: usize = 16;
 /// The column before which the right-aligned times end.
 const TIMES_END_X: usize = 14;
 /// The smallest and greatest width of a lane, in columns.
-const LANE_WIDTH: (usize, usize) = (7, 12);
+const LANE_WIDTH_MIN: usize = 7;
+const LANE_WIDTH_MAX: usize = 12;
 /// The smallest width of the notes, if the lanes leave enough room.
 const NOTE_MIN: usize = 31;
 /// How much of [`NOTE_MIN`] the notes give up, so that names are not cut.
@@ -35,11 +36,13 @@ struct Layout {
     lanes: usize,
     /// Each link fault with its column.
     brackets: Vec<(usize, Span)>,
+    /// The column in which the notes begin.
     note_x: usize,
     /// The first line of each row.
     row_y: Vec<usize>,
     /// The lines for gaps in time, with their length in ns.
     gaps: Vec<(usize, u64)>,
+    /// The number of lines.
     height: usize,
 }
 
@@ -65,13 +68,15 @@ impl Layout {
         let brackets = columns_of_brackets(&diagram.spans);
         let bracket_columns = brackets.iter().map(|(column, _)| column + 1).max().unwrap_or(0);
         // The lanes share the width that the brackets and the notes leave.
-        let spare = WIDTH - LANES_X - 2 * bracket_columns - NOTE_MIN;
-        let lane_width = (spare / lanes.max(1)).clamp(LANE_WIDTH.0, LANE_WIDTH.1);
+        let free_width = WIDTH - LANES_X - 2 * bracket_columns - NOTE_MIN;
+        let lane_width = (free_width / lanes.max(1)).clamp(LANE_WIDTH_MIN, LANE_WIDTH_MAX);
+
         // Nodes with roles have longer names, such as `broker1`. Widen the lanes for the longest that can fit.
-        let needed = diagram.lanes.iter().take(diagram.cluster.roles.len()).map(|name| columns(name) + 1);
-        let possible =
-            needed.filter(|lane_width| *lane_width <= LANE_WIDTH.1 && lane_width * lanes <= spare + NOTE_SHRINK_MAX);
-        let lane_width = possible.fold(lane_width, usize::max);
+        let name_widths = diagram.lanes.iter().take(diagram.cluster.roles.len()).map(|name| columns(name) + 1);
+        let fitting_widths = name_widths
+            .filter(|lane_width| *lane_width <= LANE_WIDTH_MAX && lane_width * lanes <= free_width + NOTE_SHRINK_MAX);
+        let lane_width = fitting_widths.fold(lane_width, usize::max);
+
         let note_x = LANES_X + lane_width * lanes + 2 * bracket_columns;
         // The rows begin below the heading and one line of bare lanes.
         let mut layout = Layout { lane_width, lanes, brackets, note_x, row_y: Vec::new(), gaps: Vec::new(), height: 2 };
@@ -86,6 +91,7 @@ impl Layout {
         layout
     }
 
+    /// The column of a lane.
     fn x(&self, lane: usize) -> usize {
         LANES_X + self.lane_width * lane
     }
@@ -119,7 +125,7 @@ fn draw_heading(diagram: &Diagram, layout: &Layout, canvas: &mut Canvas) {
     }
     canvas.text((12, 0), "ms", Paint::Faint);
     for (lane, name) in diagram.lanes.iter().enumerate() {
-        canvas.text((layout.x(lane), 0), &fitted(name, layout.lane_width - 1), Paint::Strong);
+        canvas.text((layout.x(lane), 0), &shortened_name(name, layout.lane_width - 1), Paint::Strong);
     }
 }
 
@@ -136,7 +142,7 @@ pub fn roles(diagram: &Diagram, canvas: &mut Canvas) {
 }
 
 /// A name within a width. Its number stays, because only that tells the nodes of a role apart.
-fn fitted(name: &str, width: usize) -> String {
+fn shortened_name(name: &str, width: usize) -> String {
     let word = name.trim_end_matches(|c: char| c.is_ascii_digit());
     match width.checked_sub(name.len() - word.len()) {
         Some(room @ 2..) => clipped(word, room) + &name[word.len()..],
@@ -148,7 +154,7 @@ fn draw_lanes(diagram: &Diagram, layout: &Layout, canvas: &mut Canvas) {
     for y in 1..layout.height {
         for lane in 0..layout.lanes {
             let at = (layout.x(lane), y);
-            match state(diagram, lane, y, layout) {
+            match node_state(diagram, lane, y, layout) {
                 Some(SpanKind::Out(_)) => canvas.glyph(at, Glyph::Out, Paint::Fault),
                 Some(SpanKind::Down(_)) => {}
                 _ if layout.is_gap(y) => canvas.glyph(at, Glyph::Gap, Paint::Faint),
@@ -165,7 +171,7 @@ fn draw_lanes(diagram: &Diagram, layout: &Layout, canvas: &mut Canvas) {
 }
 
 /// The state of a lane's node at a line. Being out of the cluster hides being down, which hides being paused.
-fn state(diagram: &Diagram, lane: usize, y: usize, layout: &Layout) -> Option<SpanKind> {
+fn node_state(diagram: &Diagram, lane: usize, y: usize, layout: &Layout) -> Option<SpanKind> {
     let active = diagram.spans.iter().filter(|span| {
         let begin = layout.row_y[span.from];
         let end = span.to.map_or(layout.height, |row| layout.row_y[row]);
@@ -264,21 +270,21 @@ fn draw_marks(row: &Row, y: usize, layout: &Layout, canvas: &mut Canvas) {
         let paint = if wrong { Paint::Wrong } else { Paint::Strong };
         let x = layout.x(mark.lane);
         canvas.glyph((x, y), Glyph::Mark(mark.sort), paint);
-        let room = if mark.lane + 1 < layout.lanes { x + layout.lane_width } else { layout.x(layout.lanes) };
-        draw_label(&mark.label, LabelAnchor { x, y, room, paint }, canvas);
+        let limit_x = if mark.lane + 1 < layout.lanes { x + layout.lane_width } else { layout.x(layout.lanes) };
+        draw_label(&mark.label, LabelAnchor { x, y, limit_x, paint }, canvas);
     }
 }
 
-/// A mark with a label: its position, the last free column for the label, and its colour.
+/// A mark with a label: its position, the column before which the label must end, and its colour.
 struct LabelAnchor {
     x: usize,
     y: usize,
-    room: usize,
+    limit_x: usize,
     paint: Paint,
 }
 
 /// Writes a label after its mark, or before it, if no line is in the way. Otherwise the note has it.
-fn draw_label(label: &str, LabelAnchor { x, y, room, paint }: LabelAnchor, canvas: &mut Canvas) {
+fn draw_label(label: &str, LabelAnchor { x, y, limit_x, paint }: LabelAnchor, canvas: &mut Canvas) {
     let width = columns(label);
     if width == 0 {
         return;
@@ -290,7 +296,7 @@ fn draw_label(label: &str, LabelAnchor { x, y, room, paint }: LabelAnchor, canva
         (x.saturating_sub(width + 2), format!(" {label} ")),
     ];
     for (at, text) in places {
-        let is_within_lanes = at + 1 > LANES_X.min(x) && at + columns(text.trim_end()) < room;
+        let is_within_lanes = at + 1 > LANES_X.min(x) && at + columns(text.trim_end()) < limit_x;
         if is_within_lanes && canvas.is_free((at, y), columns(&text)) {
             canvas.text((at, y), &text, paint);
             return;

@@ -16,14 +16,17 @@ fn table(table: &Table, style: Style) -> String {
             cells.chain([&table.head[at]]).map(|cell| columns(&harmless(cell))).max().unwrap_or(0)
         })
         .collect();
+
     let note_width = table.rows.iter().map(|row| columns(&row.remark)).max().unwrap_or(0);
     let total_width = 4 + widths.iter().map(|width| width + 2).sum::<usize>() + note_width;
     let title = folded(&style.charset.text(&table.title), WIDTH - 4);
     let mut text: String = title.iter().map(|line| format!("    {line}\n")).collect();
+
     if total_width > WIDTH {
         table.rows.iter().for_each(|row| text.push_str(&stacked_row(table, row, style)));
         return text;
     }
+
     let head = TableRow { cells: table.head.clone(), ..TableRow::default() };
     text.push_str(&one_line_row(&head, &widths, style));
     table.rows.iter().for_each(|row| text.push_str(&one_line_row(row, &widths, style)));

@@ -10,9 +10,9 @@
 use std::collections::BTreeSet;
 
 use super::{IN_FLIGHT, LinkTraffic, NAMED_MAX, TraceDetail, Traffic, UNTOUCHED};
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::host::text::{and_listed, capitalised, counted};
-use crate::report::diagram::evidence::Evidence;
+use crate::report::diagram::evidence::HistoryExcerpt;
 use crate::report::diagram::frames::TracedFrame;
 use crate::report::diagram::{Table, TableRow, body};
 
@@ -21,12 +21,11 @@ const LINKS_MAX: usize = 8;
 
 impl Traffic {
     /// What came between the nodes, in sentences without full stops. At most `NAMED_MAX` frames or faults are named.
-    /// `evidence` supplies the run's node names and faults.
-    pub fn causes(&self, evidence: &Evidence) -> Vec<String> {
+    pub fn causes(&self, history: &HistoryExcerpt) -> Vec<String> {
         if self.has_disturbed_value_frame() {
             let value_frames = self.value_frames().into_iter();
             return value_frames
-                .filter_map(|(value, frame)| self.value_frame_sentence(*value, frame, evidence))
+                .filter_map(|(value, frame)| self.value_frame_sentence(*value, frame, history))
                 .take(NAMED_MAX)
                 .collect();
         }
@@ -34,13 +33,13 @@ impl Traffic {
         let mut sentences: Vec<String> = self
             .first_hits()
             .into_iter()
-            .map(|(outcome, first)| self.fault_sentence(outcome, first, evidence))
+            .map(|(outcome, first)| self.fault_sentence(outcome, first, history))
             .collect();
         // `UNTOUCHED` says that the run's link faults hit nothing. Flows can't show that, because a connection that has
         // been cut for a while sends hardly any packets.
         let is_untouched =
             self.links.values().flat_map(|link| link.disturbed.values()).all(|(_, frame)| frame.fault.is_none());
-        if is_untouched && self.detail != TraceDetail::Flows && evidence.faults.iter().any(|f| !f.links.is_empty()) {
+        if is_untouched && self.detail != TraceDetail::Flows && history.faults.iter().any(|f| !f.links.is_empty()) {
             sentences.push(UNTOUCHED.to_owned());
         }
         if let Some(first) = sentences.first_mut() {
@@ -50,26 +49,26 @@ impl Traffic {
     }
 
     /// What happened to a frame that contains `value`; `None` if it arrived in time and untouched (an empty outcome).
-    fn value_frame_sentence(&self, value: u64, frame: &TracedFrame, evidence: &Evidence) -> Option<String> {
-        let outcome = self.outcome(frame, evidence);
+    fn value_frame_sentence(&self, value: u64, frame: &TracedFrame, history: &HistoryExcerpt) -> Option<String> {
+        let outcome = self.outcome(frame, history);
         if outcome.is_empty() {
             return None;
         }
 
-        let from = &evidence.nodes[frame.from];
-        let to = &evidence.nodes[frame.to];
+        let from = &history.nodes[frame.from];
+        let to = &history.nodes[frame.to];
         let name = if frame.body.is_empty() { frame.key.clone() } else { body::kind(&frame.body) };
         let what = format!("a message ({name}) containing {value} on its way from {from} to {to}");
         let sentence = match outcome.split_once(" by ") {
-            Some((did, fault)) => format!("{fault} {did} {what}"),
-            // The frame was only late. `latest` is the number of the witness's latest step.
+            Some((verb, fault)) => format!("{fault} {verb} {what}"),
+            // The frame was only late.
             None if outcome == IN_FLIGHT => {
-                format!("at step {}, {}", self.latest, what.replace(" on its way", " was still on its way"))
+                format!("at step {}, {}", self.latest_step, what.replace(" on its way", " was still on its way"))
             }
             None => format!("{what} was {outcome}"),
         };
 
-        let repeats = match self.losses.get(&(value, frame.from, frame.to)) {
+        let repeats = match self.loss_counts.get(&(value, frame.from, frame.to)) {
             Some(lost @ 2..) if frame.arrived.is_none() => format!("; this link lost {lost} such messages in all"),
             _ => String::new(),
         };
@@ -77,11 +76,11 @@ impl Traffic {
     }
 
     /// What the fault that hit `first` did: `partition #1 dropped 5 of 6 messages from n1 and n2 to n3`.
-    fn fault_sentence(&self, outcome: &str, first: &TracedFrame, evidence: &Evidence) -> String {
+    fn fault_sentence(&self, outcome: &str, first: &TracedFrame, history: &HistoryExcerpt) -> String {
         let mut senders = BTreeSet::new();
         let mut receivers = BTreeSet::new();
-        let mut hit = 0_u64;
-        let mut all = 0_u64;
+        let mut hit_amount = 0_u64;
+        let mut total = 0_u64;
         for (&(from, to), link) in &self.links {
             // Sum up the links to the target if `first` went there, and otherwise those from its sender.
             let is_alike = if Some(first.to) == self.target { to == first.to } else { from == first.from };
@@ -91,23 +90,24 @@ impl Traffic {
             let Some((amount, _)) = link.disturbed.get(outcome) else { continue };
             senders.insert(from);
             receivers.insert(to);
-            hit = hit.saturating_add(*amount);
+            hit_amount = hit_amount.saturating_add(*amount);
             let disturbed = link.disturbed.values().map(|(amount, _)| *amount).fold(0, u64::saturating_add);
-            all = all.saturating_add(disturbed).saturating_add(link.undisturbed);
+            total = total.saturating_add(disturbed).saturating_add(link.undisturbed);
         }
 
         let amount = match self.detail {
             TraceDetail::Flows => "packets".to_owned(),
-            _ if hit == all => "every message".to_owned(),
-            _ => format!("{hit} of {}", counted(all, "message", "messages")),
+            _ if hit_amount == total => "every message".to_owned(),
+            _ => format!("{hit_amount} of {}", counted(total, "message", "messages")),
         };
-        let names = |nodes: BTreeSet<usize>| and_listed(nodes.into_iter().map(|node| evidence.nodes[node].as_str()));
-        let (did, fault) = outcome.split_once(" by ").unwrap_or(("hit", "a fault"));
-        format!("{fault} {did} {amount} from {} to {}", names(senders), names(receivers))
+        let names = |nodes: BTreeSet<usize>| and_listed(nodes.into_iter().map(|node| history.nodes[node].as_str()));
+        let (verb, fault) = outcome.split_once(" by ").unwrap_or(("hit", "a fault"));
+        format!("{fault} {verb} {amount} from {} to {}", names(senders), names(receivers))
     }
 
+    /// The period of the totals in words. Flows are only timed to the second.
     fn when(&self) -> String {
-        let (first, last) = self.steps;
+        let (first, last) = self.step_numbers;
         match self.detail {
             TraceDetail::Flows => format!("around steps {first} to {last}"),
             _ => format!("during steps {first} to {last}"),
@@ -121,30 +121,30 @@ impl Traffic {
             return None;
         }
 
-        // `link_rank` puts the links among backend nodes first, or without backends those to and then from the target.
+        // Among links that matter equally, those that were disturbed come first.
         let mut links: Vec<_> = self.links.iter().collect();
-        links.sort_cold_by_key(|(ends, link)| (self.link_rank(**ends), link.disturbed.is_empty()));
-        let is_of_flows = self.detail == TraceDetail::Flows;
+        links.stable_sort_by_key(|(ends, link)| (self.link_priority(**ends), link.disturbed.is_empty()));
+        let counts_bytes = self.detail == TraceDetail::Flows;
 
         let mut rows = Vec::new();
         for ((from, to), link) in links.iter().take(LINKS_MAX) {
-            let mut front = vec![format!("{} → {}", nodes[*from], nodes[*to])];
-            if is_of_flows {
-                front.push(Vec::from_iter(link.ports.iter().take(2).map(u16::to_string)).join(", "));
+            let mut link_cells = vec![format!("{} → {}", nodes[*from], nodes[*to])];
+            if counts_bytes {
+                link_cells.push(Vec::from_iter(link.ports.iter().take(2).map(u16::to_string)).join(", "));
             }
-            front.push(link.undisturbed.to_string());
+            link_cells.push(link.undisturbed.to_string());
 
-            // Only the first row of a link has the cells in front.
+            // A link's own cells appear only in its first row.
             for outcome in self.outcome_cells(link) {
-                rows.push(TableRow { cells: [front.as_slice(), &[outcome]].concat(), ..TableRow::default() });
-                front.fill(String::new());
+                rows.push(TableRow { cells: [link_cells.as_slice(), &[outcome]].concat(), ..TableRow::default() });
+                link_cells.fill(String::new());
             }
         }
 
         let part =
             if links.len() > LINKS_MAX { format!(" ({LINKS_MAX} of {} links)", links.len()) } else { String::new() };
-        let title = format!("{} {}{part}", if is_of_flows { "Bytes sent" } else { "Messages sent" }, self.when());
-        let head = ["link", "ports", "passed", "others"].into_iter().filter(|title| is_of_flows || *title != "ports");
+        let title = format!("{} {}{part}", if counts_bytes { "Bytes sent" } else { "Messages sent" }, self.when());
+        let head = ["link", "ports", "passed", "others"].into_iter().filter(|title| counts_bytes || *title != "ports");
         Some(Table { title, head: head.map(str::to_owned).collect(), rows })
     }
 
@@ -156,7 +156,7 @@ impl Traffic {
 
         // Outcomes that kept a frame from arriving in time come first.
         let mut outcomes = Vec::from_iter(&link.disturbed);
-        outcomes.sort_cold_by_key(|(_, (_, frame))| (!self.is_missed(frame), frame.sent));
+        outcomes.stable_sort_by_key(|(_, (_, frame))| (!self.is_lost_or_late(frame), frame.sent));
 
         let mut cells =
             Vec::from_iter(outcomes.iter().take(NAMED_MAX).map(|(outcome, (amount, _))| format!("{amount} {outcome}")));

@@ -18,6 +18,7 @@ const SAME_EXITS_MAX: u32 = 10;
 /// The latest exits of a joining node after the heal, which all had the same status.
 #[derive(Debug)]
 pub(super) struct SameExits {
+    /// The exit status, with the name of the daemon that had it.
     how: String,
     count: u32,
     first_ns: u64,
@@ -39,6 +40,7 @@ impl MembershipChange {
         cx.phases.has_heal_begun() && (self.keeps_exiting(cx) || cx.cluster().has_failed_to_join(self.node))
     }
 
+    /// Counts an exit of the joining node. One with a different status starts the count again.
     pub(super) fn count_exit(&mut self, how: &str, now_ns: u64) {
         match &mut self.exits {
             Some(exits) if exits.how == how => exits.count += 1,
@@ -56,6 +58,7 @@ impl MembershipChange {
         is_between_starts && exits.count >= SAME_EXITS_MAX && (cx.now_ns - exits.first_ns) / 2 >= settle_ns
     }
 
+    /// Cancels the running command, and completes the open ops as missed.
     fn give_up(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         let name = cx.name(self.node);
         if let Some(attempt) = self.attempt {
@@ -68,21 +71,21 @@ impl MembershipChange {
             cx.notify(Notice::Explain { node: self.node, what: "kept exiting while it was joining".to_owned() });
         }
 
-        let reason = self.obstacle();
-        if let Some(part) = &mut self.current_op {
+        let reason = self.stuck_reason();
+        if let Some(op) = &mut self.current_op {
             let mut evidence = MembershipEvidence::default();
             evidence.attempts = self.attempts;
-            part.complete(Effect::Missed(reason.clone()), evidence, cx);
-            cx.note(format!("{name} did not {}: {reason}", part.fields.f));
+            op.complete(Effect::Missed(reason.clone()), evidence, cx);
+            cx.note(format!("{name} did not {}: {reason}", op.fields.f));
         }
-        if let Some(op) = &mut self.enclosing {
+        if let Some(op) = &mut self.replace_op {
             op.complete(Effect::Missed(reason), (), cx);
         }
         FaultStatus::Ended
     }
 
     /// Why the change is stuck.
-    fn obstacle(&self) -> String {
+    fn stuck_reason(&self) -> String {
         let command = match (self.steps.front(), &self.exits) {
             (Some(Step::Start | Step::AwaitReady), Some(SameExits { how, count: count @ 2.., .. })) => {
                 return format!("it never got ready, and exited {count} times in a row after the heal ({how})");

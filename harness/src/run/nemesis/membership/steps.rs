@@ -1,4 +1,6 @@
 //! The steps of a membership change.
+//!
+//! `MembershipChange::advance` calls `try_step` for the first remaining step, again at each poll, until it is done.
 
 use temblor_checkers::faults::DiskExcuse;
 use temblor_checkers::faults::FaultOp;
@@ -13,32 +15,39 @@ use crate::run::nemesis::running::RunningFaults;
 use crate::run::nodes::state::{MemberState, Stage};
 use crate::run::order::{Admin, Order, Synced};
 
+/// One step. `Begin*` and `End*` record the op of a `leave` or a `join`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     BeginLeave,
+    /// Run the description's command that removes the node from the cluster.
     Remove,
     Kill,
+    /// Erase the node's files.
     Erase,
     EndLeave,
     /// The node is out until the fault is healed.
-    Rest,
+    StayOut,
     BeginJoin,
+    /// Run the command that adds the node, before it starts.
     Add,
     Start,
+    /// Run the command that completes the addition, after the node has started.
     Promote,
     AwaitReady,
     EndJoin,
 }
 
+/// The steps for a node that leaves in good order.
 pub(super) const LEAVE: &[Step] = &[Step::BeginLeave, Step::Remove, Step::Kill, Step::Erase, Step::EndLeave];
 /// The steps for a machine that is lost. The cluster learns of it afterwards.
-pub(super) const LOSS: &[Step] = &[Step::BeginLeave, Step::Kill, Step::Erase, Step::Remove, Step::EndLeave];
+pub(super) const REPLACE_LOST: &[Step] = &[Step::BeginLeave, Step::Kill, Step::Erase, Step::Remove, Step::EndLeave];
+/// The steps for a node that joins with an empty disk.
 pub(super) const JOIN: &[Step] =
     &[Step::BeginJoin, Step::Add, Step::Start, Step::Promote, Step::AwaitReady, Step::EndJoin];
 
 impl MembershipChange {
     /// Works on a step. Returns whether it is done; a command or an erasure is done when its result comes.
-    pub(super) fn work_on(&mut self, step: Step, others: &RunningFaults, cx: &mut Context<'_>) -> bool {
+    pub(super) fn try_step(&mut self, step: Step, others: &RunningFaults, cx: &mut Context<'_>) -> bool {
         let node = self.node;
         let role = cx.layout.role(node);
         if matches!(step, Step::Start | Step::Promote | Step::AwaitReady) {
@@ -50,6 +59,7 @@ impl MembershipChange {
             self.exits = None;
         }
 
+        // Do the step's work. Repeating it is harmless.
         match step {
             Step::BeginLeave => self.begin_leave(cx),
             Step::Remove => self.run_command(Admin::Remove(node), cx),
@@ -66,9 +76,10 @@ impl MembershipChange {
                 cx.nodes[node].membership = MemberState::Member;
                 self.complete_op(cx);
             }
-            Step::Rest | Step::Add | Step::Start | Step::Promote | Step::AwaitReady => {}
+            Step::StayOut | Step::Add | Step::Start | Step::Promote | Step::AwaitReady => {}
         }
 
+        // Check whether the step is done.
         match step {
             Step::BeginLeave | Step::EndLeave | Step::BeginJoin | Step::EndJoin => true,
             Step::Remove | Step::Erase => false,
@@ -76,7 +87,7 @@ impl MembershipChange {
             Step::Promote => !role.promotes,
             Step::Kill => cx.nodes[node].stage == Stage::Down,
             // Another node may have begun to leave meanwhile.
-            Step::Rest => self.is_healed && others.changes().all(|other| other.current_op.is_none()),
+            Step::StayOut => self.is_healed && others.changes().all(|other| other.current_op.is_none()),
             Step::Start => cx.nodes[node].is_up(),
             Step::AwaitReady => is_ready,
         }
@@ -91,7 +102,7 @@ impl MembershipChange {
     fn begin_join(&mut self, cx: &mut Context<'_>) {
         self.invoke_op("join", cx);
 
-        // A spare is the first machine with its name.
+        // The generation counts the machines that have had this name. A spare that has never run is the first.
         let mut generation = cx.members.generation(self.node);
         if cx.nodes[self.node].incarnation > 0 {
             generation += 1;
@@ -144,7 +155,7 @@ impl MembershipChange {
         if cx.nodes[self.node].is_up() {
             ops::invoke_kill(self.id, self.node, cx);
             cx.nodes[self.node].killed_by = Some(self.id);
-            cx.orders.push(Order::Kill(self.node));
+            cx.outbox.push(Order::Kill(self.node));
         }
     }
 
@@ -152,14 +163,14 @@ impl MembershipChange {
         if !self.is_erasing {
             self.is_erasing = true;
             let kind = Kind::Wipe { node: cx.name(self.node).to_owned() };
-            cx.orders.push(Order::Damage { fault: self.id, node: self.node, kind, synced: Synced::default() });
+            cx.outbox.push(Order::Damage { fault: self.id, node: self.node, kind, synced: Synced::default() });
         }
     }
 
     /// Starts a joining node that is down, as a service manager would: it may give up when it can't reach the cluster.
     fn keep_running(&self, others: &RunningFaults, cx: &mut Context<'_>) {
         if cx.nodes[self.node].membership == MemberState::Out {
-            self.install(cx);
+            self.reset_as_new_machine(cx);
         }
 
         let is_due = cx.now_ns >= self.restart_ns && !cx.cluster().has_failed_to_join(self.node);
@@ -169,7 +180,7 @@ impl MembershipChange {
     }
 
     /// Makes the node a new machine, which inherits nothing from the one that had its name.
-    fn install(&self, cx: &mut Context<'_>) {
+    fn reset_as_new_machine(&self, cx: &mut Context<'_>) {
         // An operator installs the version that all others have.
         let mut versions = Vec::from_iter(
             cx.cluster().members_of_same_role(self.node).iter().map(|other| cx.nodes[*other].is_upgraded),

@@ -1,4 +1,7 @@
 //! Kills a node, waits for its exit, and damages its files.
+//!
+//! These are the steps of a [`Reboot`] that move a node from `dying` to `down`. `kill` orders the kill, the exit
+//! arrives at `on_node_exit`, and the result of any damage at `on_damaged`.
 
 use serde_json::Value;
 use temblor_workloads::plan::Kind;
@@ -14,11 +17,12 @@ const UNREPORTED: &str =
     "the nodes report no syncs, so lose-unsynced had nothing to drop; use --disk ext4 to let temblor track syncs";
 
 impl Reboot {
+    /// Orders the kill of a node, after cutting its power if the fault damages files.
     pub(super) fn kill(&mut self, node: usize, cx: &mut Context<'_>) {
         if !cx.nodes[node].is_up() {
             // What a crashed process has written stays in the memory of its machine until the power fails.
             if matches!(self.kind, Kind::PowerFailure { .. }) {
-                self.cut_power_of_dead(node, cx);
+                self.cut_power_of_dead_node(node, cx);
             }
             return;
         }
@@ -31,9 +35,9 @@ impl Reboot {
         self.dying.insert(node);
 
         if self.cuts_power() {
-            cx.orders.push(Order::CutPower(node));
+            cx.outbox.push(Order::CutPower(node));
         }
-        cx.orders.push(Order::Kill(node));
+        cx.outbox.push(Order::Kill(node));
     }
 
     /// Handles an exit that this fault has caused. The nemesis passes any other exit to the node's restart or shutdown.
@@ -42,8 +46,8 @@ impl Reboot {
     }
 
     /// Damages the files of a node that has exited, if this fault cut its power while another one was killing it.
-    pub fn damage_if_powerless(&self, node: usize, cx: &mut Context<'_>) {
-        if self.were_down.contains(&node) && self.dying.contains(&node) {
+    pub fn damage_if_power_was_cut(&self, node: usize, cx: &mut Context<'_>) {
+        if self.already_down.contains(&node) && self.dying.contains(&node) {
             self.order_damage(node, cx);
         }
     }
@@ -60,10 +64,12 @@ impl Reboot {
 
         // The fault that had the node down also restarts it.
         self.dying.remove(&node);
-        if !self.were_down.contains(&node) {
+        if !self.already_down.contains(&node) {
             self.down.insert(node);
         }
 
+        // Tell the system's commands about a wiped member. Damaged files on a served disk excuse a later exit of the
+        // node.
         if matches!(self.kind, Kind::Wipe { .. }) && !cx.phases.is_in_first_start() {
             cx.members.wiped.insert(node);
         }
@@ -83,6 +89,7 @@ impl Reboot {
         matches!(self.kind, Kind::Kill { .. }) && self.op.is_some()
     }
 
+    /// Records the exit, and damages the node's files if the fault does that.
     fn on_killed(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
         if self.is_single_kill() {
             self.evidence.crash.status = Some(exit.status.to_owned());
@@ -97,10 +104,11 @@ impl Reboot {
         self.on_damaged(exit.node, &[], cx)
     }
 
-    fn cut_power_of_dead(&mut self, node: usize, cx: &mut Context<'_>) {
+    /// Cuts the power of a node that is already down, or that another fault is killing.
+    fn cut_power_of_dead_node(&mut self, node: usize, cx: &mut Context<'_>) {
         self.dying.insert(node);
-        self.were_down.insert(node);
-        cx.orders.push(Order::CutPower(node));
+        self.already_down.insert(node);
+        cx.outbox.push(Order::CutPower(node));
 
         // A node that is still dying gets its damage when it has exited.
         if cx.nodes[node].stage == Stage::Down {
@@ -108,13 +116,14 @@ impl Reboot {
         }
     }
 
+    /// Orders the damage to a dead node's files, with what the nodes have reported as synced.
     fn order_damage(&self, node: usize, cx: &mut Context<'_>) {
         let synced = Synced {
             bytes: cx.nodes[node].synced.clone(),
             reported: cx.nodes.iter().flat_map(|node| node.synced.keys().cloned()).collect(),
             is_complete: cx.nodes[node].reports_syncs,
         };
-        cx.orders.push(Order::Damage { fault: self.id, node, kind: self.kind.clone(), synced });
+        cx.outbox.push(Order::Damage { fault: self.id, node, kind: self.kind.clone(), synced });
     }
 }
 

@@ -1,4 +1,7 @@
 //! Restarts a node. Its `restart` op begins with the start, and completes when the node is ready or has exited.
+//!
+//! A [`Reboot`] moves the node from `down` to `starting`, and notes its own id in the node's `restarted_by`. The
+//! nemesis uses that id to pass the end of the restart back to the fault.
 
 use temblor_checkers::faults::FaultOp;
 use temblor_checkers::faults::RecoveryStep;
@@ -61,9 +64,9 @@ impl Nemesis {
     }
 
     /// Restarts a node that has stopped because of the fault with this id, whose op has completed.
-    pub(in crate::run::nemesis) fn restart_stopped(&mut self, id: u32, node: usize, cx: &mut Context<'_>) {
+    pub(in crate::run::nemesis) fn restart_exited_node(&mut self, id: u32, node: usize, cx: &mut Context<'_>) {
         if !self.is_running(id) {
-            return self.running.add(id, RunningFault::Reboot(Reboot::of_stopped(id, node, cx)), cx);
+            return self.running.add(id, RunningFault::Reboot(Reboot::restarting(id, node, cx)), cx);
         }
 
         // The fault is restarting another node already.
@@ -81,7 +84,7 @@ impl Reboot {
     /// Restarts the nodes that are down, except for those that the heal leaves out.
     pub(super) fn restart_all(&mut self, cx: &mut Context<'_>) {
         for node in std::mem::take(&mut self.down) {
-            if cx.cluster().stays_faulty(node) {
+            if cx.cluster().is_left_out(node) {
                 cx.nodes[node].kept_down_by = Some(self.id);
             } else {
                 self.restart(node, cx);
@@ -111,7 +114,7 @@ impl Reboot {
             return;
         }
 
-        for node in Vec::from_iter(self.starting.iter().copied().filter(|node| cx.cluster().stays_faulty(*node))) {
+        for node in Vec::from_iter(self.starting.iter().copied().filter(|node| cx.cluster().is_left_out(*node))) {
             self.starting.remove(&node);
             // The op of a node that returns stays open, because the node has to get ready then.
             if !cx.task.plan.surroundings.faulty_return {
@@ -124,7 +127,7 @@ impl Reboot {
     fn on_restart_ended(&mut self, node: usize, end: RestartEnd<'_>, cx: &mut Context<'_>) -> FaultStatus {
         self.starting.remove(&node);
         match end {
-            RestartEnd::Killed | RestartEnd::Exited => self.before_ready += 1,
+            RestartEnd::Killed | RestartEnd::Exited => self.failed_starts += 1,
             RestartEnd::NotStarted(_) => self.starts = self.starts.saturating_sub(1),
             RestartEnd::Ready | RestartEnd::CutOff => {}
         }
@@ -136,6 +139,7 @@ fn restart_op(id: u32, node: usize, cx: &Context<'_>) -> FaultOp {
     FaultOp::step("restart", id.into(), None, cx.name(node))
 }
 
+/// Records the completion of a `restart` op.
 fn complete_restart(id: u32, node: usize, end: RestartEnd<'_>, cx: &mut Context<'_>) {
     let mut evidence = RestartEvidence::default();
     let (kind, reason) = match end {

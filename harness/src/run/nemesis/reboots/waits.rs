@@ -1,4 +1,7 @@
 //! The waits before a kill: for a write or a call that triggers it, or for the end of the daemons after SIGTERM.
+//!
+//! A [`Reboot`] keeps the current one in `wait`, and takes no step meanwhile. The executor's results arrive at the
+//! `on_*` methods, which end the wait, add to the fault's `evidence`, and call `advance`.
 
 use serde_json::Value;
 
@@ -48,7 +51,8 @@ impl Reboot {
 
     /// Continues after a pause between two steps, or after the longest wait for a write.
     pub fn on_timer(&mut self, cx: &mut Context<'_>) -> FaultStatus {
-        // A served disk would stop at a later write, and nobody would kill its node.
+        // A served disk must be told to stop watching. Otherwise it would freeze at a later write, and nobody would
+        // kill its node.
         if self.is_armed() && cx.task.header.disk.is_some() {
             return self.disarm(cx);
         }
@@ -106,7 +110,7 @@ impl Reboot {
 
     /// Asks the executor to stop watching for the trigger.
     pub(super) fn disarm(&self, cx: &mut Context<'_>) -> FaultStatus {
-        cx.orders.push(Order::Forget(self.id));
+        cx.outbox.push(Order::Forget(self.id));
         FaultStatus::Running
     }
 

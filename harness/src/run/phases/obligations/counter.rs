@@ -1,4 +1,7 @@
 //! Tracks whether the copies of a replicated counter have converged on all correct nodes. The drain waits for that.
+//!
+//! The conductor reports each acknowledged add and each read. These methods use only `counter` and the set of `correct`
+//! nodes.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +13,7 @@ pub(super) struct Counter {
     /// The sum of acknowledged adds; `None` if there were none.
     sum: Option<i64>,
     /// The last value from each node.
-    read: BTreeMap<usize, i64>,
+    last_reads: BTreeMap<usize, i64>,
 }
 
 impl Obligations {
@@ -21,26 +24,26 @@ impl Obligations {
 
     /// Discards the reads of the counter, which may have been correct only at their time.
     pub fn forget_counter_reads(&mut self) {
-        self.counter.read.clear();
+        self.counter.last_reads.clear();
     }
 
     /// Records the counter's value on `node`.
     pub fn record_counter_read(&mut self, node: usize, value: i64) {
-        self.counter.read.insert(node, value);
+        self.counter.last_reads.insert(node, value);
     }
 
     /// Whether every node has reported exactly the sum of acknowledged adds, if there is a counter.
-    pub fn is_exact(&self) -> bool {
-        let Counter { sum, read } = &self.counter;
-        sum.is_none_or(|sum| self.correct.iter().all(|node| read.get(&node) == Some(&sum)))
+    pub fn is_counter_exact(&self) -> bool {
+        let Counter { sum, last_reads } = &self.counter;
+        sum.is_none_or(|sum| self.correct.iter().all(|node| last_reads.get(&node) == Some(&sum)))
     }
 
     /// The number of nodes whose counter is behind. Adds without a reply may or may not count, so no node is behind if
     /// all agree.
     pub(super) fn lagging_counters(&self) -> usize {
-        let Counter { sum: Some(sum), read } = &self.counter else { return 0 };
-        let values: Vec<Option<&i64>> = self.correct.iter().map(|node| read.get(&node)).collect();
-        let agreed = values.windows(2).all(|two| two[0] == two[1]) && !values.contains(&None);
-        if agreed { 0 } else { values.iter().filter(|value| **value != Some(sum)).count().max(1) }
+        let Counter { sum: Some(sum), last_reads } = &self.counter else { return 0 };
+        let values: Vec<Option<&i64>> = self.correct.iter().map(|node| last_reads.get(&node)).collect();
+        let do_all_agree = values.windows(2).all(|pair| pair[0] == pair[1]) && !values.contains(&None);
+        if do_all_agree { 0 } else { values.iter().filter(|value| **value != Some(sum)).count().max(1) }
     }
 }

@@ -1,7 +1,7 @@
 //! Tracks which node leads each role, from the nodes' own reports.
 //!
 //! If the system promises a leader, the drain waits for one. Only the claims of correct nodes count, and those of
-//! `candidates`, which deliver no messages but may lead.
+//! `leader_candidates`, which deliver no messages but may lead.
 
 use serde_json::Value;
 
@@ -11,7 +11,8 @@ impl Obligations {
     /// Records that `node` claims to lead the nodes of its role in this term.
     pub fn record_leader(&mut self, role: usize, node: usize, term: u64) {
         let leader = self.leaders.entry(role).or_default();
-        if (self.correct.contains(node) || self.candidates.contains(node)) && leader.is_none_or(|(_, led)| led <= term)
+        if (self.correct.contains(node) || self.leader_candidates.contains(node))
+            && leader.is_none_or(|(_, led_term)| led_term <= term)
         {
             *leader = Some((node, term));
         }
@@ -24,7 +25,7 @@ impl Obligations {
 
     /// Lets a node that takes no requests count as a leader.
     pub(crate) fn add_candidate(&mut self, node: usize) {
-        self.candidates.insert(node);
+        self.leader_candidates.insert(node);
     }
 
     /// Records a report of `node`; a node that steps down or enters a later term does not lead any more.
@@ -33,7 +34,7 @@ impl Obligations {
             // The node has installed a snapshot, which counts as delivering the messages in it.
             "installed" => _ = self.installed_through(node, value["through"].as_u64().unwrap_or(0)),
             "steps-down" => self.end_leadership(node, |_| true),
-            "term" | "follows" => self.end_leadership(node, |led| value["term"].as_u64() > Some(led)),
+            "term" | "follows" => self.end_leadership(node, |led_term| value["term"].as_u64() > Some(led_term)),
             _ => {}
         }
     }

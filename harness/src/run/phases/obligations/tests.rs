@@ -12,7 +12,7 @@ fn an_acknowledged_message_is_owed_to_every_node() {
     owed.acknowledged(0, 7);
     assert_eq!(owed.unmet(), 3);
     (0..3).for_each(|node| owed.delivered(node, 7));
-    assert!(owed.met());
+    assert!(owed.are_met());
 }
 
 #[test]
@@ -20,7 +20,7 @@ fn a_message_whose_sender_crashed_unheard_is_not_owed() {
     let mut owed = Obligations::new(3);
     owed.acknowledged(0, 7);
     owed.exempt(0);
-    assert!(owed.met());
+    assert!(owed.are_met());
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn a_suspended_node_owes_what_it_has_missed_once_it_resumes() {
     let mut owed = Obligations::new(2);
     owed.suspend(1);
     owed.delivered(0, 7);
-    assert!(owed.met());
+    assert!(owed.are_met());
 
     owed.resume(1);
     assert_eq!(owed.unmet(), 1);
@@ -61,7 +61,7 @@ fn an_unacknowledged_message_of_a_killed_sender_is_owed_only_once_it_arrives() {
     owed.broadcast(0, 7);
     owed.excuse_unacknowledged(0);
     owed.mark_in_doubt(7);
-    assert!(owed.met());
+    assert!(owed.are_met());
 
     owed.delivered(1, 7);
     assert_eq!((owed.take_unexpected_delivery(), owed.unmet()), (true, 2));
@@ -78,7 +78,7 @@ fn a_snapshot_settles_the_messages_in_it() {
     owed.reached_index(1, 3);
     assert_eq!(owed.unmet(), 1);
     owed.reached_index(1, 5);
-    assert!(owed.met());
+    assert!(owed.are_met());
     owed.record_join(1);
     assert_eq!(owed.unmet(), 1);
 }
@@ -89,49 +89,49 @@ fn each_role_that_has_elected_owes_a_leader() {
     owed.record_leader(0, 0, 7);
     owed.record_leader(1, 1, 1);
     owed.exited(1);
-    assert!(!owed.met());
+    assert!(!owed.are_met());
     owed.record_leader(1, 2, 2);
-    assert!(owed.met());
+    assert!(owed.are_met());
 }
 
 #[test]
 fn a_decision_is_owed_once_a_value_is_proposed() {
     let mut owed = Obligations { decision: Some(Decision::default()), ..Obligations::new(2) };
-    assert!(owed.met());
+    assert!(owed.are_met());
     owed.broadcast(0, 7);
     owed.delivered(0, 8);
     owed.delivered(1, 8);
-    assert!(owed.met());
+    assert!(owed.are_met());
     let mut owed = Obligations { decision: Some(Decision::default()), ..Obligations::new(2) };
     owed.broadcast(1, 7);
     assert_eq!(owed.unmet(), 2);
     owed.exempt(1);
-    assert!(owed.met());
+    assert!(owed.are_met());
 }
 
 #[test]
 fn a_leader_is_owed_until_one_leads_and_stays() {
     let mut owed = Obligations { owes_leader: true, ..Obligations::new(3) };
     let enters = |owed: &mut Obligations, node, term: u64| owed.record_report(node, "term", &json!({ "term": term }));
-    assert_eq!((owed.met(), owed.unmet()), (false, 1));
+    assert_eq!((owed.are_met(), owed.unmet()), (false, 1));
     owed.record_leader(0, 0, 4);
     enters(&mut owed, 0, 4);
     enters(&mut owed, 1, 5);
     owed.exited(1);
-    assert!(owed.met());
+    assert!(owed.are_met());
     enters(&mut owed, 0, 5);
-    assert!(!owed.met());
+    assert!(!owed.are_met());
     owed.record_leader(0, 1, 5);
     owed.record_leader(0, 0, 4);
-    assert!(owed.met());
+    assert!(owed.are_met());
     owed.exited(1);
-    assert!(!owed.met());
+    assert!(!owed.are_met());
     owed.record_leader(0, 1, 6);
-    assert!(owed.met());
+    assert!(owed.are_met());
     // A node that is cut off for good does not count as a leader.
     owed.exempt(1);
     owed.record_leader(0, 1, 7);
-    assert!(!owed.met());
+    assert!(!owed.are_met());
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn what_a_later_read_lacks_is_owed_again() {
     owed.record_full_read(1, &[7].into());
     assert_eq!(owed.unmet(), 1);
     owed.delivered(1, 8);
-    assert!(owed.met());
+    assert!(owed.are_met());
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn a_late_second_delivery_opens_nothing() {
     owed.delivered(0, 7);
     owed.delivered(1, 7);
     owed.delivered(1, 7);
-    assert!(owed.met());
+    assert!(owed.are_met());
 }
 
 #[test]

@@ -8,6 +8,8 @@
 //!
 //! The wait before a scene asks `is_check_due`, calls `begin_scene_check`, and then polls `advance_scene_check`.
 //! `within_us` is the time that the system's replicas have to agree.
+//!
+//! The rounds are those of `replicas.rs`, and keep their state in `phases.replicas`.
 
 use temblor_checkers::copies::Occasion;
 use temblor_workloads::plan::SceneCheck;
@@ -35,11 +37,11 @@ pub(in crate::run::phases) enum CheckState {
 impl Conductor<'_> {
     /// Whether to make this check now. `NoDivergence` is skipped under faults, and soon after another comparison.
     pub(in crate::run::phases) fn is_check_due(&self, check: SceneCheck) -> bool {
-        let since_ns = self.now_ns.saturating_sub(self.phases.replicas.next_round_ns);
-        let is_worthwhile = self.nemesis.is_undisturbed() && since_ns >= INTERVAL_NS;
+        let since_last_round_ns = self.now_ns.saturating_sub(self.phases.replicas.next_round_ns);
+        let is_divergence_check_due = self.nemesis.is_undisturbed() && since_last_round_ns >= INTERVAL_NS;
         self.compares_replicas()
             && !self.phases.is_in_first_start()
-            && (check == SceneCheck::Recovered || is_worthwhile)
+            && (check == SceneCheck::Recovered || is_divergence_check_due)
     }
 
     pub(in crate::run::phases) fn begin_scene_check(&mut self) {

@@ -1,4 +1,10 @@
 //! Follows one execution of a suite, and compares its cases with those of the control.
+//!
+//! Its state is `user_tests.suite.current`. `begin_suite` resets it, `handle_case_end` adds each case that the suite's
+//! output reports, and `judge_suite` decides the outcome.
+//!
+//! A suite may kill its own servers. temblor turns such a kill into a power failure, and remembers the lost files,
+//! since they may explain a failed case.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,75 +22,88 @@ use crate::store::test_cases::{CaseEnd, Junit};
 use crate::store::test_output::TEXT_MAX;
 use crate::systems::daemons::test_commands::When;
 
-/// The most cases of one execution that are followed, and the most failed ones that get a note with their lost files.
+/// The most cases of one execution that are followed.
 const CASES_MAX: usize = 200_000;
+/// The most failed cases that get a note with their lost files.
 const NOTES_MAX: usize = 10;
 
 /// What has happened in the present execution.
 #[derive(Debug, Default)]
 pub(super) struct ExecutionState {
-    pub lines: Vec<CaseLine>,
-    /// The number of servers, and of those with a data folder.
-    pub starts: u64,
-    pub starts_with_folder: u64,
+    /// The cases that have ended, as the suite's output reports them.
+    pub ended_cases: Vec<CaseLine>,
+    /// The number of servers that the suite has started.
+    pub server_starts: u64,
+    /// How many of those had a data folder.
+    pub server_starts_with_folder: u64,
     /// The largest number of nodes that were missing for the servers, with the explanation.
     pub missing_nodes: Option<(usize, String)>,
-    /// The incidents that wait for the name of their case, and those that the control had.
-    pub incidents: Vec<Incident>,
-    pub expected: Vec<Signature>,
+    /// The crashes, exits and forbidden lines of servers that wait for the name of their case.
+    pub queued_incidents: Vec<Incident>,
+    /// The incidents that the control had, which are no violation.
+    pub expected_incidents: Vec<Signature>,
     /// Whether the suite has asked for a fault in this execution.
-    pub has_asked: bool,
+    pub has_requested_fault: bool,
     /// Whether the present case has asked for a fault.
-    pub is_asking: bool,
+    pub is_case_requesting: bool,
     /// The cases that have asked for faults.
-    pub asking: BTreeSet<String>,
+    pub fault_requesting_cases: BTreeSet<String>,
+    /// Whether a fault was in force that the suite did not request.
     has_met_planned_fault: bool,
     /// For each data folder: the files that the last kill has lost; `None` if its server had never synced.
-    pub killed: BTreeMap<String, Option<Vec<String>>>,
+    pub lost_files_by_folder: BTreeMap<String, Option<Vec<String>>>,
     /// For each data folder: the cluster of its last server.
-    pub clusters: BTreeMap<String, u64>,
-    /// An incident in a case that the control has not reached.
-    pub uncontrolled: Option<String>,
-    /// The kills that a restart has followed. Those of a teardown are no evidence.
+    pub cluster_by_folder: BTreeMap<String, u64>,
+    /// A crash or a failure in a case that the control has not reached, so that it can't be compared.
+    pub unverified_incident: Option<String>,
+    /// The kills that became power failures, and that a restart has followed. Those of a teardown prove nothing.
     power_failures: u64,
-    spared_kills: u64,
-    /// The files that servers lost before a restart, each list with the position of its case in `lines`.
+    /// The kills that stayed plain ones, because their server had never synced.
+    never_synced_kills: u64,
+    /// The files that servers lost before a restart, each list with the position of its case in `ended_cases`.
     losses: Vec<(usize, Vec<String>)>,
     /// Why the control has ended the run, and whether that is a mistake in the set-up.
     pub control_failure: Option<(String, bool)>,
 }
 
 impl ExecutionState {
+    /// Records that the present case has asked for a fault.
     pub fn note_request(&mut self) {
-        self.has_asked = true;
-        self.is_asking = true;
+        self.has_requested_fault = true;
+        self.is_case_requesting = true;
     }
 
     /// Counts a new server. Returns the files that its folder has lost, if any.
     pub fn note_start(&mut self, folder: Option<&str>) -> Option<Vec<String>> {
-        self.starts += 1;
-        self.starts_with_folder += u64::from(folder.is_some());
-        let Some(files) = self.killed.remove(folder?)? else {
-            self.spared_kills += 1;
+        self.server_starts += 1;
+        self.server_starts_with_folder += u64::from(folder.is_some());
+
+        // Go on only if the suite has killed the folder's last server, and that kill became a power failure.
+        let Some(files) = self.lost_files_by_folder.remove(folder?)? else {
+            self.never_synced_kills += 1;
             return None;
         };
+
         self.power_failures += 1;
         if files.is_empty() {
             return None;
         }
-        self.losses.push((self.lines.len(), files.clone()));
+        self.losses.push((self.ended_cases.len(), files.clone()));
         Some(files)
     }
 
+    /// A report that is built from the suite's output, for a suite that writes no JUnit file.
     pub fn junit(&self, output: &str) -> Option<Junit> {
-        (!self.lines.is_empty()).then(|| Junit::of_lines(&self.lines, output))
+        (!self.ended_cases.is_empty()).then(|| Junit::of_lines(&self.ended_cases, output))
     }
 
     /// The files that were lost during a case. If the output doesn't name it, those of the whole execution.
-    fn lost_in(&self, case: &str) -> Vec<String> {
-        let is_named = self.lines.iter().any(|line| line.name == case);
-        let losses =
-            self.losses.iter().filter(|(at, _)| !is_named || self.lines.get(*at).is_some_and(|line| line.name == case));
+    fn files_lost_in(&self, case: &str) -> Vec<String> {
+        let is_named = self.ended_cases.iter().any(|line| line.name == case);
+        let losses = self
+            .losses
+            .iter()
+            .filter(|(at, _)| !is_named || self.ended_cases.get(*at).is_some_and(|line| line.name == case));
         let mut seen = BTreeSet::new();
         losses.rev().flat_map(|(_, files)| files).filter(|file| seen.insert(*file)).cloned().collect()
     }
@@ -93,29 +112,29 @@ impl ExecutionState {
 impl Conductor<'_> {
     /// Begins an execution of the suite.
     pub(in crate::run::user_tests) fn begin_suite(&mut self) {
-        let is_control = self.is_in_control();
+        let is_control = self.is_control_pending();
         let suite = &mut self.user_tests.suite;
         suite.executions += u64::from(!is_control);
-        let expected = suite.control.as_ref().map(|control| control.incidents.clone()).unwrap_or_default();
-        suite.progress = ExecutionState { expected, ..ExecutionState::default() };
+        let expected_incidents = suite.control.as_ref().map(|control| control.incidents.clone()).unwrap_or_default();
+        suite.current = ExecutionState { expected_incidents, ..ExecutionState::default() };
     }
 
     /// Records whether a fault is in force that the suite has not asked for.
     pub(in crate::run::user_tests) fn check_for_planned_faults(&mut self) {
         let is_planned =
             self.layout.has_suite && self.nemesis.running_ids().any(|id| !self.scripts.faults.contains_key(&id));
-        self.user_tests.suite.progress.has_met_planned_fault |= is_planned;
+        self.user_tests.suite.current.has_met_planned_fault |= is_planned;
     }
 
-    pub(super) fn case_ended(&mut self, case: CaseLine) {
-        self.settle_incidents(Some(&case.name));
-        self.user_tests.suite.servers.values_mut().for_each(|server| server.has_provoked_child = false);
-        let progress = &mut self.user_tests.suite.progress;
-        if std::mem::take(&mut progress.is_asking) {
-            progress.asking.insert(case.name.clone());
+    pub(super) fn handle_case_end(&mut self, case: CaseLine) {
+        self.decide_incidents(Some(&case.name));
+        self.user_tests.suite.servers.values_mut().for_each(|server| server.has_child_crashed_by_suite = false);
+        let current = &mut self.user_tests.suite.current;
+        if std::mem::take(&mut current.is_case_requesting) {
+            current.fault_requesting_cases.insert(case.name.clone());
         }
-        if progress.lines.len() < CASES_MAX {
-            progress.lines.push(case);
+        if current.ended_cases.len() < CASES_MAX {
+            current.ended_cases.push(case);
         }
     }
 
@@ -127,35 +146,42 @@ impl Conductor<'_> {
         output: &str,
         value: &mut Value,
     ) -> Type {
-        self.settle_incidents(None);
-        let mut progress = std::mem::take(&mut self.user_tests.suite.progress);
-        let is_from_lines = execution.junit.is_none();
+        self.decide_incidents(None);
+        let mut current = std::mem::take(&mut self.user_tests.suite.current);
+        let has_no_junit_file = execution.junit.is_none();
         if execution.test.when != When::Script {
-            execution.junit = execution.junit.take().or_else(|| progress.junit(output));
+            execution.junit = execution.junit.take().or_else(|| current.junit(output));
         }
-        let status = if self.set_cases_aside(execution, status, &mut progress) { "code 0" } else { status };
+        let status = if self.ignore_control_failures(execution, status, &mut current) { "code 0" } else { status };
 
         // A case has to pass under its own faults, as with `temblor up`.
         let control = self.control();
-        let has_only_own_faults = progress.has_asked && !progress.has_met_planned_fault;
+        let has_only_own_faults = current.has_requested_fault && !current.has_met_planned_fault;
         if has_only_own_faults {
             value["fail_on"] = true.into();
-            execution
-                .asking
-                .extend(progress.asking.iter().chain(control.iter().flat_map(|control| &control.asking)).cloned());
+            execution.fault_requesting_cases.extend(
+                current
+                    .fault_requesting_cases
+                    .iter()
+                    .chain(control.iter().flat_map(|control| &control.fault_requesting_cases))
+                    .cloned(),
+            );
         }
         let kind = self.user_tests.executions.results.decide(execution, status, output, value);
 
         if kind == Type::Fail {
-            // Some runners print the reasons after all cases.
-            let is_new = control.is_some_and(|control| !control.matches_fail_on);
-            if is_from_lines
-                && is_new
+            // Some runners print the reasons only after all cases. So search the whole output for a `fail-on` text that
+            // the control lacked.
+            let is_new_since_control = control.is_some_and(|control| !control.matches_fail_on);
+            if has_no_junit_file
+                && is_new_since_control
                 && let Some(line) = matching_line(execution.test.fail_on.iter(), output)
             {
                 value["counts"] = true.into();
                 value["cause"] = clipped(line, TEXT_MAX).into();
             }
+
+            // Without cases, the whole failure counts, unless the control had errors of its own.
             if has_only_own_faults && execution.junit.is_none() {
                 if self.control().is_some_and(|control| control.has_other_errors) {
                     value["doubt"] = "failed, as its control did; to tell the cases apart, run them verbosely".into();
@@ -163,20 +189,23 @@ impl Conductor<'_> {
                     value["counts"] = true.into();
                 }
             }
-            self.add_losses(&progress, value);
+            self.add_losses(&current, value);
         }
-        self.add_doubts(&progress, execution, value);
+        self.add_doubts(&current, execution, value);
         kind
     }
 
-    /// Sets the cases aside that have failed in the control. Returns whether only they explain the status.
-    fn set_cases_aside(&self, execution: &mut Execution, status: &str, progress: &mut ExecutionState) -> bool {
+    /// Marks the failed cases as expected if they also failed in the control. Returns whether the suite's exit status
+    /// is due to them alone.
+    fn ignore_control_failures(&self, execution: &mut Execution, status: &str, current: &mut ExecutionState) -> bool {
         let (Some(junit), Some(control)) = (&mut execution.junit, self.control()) else { return false };
         for case in &mut junit.cases {
             match &mut case.end {
                 CaseEnd::Failed(_) if control.failed.contains(&case.name) => case.end = CaseEnd::Expected,
-                CaseEnd::Failed(_) if control.has_missed(&case.name) && !progress.asking.contains(&case.name) => {
-                    progress.uncontrolled.get_or_insert_with(|| format!("a failure in {}", case.name));
+                CaseEnd::Failed(_)
+                    if control.ended_before(&case.name) && !current.fault_requesting_cases.contains(&case.name) =>
+                {
+                    current.unverified_incident.get_or_insert_with(|| format!("a failure in {}", case.name));
                     case.end = CaseEnd::Expected;
                 }
                 // The suite's own process may die of a fault.
@@ -193,29 +222,30 @@ impl Conductor<'_> {
     }
 
     /// Names the files that were lost before each failure.
-    fn add_losses(&mut self, progress: &ExecutionState, value: &mut Value) {
+    fn add_losses(&mut self, current: &ExecutionState, value: &mut Value) {
         let has_cases = value["cases"].as_array().is_some_and(|cases| !cases.is_empty());
-        let all = progress.lost_in("");
-        if !all.is_empty() {
+        let all_lost = current.files_lost_in("");
+        if !all_lost.is_empty() {
             if !has_cases {
-                self.note_loss("the suite failed", &all);
+                self.note_loss("the suite failed", &all_lost);
             }
-            value["lost"] = all.into();
+            value["lost"] = all_lost.into();
         }
 
         let cases = value.get_mut("cases").and_then(Value::as_array_mut).into_iter().flatten();
         for (position, case) in cases.enumerate() {
             let name = case["name"].as_str().unwrap_or_default().to_owned();
-            let lost = progress.lost_in(&name);
+            let lost = current.files_lost_in(&name);
             if !lost.is_empty() && position < NOTES_MAX {
                 self.note_loss(&format!("{name} failed"), &lost);
             }
-            if !progress.losses.is_empty() {
+            if !current.losses.is_empty() {
                 case["lost"] = lost.into();
             }
         }
     }
 
+    /// Adds a note that `what` happened after a power failure, which lost changes to these files.
     pub(super) fn note_loss(&mut self, what: &str, files: &[String]) {
         let files = first_listed(files.iter().cloned(), files.len());
         self.note_once(format!(
@@ -224,24 +254,24 @@ impl Conductor<'_> {
     }
 
     /// Reports what the execution has not tested.
-    fn add_doubts(&mut self, progress: &ExecutionState, execution: &Execution, value: &mut Value) {
-        if progress.power_failures > 0 {
-            value["power_failures"] = progress.power_failures.into();
-            let kills = counted(progress.power_failures, "kill of the suite", "kills of the suite");
+    fn add_doubts(&mut self, current: &ExecutionState, execution: &Execution, value: &mut Value) {
+        if current.power_failures > 0 {
+            value["power_failures"] = current.power_failures.into();
+            let kills = counted(current.power_failures, "kill of the suite", "kills of the suite");
             self.note_once(format!("a server restarted after {kills} that became a power failure"));
-        } else if progress.spared_kills > 0 {
+        } else if current.never_synced_kills > 0 {
             value["doubt"] = "killed only servers that never sync, so no power failure was tested".into();
-        } else if self.layout.converts_kills && self.task.plan.faults.is_empty() && !progress.has_asked {
+        } else if self.layout.converts_kills && self.task.plan.faults.is_empty() && !current.has_requested_fault {
             self.note_once(
                 "the suite restarted no server after SIGKILL or SIGQUIT, so no power failure was tested".to_owned(),
             );
         }
 
-        if let Some(what) = &progress.uncontrolled {
+        if let Some(what) = &current.unverified_incident {
             let advice = "let the suite go on after a failed case";
             value["doubt"] = format!("had {what}, but the control stopped before that case; {advice}").into();
         }
-        match &progress.missing_nodes {
+        match &current.missing_nodes {
             Some((_, why)) if execution.test.when == When::Script => {
                 value["doubt"] = format!("started more servers than there are nodes: {why}").into();
             }

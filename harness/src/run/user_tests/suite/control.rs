@@ -1,4 +1,9 @@
 //! Runs the control of a suite: one execution before any fault, in which no kill becomes a power failure.
+//!
+//! The control shows which cases fail, and which servers crash, even without faults. Later executions are not blamed
+//! for those. A case that requests a fault gets a refusal here, so its failure is expected.
+//!
+//! `judge_control` stores the result in `user_tests.suite.control`, or else `end_if_control_failed` ends the run.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,35 +26,41 @@ pub(in crate::run) const REFUSAL: &str = "the control runs without faults";
 /// The most failed cases and incidents that a history lists.
 const LISTED_MAX: usize = 200;
 
+/// What the suite did without faults.
 #[derive(Debug)]
 pub(crate) struct Control {
     took_ns: u64,
+    /// The suite's exit status.
     pub(super) status: String,
+    /// The number of cases that passed.
     pub(super) passed: usize,
     /// The cases that have failed although they asked for no fault. Later executions ignore them.
     pub(super) failed: BTreeSet<String>,
-    /// Whether the suite has asked for faults, and the cases that are known to have.
-    pub(super) has_asked: bool,
-    pub(super) asking: BTreeSet<String>,
+    /// Whether the suite has asked for faults.
+    pub(super) has_requested_fault: bool,
+    /// The cases that are known to have asked for faults.
+    pub(super) fault_requesting_cases: BTreeSet<String>,
     /// Whether the suite's output shows when each case ends.
-    pub(super) has_lines: bool,
+    pub(super) reports_case_ends: bool,
+    /// Whether the output has a text from the test's `fail-on` list.
     pub(super) matches_fail_on: bool,
     /// Whether the suite's output has error messages other than temblor's refusal.
     pub(super) has_other_errors: bool,
     /// The cases that the control ran, if it ended right after a refusal, as `pytest -x` does.
-    reached: Option<BTreeSet<String>>,
+    cases_before_abort: Option<BTreeSet<String>>,
+    /// The crashes and exits of servers, which later executions may repeat.
     pub(super) incidents: Vec<Signature>,
 }
 
 impl Control {
     /// Whether a refusal may have ended the control early.
     pub(super) fn is_cut_short(&self) -> bool {
-        self.reached.is_some()
+        self.cases_before_abort.is_some()
     }
 
     /// Whether the control ended before this case, and so knows nothing of it.
-    pub(super) fn has_missed(&self, case: &str) -> bool {
-        self.reached.as_ref().is_some_and(|reached| !reached.contains(case))
+    pub(super) fn ended_before(&self, case: &str) -> bool {
+        self.cases_before_abort.as_ref().is_some_and(|cases_before_abort| !cases_before_abort.contains(case))
     }
 }
 
@@ -59,7 +70,7 @@ impl Conductor<'_> {
     }
 
     /// Whether the suite has yet to finish its control. The script of `temblor up` has none.
-    pub(in crate::run) fn is_in_control(&self) -> bool {
+    pub(in crate::run) fn is_control_pending(&self) -> bool {
         self.layout.has_suite && self.user_tests.suite.control.is_none() && !self.is_scripted()
     }
 
@@ -70,60 +81,69 @@ impl Conductor<'_> {
         status: &str,
         output: &str,
     ) -> Type {
-        self.settle_incidents(None);
-        let progress = std::mem::take(&mut self.user_tests.suite.progress);
-        let junit = execution.junit.take().or_else(|| progress.junit(output)).unwrap_or_default();
+        self.decide_incidents(None);
+        let current = std::mem::take(&mut self.user_tests.suite.current);
+        let junit = execution.junit.take().or_else(|| current.junit(output)).unwrap_or_default();
+
+        // Find the cases that have requested faults, and whether a refusal has ended the suite early.
         let is_refused = |texts: &[String]| texts.iter().any(|text| text.contains(REFUSAL));
         let refused = junit.failed().filter(|(_, failure)| is_refused(&failure.texts)).map(|(name, _)| name.to_owned());
-        let asking = BTreeSet::from_iter(refused.chain(progress.asking));
-        let last_case = progress.lines.last();
+        let fault_requesting_cases = BTreeSet::from_iter(refused.chain(current.fault_requesting_cases));
+        let last_case = current.ended_cases.last();
         let is_cut_short = !ProcessStatus::parse(status).is_success()
-            && last_case.is_some_and(|case| progress.is_asking || asking.contains(&case.name));
-        let names = progress.lines.iter().map(|case| &case.name).chain(junit.cases.iter().map(|case| &case.name));
+            && last_case.is_some_and(|case| current.is_case_requesting || fault_requesting_cases.contains(&case.name));
+
+        let names = current.ended_cases.iter().map(|case| &case.name).chain(junit.cases.iter().map(|case| &case.name));
         let control = Control {
             has_other_errors: messages(output).iter().any(|message| !message.contains(REFUSAL)),
-            reached: is_cut_short.then(|| names.cloned().collect()),
+            cases_before_abort: is_cut_short.then(|| names.cloned().collect()),
             took_ns: self.now_ns - execution.begun_ns,
             status: status.to_owned(),
             passed: junit.names(CaseEnd::Passed).count(),
-            failed: junit.failed().map(|(name, _)| name.to_owned()).filter(|name| !asking.contains(name)).collect(),
-            has_asked: progress.has_asked,
-            asking,
-            has_lines: !progress.lines.is_empty(),
+            failed: junit
+                .failed()
+                .map(|(name, _)| name.to_owned())
+                .filter(|name| !fault_requesting_cases.contains(name))
+                .collect(),
+            has_requested_fault: current.has_requested_fault,
+            fault_requesting_cases,
+            reports_case_ends: !current.ended_cases.is_empty(),
             matches_fail_on: matching_line(execution.test.fail_on.iter(), output).is_some(),
-            incidents: progress.expected,
+            incidents: current.expected_incidents,
         };
 
+        // Keep the control, unless it shows a mistake in the set-up or did not end.
         let name = &execution.test.name;
-        let has_failed = control.passed == 0 && !control.has_asked && !ProcessStatus::parse(status).is_success();
-        let mistake = if let Some((_, why)) = progress.missing_nodes {
+        let has_failed =
+            control.passed == 0 && !control.has_requested_fault && !ProcessStatus::parse(status).is_success();
+        let mistake = if let Some((_, why)) = current.missing_nodes {
             format!("the test {name} started more servers than there are nodes: {why}")
         } else if execution.is_cancelled || execution.excuse.is_some() {
             let limit = format!("it reached its limit of {} s; raise `limit`", seconds(execution.test.limit_us));
             let why = execution.excuse.as_ref().unwrap_or(&limit);
-            self.user_tests.suite.progress.control_failure =
+            self.user_tests.suite.current.control_failure =
                 Some((format!("the control of the test {name} did not end: {why}"), false));
             return Type::Info;
         } else if has_failed {
             format!("the test {name} fails without any fault ({status})")
-        } else if progress.starts == 0 {
+        } else if current.server_starts == 0 {
             format!("the test {name} started no server that matches `started-as`")
-        } else if progress.starts_with_folder == 0 && self.layout.converts_kills {
+        } else if current.server_starts_with_folder == 0 && self.layout.converts_kills {
             "`data-folder` matches no server's arguments, variables or configuration files".to_owned()
         } else {
             self.user_tests.suite.control = Some(Arc::new(control));
             return Type::Ok;
         };
-        self.user_tests.suite.progress.control_failure = Some((mistake, true));
+        self.user_tests.suite.current.control_failure = Some((mistake, true));
         Type::Info
     }
 
     /// Ends the run if its control has failed. The control's op is in the history by now.
     pub(in crate::run::user_tests) fn end_if_control_failed(&mut self, execution: &Execution, output: &str) {
-        let Some((reason, is_mistake)) = self.user_tests.suite.progress.control_failure.take() else { return };
+        let Some((reason, is_mistake)) = self.user_tests.suite.current.control_failure.take() else { return };
         self.show_output(&execution.test.name, execution.node, output);
         if is_mistake {
-            return self.launch_failed(self.now_ns, &reason);
+            return self.handle_failed_launch(self.now_ns, &reason);
         }
         self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));
         self.end_unstarted_run();
@@ -139,13 +159,14 @@ impl Conductor<'_> {
             "status": control.status,
             "passed": control.passed,
             "set_aside": Vec::from_iter(control.failed.iter().take(LISTED_MAX)),
-            "asking": Vec::from_iter(control.asking.iter().take(LISTED_MAX)),
+            "asking": Vec::from_iter(control.fault_requesting_cases.iter().take(LISTED_MAX)),
             "expected": Vec::from_iter(control.incidents.iter().take(LISTED_MAX)),
         });
         self.recorder.nemesis(Type::Info, "control", &value);
 
+        // Remember how long the suite takes, and summarize the control for the user.
         let suite = self.layout.tests.iter().find(|test| test.when == When::During).expect("it has had a control");
-        self.user_tests.schedule.passed.insert(suite.name.clone(), control.took_ns);
+        self.user_tests.schedule.longest_pass_ns.insert(suite.name.clone(), control.took_ns);
         let mut note = format!("the control took {} s", seconds(control.took_ns / 100_000_000 * 100_000));
         if control.passed > 0 {
             note += &format!(", and {} passed", counted(control.passed, "case", "cases"));
@@ -162,7 +183,8 @@ impl Conductor<'_> {
         self.report.notes.push(note);
 
         // Without any fault, another execution could only show that the suite is flaky.
-        if self.task.plan.faults.is_empty() && !self.layout.converts_kills && !control.has_asked && !is_reused {
+        if self.task.plan.faults.is_empty() && !self.layout.converts_kills && !control.has_requested_fault && !is_reused
+        {
             self.end_suite_early();
         }
     }

@@ -2,6 +2,9 @@
 //!
 //! Suites crash servers on purpose, and start some that have to fail. So an [`Incident`] is expected if the control had
 //! the same one in the same case. Runners name a case when it ends, and the decision may have to wait for that.
+//!
+//! `add_incident` reports an incident at once, or queues it in `user_tests.suite.current.queued_incidents`.
+//! `decide_incidents` handles the queue when a case or the execution ends.
 
 use serde::Serialize;
 use serde_json::json;
@@ -20,6 +23,7 @@ pub(super) enum IncidentKind {
     Crash(String),
     /// A server has exited with this plain code.
     Exit(String),
+    /// A server has logged a forbidden line.
     Line(Box<ForbiddenMatch>),
 }
 
@@ -46,21 +50,22 @@ pub(super) struct Signature {
     /// Whether the incident is the exit of a server whose data folder another one had before.
     #[serde(rename = "restart")]
     is_of_restart: bool,
-    /// The case that ended before the incident, and its own. An execution that is cut off has no name for its last
-    /// case.
+    /// The case that ended before the incident.
     after: Option<String>,
+    /// The incident's own case. An execution that is cut off has no name for its last one.
     case: Option<String>,
 }
 
 impl Signature {
     /// Whether this incident of the control could explain another, whichever cases they happened in.
-    fn is_like(&self, incident: &Incident) -> bool {
+    fn could_explain(&self, incident: &Incident) -> bool {
         // A server that is made to crash may log anything on its way.
         let is_line_of_crash = self.is_crash && matches!(incident.kind, IncidentKind::Line(_));
         let is_same = self.what == incident.signature.what && self.is_of_restart == incident.signature.is_of_restart;
         self.process == incident.signature.process && (is_same || is_line_of_crash)
     }
 
+    /// Whether two incidents happened in the same case.
     fn is_in_case_of(&self, other: &Self) -> bool {
         self.after == other.after || self.case.is_some() && self.case == other.case
     }
@@ -68,15 +73,15 @@ impl Signature {
 
 impl Conductor<'_> {
     /// Handles a forbidden line, or a crash, in the log of a suite's server.
-    pub(in crate::run) fn handle_server_log_line(&mut self, now_ns: u64, node: usize, hit: ForbiddenMatch) {
+    pub(in crate::run) fn handle_server_log_line(&mut self, now_ns: u64, node: usize, found: ForbiddenMatch) {
         self.set_time(now_ns);
-        if !hit.is_forbidden {
-            return self.handle_forbidden_line(now_ns, node, hit);
+        if !found.is_forbidden {
+            return self.handle_forbidden_line(now_ns, node, found);
         }
         match self.user_tests.suite.servers.get(&node) {
-            Some(server) if server.is_provoked || server.has_provoked_child && hit.is_crash() => {}
-            Some(_) => self.add_incident(node, IncidentKind::Line(Box::new(hit))),
-            None => self.handle_forbidden_line(now_ns, node, hit),
+            Some(server) if server.is_crashed_by_suite || server.has_child_crashed_by_suite && found.is_crash() => {}
+            Some(_) => self.add_incident(node, IncidentKind::Line(Box::new(found))),
+            None => self.handle_forbidden_line(now_ns, node, found),
         }
     }
 
@@ -88,22 +93,23 @@ impl Conductor<'_> {
         }
     }
 
+    /// Reports an incident, or queues it until its case ends if the control may have had the same one.
     pub(super) fn add_incident(&mut self, node: usize, kind: IncidentKind) {
         let suite = &self.user_tests.suite;
         let Some(server) = suite.servers.get(&node) else { return };
         let (what, is_crash) = match &kind {
             IncidentKind::Crash(status) => (status.clone(), true),
             IncidentKind::Exit(status) => (status.clone(), false),
-            IncidentKind::Line(hit) => (hit.text.clone(), hit.is_crash()),
+            IncidentKind::Line(found) => (found.text.clone(), found.is_crash()),
         };
-        let after = suite.progress.lines.last().map(|case| case.name.clone());
-        let is_of_restart = server.is_successor && matches!(kind, IncidentKind::Exit(_));
+        let after = suite.current.ended_cases.last().map(|case| case.name.clone());
+        let is_of_restart = server.reuses_folder && matches!(kind, IncidentKind::Exit(_));
         let signature = Signature { process: server.process.clone(), what, is_crash, is_of_restart, after, case: None };
 
         // A server may give up because of another fault, or long after its start for reasons of its own.
-        let is_recent = |since_ns: u64| self.now_ns - since_ns <= self.task.bound_ms * 1_000_000;
-        let is_alone = !matches!(kind, IncidentKind::Exit(_)) || self.nemesis.is_undisturbed();
-        let recovery = server.recovery.clone().filter(|(_, since_ns)| is_recent(*since_ns) && is_alone);
+        let is_recent = |since_ns: u64| self.now_ns - since_ns <= self.task.settle_ns();
+        let has_no_other_cause = !matches!(kind, IncidentKind::Exit(_)) || self.nemesis.is_undisturbed();
+        let recovery = server.recovery.clone().filter(|(_, since_ns)| is_recent(*since_ns) && has_no_other_cause);
         let incident = Incident {
             node,
             kind,
@@ -112,28 +118,30 @@ impl Conductor<'_> {
             recovery: recovery.map(|(cause, _)| cause),
         };
 
-        let may_be_expected = self.is_in_control()
+        let may_be_expected = self.is_control_pending()
             || suite.control.as_ref().is_some_and(|control| control.is_cut_short())
-            || suite.control.iter().flat_map(|control| &control.incidents).any(|earlier| earlier.is_like(&incident));
+            || suite.control.iter().flat_map(|control| &control.incidents).any(|known| known.could_explain(&incident));
         // A disk fault excuses the incident now, and may not later.
         if !may_be_expected || self.nodes[node].impaired_by.is_some() {
             self.report_incident(incident);
-        } else if suite.progress.incidents.len() < INCIDENTS_MAX {
-            self.user_tests.suite.progress.incidents.push(incident);
+        } else if suite.current.queued_incidents.len() < INCIDENTS_MAX {
+            self.user_tests.suite.current.queued_incidents.push(incident);
         }
     }
 
     /// Decides on the incidents that have waited for the end of their case, or of the execution.
-    pub(super) fn settle_incidents(&mut self, case: Option<&str>) {
-        let is_control = self.is_in_control();
+    pub(super) fn decide_incidents(&mut self, case: Option<&str>) {
+        let is_control = self.is_control_pending();
         let suite = &mut self.user_tests.suite;
-        let has_lines = case.is_some()
-            || !suite.progress.lines.is_empty()
-            || suite.control.as_ref().is_some_and(|control| control.has_lines);
-        let mut incidents = std::mem::take(&mut suite.progress.incidents);
+        let reports_case_ends = case.is_some()
+            || !suite.current.ended_cases.is_empty()
+            || suite.control.as_ref().is_some_and(|control| control.reports_case_ends);
+
+        // Give each incident the name of its case: from the suite's output, or else the case that started the server.
+        let mut incidents = std::mem::take(&mut suite.current.queued_incidents);
         for Incident { signature, case_of_server, .. } in &mut incidents {
             signature.case = case.map(str::to_owned);
-            if !has_lines {
+            if !reports_case_ends {
                 signature.after = case_of_server.clone();
                 signature.case = case_of_server.clone();
             }
@@ -144,26 +152,30 @@ impl Conductor<'_> {
             let remembered = incidents
                 .iter()
                 .filter(|incident| incident.signature.is_crash || !matches!(incident.kind, IncidentKind::Line(_)));
-            let room = INCIDENTS_MAX.saturating_sub(suite.progress.expected.len());
-            suite.progress.expected.extend(remembered.take(room).map(|incident| incident.signature.clone()));
+            let room = INCIDENTS_MAX.saturating_sub(suite.current.expected_incidents.len());
+            suite.current.expected_incidents.extend(remembered.take(room).map(|incident| incident.signature.clone()));
         }
-        let is_missed = suite.control.as_ref().zip(case).is_some_and(|(control, case)| control.has_missed(case));
-        let is_uncontrolled = is_missed && !suite.progress.is_asking;
+
+        // Report the incidents for which the control has no match. A crash in a case that the control never reached
+        // only casts doubt.
+        let is_beyond_control =
+            suite.control.as_ref().zip(case).is_some_and(|(control, case)| control.ended_before(case));
+        let is_unverifiable = is_beyond_control && !suite.current.is_case_requesting;
         for incident in incidents {
-            let expected = &mut self.user_tests.suite.progress.expected;
+            let expected = &mut self.user_tests.suite.current.expected_incidents;
             let position = expected
                 .iter()
-                .position(|earlier| earlier.is_like(&incident) && earlier.is_in_case_of(&incident.signature));
+                .position(|known| known.could_explain(&incident) && known.is_in_case_of(&incident.signature));
             match position {
-                None if is_uncontrolled && incident.signature.is_crash => {
+                None if is_unverifiable && incident.signature.is_crash => {
                     let what = format!("a crash of {} in {}", incident.signature.process, case.unwrap_or_default());
-                    self.user_tests.suite.progress.uncontrolled.get_or_insert(what);
+                    self.user_tests.suite.current.unverified_incident.get_or_insert(what);
                 }
                 None => self.report_incident(incident),
                 // Without names of cases, all that is left to compare is the number of incidents.
                 Some(at)
                     if !is_control
-                        && !has_lines
+                        && !reports_case_ends
                         && incident.signature.case.is_none()
                         && !matches!(incident.kind, IncidentKind::Line(_)) =>
                 {
@@ -174,11 +186,13 @@ impl Conductor<'_> {
         }
     }
 
+    /// Records an incident that the control does not explain. A plain exit only earns a note, unless the server was
+    /// recovering.
     fn report_incident(&mut self, Incident { node, kind, signature, recovery, .. }: Incident) {
         let mut value = json!({ "process": signature.process, "status": signature.what });
         match (kind, &recovery) {
-            (IncidentKind::Line(hit), _) => {
-                self.handle_forbidden_line(self.now_ns, node, *hit);
+            (IncidentKind::Line(found), _) => {
+                self.handle_forbidden_line(self.now_ns, node, *found);
                 if let Some(RecoveryCause::PowerFailure(files)) = recovery {
                     self.note_loss(&format!("{} logged a forbidden line", signature.process), &files);
                 }
@@ -194,7 +208,7 @@ impl Conductor<'_> {
             _ => {}
         }
 
-        if let Some(fault) = self.disk_excuse(node) {
+        if let Some(fault) = self.excusing_disk_fault(node) {
             self.note_once(format!(
                 "{} stopped ({}) after {fault}; a server may do so",
                 signature.process, signature.what

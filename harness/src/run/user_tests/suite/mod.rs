@@ -3,6 +3,9 @@
 //!
 //! This file follows the servers. `control.rs` has the control, `incidents.rs` decides which crashes are violations,
 //! and `cases.rs` which failed cases are.
+//!
+//! The executor's reports arrive at `handle_suite_event`, which keeps `user_tests.suite` up to date. A suite may start
+//! many clusters, each with its own elections. Servers belong to one cluster once they have exchanged packets.
 
 mod cases;
 mod control;
@@ -83,9 +86,12 @@ pub(crate) enum SuiteEvent {
     Case(CaseLine),
 }
 
+/// What the conductor knows about a suite.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Suite {
+    /// The result of the execution without faults, once it is known.
     control: Option<Arc<Control>>,
+    /// Whether the control comes from an earlier run.
     is_control_reused: bool,
     /// The number of executions after the control.
     executions: u64,
@@ -94,29 +100,35 @@ pub(in crate::run) struct Suite {
     /// The number of servers so far. Each begins as a cluster of its own.
     server_count: u64,
     /// The clusters in which a server has claimed to lead. Their numbers are in the history.
-    led: BTreeSet<u64>,
-    progress: ExecutionState,
+    clusters_with_leader: BTreeSet<u64>,
+    /// The state of the execution that is under way.
+    current: ExecutionState,
 }
 
+/// A server that the suite has started.
 #[derive(Debug)]
 struct Server {
     process: String,
     /// The server's first process, and those that listen.
     pids: BTreeSet<i32>,
+    /// The ports on which the server listens.
     ports: BTreeSet<u16>,
+    /// Whether the server has ever opened a port.
     has_listened: bool,
+    /// The case that has started the server, if the runner names it.
     case: Option<String>,
     /// Whether an earlier server of this execution had its data folder.
-    is_successor: bool,
+    reuses_folder: bool,
     folder: Option<String>,
+    /// The number of the server's cluster.
     cluster: u64,
     /// The nodes to whose present servers this one has sent packets.
     peers: BTreeSet<usize>,
     started_ns: u64,
     /// Whether the suite has made the server crash, so that it may log anything.
-    is_provoked: bool,
+    is_crashed_by_suite: bool,
     /// Whether the suite has made one of the server's other processes crash, in the present case.
-    has_provoked_child: bool,
+    has_child_crashed_by_suite: bool,
     /// What the server has to recover from, and since when, in ns.
     recovery: Option<(RecoveryCause, u64)>,
 }
@@ -132,14 +144,16 @@ enum RecoveryCause {
 impl Suite {
     /// Joins the clusters of two servers that have sent each other packets.
     pub fn join_clusters(&mut self, &Exchange { from, to, last_ns, .. }: &Exchange) {
-        let Self { servers, led, .. } = self;
+        let Self { servers, clusters_with_leader, .. } = self;
         let Some((sender, receiver)) = servers.get(&from).zip(servers.get(&to)) else { return };
         if last_ns < sender.started_ns.max(receiver.started_ns) {
             return;
         }
 
+        // Once packets have gone both ways, merge the second cluster into the first. One that has had a leader keeps
+        // its number, which is already in the history.
         let mut clusters = [sender.cluster, receiver.cluster];
-        clusters.sort_by_key(|cluster| (!led.contains(cluster), *cluster));
+        clusters.sort_by_key(|cluster| (!clusters_with_leader.contains(cluster), *cluster));
         if receiver.peers.contains(&from) {
             servers
                 .values_mut()
@@ -155,7 +169,7 @@ impl Suite {
     }
 
     pub fn note_leading_server(&mut self, node: usize) {
-        self.led.extend(self.servers.get(&node).map(|server| server.cluster));
+        self.clusters_with_leader.extend(self.servers.get(&node).map(|server| server.cluster));
     }
 
     /// Adds the server of a node to its status.
@@ -168,27 +182,28 @@ impl Suite {
 
     /// Records that the suite has asked for a fault.
     pub fn note_request_for_fault(&mut self) {
-        self.progress.note_request();
+        self.current.note_request();
     }
 
     pub fn asks_for_faults(&self) -> bool {
-        self.control.as_ref().is_some_and(|control| control.has_asked)
+        self.control.as_ref().is_some_and(|control| control.has_requested_fault)
     }
 }
 
 impl Conductor<'_> {
     /// Marks the nodes of a suite as having no server yet, so that no fault hits them. The suite's own machine never
     /// gets one.
-    pub(in crate::run) fn vacate_nodes(&mut self) {
-        self.nodes.iter_mut().for_each(|node| node.is_vacant = self.layout.has_suite);
+    pub(in crate::run) fn mark_suite_nodes_serverless(&mut self) {
+        self.nodes.iter_mut().for_each(|node| node.lacks_server = self.layout.has_suite);
     }
 
     /// How much unsynced data survives if the suite kills a server now, in ppm; `None` if that is a plain kill.
     pub(crate) fn keep_ppm_after_kill(&self) -> Option<u32> {
         let keep_ppm = if self.user_tests.suite.executions % 2 == 1 { 0 } else { KEEP_PPM };
-        (self.layout.converts_kills && !self.is_in_control()).then_some(keep_ppm)
+        (self.layout.converts_kills && !self.is_control_pending()).then_some(keep_ppm)
     }
 
+    /// Updates the suite's state for something that the executor has seen.
     pub(in crate::run) fn handle_suite_event(&mut self, now_ns: u64, event: SuiteEvent) {
         self.set_time(now_ns);
         let suite = &mut self.user_tests.suite;
@@ -201,7 +216,7 @@ impl Conductor<'_> {
                 self.server_started(node, process, pid, folder, case)
             }
             SuiteEvent::NoNode { why, missing } => {
-                suite.progress.missing_nodes = suite.progress.missing_nodes.take().max(Some((missing, why)));
+                suite.current.missing_nodes = suite.current.missing_nodes.take().max(Some((missing, why)));
             }
             SuiteEvent::Restarted { node, is_abandoned } => {
                 // Many servers don't survive a kill during their first start.
@@ -209,25 +224,28 @@ impl Conductor<'_> {
                     server.recovery = (!is_abandoned).then_some((RecoveryCause::Fault, now_ns));
                 }
             }
+
+            // Faults may hit a node once its server listens.
             SuiteEvent::Listens { node, pid, port } => {
                 if let Some(server) = suite.servers.get_mut(&node) {
                     server.pids.insert(pid);
                     server.ports.extend(port);
                     server.has_listened = true;
-                    self.nodes[node].is_vacant = false;
+                    self.nodes[node].lacks_server = false;
                 }
             }
             SuiteEvent::Crashed { node, status } => self.add_incident(node, IncidentKind::Crash(status)),
             SuiteEvent::Provoked { node, is_main } => {
                 if let Some(server) = suite.servers.get_mut(&node) {
-                    server.is_provoked |= is_main;
-                    server.has_provoked_child |= !is_main;
+                    server.is_crashed_by_suite |= is_main;
+                    server.has_child_crashed_by_suite |= !is_main;
                 }
             }
             SuiteEvent::Ended { node, status, is_signalled } => self.server_ended(node, status, is_signalled),
+            // Remember the lost files for the next server that starts on this folder.
             SuiteEvent::PowerFailed { node, folder, files } => {
                 let names = files.iter().filter_map(|file| Some(file["file"].as_str()?.to_owned()));
-                suite.progress.killed.insert(folder.clone(), Some(names.collect()));
+                suite.current.lost_files_by_folder.insert(folder.clone(), Some(names.collect()));
                 self.recorder.node(
                     self.name(node),
                     "server-power-failure",
@@ -235,7 +253,7 @@ impl Conductor<'_> {
                 );
             }
             SuiteEvent::NeverSynced { node, folder } => {
-                suite.progress.killed.insert(folder, None);
+                suite.current.lost_files_by_folder.insert(folder, None);
                 let process = self.layout.role(node).name.clone();
                 let process = suite.servers.get(&node).map_or(process, |server| server.process.clone());
                 self.note_once(format!(
@@ -246,10 +264,11 @@ impl Conductor<'_> {
             SuiteEvent::SharedFolder => {
                 self.note_once("several servers used one data folder at once, so no power failure hit that".to_owned());
             }
-            SuiteEvent::Case(case) => self.case_ended(case),
+            SuiteEvent::Case(case) => self.handle_case_end(case),
         }
     }
 
+    /// Records a new server, and finds its cluster and the files that its folder has lost.
     fn server_started(&mut self, node: usize, process: String, pid: i32, folder: Option<String>, case: Option<String>) {
         let mut value = json!({ "process": process, "pid": pid });
         if let Some(folder) = &folder {
@@ -258,30 +277,32 @@ impl Conductor<'_> {
         self.recorder.node(self.name(node), "server-start", &value);
 
         let suite = &mut self.user_tests.suite;
-        let lost = suite.progress.note_start(folder.as_deref());
+        let lost = suite.current.note_start(folder.as_deref());
         suite.server_count += 1;
         suite.servers.values_mut().for_each(|other| _ = other.peers.remove(&node));
         // A member that restarts stays in its cluster. Once all have stopped, the folder may be that of a new one.
-        let former = folder.as_ref().and_then(|folder| suite.progress.clusters.get(folder)).copied();
-        let cluster = former.filter(|former| suite.servers.values().any(|other| other.cluster == *former));
+        let former_cluster = folder.as_ref().and_then(|folder| suite.current.cluster_by_folder.get(folder)).copied();
+        let cluster = former_cluster
+            .filter(|former_cluster| suite.servers.values().any(|other| other.cluster == *former_cluster));
         let server = Server {
             process,
             pids: BTreeSet::from([pid]),
             ports: BTreeSet::new(),
             has_listened: false,
             case,
-            is_successor: former.is_some(),
+            reuses_folder: former_cluster.is_some(),
             folder,
             cluster: cluster.unwrap_or(suite.server_count),
             peers: BTreeSet::new(),
             started_ns: self.now_ns,
-            is_provoked: false,
-            has_provoked_child: false,
+            is_crashed_by_suite: false,
+            has_child_crashed_by_suite: false,
             recovery: lost.map(|files| (RecoveryCause::PowerFailure(files), self.now_ns)),
         };
         suite.servers.insert(node, server);
     }
 
+    /// Records the exit of a server, and frees its node.
     fn server_ended(&mut self, node: usize, status: String, is_signalled: bool) {
         let Some(server) = self.user_tests.suite.servers.get(&node) else { return };
         let value = json!({ "process": server.process, "status": status, "by_suite": is_signalled });
@@ -290,9 +311,11 @@ impl Conductor<'_> {
             self.note_exit_of_server(node, status);
         }
 
-        let Suite { servers, progress, .. } = &mut self.user_tests.suite;
-        progress.clusters.extend(servers.remove(&node).and_then(|server| Some((server.folder?, server.cluster))));
-        self.nodes[node].is_vacant = true;
+        let Suite { servers, current, .. } = &mut self.user_tests.suite;
+        current
+            .cluster_by_folder
+            .extend(servers.remove(&node).and_then(|server| Some((server.folder?, server.cluster))));
+        self.nodes[node].lacks_server = true;
         // The next cluster counts its terms anew.
         self.leaders.retain(|_, (_, leader)| *leader != node);
     }
@@ -303,13 +326,13 @@ impl Conductor<'_> {
         if !self.layout.has_suite {
             return Some(Err(format!("{name} names a server that a test has started, but temblor starts these")));
         }
-        let has_it = |server: &Server| match kind {
+        let is_named = |server: &Server| match kind {
             "port" => number.parse().is_ok_and(|port| server.ports.contains(&port)),
             _ => number.parse().is_ok_and(|pid| server.pids.contains(&pid)),
         };
 
         let servers = &self.user_tests.suite.servers;
-        Some(match Vec::from_iter(servers.iter().filter(|(_, server)| has_it(server)))[..] {
+        Some(match Vec::from_iter(servers.iter().filter(|(_, server)| is_named(server)))[..] {
             [(node, _)] => Ok(*node),
             [] => {
                 let shown = |(node, server): (&usize, &Server)| {

@@ -6,7 +6,7 @@ use crate::host::pattern::template;
 /// a failure, because two bugs can share a property and a shape. Nothing else depends on it.
 pub(crate) fn wording(sentence: &str) -> String {
     let plain = without_brackets(sentence, "[{", "]}");
-    // Quoted values are data, and a list has more of the small words the longer it is.
+    // Drop quoted values, which are data, and filler words, whose number grows with the length of a list.
     let unquoted = plain.split('"').step_by(2).flat_map(str::split_whitespace);
     let words = unquoted
         .filter(|word| !word.contains(|c: char| c.is_ascii_digit()))
@@ -15,13 +15,20 @@ pub(crate) fn wording(sentence: &str) -> String {
     Vec::from_iter(words).join(" ")
 }
 
+/// A message without these brackets and the text between them.
 fn without_brackets(message: &str, opening: &str, closing: &str) -> String {
     let mut depth = 0_usize;
     let mut plain = String::new();
     for c in message.chars() {
-        depth += usize::from(opening.contains(c));
-        plain.extend((depth == 0).then_some(c));
-        depth = depth.saturating_sub(closing.contains(c).into());
+        if opening.contains(c) {
+            depth += 1;
+        }
+        if depth == 0 {
+            plain.push(c);
+        }
+        if closing.contains(c) {
+            depth = depth.saturating_sub(1);
+        }
     }
     plain
 }
@@ -31,9 +38,13 @@ pub(super) fn without_data(message: &str, opening: &str, closing: &str) -> Strin
     let plain = without_brackets(message, opening, closing);
     // A structured log line has its message within braces.
     let text = if plain.contains(char::is_alphabetic) { &plain } else { message };
+    // Of a path, keep only the file's name.
     let words = Vec::from_iter(text.split_whitespace().filter_map(|word| word.rsplit('/').next()));
-    // A sign belongs to its number, and the parts of an id need not all have digits.
-    let (text, ends_word) = (words.join(" "), |c: char| !c.is_alphanumeric() && c != '-');
+    let text = words.join(" ");
+
+    // Replace each word that has a digit. A `-` doesn't end a word, because a sign belongs to its number, and the parts
+    // of an id need not all have digits.
+    let ends_word = |c: char| !c.is_alphanumeric() && c != '-';
     let masked = text.split_inclusive(ends_word).flat_map(|part| {
         let (word, end) = part.split_at(part.trim_end_matches(ends_word).len());
         [if word.contains(|c: char| c.is_ascii_digit()) { "0" } else { word }, end]
@@ -50,7 +61,8 @@ pub(super) fn differ_only_in_numbers(message: &str, other: &str) -> bool {
         return false;
     }
 
-    // Longer ones are more often words, such as `db` or `dead`, and capitals are more often names.
+    // A masked number is `*`. Only single small letters count too: `db` and `dead` are more often words, and capitals
+    // are more often names.
     let is_number = |word: &str| matches!(word, "*" | "a" | "b" | "c" | "d" | "e" | "f");
     let mut words = message.split(is_separator).zip(other.split(is_separator));
     words.all(|(word, other)| word == other || is_number(word) && is_number(other))

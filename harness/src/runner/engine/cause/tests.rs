@@ -28,7 +28,7 @@ fn a_hexadecimal_number_without_a_digit_makes_no_other_crash() {
     let epoch = |epoch: &str| crash(&format!("The current epoch, {epoch}, is older than the last zxid, 38654705672"));
     for (then, now) in [("8", "b"), ("b", "8"), ("b", "c")] {
         assert_eq!(epoch(then).compare(&epoch(now)), Same, "{then} and {now}");
-        assert!(epoch(then).is(&epoch(now)), "{then} and {now}");
+        assert!(epoch(then).is_same_failure(&epoch(now)), "{then} and {now}");
     }
 
     for (then, now) in [
@@ -144,6 +144,6 @@ fn crashes_with_one_message_differ_by_their_places() {
         ("log.rs:2:7", "lease.rs:2:7", Different),
     ] {
         assert_eq!(crash(saved).compare(&crash(now)), likeness, "{saved} {now}");
-        assert_eq!(crash(saved).is(&crash(now)), likeness == Same, "{saved} {now}");
+        assert_eq!(crash(saved).is_same_failure(&crash(now)), likeness == Same, "{saved} {now}");
     }
 }

@@ -31,9 +31,11 @@ pub(super) enum Reply {
 pub(crate) struct Repeated<T> {
     /// All attempts, as the scheduler has seen them.
     pub attempts: Vec<Attempt>,
-    /// The results of those that were repeated, and of the one that counts.
+    /// The results of the attempts that were repeated.
     pub earlier: Vec<T>,
+    /// The result of the attempt that counts.
     pub last: T,
+    /// Whether to keep that result, or to try another plan.
     pub next: Next,
 }
 
@@ -42,6 +44,7 @@ impl Slot {
     pub fn attempts<T>(&self, request: Request, mut work: impl FnMut(&Interrupts) -> (Attempt, T)) -> Repeated<T> {
         let mut results = Vec::new();
         let mut input = Input::Requested { job: self.id, request };
+        // The limit of the host that the previous attempt has met.
         let mut limit = None;
         loop {
             match self.ask(input) {
@@ -74,7 +77,7 @@ impl Slot {
             (finished.attempt.clone(), finished)
         });
         for execution in repeated.earlier.iter().flat_map(|finished| &finished.execution) {
-            // Whatever stays goes with the scratch folder.
+            // If this fails, the files are deleted with the scratch folder.
             let _ = std::fs::remove_dir_all(execution.record.path());
         }
         // A preempted run only counts if it has a violation, which the caller still needs.
@@ -90,6 +93,7 @@ impl Slot {
         self.attempts(request, once).last.expect("opaque work is not repeated")
     }
 
+    /// Sends an input to the scheduler, and waits for its reply.
     fn ask(&self, input: Input) -> Reply {
         let mut state = self.pool.state();
         self.pool.execute(&mut state, input);

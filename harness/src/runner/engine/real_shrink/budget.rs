@@ -51,7 +51,8 @@ impl Budget {
         self.total.saturating_sub(self.used())
     }
 
-    /// The time that runs may still take, if as much as possible of `for_later` is to remain.
+    /// The time that runs may still take, if `for_later` is reserved for later work. That gets a third of the total at
+    /// most.
     pub(super) fn for_runs(&self, for_later: Duration) -> Duration {
         self.left().saturating_sub(self.reserved(for_later))
     }

@@ -1,12 +1,15 @@
 //! Shrinks the choices of a plan, which are its drawn variants and kinds of background requests, and finds those that
 //! its failure needs.
+//!
+//! `shrink::on_processes` calls `with_fewer_choices` before it shrinks faults and requests, and `prove_choices` last.
+//! Both run their candidates through [`RealSearch`], and the former reserves time for the latter in `for_later`.
 
 use temblor_workloads::plan::{Plan, Selection};
 use temblor_workloads::shrink::{Candidate, Oracle as _};
 use temblor_workloads::validity::MESSAGE_MAX;
 
 use super::round::Purpose;
-use super::{Confirmed, RealSearch};
+use super::{RealSearch, RerunCounts};
 use crate::host::text::and_listed;
 use crate::runner::engine::fix::passes_for_fix;
 use crate::systems::System;
@@ -56,6 +59,7 @@ pub(super) fn choices_of(system: &System, plan: &Plan) -> Vec<Choice> {
     choices
 }
 
+/// The choices in the form of a plan: the kinds of one background test are joined with commas.
 fn joined(choices: &[Choice]) -> Choices {
     let mut all = Choices::new();
     for Choice { name, value } in choices {
@@ -70,6 +74,7 @@ impl RealSearch<'_> {
     /// Removes choices while the plan still fails: first all, then halves, and so on. That gets at most half of the
     /// time.
     pub(in crate::runner::engine) fn with_fewer_choices(&mut self, mut plan: Plan) -> Plan {
+        // Delta debugging: split the choices into `parts`, and try the plan without each part.
         self.for_later = self.left() / 2;
         let mut parts = 1;
         loop {
@@ -80,18 +85,21 @@ impl RealSearch<'_> {
             let size = choices.len().div_ceil(parts);
             let without =
                 |part: &[Choice]| Vec::from_iter(choices.iter().filter(|choice| !part.contains(choice)).cloned());
+
+            // The runs of all parts take turns. If several fail, the one with the lowest `rank` wins.
             let mut candidates = Vec::new();
             for (rank, part) in choices.chunks(size).enumerate() {
-                for (nth, mut candidate) in self.candidates(&plan, &without(part), RUNS).into_iter().enumerate() {
+                for (run_index, mut candidate) in self.candidates(&plan, &without(part), RUNS).into_iter().enumerate() {
                     candidate.rank = rank;
-                    candidates.push((nth, candidate));
+                    candidates.push((run_index, candidate));
                 }
             }
-            candidates.sort_by_key(|(nth, _)| *nth);
+            candidates.sort_by_key(|(run_index, _)| *run_index);
             let mut candidates = Vec::from_iter(candidates.into_iter().map(|(_, candidate)| candidate));
+
             match self.first_failing(&candidates) {
-                Some(at) => {
-                    plan = candidates.swap_remove(at).plan;
+                Some(index) => {
+                    plan = candidates.swap_remove(index).plan;
                     self.best(&plan);
                     parts = (parts - 1).max(2);
                 }
@@ -99,6 +107,7 @@ impl RealSearch<'_> {
                 None => break,
             }
         }
+
         // The rest of the shrinking leaves time to show that the remaining choices are needed.
         let runs = choices_of(&self.runner.settings.system, &plan).len() * passes_for_fix(1, 1) as usize;
         self.for_later =
@@ -111,9 +120,10 @@ impl RealSearch<'_> {
     pub(in crate::runner::engine) fn prove_choices(
         &mut self,
         plan: &mut Plan,
-        confirmed: &mut Confirmed,
+        confirmed: &mut RerunCounts,
     ) -> NeededChoices {
         let mut needs = NeededChoices::default();
+        // The counts include the run that first showed the failure.
         let passes = passes_for_fix(1 + confirmed.failed as u32, 1 + confirmed.judged as u32);
         let mut choices = choices_of(&self.runner.settings.system, plan);
         for choice in choices.clone() {
@@ -121,13 +131,14 @@ impl RealSearch<'_> {
             let mut candidates = self.candidates(plan, &others, passes.into());
             let (failing, counts) = self.run(&candidates, Purpose::Confirm);
             match failing {
-                Some(at) => {
-                    *plan = candidates.swap_remove(at).plan;
+                // The plan fails without this choice. That run is now the first, and the others confirm it.
+                Some(index) => {
+                    *plan = candidates.swap_remove(index).plan;
                     self.best(plan);
-                    *confirmed = Confirmed { failed: counts.failed - 1, judged: counts.judged - 1, ..counts };
+                    *confirmed = RerunCounts { failed: counts.failed - 1, judged: counts.judged - 1, ..counts };
                     choices = others;
                 }
-                // Without it, another choice would be invalid.
+                // No candidates means that another choice depends on this one.
                 None if candidates.is_empty() || counts.passed >= passes.into() => needs.proven.push(choice),
                 None => needs.unproven.push(choice),
             }
@@ -143,15 +154,20 @@ impl RealSearch<'_> {
             true => "only the defaults".to_owned(),
             false => format!("only {}", Selection::default().with_choices(selection.choices.clone())),
         };
+
         // A run that lacks a requested fault would be inconclusive.
         let mut plan = Plan { requested: Vec::new(), ..plan.clone() };
-        // The nodes that a choice has set go with it. A plan that then names a missing node is invalid, and doesn't
-        // run.
-        let before = system.with_choices(Selection::parse(plan.over.as_deref()).choices);
-        if before.is_ok_and(|before| before.node_names(before.nodes()) == plan.nodes) {
+        // A choice may set the number of nodes, which then changes with it. A plan that names a node which is now
+        // missing is invalid, and doesn't run.
+        let original_system = system.with_choices(Selection::parse(plan.over.as_deref()).choices);
+        if original_system
+            .is_ok_and(|original_system| original_system.node_names(original_system.nodes()) == plan.nodes)
+        {
             plan.nodes = system.node_names(system.nodes());
         }
         plan.over = selection.to_text();
+
+        // Each run gets another seed.
         let with_seed = |nth: u64| Plan { seed: plan.seed.wrapping_add(nth) & MESSAGE_MAX, ..plan.clone() };
         (0..runs).map(|nth| Candidate::new(what.clone(), with_seed(nth))).collect()
     }

@@ -1,7 +1,10 @@
-//! Confirms the result of each step of shrinking, and proves which faults it needs.
+//! Confirms the result of each stage of shrinking, and proves which faults it needs.
 //!
-//! A step accepts a plan that has failed once. Many such steps in a row drift towards a plan that hardly ever fails. So
-//! each result runs again, and one that is less reliable than the last is dropped.
+//! A stage accepts a plan that has failed once. Many such stages in a row drift towards a plan that hardly ever fails.
+//! So each result runs again, and one that is less reliable than the last is dropped.
+//!
+//! `shrink::on_processes` calls `advance` after each stage. A [`Milestone`] is a snapshot of what [`RealSearch`] knows
+//! about its smallest plan, so that the search can go back to it.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,7 +13,7 @@ use temblor_workloads::plan::Plan;
 use temblor_workloads::shrink::{Candidate, Oracle as _};
 
 use super::round::{Purpose, discard};
-use super::{Clues, Confirmed, RealSearch};
+use super::{Clues, RealSearch, RerunCounts};
 use crate::host::terminal::note;
 use crate::host::text::counted;
 
@@ -27,12 +30,14 @@ const CONTROLS_MAX: u64 = 12;
 pub(in crate::runner::engine) struct Milestone {
     pub plan: Plan,
     /// The folder of a failing run of the plan, unless only the past run has shown it.
-    pub evidence: Option<PathBuf>,
-    pub confirmed: Confirmed,
+    pub failing_run: Option<PathBuf>,
+    /// How often the plan failed when it ran again.
+    pub confirmed: RerunCounts,
     /// Whether the failure needs each of the plan's faults.
     pub is_proven: bool,
+    /// The search's `clues` and `smallest_run_time` for this plan.
     clues: Clues,
-    took: Duration,
+    run_time: Duration,
 }
 
 impl RealSearch<'_> {
@@ -41,19 +46,20 @@ impl RealSearch<'_> {
         Milestone {
             is_proven: self.proven_plan.as_ref() == Some(&plan),
             plan,
-            evidence: self.evidence.take(),
-            confirmed: Confirmed::default(),
+            failing_run: self.failing_run.take(),
+            confirmed: RerunCounts::default(),
             clues: self.clues.clone(),
-            took: self.smallest_run_time,
+            run_time: self.smallest_run_time,
         }
     }
 
-    /// Makes the result of a step the new milestone, unless it fails less reliably than the current one.
+    /// Makes the result of a stage the new milestone, unless it fails less reliably than the current one.
     pub(in crate::runner::engine) fn advance(&mut self, current: &mut Milestone, plan: Plan) {
         if plan == current.plan {
             return;
         }
 
+        // The current plan's rate is only measured if the new one is unreliable.
         let mut next = self.first_milestone(plan);
         self.measure(&mut next);
         if next.confirmed.judged > 0 && !next.confirmed.is_reliable() {
@@ -62,12 +68,13 @@ impl RealSearch<'_> {
 
         let has_same_faults = next.plan.faults.len() == current.plan.faults.len();
         next.is_proven = current.is_proven && has_same_faults;
-        // After an interrupt, the next call confirms the plan.
+        // A plan that could not be measured is accepted if it has fewer faults, or after an interrupt. The next call
+        // then confirms it.
         let is_unmeasured = next.confirmed.judged == 0 && (!has_same_faults || !self.goes_on());
         if is_unmeasured || next.confirmed.is_reliable() || next.confirmed.rate() >= current.confirmed.rate() {
             std::mem::swap(current, &mut next);
         } else {
-            let Confirmed { failed, judged, .. } = next.confirmed;
+            let RerunCounts { failed, judged, .. } = next.confirmed;
             self.print_note(&match judged {
                 0 => "going back: there was no time to confirm the smaller plan".to_owned(),
                 _ => format!(
@@ -77,10 +84,12 @@ impl RealSearch<'_> {
             });
 
             self.clues = current.clues.clone();
-            self.smallest_run_time = current.took;
+            self.smallest_run_time = current.run_time;
             self.best(&current.plan);
         }
-        next.evidence.as_deref().map(discard);
+
+        // `next` is now the milestone that was dropped.
+        next.failing_run.as_deref().map(discard);
     }
 
     /// Learns how often the plan of a milestone fails, unless that is known.
@@ -90,8 +99,8 @@ impl RealSearch<'_> {
         }
 
         milestone.confirmed = self.confirm(&milestone.plan);
-        if let Some(run) = self.evidence.take() {
-            milestone.evidence.replace(run).as_deref().map(discard);
+        if let Some(run) = self.failing_run.take() {
+            milestone.failing_run.replace(run).as_deref().map(discard);
         }
     }
 
@@ -105,7 +114,7 @@ impl RealSearch<'_> {
             self.measure(current);
             let Some(passes) = current.confirmed.controls_needed() else { return };
 
-            // A short plan may only be too short for a failure that needs no fault.
+            // The original plan also runs without any fault: the shrunk one may just be too short to fail without them.
             let mut controls = vec![self.fault_free.clone(); FAULT_FREE_RUNS];
             for _ in 0..passes {
                 let faults = current.plan.faults.iter();
@@ -113,7 +122,7 @@ impl RealSearch<'_> {
             }
 
             let (failing, counts) = self.run(&controls, Purpose::Search);
-            let Some(at) = failing else {
+            let Some(index) = failing else {
                 current.is_proven = counts.passed == controls.len() as u64;
                 if current.is_proven {
                     self.print_note(&format!(
@@ -123,7 +132,7 @@ impl RealSearch<'_> {
                 return;
             };
 
-            let Candidate { plan, .. } = controls.swap_remove(at);
+            let Candidate { plan, .. } = controls.swap_remove(index);
             self.best(&plan);
             self.advance(current, plan);
         }
@@ -136,7 +145,8 @@ impl RealSearch<'_> {
     }
 }
 
-impl Confirmed {
+impl RerunCounts {
+    /// The share of the runs that failed.
     fn rate(self) -> f64 {
         self.failed as f64 / self.judged.max(1) as f64
     }
@@ -158,11 +168,11 @@ impl Confirmed {
 
 #[cfg(test)]
 mod tests {
-    use super::Confirmed;
+    use super::RerunCounts;
 
     #[test]
     fn a_less_reliable_plan_needs_more_controls_and_a_rare_one_proves_nothing() {
-        let controls = [4, 3, 2, 0].map(|failed| Confirmed { failed, judged: 4, passed: 0 }.controls_needed());
+        let controls = [4, 3, 2, 0].map(|failed| RerunCounts { failed, judged: 4, passed: 0 }.controls_needed());
         assert_eq!(controls, [Some(4), Some(8), None, None]);
     }
 }

@@ -1,5 +1,7 @@
 //! The oracle for shrinking on real processes: it runs candidates side by side, within a budget, and reports each
 //! result.
+//!
+//! The shrinker in `temblor_workloads` proposes candidates through [`Oracle`], and `run` turns each list into a round.
 
 mod budget;
 mod choices;
@@ -57,11 +59,13 @@ pub(crate) struct RealSearch<'a> {
     /// Whether the results of single runs are not printed.
     is_quiet: bool,
     budget: Budget,
-    /// The time that the current step has to leave for later ones.
+    /// The time that the current stage has to leave for later ones.
     for_later: Duration,
     interrupts: Interrupts,
     pool: Pool,
+    /// What the latest failing run says about promising candidates.
     clues: Clues,
+    /// The plan of the past run.
     original: Plan,
     /// The plan of the past run without its faults.
     fault_free: Candidate,
@@ -75,7 +79,7 @@ pub(crate) struct RealSearch<'a> {
     /// The plan that `save_plan` got last.
     saved: RefCell<Option<Plan>>,
     /// The folder of the latest failing run of the smallest plan, unless that is the past run.
-    pub evidence: Option<PathBuf>,
+    pub failing_run: Option<PathBuf>,
     /// The number of runs that came to an end.
     pub tried: u64,
     /// Whether a run was left out or stopped for want of time.
@@ -87,15 +91,20 @@ pub(crate) struct RealSearch<'a> {
 /// What a failing run says about the next ones.
 #[derive(Clone)]
 struct Clues {
+    /// The part of the run that the violation's witness refers to.
     mentioned: Option<Mentioned>,
+    /// The faults that may have caused the failure, the likeliest first.
     suspects: Suspects,
+    /// How long a failing run takes.
     estimate: Estimate,
 }
 
 /// How often the smallest plan failed again.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Confirmed {
+pub(crate) struct RerunCounts {
+    /// The runs that had the failure.
     pub failed: u64,
+    /// The runs that had a verdict.
     pub judged: u64,
     /// The runs that could have shown the failure, and did not.
     pub passed: u64,
@@ -114,6 +123,8 @@ impl<'a> RealSearch<'a> {
         let run = RunRecord::open(&past.folder, &runner.settings.options)?;
         let unexpected = sort(&runner.settings.system.expected_failures(), &run.judged, run.path()).others;
         let clues = Clues::read(&past.plan, &run, &cause, None)?;
+
+        // Run as many plans at once as the file descriptors allow.
         let fits = |width: &usize| provide_descriptors(past.plan.nodes.len(), *width).is_ok();
         let width = (2..=pace::on_processes()).rev().find(fits).unwrap_or(1);
         Ok(Self {
@@ -134,7 +145,7 @@ impl<'a> RealSearch<'a> {
             for_later: Duration::ZERO,
             pool: Pool::of_width(width, runner.settings.executor),
             clues,
-            evidence: None,
+            failing_run: None,
             tried: 0,
             lacked_time: false,
             error: None,
@@ -163,7 +174,7 @@ impl<'a> RealSearch<'a> {
         let leaders = RunFile::read(&past.folder).into_facts().leaders_at_faults;
         let wait_us = self.runner.settings.system.bound_ms(&past.plan).saturating_mul(1_000);
         let mut runs = self.clues.suspects.neighbours(&past.plan, &leaders, wait_us);
-        self.run(&runs, Purpose::Search).0.map(|at| runs.swap_remove(at).plan)
+        self.run(&runs, Purpose::Search).0.map(|index| runs.swap_remove(index).plan)
     }
 
     /// The plan of the past run without the faults of these classes, if it still fails.
@@ -189,30 +200,35 @@ impl<'a> RealSearch<'a> {
     }
 
     /// Runs the smallest plan a few more times, as far as the budget allows.
-    fn confirm(&mut self, plan: &Plan) -> Confirmed {
+    fn confirm(&mut self, plan: &Plan) -> RerunCounts {
         let runs = vec![Candidate::new("confirming the result", plan.clone()); CONFIRMATIONS];
         self.run(&runs, Purpose::Confirm).1
     }
 
-    /// Returns the position of the preferred candidate that failed, and the counts.
-    fn run(&mut self, candidates: &[Candidate], purpose: Purpose) -> (Option<usize>, Confirmed) {
+    /// Runs these candidates. Returns the position of the preferred one that failed, and the counts.
+    fn run(&mut self, candidates: &[Candidate], purpose: Purpose) -> (Option<usize>, RerunCounts) {
         let mut round = Round::new(self, candidates, purpose);
-        let trouble = self.pool.run(&mut round).err();
+        let pool_error = self.pool.run(&mut round).err();
         let round::Outcome { chosen, counts, lacked_time, error } = round.outcome;
         self.tried += counts.judged;
         self.lacked_time |= lacked_time;
-        self.error = self.error.take().or(error).or(trouble);
-        let Some((at, execution, took)) = chosen else { return (None, counts) };
-        let plan = &candidates[at].plan;
+        self.error = self.error.take().or(error).or(pool_error);
+
+        // The failing run becomes the example, and unless it only confirms a plan, it also gives new clues.
+        let Some((index, execution, took)) = chosen else { return (None, counts) };
+        let plan = &candidates[index].plan;
         let folder = execution.record.path();
         if purpose != Purpose::Confirm {
             match Clues::read(plan, &execution.record, &self.cause, Some(took)) {
-                Ok(clues) => (self.clues, self.smallest_run_time) = (clues, took),
+                Ok(clues) => {
+                    self.clues = clues;
+                    self.smallest_run_time = took;
+                }
                 Err(error) => self.error = Some(error),
             }
         }
-        self.evidence.replace(folder.to_owned()).as_deref().map(round::discard);
-        (Some(at), counts)
+        self.failing_run.replace(folder.to_owned()).as_deref().map(round::discard);
+        (Some(index), counts)
     }
 
     /// Passes on the smallest plan so far, unless it is the same as before.
@@ -225,8 +241,8 @@ impl<'a> RealSearch<'a> {
 
     /// The time that the search may still take.
     fn left(&self) -> Duration {
-        // Only a smaller plan is confirmed.
-        let turns = if self.evidence.is_some() { CONFIRMATIONS.div_ceil(self.width()) as u32 } else { 0 };
+        // Keep time to confirm the result, if there is a smaller plan to confirm.
+        let turns = if self.failing_run.is_some() { CONFIRMATIONS.div_ceil(self.width()) as u32 } else { 0 };
         self.budget.for_runs(self.smallest_run_time.saturating_mul(turns).mul_f32(1.1)).saturating_sub(self.for_later)
     }
 }
@@ -264,13 +280,18 @@ impl Clues {
         let main_phase_ns = run.facts().main_phase_ns.unwrap_or(0);
         let history = History::open(run.path())?.with_verdict(&run.judged);
         let clock = PlanClock::read(plan, history.bytes()?, main_phase_ns).with_context(|| history.failed())?;
-        let all = violations(verdict);
-        let at = all.iter().position(|violation| cause.find_in(&[*violation], run).is_some()).unwrap_or(0);
-        let mut mentioned = mentioned(verdict, BufReader::new(history.bytes()?), 0).filter(|_| at == 0);
+
+        // Find the violation that is being shrunk. `mentioned` only describes the first one.
+        let all_violations = violations(verdict);
+        let index =
+            all_violations.iter().position(|violation| cause.find_in(&[*violation], run).is_some()).unwrap_or(0);
+        let mut mentioned = mentioned(verdict, BufReader::new(history.bytes()?), 0).filter(|_| index == 0);
         mentioned.iter_mut().for_each(|mentioned| mentioned.end_us = clock.plan_us(mentioned.end_us));
+
+        // Rank the faults by suspicion. All times are converted from the run's clock to the plan's.
         let mut suspects = Suspects::default();
         suspects.moments = clock.moments();
-        if let Some(violation) = all.get(at) {
+        if let Some(violation) = all_violations.get(index) {
             let steps = violation.1.steps.iter().filter(|step| step.actor() != Actor::Nemesis);
             suspects.steps_us = steps.map(|step| clock.plan_us(step.time / 1_000)).collect();
 
@@ -286,6 +307,7 @@ impl Clues {
             }
             suspects.faults = suspects.ranking.iter().take(TOP_SUSPECTS).map(|fault| fault.id).collect();
         }
+
         let took = took.unwrap_or(Duration::from_micros(clock.length_us()));
         Ok(Self {
             mentioned,

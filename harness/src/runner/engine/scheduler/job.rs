@@ -38,8 +38,10 @@ impl Request {
     }
 }
 
+/// A job that holds slots.
 #[derive(Debug)]
 pub(super) struct Job {
+    /// The job whose slots this one shares; `None` for a job of the command itself.
     pub parent: Option<JobId>,
     pub slots: usize,
     pub is_cancelled: bool,
@@ -53,6 +55,7 @@ pub(super) struct Job {
 pub(super) enum State {
     /// The job has no open request.
     Working,
+    /// The job has requested an attempt, which may not start yet.
     Waiting {
         concurrency: Concurrency,
         since: Duration,
@@ -88,6 +91,7 @@ impl Job {
         }
     }
 
+    /// Whether the job's attempt takes much longer than expected. Only the command's own jobs count.
     pub fn hangs(&self, now: Duration) -> bool {
         let State::Running(running) = self.state else { return false };
         let expected = self.request.expected;

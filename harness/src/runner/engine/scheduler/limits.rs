@@ -18,6 +18,7 @@ pub(crate) struct Limits {
     tasks: Option<Resource>,
     /// The most runs at once, since more have come too close to a limit.
     ceiling: Option<usize>,
+    /// The time of the latest measurement.
     observed_at: Duration,
 }
 
@@ -27,7 +28,7 @@ pub(crate) struct Resource {
     /// What is free without any run, and what is free now.
     total: u64,
     free: u64,
-    /// How much more would be used after the reaction time, at the latest rate.
+    /// How much more would be used after [`REACTION_TIME`], at the latest rate.
     growth: u64,
     /// The estimate for one run.
     need: u64,
@@ -58,20 +59,21 @@ impl Limits {
         }
     }
 
-    /// Whether a run has to stop. If one is stopping already, that takes half the margin to be gone too.
+    /// Whether so little is free that a run has to stop. If one is stopping already, another only stops once half of
+    /// the margin is used up too.
     pub(super) fn is_near(&self, is_stopping: bool) -> bool {
-        let part = if is_stopping { 2 * MARGIN_DIVISOR } else { MARGIN_DIVISOR };
-        let is_near = |resource: &Resource| resource.free.saturating_sub(resource.growth) < resource.total / part;
+        let divisor = if is_stopping { 2 * MARGIN_DIVISOR } else { MARGIN_DIVISOR };
+        let is_near = |resource: &Resource| resource.free.saturating_sub(resource.growth) < resource.total / divisor;
         self.memory.iter().chain(&self.tasks).any(is_near)
     }
 
-    /// Notes that this many runs were too many.
+    /// Notes that this many runs were too many. From now on, only two thirds of them may run.
     pub(super) fn lower(&mut self, running: usize) {
         let ceiling = running * 2 / 3;
         self.ceiling = Some(self.ceiling.map_or(ceiling, |known| known.min(ceiling)));
     }
 
-    /// Notes that a whole run has been observed.
+    /// Notes that a whole run has been observed, so that its measured need replaces the guess.
     pub(super) fn confirm_need(&mut self) {
         for resource in self.memory.iter_mut().chain(&mut self.tasks) {
             resource.first_need.get_or_insert(resource.need);
@@ -101,6 +103,7 @@ impl Resource {
         self.growth = (taken as f64 * REACTION_TIME.div_duration_f64(passed.max(REACTION_TIME / 10))) as u64;
         self.free = free;
 
+        // The estimate is the highest use per run, and slowly falls back to that of the first run.
         if let Some(first_need) = self.first_need {
             let forgotten = (self.need as f64 * passed.div_duration_f64(DECAY_TIME)) as u64;
             self.need = self.need.saturating_sub(forgotten).max(first_need);

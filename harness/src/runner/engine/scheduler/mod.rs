@@ -90,7 +90,8 @@ pub(crate) struct Scheduler {
     limits: Limits,
     /// Whether processors are idle. On a busy host, a slow attempt does not hang.
     is_idle: bool,
-    /// Whether a start has succeeded, or has failed while no other run was under way.
+    /// Whether a start has succeeded, or has failed while no other run was under way. Until then, a busy host may
+    /// explain a failed start.
     has_tried_start: bool,
     jobs: BTreeMap<JobId, Job>,
     /// The jobs that wait for an attempt, the earliest first.
@@ -159,9 +160,10 @@ impl Scheduler {
         commands
     }
 
+    /// Adapts the pace to the load of the processors.
     fn follow_load(&mut self, busy: u64, are_starting: bool) {
         self.is_idle = busy < IDLE_PERCENT && self.running().count() < self.limits.fitting();
-        // A repetition has fewer runs beside it, so idle processors say nothing then.
+        // While a repetition keeps other runs from starting, idle processors are no reason to add runs.
         let is_held_back = self.has_job_with(Concurrency::Fewer) || self.has_job_with(Concurrency::Alone);
         if !is_held_back {
             let taken: usize = self.jobs.values().filter(|job| job.parent.is_none()).map(|job| job.slots).sum();
@@ -172,12 +174,12 @@ impl Scheduler {
 
     /// Learns what a run needs. Near a limit, stops the youngest run before the kernel kills one.
     fn follow_room(&mut self, room: Room) -> Option<Command> {
-        let counts = |(id, _): &(JobId, &Running)| self.jobs[id].request.starts_processes;
-        let running = self.running().filter(counts).count();
-        let stopping = self.running().filter(counts).filter(|(_, running)| running.is_stopped).count();
+        let starts_processes = |(id, _): &(JobId, &Running)| self.jobs[id].request.starts_processes;
+        let running = self.running().filter(starts_processes).count();
+        let stopping = self.running().filter(starts_processes).filter(|(_, running)| running.is_stopped).count();
         let stoppable = self
             .running()
-            .filter(counts)
+            .filter(starts_processes)
             .filter(|(id, attempt)| !attempt.is_stopped && !self.jobs[id].request.is_opaque);
         let youngest = stoppable.max_by_key(|(id, running)| (running.since, *id)).map(|(id, _)| id);
 
@@ -205,7 +207,7 @@ impl Scheduler {
         attempt.was_preempted = running.is_preempted && attempt.is_aborted;
         attempt.is_crowded_start = attempt.was_host_busy && attempt.had_concurrent_runs && !self.has_tried_start;
         if running.is_stopped_at_start && attempt.outcome != RunOutcome::Failed {
-            // The attempt has no verdict anyway, and another would be stopped too.
+            // The attempt has no verdict anyway, and a repetition would be stopped too, so no limit excuses it.
             attempt.limit = None;
         }
         if !running.is_stopped {
@@ -258,10 +260,11 @@ impl Scheduler {
         }
     }
 
+    /// Whether a waiting repetition should be dropped, so that the last attempt counts.
     fn is_repetition_futile(&self, id: JobId) -> bool {
         let job = &self.jobs[&id];
         match job.attempts.last() {
-            // Such an attempt says nothing about the system, so it must not be the last.
+            // An attempt that a limit has broken says nothing about the system, so it must not be the last.
             Some(last) if last.is_excused_by_limit() => false,
             Some(last) if last.is_crowded_start => self.has_tried_start || self.is_unwanted(job, Duration::ZERO),
             Some(_) => self.time_left(id).is_zero(),
@@ -287,10 +290,13 @@ impl Scheduler {
         if self.has_job_with(Concurrency::Alone) || running >= self.limits.fitting() {
             return false;
         }
+
+        // A repetition that wants fewer runs beside it waits for that, but no longer than one run takes.
         let expected = job.request.expected;
         let can_wait =
             concurrency == Concurrency::Fewer && self.now - since <= expected && self.time_left(id) > expected;
-        running - self.hanging() < if can_wait { self.reduced_pace() } else { self.pace.now() }
+        let slots = if can_wait { self.reduced_pace() } else { self.pace.now() };
+        running - self.hanging() < slots
     }
 
     fn start(&mut self, id: JobId) {
@@ -342,6 +348,7 @@ impl Scheduler {
         self.queue.push(id);
     }
 
+    /// Ends a job's request, so that its last attempt counts.
     fn record(&mut self, id: JobId, next: Next) -> Command {
         let job = self.job(id);
         job.state = State::Working;

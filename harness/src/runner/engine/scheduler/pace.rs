@@ -18,17 +18,22 @@ const COOLDOWN: u32 = 20;
 /// The number of simultaneous runs that the host can handle.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pace {
-    /// The usual number, and the largest one if processors are idle.
+    /// The number that is only exceeded while processors are idle.
     usual: usize,
+    /// The number that is never exceeded.
     max: usize,
+    /// The current number, before `limit` applies.
     now: usize,
+    /// The smallest and largest number so far.
     lowest: usize,
     highest: usize,
     /// The most runs that fit into the host's limits.
     limit: usize,
     /// For how many more load measurements a late run forbids more runs.
     cooldown: u32,
+    /// How many runs in a row have ended on time.
     on_time: u32,
+    /// Whether the pace began below the usual number, and is still on its way up.
     is_starting: bool,
 }
 
@@ -107,6 +112,7 @@ impl Pace {
     pub fn record_run(&mut self, late: bool) {
         self.is_starting &= !late && self.now < self.usual;
         if late && (1..COOLDOWN).contains(&self.cooldown) {
+            // This run was late together with an earlier one, for which the pace has already fallen.
             self.on_time = 0;
         } else if late {
             self.set((self.now() - 1).max(1));

@@ -59,9 +59,9 @@ pub(crate) struct Policy {
     unchecked: &'static [Concurrency],
     /// How often a run is repeated that temblor could not make, or that missed a planted bug.
     breakdowns: usize,
-    /// How often a run is repeated that was not OK, whatever the reason, and whether even one that had nothing to
-    /// judge.
+    /// How often a run is repeated that was hardly tested or has no verdict, whatever the reason.
     unproven: usize,
+    /// Whether `unproven` also applies to a run that had nothing to judge.
     repeats_empty_runs: bool,
     /// How many plans a run may draw until one tests something.
     pub plans: u64,
@@ -71,7 +71,7 @@ impl Policy {
     /// For a single run, an exploration, and the replays and retries of a failure, which count their own tries.
     pub const ONCE: Self =
         Self { late: &[], unchecked: &[], breakdowns: 0, unproven: 0, repeats_empty_runs: false, plans: 1 };
-    /// Only a run that is alone shows whether its own plan made the host late.
+    /// For `--runs N`. Only a run that is alone shows whether its own plan made the host late.
     pub const RUNS: Self = Self { late: &[Concurrency::Any, Concurrency::Alone], ..Self::ONCE };
     pub const CAMPAIGN: Self = Self { breakdowns: 2, plans: 3, ..Self::RUNS };
     /// A search fills the host on purpose, so its load may explain any run without a verdict.
@@ -104,12 +104,13 @@ impl Attempt {
         self.limit.is_some() && self.had_concurrent_runs || self.was_preempted && self.outcome != RunOutcome::Failed
     }
 
+    /// Whether temblor failed to make the run, or the run missed a planted bug.
     fn is_breakdown(&self) -> bool {
         self.outcome == RunOutcome::NoVerdict(Doubt::Harness) || self.outcome.gap() == Some(Gap::PlantedBug)
     }
 
     /// Whether repeating this attempt uses up one of the repetitions that a policy allows.
-    fn counts(&self) -> bool {
+    fn uses_up_repetition(&self) -> bool {
         !self.is_excused_by_limit() && !self.is_crowded_start
     }
 }
@@ -132,6 +133,7 @@ pub(crate) fn next(policy: &Policy, attempts: &[Attempt], time_left: Duration) -
         return Next::Keep;
     }
 
+    // Otherwise the policy decides, by the reason and by the repetitions so far.
     let repeated = repetitions_like(last, earlier);
     let is_empty = last.outcome.never_started() || last.outcome.gap().is_some_and(Gap::is_empty_run);
     if repeated < policy.unproven && (policy.repeats_empty_runs || !is_empty) {
@@ -150,15 +152,18 @@ pub(crate) fn next(policy: &Policy, attempts: &[Attempt], time_left: Duration) -
 
 /// How many of the earlier attempts have used up a repetition of the kind that the last one needs.
 fn repetitions_like(last: &Attempt, earlier: &[Attempt]) -> usize {
-    earlier.iter().filter(|attempt| attempt.counts() && attempt.is_breakdown() == last.is_breakdown()).count()
+    earlier
+        .iter()
+        .filter(|attempt| attempt.uses_up_repetition() && attempt.is_breakdown() == last.is_breakdown())
+        .count()
 }
 
 /// The class of a run, from that of its last attempt. A late host is no excuse for a plan that has had all its
 /// repetitions.
 pub(crate) fn final_class(policy: &Policy, attempts: &[Attempt], class: Class) -> Class {
     let Some((last, earlier)) = attempts.split_last() else { return class };
-    let has_had_all = !policy.late.is_empty() && repetitions_like(last, earlier) >= policy.late.len();
-    if class.outcome != RunOutcome::NoVerdict(Doubt::Host) || !has_had_all {
+    let has_had_all_repetitions = !policy.late.is_empty() && repetitions_like(last, earlier) >= policy.late.len();
+    if class.outcome != RunOutcome::NoVerdict(Doubt::Host) || !has_had_all_repetitions {
         return class;
     }
     let ending =

@@ -1,6 +1,7 @@
-//! Drives the scheduler through simulated nights with late hosts, OOM kills, failed starts, hangs and interrupts.
+//! Drives the scheduler through simulated nightly campaigns with late hosts, OOM kills, failed starts, hangs and
+//! interrupts.
 //!
-//! The simulation keeps its own account of what ran beside what, and checks the scheduler's commands against that.
+//! The simulation keeps its own account of which runs were concurrent, and checks the scheduler's commands against it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -12,11 +13,11 @@ use super::{Attempt, Command, Concurrency, Input, JobId, Limits, Next, Pace, Pol
 use crate::host::limits::{Limit, Room};
 use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
 
-const NIGHTS: u64 = 10_000;
+const CAMPAIGNS: u64 = 10_000;
 /// All times are in seconds, which is also the interval of ticks. The longest run that doesn't hang takes this long.
-const LONGEST: u64 = 5;
+const LONGEST_RUN: u64 = 5;
 /// A run that hangs ends by itself after this time, which is also the grace of a run that needs a verdict.
-const PATIENCE: u64 = 15;
+const HANG_TIME: u64 = 15;
 /// The memory of a host with a limit. A run needs 100 to 400.
 const MEMORY: u64 = 1_000;
 
@@ -42,6 +43,7 @@ struct Worker {
     ended: Vec<Run>,
 }
 
+/// An attempt, with what the simulation has decided about it.
 #[derive(Clone)]
 struct Run {
     attempt: Attempt,
@@ -51,8 +53,10 @@ struct Run {
     is_stopped: bool,
 }
 
-struct Night {
+/// One simulated campaign.
+struct Campaign {
     seed: u64,
+    /// How many random numbers have been drawn.
     draws: u64,
     mistake: Option<Mistake>,
     scheduler: Scheduler,
@@ -60,29 +64,34 @@ struct Night {
     is_search: bool,
     deadline: u64,
     interrupted_at: u64,
+    /// Whether the host's memory is limited.
     has_limit: bool,
-    most: usize,
+    width_max: usize,
     workers: BTreeMap<JobId, Worker>,
+    /// How many jobs have begun, which is also the id of the latest.
     begun: u64,
+    /// The scheduler's commands that have yet to be carried out.
     commands: VecDeque<Command>,
     /// When the host was last left to a single run.
     alone_until: u64,
 }
 
-/// A broken rule.
+/// The result of a check; the error names the broken rule.
 type Checked = Result<(), &'static str>;
 
 fn require(holds: bool, rule: &'static str) -> Checked {
     if holds { Ok(()) } else { Err(rule) }
 }
 
-impl Night {
+impl Campaign {
     fn new(seed: u64, mistake: Option<Mistake>) -> Self {
         let draw = |what: u64, below: u64| mix(seed, &[0, what]) % below;
-        let (most, is_search, has_limit) = (1 + draw(0, 5) as usize, draw(1, 2) == 0, draw(2, 2) == 0);
+        let width_max = 1 + draw(0, 5) as usize;
+        let is_search = draw(1, 2) == 0;
+        let has_limit = draw(2, 2) == 0;
         let deadline = 5 + draw(3, 20);
         let limits = Limits::new(has_limit.then(|| Resource::new(MEMORY, 50, 50 + draw(4, MEMORY))), None);
-        let pace = Pace::growing(1 + draw(5, most as u64) as usize, most, most);
+        let pace = Pace::growing(1 + draw(5, width_max as u64) as usize, width_max, width_max);
         let known_deadline = (mistake != Some(Mistake::IgnoresTheDeadline)).then_some(Duration::from_secs(deadline));
         Self {
             seed,
@@ -94,7 +103,7 @@ impl Night {
             deadline,
             interrupted_at: if draw(6, 5) == 0 { 1 + draw(7, deadline) } else { u64::MAX },
             has_limit,
-            most,
+            width_max,
             workers: BTreeMap::new(),
             begun: 0,
             commands: VecDeque::new(),
@@ -102,11 +111,13 @@ impl Night {
         }
     }
 
+    /// A random number below this one.
     fn draw(&mut self, below: u64) -> u64 {
         self.draws += 1;
         mix(self.seed, &[1, self.draws]) % below
     }
 
+    /// Simulates the campaign, second by second, until no job is left.
     fn play(mut self) -> Checked {
         loop {
             self.offer_jobs()?;
@@ -130,7 +141,8 @@ impl Night {
     /// Fills the free slots with runs and follow-ups, until the deadline.
     fn offer_jobs(&mut self) -> Checked {
         let goes_on = self.now < self.deadline.min(self.interrupted_at);
-        let follow_ups = Vec::from_iter(self.workers.iter().filter_map(|(id, of)| of.children_left.map(|_| *id)));
+        let follow_ups =
+            Vec::from_iter(self.workers.iter().filter_map(|(id, worker)| worker.children_left.map(|_| *id)));
         for job in follow_ups {
             while goes_on && self.workers[&job].children_left > Some(0) && self.scheduler.vacancies(Some(job)) > 0 {
                 self.worker(job).children_left = self.workers[&job].children_left.map(|left| left - 1);
@@ -143,7 +155,7 @@ impl Night {
 
         while goes_on && self.scheduler.vacancies(None) > 0 {
             if self.draw(10) == 0 {
-                let job = self.begin(None, self.most.div_ceil(2))?;
+                let job = self.begin(None, self.width_max.div_ceil(2))?;
                 self.worker(job).children_left = Some(3);
                 self.begin_run(Some(job))?;
             } else {
@@ -167,9 +179,9 @@ impl Night {
             (None, true) => Policy::SEARCH,
             (None, false) => Policy::CAMPAIGN,
         };
-        let grace = Duration::from_secs(if self.draw(10) == 0 { PATIENCE } else { 0 });
+        let grace = Duration::from_secs(if self.draw(10) == 0 { HANG_TIME } else { 0 });
         let request = Request {
-            expected: Duration::from_secs(LONGEST / 2),
+            expected: Duration::from_secs(LONGEST_RUN / 2),
             grace: self.is_search.then_some(grace),
             ..Request::new(policy)
         };
@@ -266,7 +278,7 @@ impl Night {
             6 => Attempt::new(RunOutcome::untested(Gap::Everything)),
             _ => Attempt::new(RunOutcome::Ok),
         };
-        let took = if self.draw(30) == 0 { PATIENCE } else { 1 + self.draw(LONGEST) };
+        let took = if self.draw(30) == 0 { HANG_TIME } else { 1 + self.draw(LONGEST_RUN) };
         // A leak takes all memory, whatever runs beside it.
         let memory = if self.draw(60) == 0 { 2 * MEMORY } else { 100 + self.draw(300) };
 
@@ -297,6 +309,7 @@ impl Night {
         Ok(())
     }
 
+    /// Checks the attempts of a finished request, and ends its job.
     fn record(&mut self, job: JobId, attempts: &[Attempt], next: Next) -> Checked {
         let Worker { ended, is_waiting, .. } = self.workers.get(&job).ok_or("each run is recorded once")?;
         require(*is_waiting && ended.len() == attempts.len(), "each attempt is recorded")?;
@@ -318,9 +331,10 @@ impl Night {
         self.finish(job)
     }
 
+    /// Checks that no more runs are under way than allowed, and that no slot is wasted.
     fn check_slots(&mut self) -> Checked {
         let running = self.runs().filter(|run| !run.is_stopped).count();
-        require(running <= self.most + usize::from(self.is_search), "no more runs than jobs and spares")?;
+        require(running <= self.width_max + usize::from(self.is_search), "no more runs than jobs and spares")?;
 
         let mut waiting = self.workers.values().filter(|worker| worker.is_waiting);
         if self.scheduler.has_job_with(Concurrency::Alone) {
@@ -341,7 +355,7 @@ impl Night {
         let is_overdue = |since: u64| self.now > since.saturating_add(2);
         let may_go_on = !is_overdue(self.deadline.max(self.alone_until.saturating_add(1)))
             || self.workers.iter().all(|(id, worker)| worker.children_left.is_some() || has_grace(id));
-        let latest = self.deadline + PATIENCE * 3 * (self.most as u64 + 1);
+        let latest = self.deadline + HANG_TIME * 3 * (self.width_max as u64 + 1);
         require(may_go_on && self.now <= latest && !is_overdue(self.interrupted_at), "the night ends in time")
     }
 
@@ -354,9 +368,9 @@ impl Night {
     }
 }
 
-/// The first night that breaks a rule, and that rule.
+/// The seed of the first campaign that breaks a rule, and that rule.
 fn first_broken_rule(mistake: Option<Mistake>) -> Option<(u64, &'static str)> {
-    (0..NIGHTS).find_map(|seed| Some((seed, Night::new(seed, mistake).play().err()?)))
+    (0..CAMPAIGNS).find_map(|seed| Some((seed, Campaign::new(seed, mistake).play().err()?)))
 }
 
 #[test]

@@ -3,6 +3,8 @@
 //! Crash states are first judged with short timeouts, so a failure is run again with the ordinary ones. A simulated
 //! kill may also drop pages of mapped files that a real kill keeps. Such a failure is confirmed by running the whole
 //! plan from the first start, with real kills at the calls in its `Lineage`.
+//!
+//! `failures.rs` calls these methods of [`Worker`]. They only make runs, and count nothing.
 
 use std::path::Path;
 
@@ -38,14 +40,16 @@ impl<'w> Worker<'w, '_> {
     /// Runs the whole plan of a case, until it fails or has passed `wanted` times.
     pub(super) fn run_with_real_kills(&self, case: &CrashCase, plan: &Plan, wanted: u32) -> Result<RealKills<'w>> {
         let lineage = case.lineage();
-        // When a kill misses its call, the next of these aims is tried.
+        // When a kill misses its call, the next of these aims is tried: counting the calls on all files, the original
+        // aim once more, and then earlier calls.
         let aims =
             [lineage.clone(), lineage.without_names(), lineage.clone(), lineage.earlier(), lineage.earlier().earlier()];
-        let ready_us = Some(self.explorer.runs.store.init_timeout_us);
+        let ready_us = Some(self.explorer.runner.store.init_timeout_us);
         let mut passed = 0;
         for aim in aims {
             while passed < wanted && self.slot.interrupts.count() == 0 {
                 let mut run = self.run(case, None, aim.apply_to(plan), ready_us)?;
+                // Short timeouts may be the only reason for this result, so repeat the run with the ordinary ones.
                 if run.finding != Finding::Passed && !run.finding.is_proven_failure() {
                     run = self.run(case, None, aim.apply_to(plan), None)?;
                 }
@@ -67,12 +71,13 @@ impl<'w> Worker<'w, '_> {
             return Ok(run);
         }
         let ready_us = Some(self.explorer.ready_us());
-        // A name that came back in another first start is not random.
+        // A file name that has occurred in more than one first start is not random.
         let is_stable = state.recording.lineage.faults.is_empty()
             && self.explorer.queue().first_starts_with.get(&*state.call().pattern) > Some(&1);
         if is_stable || has_hit_its_calls(case, &self.run(case, None, run.plan.clone(), ready_us)?)? {
             return Ok(run);
         }
+
         let plan = case.lineage().without_names().apply_to(&run.plan);
         if !matches!(self.run(case, None, plan.clone(), ready_us)?.finding, Finding::Failed(_)) {
             return Ok(run);
@@ -81,8 +86,8 @@ impl<'w> Worker<'w, '_> {
         Ok(if matches!(rerun.finding, Finding::Failed(_)) { rerun } else { run })
     }
 
-    /// Runs and records a plan, from a state or else from the first start. The run has short timeouts if `ready_us`,
-    /// its time to open, is set.
+    /// Runs and records a plan, from a state or else from the first start. The run has short timeouts if its time to
+    /// open the store is given.
     fn run(
         &self,
         case: &CrashCase,
@@ -97,7 +102,7 @@ impl<'w> Worker<'w, '_> {
             records: true,
             recorded: None,
         };
-        self.explorer.runs.run(plan, continuation, self.slot)
+        self.explorer.runner.run(plan, continuation, self.slot)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The faults that an exploration injects: which ones the user chose, and in which order a crash point gets them.
 //!
 //! Each point is crashed several times, and these draws are numbered from 0. Points begin at different positions in the
-//! list of crashes, which `rotation` gives. A torn state keeps only part of the unsynced data.
+//! list of crashes, which `rotation` gives. A torn state is one that keeps only part of the unsynced data.
 
 use anyhow::Result;
 use temblor_workloads::plan::{Crash, Kind};
@@ -11,13 +11,13 @@ use crate::host::exit::usage;
 use crate::testbed::disk::served::RecordedCall;
 
 /// The share of unsynced data that survives in successive torn states of a point, in millionths.
-const TORN: [u32; 6] = [500_000, 900_000, 500_000, 100_000, 980_000, 700_000];
+const TORN_KEEP_PPM: [u32; 6] = [500_000, 900_000, 500_000, 100_000, 980_000, 700_000];
 /// The crash that is made to tear a write where that is rarely possible.
 pub(super) const TEARING: Crash = power(900_000);
 /// A power failure that keeps all unsynced data.
 pub(super) const KEEP_ALL: Crash = power(1_000_000);
 /// The first crashes of a point, if both kills and power failures are explored.
-const FIRST: [Crash; 5] = [power(0), Crash::Kill, power(500_000), TEARING, KEEP_ALL];
+const FIRST_CRASHES: [Crash; 5] = [power(0), Crash::Kill, power(500_000), TEARING, KEEP_ALL];
 
 /// The faults that are explored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub(crate) struct CrashKinds {
     pub no_room: bool,
     /// EIO.
     pub io_error: bool,
-    /// Whether only errors were asked for.
+    /// Whether only errors were asked for. `kill` is then set too, because only a restart shows what an error has done.
     pub only_errors: bool,
 }
 
@@ -42,12 +42,13 @@ impl CrashKinds {
     pub fn named(names: &[String], setting: &Setting) -> Result<Self> {
         let mut kinds = Self::default();
         for name in names.iter().map(|name| name.trim()) {
-            let is_meant = |fault: &str| name == fault || name == "disk" || name == "all" && setting.claims(fault);
+            // `all` selects a disk fault only if the description claims to survive it.
+            let selects = |fault: &str| name == fault || name == "disk" || name == "all" && setting.claims(fault);
             let selected = Self {
                 kill: ["all", "kill", "io", "crash-at-io"].contains(&name),
-                power: is_meant("power-failure") || is_meant("lose-unsynced"),
-                no_room: is_meant("disk-full"),
-                io_error: is_meant("fsync-error"),
+                power: selects("power-failure") || selects("lose-unsynced"),
+                no_room: selects("disk-full"),
+                io_error: selects("fsync-error"),
                 only_errors: false,
             };
             if selected == Self::default() {
@@ -60,6 +61,7 @@ impl CrashKinds {
             kinds.no_room |= selected.no_room;
             kinds.io_error |= selected.io_error;
         }
+
         kinds.only_errors = !kinds.kill && !kinds.power;
         // Only a restart shows what an error has done.
         kinds.kill |= !kinds.power;
@@ -108,7 +110,11 @@ impl CrashKinds {
     pub(super) fn crash(self, rotation: usize, draw: u32) -> Crash {
         let first = Vec::from_iter(self.first_crashes());
         let position = rotation + draw as usize;
-        if (draw as usize) < first.len() { first[position % first.len()] } else { power(TORN[position % TORN.len()]) }
+        if (draw as usize) < first.len() {
+            first[position % first.len()]
+        } else {
+            power(TORN_KEEP_PPM[position % TORN_KEEP_PPM.len()])
+        }
     }
 
     /// The rotation that makes [`TEARING`] the first crash of a point.
@@ -140,8 +146,8 @@ impl CrashKinds {
         }
     }
 
-    /// The crashes in [`FIRST`] that are explored.
+    /// The crashes in [`FIRST_CRASHES`] that are explored.
     fn first_crashes(self) -> impl Iterator<Item = Crash> {
-        FIRST.into_iter().filter(move |crash| if *crash == Crash::Kill { self.kill } else { self.power })
+        FIRST_CRASHES.into_iter().filter(move |crash| if *crash == Crash::Kill { self.kill } else { self.power })
     }
 }

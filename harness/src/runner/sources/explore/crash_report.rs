@@ -26,11 +26,11 @@ pub(crate) const CRASH_REPORT: &str = "crash.txt";
 pub(crate) const DATA: &str = "crash";
 
 /// How many of the last disk calls are shown.
-const CALLS: usize = 12;
+const SHOWN_CALLS: usize = 12;
 /// How many of the last acknowledged writes are shown.
-const REQUESTS: usize = 6;
+const SHOWN_WRITES: usize = 6;
 /// How many of the last lines of each log are shown.
-const LINES: usize = 6;
+const SHOWN_LOG_LINES: usize = 6;
 /// Lines are clipped to this many columns.
 const WIDTH: usize = 150;
 /// The requests that change nothing.
@@ -66,6 +66,8 @@ pub(super) fn write(case: &CrashCase, run: &Run<'_>, reason: &KeptFor) -> Result
     folder.write(CRASH_REPORT, text.as_bytes())
 }
 
+/// Finds the disk and the calls that the report shows: those of the crash state, or else those at the run's last
+/// restart.
 fn before_recovery<'a>(case: &'a CrashCase, run: &'a Run<'_>) -> BeforeRecovery<'a> {
     let recorded = match (case, &run.recorded) {
         // The run had a real kill, which also left the pages of mapped files.
@@ -75,12 +77,14 @@ fn before_recovery<'a>(case: &'a CrashCase, run: &'a Run<'_>) -> BeforeRecovery<
         }
         (CrashCase::Recording(recording, _), recorded) => recorded.as_ref().unwrap_or(&recording.recorded),
     };
+
     let restarts = &recorded.points.restarts;
     let calls = &recorded.points.calls;
     let Some(last) = restarts.last() else {
         return BeforeRecovery { disk: &recorded.disk, calls, is_crash: false };
     };
-    // After an error, the damage is older than the restarts that follow without a request between them.
+    // After an injected error, the store may be restarted several times without serving a request. The damage is then
+    // older than all of those restarts, so the first one is shown.
     let is_retried = matches!(case, CrashCase::Recording(recording, None) if recording.lineage.error().is_some());
     let restart =
         if is_retried { restarts.iter().find(|restart| restart.sent == last.sent).unwrap_or(last) } else { last };
@@ -122,6 +126,7 @@ fn add_file_losses(text: &mut String, events: &[Event], snapshot: &BeforeRecover
             lines.push(format!("{prefix}everything that was written to it"));
         }
     }
+
     for call in snapshot.calls {
         if call.has_failed && call.call == Call::Sync {
             lines.push(format!("but the failed sync of {} discarded its unsynced data", call.path));
@@ -137,11 +142,11 @@ fn add_acknowledged_writes(text: &mut String, ops: &[Value]) {
         |op: &&Value| op["process"].is_u64() && op["type"] == "ok" && !READS.iter().any(|read| op["f"] == *read);
     let writes = Vec::from_iter(ops[..last_crash].iter().filter(is_write));
     let count = writes.len();
-    let mut lines = Vec::from_iter(writes[count.saturating_sub(REQUESTS)..].iter().copied().map(describe_write));
+    let mut lines = Vec::from_iter(writes[count.saturating_sub(SHOWN_WRITES)..].iter().copied().map(describe_write));
     if count == 0 {
         lines.push("none".to_owned());
     }
-    let extent = if count > REQUESTS { format!(", the last {REQUESTS} of {count}") } else { String::new() };
+    let extent = if count > SHOWN_WRITES { format!(", the last {SHOWN_WRITES} of {count}") } else { String::new() };
     add_section(text, &format!("The acknowledged writes{extent}"), lines);
 }
 
@@ -151,7 +156,7 @@ fn add_logs(text: &mut String, run: &Run<'_>) {
     for name in names(&logs) {
         let is_of_store = name.ends_with(".stderr") || name.ends_with(".log") && !name.contains(".prepare-");
         if is_of_store {
-            add_section(text, &format!("The end of nodes/{name}"), last_lines(&logs.join(&name), LINES));
+            add_section(text, &format!("The end of nodes/{name}"), last_lines(&logs.join(&name), SHOWN_LOG_LINES));
         }
     }
 }
@@ -173,7 +178,7 @@ fn last_calls(calls: &[RecordedCall]) -> Vec<String> {
     let all = Vec::from_iter(
         calls.chunk_by(|call, next| is_good_write(call) && is_good_write(next) && call.path == next.path),
     );
-    let (earlier, last) = all.split_at(all.len().saturating_sub(CALLS));
+    let (earlier, last) = all.split_at(all.len().saturating_sub(SHOWN_CALLS));
     let mut lines = Vec::new();
     for series in earlier {
         if series[0].has_failed {
@@ -254,7 +259,8 @@ fn describe_call(RecordedCall { call, path, old_path, bytes, .. }: &RecordedCall
     }
 }
 
-/// Describes what a power failure took from one file.
+/// Describes what a power failure took from one file. `lost` is the history's record of that: the length before and
+/// after (`bytes`), the changed bytes (`differ`), and what became of the file's `name`.
 fn describe_loss(lost: &Value) -> String {
     let name = lost["file"].as_str().unwrap_or_default();
     let before = &lost["bytes"][0];

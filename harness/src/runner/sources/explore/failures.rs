@@ -1,5 +1,5 @@
 //! Turns a run that did not pass into a reported failure. These are methods of [`Worker`], one thread of an
-//! exploration.
+//! exploration. They update the [`FailureGroups`] that all threads share, and the counts of the worker's own batch.
 //!
 //! `handle_finding` is the entry point, and a failure goes through these steps:
 //!
@@ -55,6 +55,7 @@ struct Candidate {
 /// Whether every violation in the run of a recording ends after its last crash point.
 pub(super) fn comes_after_points(run: &Run<'_>, Recording { recorded, .. }: &Recording) -> bool {
     let points = &recorded.points;
+    // `inputs` are the events that the conductor received. Find the time of the last one before that point.
     let input_count = points.points.last().map_or(0, |point| points.calls[point.call].progress.inputs);
     let last_event = recorded.inputs[..input_count]
         .iter()
@@ -77,7 +78,7 @@ fn refutation_key(case: &CrashCase, run: &Run<'_>) -> String {
 /// Lists the crashes that would be better examples than a case, earliest point first.
 fn smaller_candidates(case: &CrashCase, group: &FailureGroup, kinds: CrashKinds) -> Vec<Candidate> {
     let recorded = &case.recording().recorded.points;
-    let failed = match case {
+    let failed_state = match case {
         CrashCase::CrashState(state) => Some(&**state),
         CrashCase::Recording(..) => None,
     };
@@ -89,7 +90,7 @@ fn smaller_candidates(case: &CrashCase, group: &FailureGroup, kinds: CrashKinds)
     if kinds.power {
         crashes.push((power(0), 0));
     }
-    if let Some(state) = failed
+    if let Some(state) = failed_state
         && !state.is_kill()
         && state.crash != power(0)
     {
@@ -98,7 +99,8 @@ fn smaller_candidates(case: &CrashCase, group: &FailureGroup, kinds: CrashKinds)
 
     let mut candidates = Vec::new();
     for (point, crash_point) in recorded.points.iter().enumerate() {
-        let is_alike = match failed {
+        // For a state, try the earlier points of its kind. For a whole recording, try each point with data to lose.
+        let is_alike = match failed_state {
             Some(state) => point <= state.point && crash_point.kind == recorded.points[state.point].kind,
             None => recorded.calls[crash_point.call].progress.ended > 0 || group.name_parts.is_first_start,
         };
@@ -106,7 +108,8 @@ fn smaller_candidates(case: &CrashCase, group: &FailureGroup, kinds: CrashKinds)
             continue;
         }
         for &(crash, draw) in &crashes {
-            if failed.is_some_and(|state| state.point == point && state.crash == crash) {
+            // The candidates from the case itself on would be no smaller.
+            if failed_state.is_some_and(|state| state.point == point && state.crash == crash) {
                 return candidates;
             }
             candidates.push(Candidate { point, crash, draw });
@@ -171,13 +174,16 @@ impl<'w> Worker<'w, '_> {
 
     /// Groups a failure, and confirms it if its group is new or it is a much smaller example.
     fn group_failure(&mut self, case: CrashCase, run: Run<'w>, group: FailureGroup) -> Result<Outcome> {
+        // Real kills have already refuted this failure at this kind of call.
         if case.is_approximate() && self.missing_refutations(&case, &run) == 0 {
             return Ok(self.count_refuted());
         }
         let group = self.name_failure(&case, &run.plan, group)?;
         let mut groups = self.groups();
         let progress = groups.enter(&group);
-        match (&mut progress.waiting, progress.size, case) {
+
+        // `waiting` is set while a thread confirms the group, and `example_size` once a failure is confirmed.
+        match (&mut progress.waiting, progress.example_size, case) {
             // Another thread is confirming this group, and its result will decide this state too.
             (Some(waiting), None, CrashCase::CrashState(state)) => {
                 waiting.push(*state);
@@ -189,6 +195,7 @@ impl<'w> Worker<'w, '_> {
                 self.count_failure(&group);
                 Ok(Outcome::Failed)
             }
+            // This thread confirms the group, or improves its example.
             (waiting, _, case) => {
                 waiting.get_or_insert_default();
                 drop(groups);
@@ -205,7 +212,7 @@ impl<'w> Worker<'w, '_> {
         let mut groups = self.groups();
         let progress = groups.by_name.get_mut(&group.name).expect("it was entered");
         let waiting = progress.waiting.take().unwrap_or_default();
-        let is_confirmed = progress.size.is_some();
+        let is_confirmed = progress.example_size.is_some();
         drop(groups);
         for state in waiting {
             if is_confirmed {
@@ -219,6 +226,7 @@ impl<'w> Worker<'w, '_> {
 
     /// Looks for a smaller example of a failure, confirms that or else the original, and keeps its run.
     fn minimize_and_confirm(&mut self, case: CrashCase, run: Run<'w>, group: &FailureGroup) -> Result<Outcome> {
+        // Once real kills have refuted some failure, a smaller example is likely to be wasted effort.
         let may_be_refuted = case.is_approximate() && !self.groups().refutations.is_empty();
         if !may_be_refuted
             && let Some(Example { case: smaller, run: first_run }) = self.find_smaller(&case, group)?
@@ -227,6 +235,7 @@ impl<'w> Worker<'w, '_> {
         {
             return self.count_confirmed(&smaller, confirmed, confirmed_group, group);
         }
+
         let Some(run) = self.rerun_to_confirm(&case, run)? else { return Ok(self.count_refuted()) };
         match run.finding.clone() {
             Finding::Failed(confirmed_group) => self.count_confirmed(&case, run, confirmed_group, group),
@@ -257,6 +266,8 @@ impl<'w> Worker<'w, '_> {
             run.finding = Finding::Aborted;
             return Ok(Some(run));
         }
+
+        // The failure is refuted if any real kill has hit such a call, now or earlier, and the store survived.
         let key = refutation_key(case, &run);
         let why = format!(
             "{key}; this may only be because simulated kills drop memory-mapped pages, and no \
@@ -296,11 +307,12 @@ impl<'w> Worker<'w, '_> {
         let mut groups = self.groups();
         let progress = groups.enter(&confirmed_group);
         let is_best_example =
-            progress.size.is_none_or(|size| confirmed_group.name == original.name && case.size() < size);
+            progress.example_size.is_none_or(|size| confirmed_group.name == original.name && case.size() < size);
         if is_best_example {
-            progress.size = Some(case.size());
+            progress.example_size = Some(case.size());
         }
         drop(groups);
+
         self.count_failure(&confirmed_group);
         if is_best_example {
             let run = if confirmed_group.violation.is_some() { self.make_replayable(case, run)? } else { run };
@@ -312,13 +324,15 @@ impl<'w> Worker<'w, '_> {
     /// Searches the case's recording for an earlier or simpler state whose failure is in the same group.
     fn find_smaller(&mut self, case: &CrashCase, group: &FailureGroup) -> Result<Option<Example<'w>>> {
         let begun = Instant::now();
-        let mut seen = HashSet::new();
-        for Candidate { point, crash, draw } in smaller_candidates(case, group, self.explorer.kinds) {
-            if seen.len() == SMALLER_TRIES {
+        let mut tried_states = HashSet::new();
+        for Candidate { point, crash, draw } in smaller_candidates(case, group, self.explorer.fault_kinds) {
+            if tried_states.len() == SMALLER_TRIES {
                 break;
             }
+
+            // Skip states with the same files, kind of crash and completed requests as one that was tried.
             let state = CrashState::new(case.recording(), point, crash, draw);
-            if !seen.insert((state.disk.digest(), state.is_kill(), state.call().progress.ended)) {
+            if !tried_states.insert((state.disk.digest(), state.is_kill(), state.call().progress.ended)) {
                 continue;
             }
             if begun.elapsed() > SMALLER_TIME || self.slot.interrupts.count() > 0 {
@@ -350,7 +364,7 @@ impl<'w> Worker<'w, '_> {
 
     /// Saves a run with its crash report. This ends the worker's batch.
     fn keep(&mut self, case: &CrashCase, mut run: Run<'w>, reason: KeptFor) -> Result<()> {
-        self.explorer.runs.keep(&mut run, self.folder)?;
+        self.explorer.runner.keep(&mut run, self.folder)?;
         crash_report::write(case, &run, &reason)?;
         self.batch.kept =
             Some(KeptRun { plan: run.plan.clone(), verdict: run.execution.record.verdict().clone(), reason });

@@ -4,7 +4,8 @@
 //! the same last calls and the same [`Period`], which is what the store was doing.
 //!
 //! The next point comes from the period that is furthest behind its share of the time. Within that period, it is of the
-//! kind that has had the least time, and from the recording that has had the least time for that kind.
+//! kind that has had the least time, and from the recording that has had the least time for that kind. All times are
+//! estimated costs, in ms.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -39,10 +40,12 @@ const NOTHING_TO_TEAR: u8 = u8::MAX;
 #[derive(Debug, Default)]
 pub(super) struct Frontier {
     /// The recordings that have states left, by number.
-    open: BTreeMap<u64, OpenRecording>,
+    open_recordings: BTreeMap<u64, OpenRecording>,
+    /// The kinds of crash point, by their names.
     kinds: BTreeMap<Arc<str>, PointKind>,
     /// What the states of each period have cost.
-    spent: BTreeMap<Period, u64>,
+    spent_ms: BTreeMap<Period, u64>,
+    /// The groups of similar kinds.
     groups: Vec<KindGroup>,
     /// The system calls at which a shutdown has been crashed.
     closing_calls: Vec<Call>,
@@ -56,13 +59,14 @@ pub(super) struct Frontier {
 #[derive(Debug)]
 struct KindGroup {
     name: String,
-    spent: u64,
+    spent_ms: u64,
 }
 
 /// The position of a kind in the order. The fields are compared from top to bottom, and the least comes first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct SortKey {
     spent_on_period: u64,
+    /// Whether the kind is not urgent.
     can_wait: bool,
     spent_on_kind: u64,
     spent_on_group: u64,
@@ -73,46 +77,52 @@ struct SortKey {
 struct OpenRecording {
     recording: Arc<Recording>,
     /// How many points have states left.
-    left: usize,
+    /// How many points have states left.
+    points_left: usize,
     /// For each point, how many draws in a row gave a known state.
     duplicates: Vec<u8>,
     /// For each state, the most requests that had ended when it was tried.
-    seen: HashMap<StateKey, usize>,
+    tried_states: HashMap<StateKey, usize>,
 }
 
 /// A kind of crash point, with its points in each recording.
 #[derive(Debug)]
 struct PointKind {
     period: Period,
+    /// The position of its group in `Frontier::groups`.
     group: usize,
+    /// The system call that a crash at such a point prevents.
     call: Call,
     is_tried: bool,
-    spent: u64,
+    spent_ms: u64,
+    /// Its points, by the numbers of their recordings.
     recordings: BTreeMap<u64, PointQueue>,
 }
 
 impl OpenRecording {
     fn new(recording: &Arc<Recording>) -> Self {
         let recorded = &recording.recorded.points;
-        let mut seen = HashMap::new();
+        let mut tried_states = HashMap::new();
         // A crash that leaves the state from which the recording began has been tried.
         if let Some(base) = recording.base {
             let ended = recorded.calls[recorded.points[0].call].progress.ended;
-            seen.insert(base, ended);
-            seen.insert(StateKey { is_kill: true, ..base }, ended);
+            tried_states.insert(base, ended);
+            tried_states.insert(StateKey { is_kill: true, ..base }, ended);
         }
-        let left = recorded.points.len();
-        Self { recording: Arc::clone(recording), left, duplicates: vec![0; left], seen }
+        let points_left = recorded.points.len();
+        Self { recording: Arc::clone(recording), points_left, duplicates: vec![0; points_left], tried_states }
     }
 
     /// Notes a drawn state. Returns whether it is new, or has to keep more requests than when it was tried.
     fn note(&mut self, state: &CrashState, digest: Digest) -> bool {
         let key = StateKey { digest, is_kill: state.is_kill() };
         let ended = state.call().progress.ended;
-        let is_new = self.seen.get(&key).is_none_or(|tried| *tried < ended);
+        let is_new = self.tried_states.get(&key).is_none_or(|tried| *tried < ended);
         if is_new {
-            self.seen.insert(key, ended);
+            self.tried_states.insert(key, ended);
         }
+
+        // If a power failure that keeps nothing unsynced has lost nothing, no later draw can give a new state.
         let duplicates = &mut self.duplicates[state.point];
         if state.crash == power(0) && state.lost.is_empty() {
             *duplicates = NOTHING_TO_TEAR;
@@ -130,8 +140,8 @@ impl PointKind {
         self.recordings.values().any(|queue| !queue.points.is_empty())
     }
 
-    /// A shutdown has a small share of the time. Files with random names must not use that up before its last step is
-    /// tried.
+    /// Whether this is a kind in the shutdown, at a system call where no shutdown has been crashed yet. A shutdown has
+    /// a small share of the time, and files with random names must not use that up before its last call is tried.
     fn is_urgent(&self, closing_calls: &[Call]) -> bool {
         self.period == Period::Closing && !closing_calls.contains(&self.call)
     }
@@ -140,8 +150,9 @@ impl PointKind {
 /// The points of one kind in one recording.
 #[derive(Debug, Default)]
 struct PointQueue {
-    spent: u64,
-    /// The next draw and the position of each point. Of equal states the latest must keep most data, so it comes first.
+    spent_ms: u64,
+    /// The number of the next draw and the position of each point. Later points come first: if two leave the same
+    /// files, the later one has more acknowledged writes to keep.
     points: BTreeSet<(u32, Reverse<usize>)>,
 }
 
@@ -150,6 +161,7 @@ struct PointQueue {
 pub(super) struct Draw {
     pub recording: Arc<Recording>,
     pub point: usize,
+    /// The number of the draw at this point, from 0.
     pub number: u32,
 }
 
@@ -158,8 +170,9 @@ pub(super) struct Draw {
 pub(super) struct DrawResult {
     /// Whether the state has to be tried.
     pub is_new: bool,
+    /// Whether no point of its kind was tried before.
     pub is_first_of_kind: bool,
-    /// Whether the draw was the last of a recording that lacks no point.
+    /// Whether the draw was the last of a recording that has kept all its points.
     pub has_exhausted: bool,
 }
 
@@ -169,16 +182,16 @@ impl Frontier {
     pub fn add(&mut self, recording: &Arc<Recording>, memory_max: u64) -> BTreeSet<u32> {
         let points = &recording.recorded.points.points;
         let mut hashes = BTreeSet::new();
-        for (at, point) in points.iter().enumerate() {
+        for (point_index, point) in points.iter().enumerate() {
             if !self.kinds.contains_key(&point.kind) {
                 hashes.insert(temblor_workloads::chance::of_bytes(point.kind.as_bytes()) as u32);
-                self.add_kind(recording, at);
+                self.add_kind(recording, point_index);
             }
             let kind = self.kinds.get_mut(&point.kind).expect("it was added");
-            kind.recordings.entry(recording.number).or_default().points.insert((0, Reverse(at)));
+            kind.recordings.entry(recording.number).or_default().points.insert((0, Reverse(point_index)));
         }
         if !points.is_empty() {
-            self.open.insert(recording.number, OpenRecording::new(recording));
+            self.open_recordings.insert(recording.number, OpenRecording::new(recording));
         }
         while let Some(number) = self.surplus(memory_max) {
             self.remove(number);
@@ -187,30 +200,31 @@ impl Frontier {
     }
 
     /// Adds the kind of the point at this position.
-    fn add_kind(&mut self, recording: &Recording, at: usize) {
-        let point = &recording.recorded.points.points[at];
-        let call = &recording.recorded.points.calls[point.call];
+    fn add_kind(&mut self, recording: &Recording, point_index: usize) {
+        let point = &recording.recorded.points.points[point_index];
+        let call = &recording.disk_calls()[point.call];
         let period = call.progress.period.expect("a point has one");
         let label = if point.follows_reply { String::new() } else { call.label() };
         let name = format!("{period:?} {label}");
         let group = self.groups.iter().position(|group| group.name == name).unwrap_or(self.groups.len());
         if group == self.groups.len() {
             // Points after a reply win a tie, because a crash there can lose acknowledged data.
-            self.groups.push(KindGroup { name, spent: u64::from(!point.follows_reply) });
+            self.groups.push(KindGroup { name, spent_ms: u64::from(!point.follows_reply) });
         }
-        let kind = PointKind { period, group, call: call.call, is_tried: false, spent: 0, recordings: BTreeMap::new() };
+        let kind =
+            PointKind { period, group, call: call.call, is_tried: false, spent_ms: 0, recordings: BTreeMap::new() };
         self.kinds.insert(Arc::clone(&point.kind), kind);
     }
 
     fn remove(&mut self, number: u64) {
-        self.open.remove(&number);
+        self.open_recordings.remove(&number);
         for kind in self.kinds.values_mut() {
             kind.recordings.remove(&number);
         }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.open.is_empty()
+        self.open_recordings.is_empty()
     }
 
     /// Makes this point of a recording that was just added the next one.
@@ -222,37 +236,39 @@ impl Frontier {
         }
     }
 
-    /// Takes a point out, until its draw has been [judged](Frontier::admit).
+    /// Takes the next point out of its queue. [`Frontier::admit`] puts it back.
     pub fn next(&mut self) -> Option<Draw> {
         if let Some(draw) = self.promoted.pop() {
             return Some(draw);
         }
 
         let kind = self.kinds.values_mut().filter(|kind| kind.has_points()).min_by_key(|kind| SortKey {
-            spent_on_period: self.spent.get(&kind.period).copied().unwrap_or(0),
+            spent_on_period: self.spent_ms.get(&kind.period).copied().unwrap_or(0),
             can_wait: !kind.is_urgent(&self.closing_calls),
-            spent_on_kind: kind.spent + self.groups[kind.group].spent / GROUP_DIVISOR,
-            spent_on_group: self.groups[kind.group].spent,
+            spent_on_kind: kind.spent_ms + self.groups[kind.group].spent_ms / GROUP_DIVISOR,
+            spent_on_group: self.groups[kind.group].spent_ms,
         })?;
         let queues = kind.recordings.iter_mut().filter(|(_, queue)| !queue.points.is_empty());
-        let (recording, queue) = queues.min_by_key(|(_, queue)| queue.spent)?;
+        let (recording, queue) = queues.min_by_key(|(_, queue)| queue.spent_ms)?;
         let (number, Reverse(point)) = queue.points.pop_first()?;
-        Some(Draw { recording: Arc::clone(&self.open[recording].recording), point, number })
+        Some(Draw { recording: Arc::clone(&self.open_recordings[recording].recording), point, number })
     }
 
     /// Charges the cost of a drawn state, and puts its point back if the point may have more states.
     pub fn admit(&mut self, state: &CrashState, digest: Digest, cost: u64, crashes: CrashKinds) -> DrawResult {
         let Recording { number, recorded, .. } = &*state.recording;
-        let Some(open) = self.open.get_mut(number) else { return DrawResult::default() };
+        let Some(open) = self.open_recordings.get_mut(number) else { return DrawResult::default() };
         let is_new = open.note(state, digest);
         let cost = if is_new { cost } else { state.cost() / DUPLICATE_DIVISOR };
 
+        // Charge the kind and its group.
         let kind = self.kinds.get_mut(&recorded.points.points[state.point].kind).expect("it was added");
         let is_first_of_kind = !kind.is_tried;
         kind.is_tried = true;
-        kind.spent += cost;
-        self.groups[kind.group].spent += cost;
+        kind.spent_ms += cost;
+        self.groups[kind.group].spent_ms += cost;
 
+        // Charge the period, with its weight.
         let mut period_cost = cost;
         if is_new && kind.period == Period::FirstStart {
             self.first_starts += 1;
@@ -265,35 +281,36 @@ impl Frontier {
         } else if kind.period != Period::Service {
             period_cost *= OTHER_PERIOD_WEIGHT;
         }
-        *self.spent.entry(kind.period).or_default() += period_cost;
+        *self.spent_ms.entry(kind.period).or_default() += period_cost;
 
+        // Put the point back, or drop the recording after its last point.
         let queue = kind.recordings.entry(*number).or_default();
-        queue.spent += cost;
+        queue.spent_ms += cost;
         let may_have_more =
             state.draw + 1 < crashes.first_draws() || crashes.power && open.duplicates[state.point] < DUPLICATES_MAX;
         if may_have_more {
             queue.points.insert((state.draw + 1, Reverse(state.point)));
         } else {
-            open.left -= 1;
+            open.points_left -= 1;
         }
-        let is_over = open.left == 0;
+        let is_over = open.points_left == 0;
         if is_over {
             self.remove(*number);
         }
         DrawResult { is_new, is_first_of_kind, has_exhausted: is_over && !recorded.points.is_thinned }
     }
 
-    /// The recording that has to go, if any: the oldest of a sort that has too many, or else the largest.
+    /// The recording that has to be dropped, if any: the oldest of a sort that has too many, or else the largest.
     fn surplus(&self, memory_max: u64) -> Option<u64> {
-        let all = || self.open.values().map(|open| &open.recording);
+        let all = || self.open_recordings.values().map(|open| &open.recording);
         let (from_first_start, deeper): (Vec<_>, Vec<_>) =
             all().partition(|recording| recording.lineage.faults.is_empty());
         let memory: u64 = all().map(|recording| recording.recorded.memory).sum();
         let surplus = if from_first_start.len() > FROM_FIRST_START_MAX {
             from_first_start.first().copied()
-        } else if self.open.len() > RECORDINGS_MAX {
+        } else if self.open_recordings.len() > RECORDINGS_MAX {
             deeper.first().copied()
-        } else if self.open.len() > 1 && memory > memory_max {
+        } else if self.open_recordings.len() > 1 && memory > memory_max {
             all().max_by_key(|recording| recording.recorded.memory)
         } else {
             None

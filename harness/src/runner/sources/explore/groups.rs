@@ -28,7 +28,7 @@ pub(super) struct FailureGroups {
 pub(super) struct GroupProgress {
     name: GroupName,
     /// The size of the group's example, once a failure has been confirmed.
-    pub size: Option<usize>,
+    pub example_size: Option<usize>,
     /// While a thread confirms the group: the other states that have failed in the same way.
     pub waiting: Option<Vec<CrashState>>,
 }
@@ -45,7 +45,7 @@ impl FailureGroups {
 
     /// The name of the first confirmed group of this kind, whatever its detail.
     pub fn first_like(&self, name: &GroupName) -> Option<GroupName> {
-        let confirmed = self.of_kind(&name.kind).find(|progress| progress.size.is_some());
+        let confirmed = self.of_kind(&name.kind).find(|progress| progress.example_size.is_some());
         confirmed.map(|progress| progress.name.clone())
     }
 
@@ -69,7 +69,7 @@ impl FailureGroups {
 
     /// Returns the entry of a group, which is created if the group is new.
     pub fn enter(&mut self, group: &FailureGroup) -> &mut GroupProgress {
-        let new_entry = || GroupProgress { name: (*group.name_parts).clone(), size: None, waiting: None };
+        let new_entry = || GroupProgress { name: (*group.name_parts).clone(), example_size: None, waiting: None };
         self.by_name.entry(group.name.clone()).or_insert_with(new_entry)
     }
 

@@ -2,6 +2,8 @@
 //!
 //! A store that opens with wrong data gives no error message. So similar crash states are reopened, to find the sync
 //! that would have saved the data, or else the call that turned a good state into a bad one.
+//!
+//! `failures.rs` calls `name_failure` before it groups a failure. The causes are cached in the shared `FailureGroups`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -97,10 +99,13 @@ impl Worker<'_, '_> {
                 losses.insert((template(path), lost["name"].is_string()));
             }
         }
+
         let key = format!("{} {losses:?}", state.recording.recorded.points.points[state.point].kind);
         if let Some(known) = self.groups().loss_causes.get(&key) {
             return Ok(known.clone());
         }
+
+        // If the state passes with everything synced, some sync is missing. Otherwise a call has done the damage.
         let syncs_would_help = !losses.is_empty() && self.passes(&state.with_syncs(|_| true))?;
         let loss_cause = if syncs_would_help {
             Some(self.find_missing_sync(state, &losses)?)
@@ -144,6 +149,7 @@ impl Worker<'_, '_> {
                 bad_point = point;
             }
         }
+
         let Some(good_point) = good_point else { return Ok(None) };
         let good = state_at(good_point);
         let bad = state_at(bad_point);
@@ -151,6 +157,7 @@ impl Worker<'_, '_> {
         if good.calls().len() + 1 != bad.calls().len() {
             return Ok(None);
         }
+
         let call = good.call();
         if call.progress.ended < bad.call().progress.ended {
             return Ok(Some("a reply came before its write, or recovery drops it".to_owned()));

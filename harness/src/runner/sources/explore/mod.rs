@@ -89,11 +89,14 @@ pub(crate) struct Store<'a> {
 /// One exploration, which threads share.
 #[derive(Debug)]
 pub(crate) struct Explorer<'a> {
-    runs: StoreRunner<'a>,
-    kinds: CrashKinds,
+    /// Executes the runs.
+    runner: StoreRunner<'a>,
+    /// The faults that are explored.
+    fault_kinds: CrashKinds,
     seed: u64,
     queue: Mutex<WorkQueue>,
     groups: Mutex<FailureGroups>,
+    /// Whether states are reopened on reused machines.
     shortcuts: Shortcuts,
     /// The longest first start so far, in us.
     start_us: AtomicU64,
@@ -170,6 +173,7 @@ impl Store<'_> {
                 "{name} has a launcher, which `explore` can't repeat; give its server a `command`"
             )));
         }
+
         system
             .check_nodes(&system.node_names(1))
             .map_err(|why| usage(format!("only one node can be explored, but {why}")))?;
@@ -180,11 +184,14 @@ impl Store<'_> {
                 role.name
             )));
         }
+
         if setting.crashes != Crashes::Recover || setting.features.roles[0].faulty_max == 0 {
             return Err(usage(format!(
                 "{name} can't be explored, because its model does not let a single node crash and restart"
             )));
         }
+
+        // The plan of a first recording must fit the system's model.
         let kinds = CrashKinds::named(self.faults, &setting)?;
         let size = FIRST_START_SIZES[0];
         let lineage = Lineage::draw(system, self.profile, size, 0)?;
@@ -200,8 +207,8 @@ impl<'a> Explorer<'a> {
         let lineage = Lineage::draw(store.system, store.profile, FIRST_START_SIZES[0], seed)?;
         store.system.check_needs(&lineage.first_plan(1, kinds.final_crash(0, lineage.name())), Executor::Processes)?;
         Ok(Self {
-            runs: StoreRunner::new(store, scratch)?,
-            kinds,
+            runner: StoreRunner::new(store, scratch)?,
+            fault_kinds: kinds,
             seed,
             shortcuts: Shortcuts::of(&store),
             queue: Mutex::default(),
@@ -221,7 +228,8 @@ impl<'a> Explorer<'a> {
             if worker.is_overdue && self.queue().retries.is_empty() {
                 break;
             }
-            let task = self.queue().next(self.kinds);
+
+            let task = self.queue().next(self.fault_kinds);
             match task {
                 Some(Task::Draw(draw)) => worker.draw(&draw)?,
                 Some(Task::Reopen(state)) => worker.reopen(*state)?,
@@ -233,9 +241,11 @@ impl<'a> Explorer<'a> {
                 None => std::thread::sleep(POLL_INTERVAL),
             }
         }
+
+        // Shut the reused machine down before its folder goes to another run.
         if let Some(ReusedMachine { shortcut, folder }) = worker.machine {
             drop(shortcut);
-            self.runs.release(&folder);
+            self.runner.release(&folder);
         }
         Ok(worker.batch)
     }
@@ -243,7 +253,7 @@ impl<'a> Explorer<'a> {
     /// Whether more work would be of no use.
     pub fn is_done(&self) -> bool {
         let queue = self.queue();
-        let has_enough = self.runs.store.states_max.is_some_and(|most| queue.total.states >= most);
+        let has_enough = self.runner.store.states_max.is_some_and(|most| queue.total.states >= most);
         queue.is_hopeless || has_enough && queue.retries.is_empty()
     }
 
@@ -258,14 +268,14 @@ impl<'a> Explorer<'a> {
 
     /// How long a store may take to open in a run with short timeouts, in us.
     fn ready_us(&self) -> u64 {
-        (READY_FACTOR * self.start_us.load(Ordering::Relaxed)).max(READY_US).min(self.runs.store.init_timeout_us)
+        (READY_FACTOR * self.start_us.load(Ordering::Relaxed)).max(READY_US).min(self.runner.store.init_timeout_us)
     }
 }
 
 impl<'w> Worker<'w, '_> {
     /// Builds the next state of a crash point, and reopens it unless it has been tried.
     fn draw(&mut self, Draw { recording, point, number }: &Draw) -> Result<()> {
-        let kinds = self.explorer.kinds;
+        let kinds = self.explorer.fault_kinds;
         let crash_point = &recording.recorded.points.points[*point];
         // The rotation selects the crash with which this point begins.
         let rotation = if crash_point.is_rare_tear {
@@ -277,6 +287,8 @@ impl<'w> Worker<'w, '_> {
             *point
         };
         let state = CrashState::new(recording, *point, kinds.crash(rotation, *number), *number);
+
+        // Charge the state's cost, and find out whether it is new.
         let digest = state.disk.digest();
         let mut counts = ExplorationCounts::default();
         let start_ms = if self.explorer.shortcuts.are_used() { SHORTCUT_MS } else { START_MS };
@@ -288,6 +300,7 @@ impl<'w> Worker<'w, '_> {
             queue.count(&state, digest, cost, &mut counts);
         }
         drop(queue);
+
         if kinds.is_first_of_its_kind(rotation, *number) {
             counts.items_of(state.period(), state.fault()).tried = 1;
         }
@@ -304,6 +317,8 @@ impl<'w> Worker<'w, '_> {
         let mut counts = ExplorationCounts::default();
         let period = state.period();
         let fault = state.fault();
+
+        // Try the shortcut first. Only a pass is trusted, and a state that passes may be the base of a new recording.
         let outcome = if let Some(result) = self.try_shortcut(&state)?
             && result.has_passed()
         {
@@ -326,9 +341,9 @@ impl<'w> Worker<'w, '_> {
         Ok(())
     }
 
-    /// Reopens a state in a run with short timeouts with an ordinary start.
+    /// Reopens a state with an ordinary start, in a run with short timeouts.
     fn try_state(&self, state: &CrashState) -> Result<Run<'w>> {
-        self.explorer.runs.run(state.plan(), self.short_timeout_continuation(state), self.slot)
+        self.explorer.runner.run(state.plan(), self.short_timeout_continuation(state), self.slot)
     }
 
     /// The settings for a run with short timeouts that continues from a state and does not record.

@@ -27,15 +27,15 @@ const OPERATIONS_AFTER: usize = 10;
 pub(super) const DEPTH_MAX: usize = 5;
 /// How long the load lasts if tests make it instead of operations, in us.
 const LOAD_US: u64 = 2_000_000;
-/// Only the first operations may read everything. Each state would get all their replies again.
-const READERS_MAX: usize = 20;
+/// Only this many of the first operations may read everything, because each state would get all their replies again.
+const FULL_READS_UNTIL: usize = 20;
 /// The longest main phase, in us.
 const LENGTH_US: u64 = 300_000_000;
 /// How long a sync takes, in us: enough for a reply that was sent before it to be in the history.
 const SYNC_US: u64 = 1_000;
 /// The largest value of a recording with large ones, in bytes. Their mean is a quarter of that.
-const LARGE: u32 = 70_001;
-/// A large value is [`LARGE`] halved fewer than this many times.
+const LARGE_VALUE_BYTES: u32 = 70_001;
+/// A large value is [`LARGE_VALUE_BYTES`] halved fewer than this many times.
 const LARGE_HALVINGS: u64 = 8;
 /// The rate at which the workload is drawn, in operations per second.
 const DRAWN_RATE: u32 = 100;
@@ -58,7 +58,8 @@ struct FullRead {
     body: Option<Value>,
 }
 
-/// The requests of a recording, and the faults that have led to it.
+/// The requests of a recording, and the faults that have led to it. Of a [`Progress`] in its run, `sent` counts the
+/// requests so far, and `period` says what the store was doing.
 #[derive(Clone, Debug)]
 pub(super) struct Lineage {
     /// A plan with more operations than any of its runs sends, and no faults.
@@ -92,6 +93,7 @@ impl Lineage {
             full_read = find_full_read(&draw_for(Executor::Processes, system, system.node_names(1), &longer, seed)?);
         }
 
+        // Keep only the operations: the exploration adds its own faults, and ends each run when those are done.
         drop_late_full_reads(&mut plan);
         plan.clients_max = Some(size.clients);
         plan.overdue_us = None;
@@ -101,6 +103,8 @@ impl Lineage {
         plan.requested = Default::default();
         plan.faulty = Default::default();
         set_surroundings(&mut plan, system, profile, seed);
+
+        // The store runs on the first node of the main role.
         let main = system.setting(plan.nodes.clone()).features.roles[0].nodes[0].clone();
         let node = plan.nodes.iter().position(|name| *name == main).expect("the main role has a node");
         Ok(Self { base: Arc::new(plan), full_read, node, faults: Vec::new(), ordinals: Vec::new(), close_by: None })
@@ -109,8 +113,10 @@ impl Lineage {
     /// Draws a workload whose values are large, if the workload allows that.
     pub fn draw_large(system: &System, profile: Option<Profile>, size: RecordingSize, seed: u64) -> Result<Self> {
         let mut lineage = Self::draw(system, profile, size, seed)?;
+
+        // The workload `batches` has the sizes of its values in its request bodies, and all others in `sizes`.
         let plan = Arc::make_mut(&mut lineage.base);
-        let bytes = |number: u64| LARGE >> (mix(seed, &[number]) % LARGE_HALVINGS);
+        let bytes = |number: u64| LARGE_VALUE_BYTES >> (mix(seed, &[number]) % LARGE_HALVINGS);
         if plan.workload == "batches" {
             let writes = plan.bodies.values_mut().filter_map(|body| body.get_mut("writes")?.as_array_mut()).flatten();
             // A write is a key and a value, and a null value deletes the key.
@@ -200,6 +206,7 @@ impl Lineage {
 
     /// The injected error among the faults, if there is one.
     pub fn error(&self) -> Option<&Fault> {
+        // Only errors are aimed with `on`. A crash has its call in its kind.
         self.faults.iter().find(|fault| fault.on.is_some())
     }
 
@@ -222,7 +229,7 @@ impl Lineage {
         self.with_fault(self.next_id(0), call, Some(aim), error)
     }
 
-    /// The plan that ends with the last fault, which strikes when the run has made this progress.
+    /// The plan that ends with the lineage's last fault, which strikes when the run has made this progress.
     pub fn plan_until(&self, progress: Progress) -> Plan {
         match progress.period {
             Some(Period::Closing) => {
@@ -297,10 +304,10 @@ impl Lineage {
     }
 }
 
-/// Removes the operations that read everything, except among the first [`READERS_MAX`].
+/// Removes the operations that read everything, except among the first [`FULL_READS_UNTIL`].
 fn drop_late_full_reads(plan: &mut Plan) {
     for (position, operation) in std::mem::take(&mut plan.operations).into_iter().enumerate() {
-        if position < READERS_MAX || !reads_all(plan, &operation) {
+        if position < FULL_READS_UNTIL || !reads_all(plan, &operation) {
             plan.operations.push(operation);
         }
     }
@@ -329,6 +336,7 @@ fn set_surroundings(plan: &mut Plan, system: &System, profile: Option<Profile>, 
         selection.choices.retain(|name, _| real.description.is_drawn(name));
         plan.over = selection.to_text();
     }
+
     let surroundings = &mut plan.surroundings;
     surroundings.disk = Some(disk);
     surroundings.closed_loop = true;

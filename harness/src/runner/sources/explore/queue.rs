@@ -26,28 +26,30 @@ const RECOVERY_INTERVAL_MS: u64 = 4_000;
 const EARLY_RECOVERY_INTERVAL_MS: u64 = 600;
 const EARLY_DEEPER: u64 = 4;
 const EARLY_STATES: u64 = 20;
-/// The interval between reads of unsynced data, and how many each kind of sync gets.
+/// The interval between recordings that read unsynced data after a kill, and how many each kind of sync gets.
 const UNSYNCED_INTERVAL_MS: u64 = 1_500;
 const UNSYNCED_MAX: u32 = 4;
 /// The interval between recordings with an error. Each tries only one error, so they have to be frequent.
 const ERROR_INTERVAL_MS: u64 = 400;
-/// The interval for errors covers this many requests before the call that fails.
+/// The interval for errors covers this many requests before the call that fails. Further ones lengthen it.
 const FREE_REQUESTS: usize = 20;
-/// This many states count as ordinary starts, so that even a short exploration has recordings of each sort.
-const EARLY: u64 = 100;
+/// The first this many states cost as much as ordinary starts, so that even a short exploration has recordings of each
+/// sort.
+const FULL_COST_STATES: u64 = 100;
 
 /// The pending work, which all threads share.
 #[derive(Debug, Default)]
 pub(super) struct WorkQueue {
     /// The crash points that have states left.
     pub frontier: Frontier,
+    /// The counts of all threads.
     pub total: ExplorationCounts,
     /// The states that have to be tried again.
     pub retries: Vec<CrashState>,
     /// Whether the system never started, or leaves its disk alone.
     pub is_hopeless: bool,
     /// How many recordings have begun.
-    begun: u64,
+    recordings_begun: u64,
     /// How many recordings from the first start have begun.
     first_start_recordings: u64,
     pub recordings_in_progress: usize,
@@ -56,9 +58,10 @@ pub(super) struct WorkQueue {
     /// What `spent_ms` was when the current interval of each kind of recording began.
     interval_starts: HashMap<RecordingKind, u64>,
     /// The state from which the next recording of a recovery continues.
-    base: Option<CrashState>,
-    /// The kills before a sync that have yet to be followed by a read, and how many each kind of sync has had.
+    recovery_base: Option<CrashState>,
+    /// The kills before a sync that have yet to be followed by a read.
     unsynced: VecDeque<CrashState>,
+    /// How many such kills each kind of sync has had.
     unsynced_counts: HashMap<String, u32>,
     /// The calls that have yet to get an error.
     pub errors: ErrorQueue,
@@ -67,7 +70,7 @@ pub(super) struct WorkQueue {
     /// The states of the first start, which all recordings have in common.
     first_start_states: HashSet<StateKey>,
     /// Half the digest of each state that was counted, and whether it lacked data.
-    counted: HashMap<u128, bool>,
+    counted_states: HashMap<u128, bool>,
 }
 
 /// The next piece of work.
@@ -94,6 +97,7 @@ pub(super) enum RecordingStart {
     Error(Box<ErrorItem>),
 }
 
+/// The kinds of [`RecordingStart`], each of which has its own interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum RecordingKind {
     FirstStart,
@@ -142,7 +146,7 @@ impl WorkQueue {
             RecordingKind::FirstStart => Some(FIRST_START_INTERVAL_MS),
             RecordingKind::Unsynced if self.unsynced.is_empty() => None,
             RecordingKind::Unsynced => Some(UNSYNCED_INTERVAL_MS),
-            RecordingKind::Recovery if self.base.is_none() => None,
+            RecordingKind::Recovery if self.recovery_base.is_none() => None,
             RecordingKind::Recovery if is_early => Some(EARLY_RECOVERY_INTERVAL_MS),
             RecordingKind::Recovery => Some(RECOVERY_INTERVAL_MS),
             RecordingKind::Error => {
@@ -173,7 +177,7 @@ impl WorkQueue {
                 RecordingStart::Unsynced(Box::new(self.unsynced.pop_front().expect("it is only due with one")))
             }
             RecordingKind::Recovery => {
-                RecordingStart::After(Box::new(self.base.take().expect("it is only due with a base")))
+                RecordingStart::After(Box::new(self.recovery_base.take().expect("it is only due with a base")))
             }
             RecordingKind::Error => {
                 let item = self.errors.next().expect("it is only due with an item");
@@ -184,15 +188,15 @@ impl WorkQueue {
         };
         self.interval_starts.insert(kind, interval_start_ms);
         self.recordings_in_progress += 1;
-        self.begun += 1;
-        Task::Record(self.begun - 1, source)
+        self.recordings_begun += 1;
+        Task::Record(self.recordings_begun - 1, source)
     }
 
     /// Queues a kill before the first syncs of each kind. It leaves a whole write that is not durable, which the
     /// recovery may serve.
     pub fn add_unsynced(&mut self, recording: &Arc<Recording>) {
         let recorded = &recording.recorded.points;
-        for (at, point) in recorded.points.iter().enumerate() {
+        for (point_index, point) in recorded.points.iter().enumerate() {
             let call = &recorded.calls[point.call];
             if call.call != Call::Sync || call.progress.period != Some(Period::Service) || call.progress.sent == 0 {
                 continue;
@@ -201,7 +205,7 @@ impl WorkQueue {
             let count = self.unsynced_counts.entry(call.label()).or_default();
             if *count < UNSYNCED_MAX {
                 *count += 1;
-                self.unsynced.push_back(CrashState::new(recording, at, Crash::Kill, 0));
+                self.unsynced.push_back(CrashState::new(recording, point_index, Crash::Kill, 0));
             }
         }
     }
@@ -216,17 +220,18 @@ impl WorkQueue {
 
     /// Counts a state that is about to be judged, at this cost.
     pub fn count(&mut self, state: &CrashState, digest: Digest, cost_ms: u64, counts: &mut ExplorationCounts) {
-        self.spent_ms += if self.total.reopened < EARLY { START_MS } else { cost_ms };
+        self.spent_ms += if self.total.reopened < FULL_COST_STATES { START_MS } else { cost_ms };
         counts.reopened += 1;
         *counts.faults.entry(state.fault().to_owned()).or_default() += 1;
 
+        // The same files count as one state, however often they are reopened.
         let key = u128::from_le_bytes(*digest.first_chunk().expect("it is longer"));
-        if !self.counted.contains_key(&key) {
+        if !self.counted_states.contains_key(&key) {
             counts.states += 1;
             counts.in_first_start += u64::from(state.call().progress.period == Some(Period::FirstStart));
             counts.deeper += u64::from(!state.recording.lineage.faults.is_empty());
         }
-        let lacked_data = self.counted.entry(key).or_default();
+        let lacked_data = self.counted_states.entry(key).or_default();
         if !state.lost.is_empty() && !*lacked_data {
             *lacked_data = true;
             counts.with_loss += 1;
@@ -238,15 +243,16 @@ impl WorkQueue {
         let lineage = &state.recording.lineage;
         // A recording gets only one error, so an early base with an error would keep errors out of the first
         // recoveries.
-        let is_premature = lineage.error().is_some() && self.total.reopened < EARLY / 4;
+        let is_premature = lineage.error().is_some() && self.total.reopened < FULL_COST_STATES / 4;
         if is_premature || lineage.faults.len() >= DEPTH_MAX || state.period() == Period::Closing {
             return;
         }
-        if self.base.as_ref().is_none_or(|base| self.is_better_base(state, base)) {
-            self.base = Some(state.clone());
+        if self.recovery_base.as_ref().is_none_or(|base| self.is_better_base(state, base)) {
+            self.recovery_base = Some(state.clone());
         }
     }
 
+    /// Whether a recording of the recovery from `state` promises more than one from the current `base`.
     fn is_better_base(&self, state: &CrashState, base: &CrashState) -> bool {
         // What a recovery leaves of a torn record shows only after further writes.
         if state.is_rare_tear != base.is_rare_tear {
@@ -254,7 +260,7 @@ impl WorkQueue {
         }
         // The first recoveries should have data to lose.
         let has_data = |state: &CrashState| state.call().progress.ended > 0;
-        if self.total.reopened <= EARLY / 2 && has_data(state) != has_data(base) {
+        if self.total.reopened <= FULL_COST_STATES / 2 && has_data(state) != has_data(base) {
             return has_data(state);
         }
         // Torn states leave most to recover, and kills leave data that is still unsynced.

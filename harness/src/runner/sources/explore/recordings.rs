@@ -1,7 +1,7 @@
 //! Makes the recordings of an exploration, and adds their crash points and calls to the work queue.
 //!
 //! A recording begins with the store's first start, continues from a crash state, or repeats an earlier recording with
-//! an error at one call.
+//! an error at one call. The [`Explorer`] plans it, and a [`Worker`] runs it and adds it to the shared queue.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub(super) const FIRST_START_SIZES: [RecordingSize; 8] = [
     RecordingSize { operations: 300, clients: 1 },
 ];
 /// The position in [`FIRST_START_SIZES`] of the recording with large values.
-const LARGE: u64 = 1;
+const LARGE_POSITION: u64 = 1;
 /// An exploration of fewer states skips the recording with large values, because it would end before that does.
 const STATES_FOR_LARGE: u64 = 60;
 /// How long the operations of a recording from the first start should take at most, in us.
@@ -48,7 +48,7 @@ const RECORDING_US: u64 = 6_000_000;
 /// The seeds of workloads are below this.
 const SEED_LIMIT: u64 = 1_000_000_000;
 /// After this many recordings without a crash point, no later one will have any.
-const EMPTY_MAX: u64 = 3;
+const EMPTY_RECORDINGS_MAX: u64 = 3;
 /// How recordings end, in rotation: the store is closed, or (`None`) it crashes.
 const ENDINGS: [Option<CloseBy>; 5] = [Some(CloseBy::Stdin), Some(CloseBy::Sigterm), None, None, None];
 /// A position in [`ENDINGS`] at which the store crashes.
@@ -75,8 +75,8 @@ impl Explorer<'_> {
             }
             RecordingStart::After(state) => {
                 let mut lineage = state.lineage();
-                let last = self.choose_ending(&mut lineage, number, number, self.kinds);
-                let plan = lineage.plan_beyond(state.call().progress, last);
+                let final_fault = self.choose_ending(&mut lineage, number, number, self.fault_kinds);
+                let plan = lineage.plan_beyond(state.call().progress, final_fault);
                 Ok(PlannedRecording { plan, lineage, base: Some((**state).clone()) })
             }
         }
@@ -84,8 +84,8 @@ impl Explorer<'_> {
 
     /// Plans the `nth` of the recordings that begin with the first start.
     fn plan_first_start(&self, number: u64, nth: u64) -> Result<PlannedRecording> {
-        let store = self.runs.store;
-        let skips_large = nth >= LARGE && store.states_max.is_some_and(|most| most < STATES_FOR_LARGE);
+        let store = self.runner.store;
+        let skips_large = nth >= LARGE_POSITION && store.states_max.is_some_and(|most| most < STATES_FOR_LARGE);
         let position = (nth + u64::from(skips_large)) % FIRST_START_SIZES.len() as u64;
         let mut size = FIRST_START_SIZES[position as usize];
         // A slow store gets fewer operations, but at least as many as the very first recording.
@@ -93,10 +93,10 @@ impl Explorer<'_> {
         size.operations = size.operations.min(FIRST_START_SIZES[0].operations.max(affordable as usize));
 
         let seed = mix(self.seed, &[nth]) % SEED_LIMIT;
-        let draw = if position == LARGE { Lineage::draw_large } else { Lineage::draw };
+        let draw = if position == LARGE_POSITION { Lineage::draw_large } else { Lineage::draw };
         let mut lineage = draw(store.system, store.profile, size, seed)?;
-        let last = self.choose_ending(&mut lineage, number, nth, self.kinds);
-        Ok(PlannedRecording { plan: lineage.first_plan(size.operations, last), lineage, base: None })
+        let final_fault = self.choose_ending(&mut lineage, number, nth, self.fault_kinds);
+        Ok(PlannedRecording { plan: lineage.first_plan(size.operations, final_fault), lineage, base: None })
     }
 
     /// Plans a recording in which one call gets an error.
@@ -105,11 +105,12 @@ impl Explorer<'_> {
         let plan = if item.progress.period == Some(Period::Closing) {
             lineage.plan_until(item.progress)
         } else {
-            // A power failure would hide what the store itself has lost, and a close could repair it. So the former is
-            // never used, and the latter only for items that are not urgent.
+            // End with a kill or a shutdown. A power failure would hide what the store itself has lost. A shutdown
+            // could repair that, so urgent items always end with a kill.
             let ending = if item.is_urgent() { CRASH_ENDING } else { number };
-            let last = self.choose_ending(&mut lineage, number, ending, CrashKinds { power: false, ..self.kinds });
-            lineage.plan_beyond(item.progress, last)
+            let final_fault =
+                self.choose_ending(&mut lineage, number, ending, CrashKinds { power: false, ..self.fault_kinds });
+            lineage.plan_beyond(item.progress, final_fault)
         };
         PlannedRecording { plan, lineage, base: item.base.as_deref().cloned() }
     }
@@ -122,7 +123,7 @@ impl Explorer<'_> {
             lineage.close_by = None;
             return kinds.final_crash(number, lineage.name());
         }
-        lineage.close_by = if self.runs.store.is_library() { close_by } else { None };
+        lineage.close_by = if self.runner.store.is_library() { close_by } else { None };
         Kind::Shutdown { node: lineage.name().to_owned() }
     }
 
@@ -131,7 +132,7 @@ impl Explorer<'_> {
         if !recording.lineage.faults.is_empty() {
             return;
         }
-        let all = recording.recorded.points.calls.iter().map(|call| call.progress);
+        let all = recording.disk_calls().iter().map(|call| call.progress);
         let mut in_service = all.filter(|progress| progress.sent > 0 && progress.period == Some(Period::Service));
         let Some(first) = in_service.next() else { return };
         let last = in_service.next_back().unwrap_or(first);
@@ -144,8 +145,9 @@ impl Worker<'_, '_> {
     /// Makes the recording with this number, queues its crash points, and judges its run.
     pub(super) fn record(&mut self, number: u64, source: RecordingStart) -> Result<()> {
         let explorer = self.explorer;
+
         let PlannedRecording { plan, lineage, base } = explorer.plan_recording(number, &source)?;
-        let ready_us = if base.is_some() { explorer.ready_us() } else { explorer.runs.store.init_timeout_us };
+        let ready_us = if base.is_some() { explorer.ready_us() } else { explorer.runner.store.init_timeout_us };
         let past = base.as_ref().map(CrashState::past);
         let continuation = Continuation {
             node: lineage.node,
@@ -154,11 +156,12 @@ impl Worker<'_, '_> {
             records: true,
             recorded: None,
         };
-        let mut run = explorer.runs.run(plan, continuation, self.slot)?;
+        let mut run = explorer.runner.run(plan, continuation, self.slot)?;
         if run.finding == Finding::Aborted {
             return Ok(());
         }
 
+        // Queue the crash points and calls.
         let mut recorded = run.recorded.take().expect("it has recorded");
         let has_hit_error = recorded.points.has_failed;
         if matches!(source, RecordingStart::Error(_)) {
@@ -176,6 +179,7 @@ impl Worker<'_, '_> {
             explorer.queue().frontier.promote(&recording, point);
         }
 
+        // Judge the run itself. An error item whose call never came is not met.
         let outcome = self.handle_finding(CrashCase::Recording(recording, base.map(Box::new)), run)?;
         if let RecordingStart::Error(item) = source {
             let outcome = if has_hit_error { outcome } else { Outcome::NotMet };
@@ -190,10 +194,11 @@ impl Worker<'_, '_> {
     fn add_recording(&mut self, recording: &Arc<Recording>, base: Option<&CrashState>, run: &Run<'_>) {
         let explorer = self.explorer;
         let points = &recording.recorded.points;
-        // A failure before the last point would be in the history of the states too, whatever their crash did.
+        // The states are only usable if the run had no failure before its last point. That failure would be in their
+        // histories too, whatever their crash did.
         let is_usable =
             !RunOutcome::of(&run.execution.record.judged).never_started() && comes_after_points(run, recording);
-        let mut counts = coverage(recording, &run.plan, explorer.kinds);
+        let mut counts = coverage(recording, &run.plan, explorer.fault_kinds);
         explorer.update_timings(recording);
 
         let mut queue = explorer.queue();
@@ -202,21 +207,24 @@ impl Worker<'_, '_> {
                 *queue.first_starts_with.entry(file.clone()).or_default() += 1;
             }
         }
+
         if is_usable {
+            // The recordings that are kept in memory may take half as much as the store's disk.
             let disk_limit = run.plan.surroundings.disk.and_then(|disk| disk.limit_bytes).unwrap_or(LIMIT);
             counts.kind_hashes = queue.frontier.add(recording, disk_limit / 2);
             counts.points = points.points.len() as u64;
             counts.kinds = counts.kind_hashes.len() as u64;
             counts.exhausted = u64::from(points.points.is_empty() && !points.is_thinned);
-            if recording.lineage.faults.is_empty() && explorer.kinds.kill && explorer.kinds.power {
+            if recording.lineage.faults.is_empty() && explorer.fault_kinds.kill && explorer.fault_kinds.power {
                 queue.add_unsynced(recording);
             }
-            queue.errors.add(recording, base, explorer.kinds, &mut counts);
+            queue.errors.add(recording, base, explorer.fault_kinds, &mut counts);
         } else if recording.number == 0 {
+            // The very first recording has failed.
             queue.is_hopeless = true;
         }
         let has_no_points = queue.total.points + counts.points == 0;
-        if has_no_points && queue.total.recordings + 1 >= EMPTY_MAX {
+        if has_no_points && queue.total.recordings + 1 >= EMPTY_RECORDINGS_MAX {
             queue.is_hopeless = true;
         }
         drop(queue);

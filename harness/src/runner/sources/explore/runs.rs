@@ -30,7 +30,7 @@ use crate::runner::engine::settings::attempt;
 use crate::runner::engine::settings::{RunSettings, Runner};
 use crate::runner::engine::tally::Tolerance;
 use crate::runner::execution::{ExecutedRun, RunSpec, block_on, complete, execute_continued};
-use crate::runner::expected::{Sorted, sort};
+use crate::runner::expected::{SplitViolations, sort};
 use crate::store::crashes::FIRST_START;
 use crate::store::folder::{RunFolder, move_run};
 use crate::store::ranking::{Violation, broken, violations};
@@ -44,16 +44,18 @@ pub(super) struct StoreRunner<'a> {
     runner: Runner,
     scratch: tempfile::TempDir,
     /// The folders of finished runs, which can be reused.
-    free: Mutex<Vec<PathBuf>>,
+    free_folders: Mutex<Vec<PathBuf>>,
 }
 
 /// A run that has ended. Its folder is used again, unless it is [kept](StoreRunner::keep).
 pub(super) struct Run<'t> {
     pub plan: Plan,
     pub execution: ExecutedRun,
+    /// The disk calls and crash points, if the run has recorded them.
     pub recorded: Option<Recorded>,
     pub finding: Finding,
-    free: &'t Mutex<Vec<PathBuf>>,
+    /// The runner's list, to which the folder returns when the run is dropped.
+    free_folders: &'t Mutex<Vec<PathBuf>>,
 }
 
 /// What a run has shown.
@@ -140,9 +142,10 @@ impl GroupName {
         Self { kind, detail, is_expected: false, is_first_start: cause.shape == FIRST_START }
     }
 
-    /// Names a run whose violations are all expected. `met` counts the matches of each label.
-    fn of_expected(met: &BTreeMap<String, u64>) -> Self {
-        let labels = Vec::from_iter(met.iter().filter(|(_, count)| **count > 0).map(|(label, _)| label.as_str()));
+    /// Names a run whose violations are all expected. `match_counts` counts the matches of each label.
+    fn of_expected(match_counts: &BTreeMap<String, u64>) -> Self {
+        let labels =
+            Vec::from_iter(match_counts.iter().filter(|(_, count)| **count > 0).map(|(label, _)| label.as_str()));
         // Unless the user names an expected failure, its label includes its shape.
         let is_first_start = labels.iter().any(|label| label.contains(FIRST_START));
         Self { kind: labels.join(", "), detail: None, is_expected: true, is_first_start }
@@ -177,7 +180,7 @@ impl<'a> StoreRunner<'a> {
             init_timeout_us: store.init_timeout_us,
             options: Options::default(),
         };
-        Ok(Self { store, runner: settings.runner()?, scratch, free: Mutex::default() })
+        Ok(Self { store, runner: settings.runner()?, scratch, free_folders: Mutex::default() })
     }
 
     /// Executes a plan and judges it.
@@ -189,7 +192,7 @@ impl<'a> StoreRunner<'a> {
             (Attempt { is_late: false, ..attempt(&execution, self.store.system, &plan) }, execution)
         });
         for earlier in repeated.earlier.iter().flatten() {
-            // Whatever stays goes with the scratch folder.
+            // If this fails, the files are deleted with the scratch folder.
             let _ = std::fs::remove_dir_all(earlier.record.path());
         }
         let mut execution = repeated.last?;
@@ -204,7 +207,7 @@ impl<'a> StoreRunner<'a> {
         if !finding.is_proven_failure() && slot.interrupts.count() > 0 {
             finding = Finding::Aborted;
         }
-        Ok(Run { plan, execution, recorded: continuation.recorded, finding, free: &self.free })
+        Ok(Run { plan, execution, recorded: continuation.recorded, finding, free_folders: &self.free_folders })
     }
 
     /// Moves the folder of a run to `path`, and adds the remaining files of an ordinary run.
@@ -228,7 +231,7 @@ impl<'a> StoreRunner<'a> {
 
     /// Lets another run have this folder.
     pub fn release(&self, folder: &RunFolder) {
-        self.free.lock().expect("a panic ends the process").push(folder.path().to_owned());
+        self.free_folders.lock().expect("a panic ends the process").push(folder.path().to_owned());
     }
 
     /// The specification of a run with this plan.
@@ -236,10 +239,10 @@ impl<'a> StoreRunner<'a> {
         self.runner.spec(plan, self.scratch.path())
     }
 
-    /// Empties a free folder, or creates one. Stores and their configurations name their own paths. With a `+` in the
-    /// name of the folder, every machine sees the same paths.
+    /// Empties a free folder, or creates one. Its name has a `+`, which makes every machine see the run under the same
+    /// path. That is needed because stores and their configurations record their own paths.
     fn take_folder(&self) -> std::io::Result<PathBuf> {
-        let Some(folder) = self.free.lock().expect("a panic ends the process").pop() else {
+        let Some(folder) = self.free_folders.lock().expect("a panic ends the process").pop() else {
             return Ok(tempfile::Builder::new().prefix("run+").tempdir_in(self.scratch.path())?.keep());
         };
         // The files of a bundled system stay, with what Python has compiled of them.
@@ -254,13 +257,14 @@ impl<'a> StoreRunner<'a> {
         Ok(folder)
     }
 
+    /// What a finished run has shown. A store may stay down after an injected error that it doesn't claim to survive.
     fn finding(&self, plan: &Plan, run: &RunRecord) -> Finding {
-        let error = plan.faults.iter().find(|fault| fault.on.is_some()).map(|fault| name_of(&fault.fault));
-        let claims =
+        let injected_error = plan.faults.iter().find(|fault| fault.on.is_some()).map(|fault| name_of(&fault.fault));
+        let survivable_faults =
             self.store.system.real().map(|real| real.description.guarantees().recovers_from).unwrap_or_default();
-        let may_stay_down = error.is_some_and(|name| !claims.iter().any(|claim| claim == name));
+        let may_stay_down = injected_error.is_some_and(|name| !survivable_faults.iter().any(|claim| claim == name));
         match outcome(&run.judged) {
-            RunOutcome::Failed | RunOutcome::Expected => Finding::Failed(self.failure_group(plan, error, run)),
+            RunOutcome::Failed | RunOutcome::Expected => Finding::Failed(self.failure_group(plan, injected_error, run)),
             RunOutcome::Ok => Finding::Passed,
             _ if may_stay_down => Finding::Stopped,
             RunOutcome::Untested { .. } => Finding::Untested,
@@ -274,7 +278,7 @@ impl<'a> StoreRunner<'a> {
         let sorted = self.sort_violations(run);
         let mut violation = None;
         let name = if sorted.are_all_expected() {
-            GroupName::of_expected(&sorted.met)
+            GroupName::of_expected(&sorted.expected_counts)
         } else if let Some(first) = sorted.others.first().copied().or(violations(verdict).first().copied()) {
             let cause = violation.insert(Cause::of(first, run));
             GroupName::of_violation(cause, injected_error)
@@ -284,11 +288,17 @@ impl<'a> StoreRunner<'a> {
             GroupName::of_property(property)
         };
         let is_proven = violations(verdict).into_iter().any(|violation| is_proof(violation, plan));
-        FailureGroup { name: name.to_string(), name_parts: Box::new(name), violation, expected: sorted.met, is_proven }
+        FailureGroup {
+            name: name.to_string(),
+            name_parts: Box::new(name),
+            violation,
+            expected: sorted.expected_counts,
+            is_proven,
+        }
     }
 
     /// Separates the expected violations of a run from the others.
-    fn sort_violations<'v>(&self, run: &'v RunRecord) -> Sorted<'v> {
+    fn sort_violations<'v>(&self, run: &'v RunRecord) -> SplitViolations<'v> {
         let mut sorted = sort(&self.store.system.expected_failures(), &run.judged, run.path());
         // A store that exits instead of opening breaks both `recovers` and `survives`. The former quotes its error.
         if violations(run.verdict()).iter().any(|(judged, _)| judged.property == "recovers") {
@@ -306,6 +316,7 @@ fn is_proof((judged, witness): Violation<'_>, plan: &Plan) -> bool {
         "survives" => witness.shape != "silent",
         TESTS_PASS => false,
         name => {
+            // Only safety violations stand, and only in workloads where a write can't take effect unseen later.
             let is_safety = CHECKERS.iter().any(|checker| checker.name == name && checker.kind == PropertyKind::Safety);
             is_safety && !workloads::of_plan(plan).settles_unseen
         }
@@ -336,7 +347,7 @@ impl Drop for Run<'_> {
         let folder = self.execution.record.folder.path();
         // Only a kept run has its plan in its folder.
         if !folder.join("plan.json").exists() {
-            self.free.lock().expect("a panic ends the process").push(folder.to_owned());
+            self.free_folders.lock().expect("a panic ends the process").push(folder.to_owned());
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Shortcuts: reopening a crash state on a reused machine, without an ordinary start.
 //!
 //! A shortcut is only trusted if the state passes. After any other result, the state is reopened with an ordinary
-//! start.
+//! start. Shortcuts are switched off if they keep failing for states that an ordinary start passes.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -24,7 +24,7 @@ const MISSES_MAX: i64 = 6;
 /// The state of shortcuts that all threads share.
 #[derive(Debug)]
 pub(super) struct Shortcuts {
-    /// Shortcuts are used while this is positive.
+    /// Shortcuts are used while this is positive. Each hit adds 1, and each miss takes 1 away.
     credit: AtomicI64,
     cache: Mutex<ReplyCache>,
 }
@@ -82,22 +82,25 @@ impl Shortcuts {
 impl Worker<'_, '_> {
     /// Reopens a state by a shortcut. Returns `None` if shortcuts are off or gave no verdict.
     pub(super) fn try_shortcut(&mut self, state: &CrashState) -> Result<Option<ShortcutResult>> {
-        let runs = &self.explorer.runs;
+        let runner = &self.explorer.runner;
         let shortcuts = &self.explorer.shortcuts;
         if !shortcuts.are_used() {
             return Ok(None);
         }
         let plan = &state.plan();
         let continuation = self.short_timeout_continuation(state);
-        let spec = runs.spec(plan);
-        let Store { system, launch, init_timeout_us, .. } = runs.store;
+        let spec = runner.spec(plan);
+        let Store { system, launch, init_timeout_us, .. } = runner.store;
+
+        // A custom checker needs the files of an ordinary run.
         let header = &header(&spec)?;
         if header.checker.is_some() {
             return Ok(None);
         }
+
         let ReusedMachine { shortcut, folder } = match &mut self.machine {
             Some(machine) => machine,
-            empty => empty.insert(ReusedMachine { shortcut: Shortcut::default(), folder: runs.run_folder()? }),
+            empty => empty.insert(ReusedMachine { shortcut: Shortcut::default(), folder: runner.run_folder()? }),
         };
         let setup = Setup {
             plan,

@@ -27,13 +27,23 @@ const BYTES_PER_MS: u64 = 15_000;
 /// A run whose crash points are known.
 #[derive(Debug)]
 pub(super) struct Recording {
+    /// The recordings of an exploration are numbered from 0.
     pub number: u64,
+    /// The workload, and the faults that led to the recording.
     pub lineage: Lineage,
+    /// The disk calls, crash points and inputs of the run.
     pub recorded: Recorded,
-    /// Whether the recording began with a state that [is approximate](State::is_approximate).
+    /// Whether the recording began with a state that [is approximate](CrashState::is_approximate).
     pub is_approximate: bool,
     /// The state that the recording began with; `None` if it began with the first start.
     pub base: Option<StateKey>,
+}
+
+impl Recording {
+    /// All disk calls. A crash point has the position of the call that it prevents.
+    pub fn disk_calls(&self) -> &[RecordedCall] {
+        &self.recorded.points.calls
+    }
 }
 
 /// Identifies a state. The same files count twice, because only a power failure gives the machine a new boot id.
@@ -68,9 +78,9 @@ impl CrashState {
     /// Simulates a crash at a point, with `before` as the disk at that moment.
     fn from_disk(before: &DiskState, recording: &Arc<Recording>, point: usize, crash: Crash, draw: u32) -> Self {
         let lineage = &recording.lineage;
-        let points = &recording.recorded.points;
-        let is_rare_tear = points.points[point].is_rare_tear && crash == TEARING;
-        let tear = if is_rare_tear { points.calls[points.points[point].call].tear(draw) } else { None };
+        let crash_point = &recording.recorded.points.points[point];
+        let is_rare_tear = crash_point.is_rare_tear && crash == TEARING;
+        let tear = if is_rare_tear { recording.disk_calls()[crash_point.call].tear(draw) } else { None };
         let (disk, lost) = match crash {
             Crash::PowerFailure { keep_ppm } => {
                 before.without_power((seed_of(lineage.seed(), lineage.node), lineage.next_id(draw)), keep_ppm, tear)
@@ -82,13 +92,12 @@ impl CrashState {
 
     /// The calls that had their effect before the crash.
     pub fn calls(&self) -> &[RecordedCall] {
-        let points = &self.recording.recorded.points;
-        &points.calls[..points.points[self.point].call]
+        &self.recording.disk_calls()[..self.recording.recorded.points.points[self.point].call]
     }
 
     /// The call that the crash prevented.
     pub fn call(&self) -> &RecordedCall {
-        &self.recording.recorded.points.calls[self.calls().len()]
+        &self.recording.disk_calls()[self.calls().len()]
     }
 
     pub fn is_kill(&self) -> bool {

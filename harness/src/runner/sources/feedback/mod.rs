@@ -34,13 +34,13 @@ const CONNECTIONS_MAX: usize = 500;
 pub(crate) struct Memory {
     /// The runs of all searches.
     pub runs: u64,
-    /// The latest search, and the runs before it.
+    /// The name of the latest search, and the number of runs before it.
     pub search: (String, u64),
     /// The runs of each search or shard, so that none counts twice when memories are united.
     pub shares: BTreeMap<String, u64>,
     /// How long a first start takes, in us.
     start_us: Option<u64>,
-    /// How many scenes have had each pair of the grammar.
+    /// How many scenes have had each pair of options, such as a fault and an aim.
     pub pairs: BTreeMap<String, u32>,
     /// The behaviours by their texts, prefixed with the state of their node unless it is in service.
     pub behaviours: BTreeMap<String, BehaviourStats>,
@@ -113,7 +113,9 @@ impl Memory {
     pub fn learn(&mut self, generated: &GeneratedPlan, observed: Observed) -> u64 {
         self.runs += 1;
         *self.shares.entry(self.search.0.clone()).or_default() += 1;
+        // Average the time of this start with the earlier estimate.
         self.start_us = observed.start_us.map(|us| (us + self.start_us.unwrap_or(us)) / 2).or(self.start_us);
+
         for scene in &generated.scenes {
             scene.pairs().into_iter().for_each(|pair| *self.pairs.entry(pair).or_default() += 1);
 
@@ -132,6 +134,7 @@ impl Memory {
         new as u64
     }
 
+    /// The sum of `shares`.
     fn shared_runs(&self) -> u64 {
         self.shares.values().fold(0, |sum, runs| sum.saturating_add(*runs))
     }
@@ -179,14 +182,16 @@ impl Memory {
         self.forget_oldest();
     }
 
+    /// If there are too many behaviours, forgets the tenth that was not seen for longest.
     fn forget_oldest(&mut self) {
         if self.behaviours.len() > BEHAVIOURS_MAX {
-            let mut ages: Vec<u64> = self.behaviours.values().map(|stats| stats.last_run).collect();
-            let (_, oldest, _) = ages.select_nth_unstable(BEHAVIOURS_MAX / 10);
+            let mut last_runs: Vec<u64> = self.behaviours.values().map(|stats| stats.last_run).collect();
+            let (_, oldest, _) = last_runs.select_nth_unstable(BEHAVIOURS_MAX / 10);
             self.behaviours.retain(|_, stats| stats.last_run > *oldest);
         }
     }
 
+    /// Records that a run has shown a behaviour, and what led to it.
     fn observe(&mut self, generated: &GeneratedPlan, FirstOccurrence { spot, scene_us }: FirstOccurrence) {
         if let Some(file) = file_of(&spot.behaviour).filter(|_| self.files.len() < FILES_MAX) {
             // Directories are only synced.
@@ -195,20 +200,28 @@ impl Memory {
                 self.files.insert(file.to_owned(), (0, 0));
             }
         }
+
         let stats = self.behaviours.entry(key(&spot)).or_default();
         stats.runs += 1;
         stats.last_run = self.runs;
         let scene = scene_us.and_then(|at_us| generated.scenes.iter().rfind(|scene| scene.at_us <= at_us));
 
+        // A sighting outside of any scene doesn't replace one that a scene led to.
         if stats.scene.is_none() || scene.is_some() {
             let tries = stats.spot.tries;
             stats.spot = spot;
             stats.scene = scene.cloned();
             stats.spot.tries = tries;
         }
-        let is_rare = generated.recipe.is_some() && variants::is_rare(stats.runs, self.runs);
-        (stats.recipe, stats.plan) =
-            if is_rare { (generated.recipe.clone(), Some(Arc::clone(&generated.plan))) } else { (None, None) };
+
+        // Only the plans of rare behaviours are kept, to make variants of them.
+        if generated.recipe.is_some() && variants::is_rare(stats.runs, self.runs) {
+            stats.recipe.clone_from(&generated.recipe);
+            stats.plan = Some(Arc::clone(&generated.plan));
+        } else {
+            stats.recipe = None;
+            stats.plan = None;
+        }
     }
 
     /// The key of one behaviour, by these weights; `None` if none has any.
@@ -225,6 +238,7 @@ impl Memory {
     }
 }
 
+/// Merges two maps, keeping the greater value for each name.
 fn keep_greater<T: Copy + Default + Ord>(counts: &mut BTreeMap<String, T>, others: BTreeMap<String, T>) {
     for (name, other) in others {
         let count = counts.entry(name).or_default();
@@ -232,6 +246,7 @@ fn keep_greater<T: Copy + Default + Ord>(counts: &mut BTreeMap<String, T>, other
     }
 }
 
+/// The key of a behaviour in `Memory::behaviours`.
 fn key(spot: &Spot) -> String {
     match spot.stage {
         Stage::FirstStart => format!("first start: {}", spot.behaviour),
@@ -240,6 +255,7 @@ fn key(spot: &Spot) -> String {
     }
 }
 
+/// The kind of file in a behaviour, if it is one of disk calls.
 fn file_of(behaviour: &str) -> Option<&str> {
     if let Behaviour::Calls(_, file) = Behaviour::parse(behaviour)? { Some(file) } else { None }
 }

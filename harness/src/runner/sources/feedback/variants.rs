@@ -22,7 +22,7 @@ const RUNS_BEFORE_VARIANTS: u64 = 200;
 const VARIANT_ONE_IN: u32 = 3;
 /// A behaviour is rare if at most one run in this many has it.
 const RARE_ONE_IN: u64 = 8;
-/// The most variants of variants.
+/// The most variations that a plan may have, one on top of the other.
 const STEPS_MAX: usize = 24;
 /// Mixed into the seed, to make this file's random choices independent of all others.
 const SALT: u64 = 0x56_41_52_59;
@@ -50,8 +50,9 @@ impl Recipe {
     }
 }
 
-pub(super) fn is_rare(runs: u64, of: u64) -> bool {
-    runs.saturating_mul(RARE_ONE_IN) <= of.max(WARM_UP)
+/// Whether a behaviour that this many runs had is rare.
+pub(super) fn is_rare(runs: u64, all_runs: u64) -> bool {
+    runs.saturating_mul(RARE_ONE_IN) <= all_runs.max(WARM_UP)
 }
 
 impl Planner<'_> {
@@ -63,7 +64,7 @@ impl Planner<'_> {
         })
     }
 
-    /// The next plan.
+    /// The next plan: now and then a variant of one that reached a rare behaviour, and otherwise that of the seed.
     pub fn next(&self, memory: &Memory, seed: u64) -> Result<GeneratedPlan> {
         let mut rng = Generator::new(mix(seed, &[SALT]));
         let is_usable =
@@ -74,6 +75,8 @@ impl Planner<'_> {
         else {
             return self.blind(seed);
         };
+
+        // Vary the plan from the moment on at which the behaviour appeared.
         let mut recipe = stats.recipe.clone().expect("it is usable");
         let parent = stats.plan.clone().map_or_else(|| self.plan_of(&recipe).map(Arc::new), Ok)?;
         recipe.steps.push((stats.spot.after_us, seed));
@@ -83,12 +86,14 @@ impl Planner<'_> {
         }
     }
 
+    /// Draws the plan of a recipe again.
     fn plan_of(&self, Recipe { seed, steps }: &Recipe) -> Result<Plan> {
         let step =
             |plan: Plan, (since_us, seed): &(u64, u64)| Ok(self.variant(&plan, *since_us, *seed)?.unwrap_or(plan));
         steps.iter().take(STEPS_MAX).try_fold((self.original)(*seed)?, step)
     }
 
+    /// Mutates a plan from `since_us` on, with parts of a fresh random plan; `None` if that gives no valid plan.
     fn variant(&self, plan: &Plan, since_us: u64, seed: u64) -> Result<Option<Plan>> {
         let wishes =
             Wishes { workload: plan.workload.clone(), length_us: plan.length_us, rate: 5, ..self.wishes.clone() };

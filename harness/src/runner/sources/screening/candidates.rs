@@ -1,4 +1,6 @@
-//! The crash states of a recording, and the faults that would leave each.
+//! Lists the crash states of a recording for screening, and the faults that would leave each.
+//!
+//! A recording has [`Captured`] a node's disk calls, a copy of its disk at each crash point, and its disk at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,13 +12,14 @@ use crate::executor::processes::Captured;
 use crate::testbed::disk::served::{DiskState, RecordedCall};
 
 /// The ways in which a write is torn at one call.
-const TEARS: u32 = 4;
+const TEARS_PER_CALL: u32 = 4;
 /// The most kinds of files, and of calls with a tear, that get items.
 const LISTED_MAX: usize = 100;
-/// Few systems claim to survive a crash during their first start, so any other way to a state is preferred.
-const FIRST_START: u32 = 10_000;
-/// A node may refuse a damaged file, so a crash that leads to the same recovery says more.
-const DAMAGED: u32 = 5_000;
+/// Added to an example's rank in a first start. Few systems claim to survive a crash there, so any other way to a state
+/// is preferred.
+const FIRST_START_PENALTY: u32 = 10_000;
+/// Added to the rank of a damaged file. A node may refuse that, so a crash that leads to the same recovery says more.
+const DAMAGE_PENALTY: u32 = 5_000;
 
 /// A state that has not been made yet.
 #[derive(Debug)]
@@ -30,6 +33,7 @@ pub(super) struct Candidate {
     pub depth: u32,
 }
 
+/// The kinds of file on the recorded disk, and the first call of each kind that can tear a write.
 pub(super) fn summary(captured: &Captured) -> DiskSummary {
     let mut summary = DiskSummary::default();
     summary.files = captured.last.kinds_of_files().into_iter().take(LISTED_MAX).collect();
@@ -43,12 +47,14 @@ pub(super) fn summary(captured: &Captured) -> DiskSummary {
     summary
 }
 
-/// All that the user's faults allow in the situation of this recording.
+/// All crash states that the user's faults allow in the situation of this recording.
 pub(super) fn list(captured: &Captured, planner: &ItemPlanner, recording: &Item) -> Vec<Candidate> {
+    // Each point gets the mildest crash that is allowed, and a power failure that keeps nothing unsynced.
     let may_lose_power = planner.allows(recording, CrashState::LOSSLESS);
     let mildest = [Crash::Kill, CrashState::LOSSLESS].into_iter().find(|crash| planner.allows(recording, *crash));
     let crashes =
         Vec::from_iter(mildest.into_iter().chain(may_lose_power.then_some(Crash::PowerFailure { keep_ppm: 0 })));
+
     let mut all = Vec::new();
     let mut depths = BTreeMap::new();
     let mut add = |point, state, class: String| {
@@ -61,20 +67,22 @@ pub(super) fn list(captured: &Captured, planner: &ItemPlanner, recording: &Item)
     let calls =
         captured.points.calls.iter().map(|recorded| (recorded.call, &*recorded.path, recorded.tearable.is_some()));
     let of_new_files = first_tears_of_new_files(calls);
-    for (at, (point, call)) in points().filter(|(_, (_, call))| may_lose_power && call.tearable.is_some()) {
+    for (index, (point, call)) in points().filter(|(_, (_, call))| may_lose_power && call.tearable.is_some()) {
         let age = if of_new_files.contains(&point.call) { "new" } else { "old" };
-        for number in 0..TEARS {
-            add(Some(at), CrashState::torn(&call.point(), number), format!("tear {number} {age} {}", call.label()));
+        for number in 0..TEARS_PER_CALL {
+            add(Some(index), CrashState::torn(&call.point(), number), format!("tear {number} {age} {}", call.label()));
         }
     }
-    for (at, (point, call)) in points() {
+
+    // Then come the crashes at each point and after the last call, and the damaged files.
+    for (index, (point, call)) in points() {
         for &crash in &crashes {
-            add(Some(at), CrashState::AtCall { at: call.point(), crash }, format!("{crash:?} {}", point.kind));
+            add(Some(index), CrashState::AtCall { at: call.point(), crash }, format!("{crash:?} {}", point.kind));
         }
     }
     if let Some(last) = captured.points.calls.last() {
         for &crash in &crashes {
-            add(None, CrashState::AtCall { at: after(last), crash }, format!("{crash:?} after {}", last.label()));
+            add(None, CrashState::AtCall { at: just_after(last), crash }, format!("{crash:?} after {}", last.label()));
         }
     }
     for file in summary(captured).files {
@@ -127,17 +135,19 @@ impl Candidate {
         let previous = self.point.and_then(|at| calls[..captured.points.points[at].call].last());
         if let (CrashState::AtCall { at: IoPoint { tear: None, .. }, crash }, Some(previous)) = (&self.state, previous)
         {
-            states.insert(0, CrashState::AtCall { at: after(previous), crash: *crash });
+            states.insert(0, CrashState::AtCall { at: just_after(previous), crash: *crash });
         }
+
+        // A lower rank is a better aim: an early occurrence of a call that is rare.
         let example = |state: CrashState| {
-            let mut rank = if recording.is_of_first_start() { FIRST_START } else { 0 };
+            let mut rank = if recording.is_of_first_start() { FIRST_START_PENALTY } else { 0 };
             if let CrashState::AtCall { at, .. } = &state {
                 let alike = calls
                     .iter()
                     .filter(|recorded| recorded.call == at.call && at.file.as_deref() == Some(&*recorded.pattern));
                 rank += at.nth + alike.count().max(1).ilog2();
             } else {
-                rank += DAMAGED;
+                rank += DAMAGE_PENALTY;
             }
             Example { situation: recording.situation.clone(), state, rank }
         };
@@ -145,7 +155,8 @@ impl Candidate {
     }
 }
 
-fn after(call: &RecordedCall) -> IoPoint {
+/// The moment just after a call.
+fn just_after(call: &RecordedCall) -> IoPoint {
     let mut point = call.point();
     point.after = true;
     point

@@ -1,4 +1,5 @@
-//! Groups recoveries by how they differ from the *baseline*: the recovery from a kill before the recorded situation.
+//! Groups the recoveries that screening has observed into kinds, by how they differ from the *baseline*: the recovery
+//! from a kill before the recorded situation. A [`Recovery`] has the steps that a node took when it was started alone.
 
 use std::collections::BTreeSet;
 
@@ -9,11 +10,13 @@ use temblor_workloads::draw::items::CrashState;
 use super::migration::StoredDifference;
 use crate::executor::processes::{FailureKind, Recovery, RecoveryFailure};
 
-/// The most kinds that start, kinds that fail, examples of one kind, and steps that come by chance.
+/// The most kinds in which the node starts, and the most in which it fails.
 const KINDS_MAX: usize = 150;
+/// The most examples of one kind.
 const EXAMPLES_MAX: usize = 6;
+/// The most steps that are remembered as noise.
 const NOISE_MAX: usize = 2_000;
-/// If one of two recoveries of a state has more steps beyond the other, the other was cut short.
+/// Two recoveries of one state may differ by this many steps. Beyond that, the shorter one was cut short.
 const BY_CHANCE_MAX: usize = 12;
 
 /// How a recovery differs from the baseline.
@@ -22,7 +25,9 @@ const BY_CHANCE_MAX: usize = 12;
 pub(crate) struct Difference {
     /// How the recovery fails, if the baseline does not fail that way. Its steps then don't matter.
     pub failure: Option<RecoveryFailure>,
+    /// The steps that only this recovery has.
     pub added: BTreeSet<String>,
+    /// The steps that only the baseline has.
     pub(super) missing: BTreeSet<String>,
 }
 
@@ -32,6 +37,7 @@ pub(crate) struct RecoveryKind {
     pub id: u32,
     pub role: usize,
     pub difference: Difference,
+    /// How many crash states have this recovery.
     pub states: u64,
     /// The faults that lead to such a state, the most reliable first.
     pub examples: Vec<Example>,
@@ -39,6 +45,7 @@ pub(crate) struct RecoveryKind {
     pub tries: u32,
 }
 
+/// A fault that leads to a kind of recovery: a crash state in a situation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Example {
     pub situation: String,
@@ -47,6 +54,7 @@ pub(crate) struct Example {
     pub rank: u32,
 }
 
+/// All kinds of recovery that screening has found.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct RecoveryKinds {
@@ -76,6 +84,7 @@ impl Difference {
 }
 
 impl RecoveryKinds {
+    /// How a recovery differs from the baseline, apart from noise.
     pub fn difference(&self, recovery: &Recovery, baseline: &Recovery) -> Difference {
         let mut failure = if recovery.failure == baseline.failure { None } else { recovery.failure.clone() };
         if baseline.is_ready && !recovery.is_ready {
@@ -84,8 +93,9 @@ impl RecoveryKinds {
         if failure.is_some() {
             return Difference { failure, ..Difference::default() };
         }
-        let only = |one: &Recovery, other: &Recovery| &(&one.steps - &other.steps) - &self.noise;
-        Difference { failure, added: only(recovery, baseline), missing: only(baseline, recovery) }
+
+        let steps_only_in = |one: &Recovery, other: &Recovery| &(&one.steps - &other.steps) - &self.noise;
+        Difference { failure, added: steps_only_in(recovery, baseline), missing: steps_only_in(baseline, recovery) }
     }
 
     pub fn has(&self, role: usize, difference: &Difference) -> bool {
@@ -95,12 +105,15 @@ impl RecoveryKinds {
     /// Returns what two recoveries of one state have in common. Kinds that differ only by chance become one.
     pub fn reconcile(&mut self, mut one: Recovery, other: Recovery) -> Recovery {
         if one.failure != other.failure || one.is_ready != other.is_ready {
-            // One was cut short, perhaps by a busy host, so the steps that it lacks are no noise.
+            // One was cut short, perhaps by a busy host, so the steps that it lacks are no noise. Prefer the one that
+            // got further.
             return if other.failure.is_none() && other.is_ready >= one.is_ready { other } else { one };
         }
         if one.steps.len().abs_diff(other.steps.len()) > BY_CHANCE_MAX {
             return if other.steps.len() > one.steps.len() { other } else { one };
         }
+
+        // The steps that only one of them has come by chance.
         let room = NOISE_MAX.saturating_sub(self.noise.len());
         self.noise.extend(one.steps.symmetric_difference(&other.steps).take(room).cloned());
         self.remove_noise();
@@ -125,6 +138,7 @@ impl RecoveryKinds {
         }
     }
 
+    /// Takes the noise out of all differences, and merges the kinds that then are equal.
     fn remove_noise(&mut self) {
         for mut kind in std::mem::take(&mut self.all) {
             kind.difference.added.retain(|step| !self.noise.contains(step));
@@ -147,14 +161,15 @@ impl RecoveryKinds {
         }
     }
 
-    /// Adds this many states, and the ways to them.
+    /// Adds this many states with a difference, and the faults that lead to them.
     pub fn add(&mut self, role: usize, difference: Difference, states: u64, examples: Vec<Example>) {
         let id = difference.id(role);
         self.merge(RecoveryKind { id, role, difference, states, examples, tries: 0 });
     }
 
+    /// Adds to the kind with the same role and difference, or else adds a new kind if there is room.
     fn merge(&mut self, mut new: RecoveryKind) {
-        let alike = self.all.iter().filter(|kind| kind.fails() == new.fails()).count();
+        let kinds_with_same_result = self.all.iter().filter(|kind| kind.fails() == new.fails()).count();
         match self.all.iter_mut().find(|kind| kind.role == new.role && kind.difference == new.difference) {
             Some(known) => {
                 known.states = known.states.saturating_add(new.states);
@@ -162,7 +177,7 @@ impl RecoveryKinds {
                 known.examples.append(&mut new.examples);
                 known.sort_examples();
             }
-            None if alike < KINDS_MAX => {
+            None if kinds_with_same_result < KINDS_MAX => {
                 new.sort_examples();
                 self.all.push(new);
             }
@@ -178,7 +193,8 @@ impl RecoveryKind {
         self.difference.failure.as_ref().is_some_and(|failure| !needs_damage || failure.kind != FailureKind::Refusal)
     }
 
-    /// Counts a run in a cluster. Unless that has brought it about, the next one takes another way.
+    /// Counts a run in a cluster. If that has missed this recovery, its example is demoted, so that the next run tries
+    /// another.
     pub fn count_try(&mut self, is_met: bool) {
         self.tries = self.tries.saturating_add(1);
         if let Some(tried) = self.examples.first_mut().filter(|_| !is_met) {

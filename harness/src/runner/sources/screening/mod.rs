@@ -32,9 +32,9 @@ const OTHER_DIVISOR: u32 = 50;
 /// Up to this much, the first states get half the time of runs. A short search would hardly screen any otherwise.
 const HEAD_START: Duration = Duration::from_secs(30);
 /// The most states for one setup of a machine.
-const BATCH: usize = 10;
+const BATCH_STATES_MAX: usize = 10;
 /// The longest time for a batch. It is charged in advance, so that not all threads take one at once.
-const ADVANCE: Duration = Duration::from_secs(4);
+const BATCH_TIME_MAX: Duration = Duration::from_secs(4);
 /// If this many states have all recovered alike, the summary says that screening did not help.
 const ALIKE_MAX: u64 = 60;
 
@@ -42,13 +42,16 @@ const ALIKE_MAX: u64 = 60;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Findings {
+    /// A hash of the programs under test.
     pub build: String,
     /// When that build was first screened, in seconds since 1970.
     pub at: u64,
+    /// How many distinct crash states were screened.
     pub states: u64,
     /// How many of those each search and shard has screened. Shards inherit the same count, so theirs can't just be
     /// added.
     shares: BTreeMap<String, u64>,
+    /// The ways in which nodes have recovered from those states.
     pub kinds: RecoveryKinds,
     /// The files of the victim in each situation.
     pub disks: BTreeMap<String, DiskSummary>,
@@ -71,12 +74,15 @@ struct ScreenerState {
     findings: Findings,
     /// The name of this search.
     search: String,
+    /// The states that wait to be screened.
     queue: CandidateQueue,
     /// The situations that this invocation has captured.
     captured: BTreeSet<String>,
     /// For how long a node of each role has to be idle until its recovery counts as over.
     idle_times: BTreeMap<usize, Duration>,
+    /// The time that screening has taken.
     spent: Duration,
+    /// The time and the number of the search's full runs.
     spent_on_runs: Duration,
     runs: u32,
 }
@@ -109,6 +115,7 @@ impl Findings {
         }
     }
 
+    /// The states for which `shares` says who screened them.
     fn shared_states(&self) -> u64 {
         self.shares.values().copied().fold(0, u64::saturating_add)
     }
@@ -117,7 +124,8 @@ impl Findings {
         self.states.saturating_sub(self.shared_states())
     }
 
-    /// Whether a situation has to be recorded again, because the states of its recording are gone unscreened.
+    /// Whether a situation has to be recorded again. Crash states aren't saved, so unscreened ones are lost when a
+    /// search ends.
     pub fn lacks(&self, situation: &str) -> bool {
         let is_screened = self.roles.get(situation).is_some_and(|role| !self.skipped.contains_key(role));
         !self.disks.contains_key(situation) || is_screened && !self.finished.contains(situation)
@@ -153,6 +161,7 @@ impl Screener {
         queue.len() + queue.dropped
     }
 
+    /// Whether this invocation has yet to capture the disk in a situation.
     pub fn wants(&self, situation: &str) -> bool {
         !self.state().captured.contains(situation)
     }
@@ -200,25 +209,30 @@ impl Screener {
 
     /// Screens some states if it is their turn. Returns whether it has.
     pub fn work(&self, context: &ScreeningContext<'_>) -> bool {
+        // Screening gets a share of the time that the runs have taken.
         let mut state = self.state();
         let Some(is_urgent) = state.queue.is_urgent() else { return false };
-        let share = match is_urgent {
-            true => (state.spent_on_runs / URGENT_DIVISOR).max(HEAD_START.min(state.spent_on_runs / 2)),
-            false => state.spent_on_runs / OTHER_DIVISOR,
+        let share = if is_urgent {
+            (state.spent_on_runs / URGENT_DIVISOR).max(HEAD_START.min(state.spent_on_runs / 2))
+        } else {
+            state.spent_on_runs / OTHER_DIVISOR
         };
         if state.spent > share {
             return false;
         }
         let recording = state.queue.front().expect("it has a state");
-        state.spent += ADVANCE;
+        state.spent += BATCH_TIME_MAX;
         drop(state);
 
+        // Screen one batch of the next recording's states.
         let begun = Instant::now();
-        let turns = (0..BATCH).take_while(|done| *done == 0 || begun.elapsed() < ADVANCE);
+        let turns = (0..BATCH_STATES_MAX).take_while(|done| *done == 0 || begun.elapsed() < BATCH_TIME_MAX);
         let result = self.screen(&recording, turns.map_while(|_| self.state().queue.pop(&recording)), context);
         let is_cut_short = !context.has_time();
+
+        // Replace the advance charge by the real time. An error means that the role can't be screened at all.
         let state = &mut *self.state();
-        state.spent = state.spent + begun.elapsed() - ADVANCE;
+        state.spent = state.spent + begun.elapsed() - BATCH_TIME_MAX;
         match result {
             _ if is_cut_short => return false,
             Err(why) => {

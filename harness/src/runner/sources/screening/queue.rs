@@ -1,4 +1,5 @@
 //! The states that wait to be screened: one of each class in each recording first, and new classes before known ones.
+//! A class is a set of similar states, such as the kills at one kind of crash point.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -19,9 +20,11 @@ const MEMORY_DIVISOR: u64 = 4;
 /// A run whose victim's disk was captured.
 #[derive(Debug)]
 pub(crate) struct CapturedRun {
+    /// The recording's item, which names its situation.
     pub(super) item: Item,
     pub(super) settings: RunSettings,
     pub(super) plan: Plan,
+    /// The victim's disk calls, and the copies of its disk.
     pub(super) captured: Captured,
     /// The recovery of its baseline state, and those of its other states so far.
     pub(super) baseline: OnceLock<Recovery>,
@@ -31,16 +34,21 @@ pub(crate) struct CapturedRun {
 /// A state's position in the order. The fields are compared from top to bottom, and the least comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct SortKey {
+    /// The number of similar states before it in its recording.
     depth: u32,
     /// The number of earlier recordings with its class.
     earlier_recordings: u32,
+    /// Its position among the states of its recording.
     position: usize,
 }
 
+/// The waiting states of all recordings.
 #[derive(Debug, Default)]
 pub(super) struct CandidateQueue {
-    open: Vec<(Arc<CapturedRun>, BTreeMap<SortKey, Candidate>)>,
-    classes: HashMap<String, u32>,
+    /// Each recording with its waiting states, sorted by their first state.
+    recordings_with_states: Vec<(Arc<CapturedRun>, BTreeMap<SortKey, Candidate>)>,
+    /// How many recordings have had each class.
+    recordings_by_class: HashMap<String, u32>,
     /// The states that were given up for lack of memory.
     pub dropped: u64,
 }
@@ -52,56 +60,62 @@ impl CapturedRun {
 }
 
 impl CandidateQueue {
+    /// Queues the states of a recording. If memory runs short, the least urgent recordings are dropped.
     pub fn add(&mut self, recording: CapturedRun, candidates: Vec<Candidate>) {
         let mut states = BTreeMap::new();
         for (position, candidate) in candidates.into_iter().enumerate() {
-            let recordings = self.classes.entry(candidate.class.clone()).or_default();
-            *recordings += u32::from(candidate.depth == 0);
+            let recordings = self.recordings_by_class.entry(candidate.class.clone()).or_default();
+            if candidate.depth == 0 {
+                *recordings += 1;
+            }
             states.insert(SortKey { depth: candidate.depth, earlier_recordings: *recordings - 1, position }, candidate);
         }
-        self.open.push((Arc::new(recording), states));
+        self.recordings_with_states.push((Arc::new(recording), states));
         self.sort();
 
-        let most = MEMORY_MAX.min(available_memory().unwrap_or(u64::MAX) / MEMORY_DIVISOR);
-        while self.open.len() > 1 && self.open.iter().map(|(of, _)| of.captured.memory).sum::<u64>() > most {
-            self.dropped += self.open.pop().map_or(0, |(_, states)| states.len() as u64);
+        let memory_max = MEMORY_MAX.min(available_memory().unwrap_or(u64::MAX) / MEMORY_DIVISOR);
+        while self.recordings_with_states.len() > 1
+            && self.recordings_with_states.iter().map(|(recording, _)| recording.captured.memory).sum::<u64>()
+                > memory_max
+        {
+            self.dropped += self.recordings_with_states.pop().map_or(0, |(_, states)| states.len() as u64);
         }
     }
 
     /// Whether the next state is the first of its class in its recording; `None` if there is none.
     pub fn is_urgent(&self) -> Option<bool> {
-        Some(self.open.first()?.1.keys().next()?.depth == 0)
+        Some(self.recordings_with_states.first()?.1.keys().next()?.depth == 0)
     }
 
-    /// Whether a situation has such a state left.
+    /// Whether a situation has an urgent state left.
     pub fn has_urgent(&self, situation: &str) -> bool {
-        let own = self.open.iter().filter(|(recording, _)| recording.item.situation == situation);
+        let own = self.recordings_with_states.iter().filter(|(recording, _)| recording.item.situation == situation);
         own.filter_map(|(_, states)| states.keys().next()).any(|key| key.depth == 0)
     }
 
     /// The recording of the next state.
     pub fn front(&self) -> Option<Arc<CapturedRun>> {
-        self.open.first().map(|(recording, _)| Arc::clone(recording))
+        self.recordings_with_states.first().map(|(recording, _)| Arc::clone(recording))
     }
 
     /// Takes the next state of a recording.
     pub fn pop(&mut self, recording: &Arc<CapturedRun>) -> Option<Candidate> {
-        let (_, states) = self.open.iter_mut().find(|(its, _)| Arc::ptr_eq(its, recording))?;
+        let (_, states) = self.recordings_with_states.iter_mut().find(|(other, _)| Arc::ptr_eq(other, recording))?;
         let (_, state) = states.pop_first()?;
         self.sort();
         Some(state)
     }
 
     pub fn remove_role(&mut self, role: usize) {
-        self.open.retain(|(recording, _)| recording.item.role() != role);
+        self.recordings_with_states.retain(|(recording, _)| recording.item.role() != role);
     }
 
     pub fn len(&self) -> u64 {
-        self.open.iter().map(|(_, states)| states.len() as u64).sum()
+        self.recordings_with_states.iter().map(|(_, states)| states.len() as u64).sum()
     }
 
     fn sort(&mut self) {
-        self.open.retain(|(_, states)| !states.is_empty());
-        self.open.sort_by_key(|(_, states)| states.keys().next().copied());
+        self.recordings_with_states.retain(|(_, states)| !states.is_empty());
+        self.recordings_with_states.sort_by_key(|(_, states)| states.keys().next().copied());
     }
 }

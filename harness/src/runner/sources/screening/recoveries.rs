@@ -1,4 +1,7 @@
-//! The starts that screen a state, and that check which state a cluster's run has brought about.
+//! Starts a node alone ([`Solo`]) on a crash state, and watches its recovery until the node is idle.
+//!
+//! `Screener::work` calls `screen` for a batch of states, which adds their kinds of recovery to the screener's
+//! findings. After a cluster's run, `is_of_kind` checks which state that run has left.
 
 use std::path::Path;
 use std::time::Duration;
@@ -19,7 +22,7 @@ use crate::testbed::disk::served::DiskState;
 /// sleeps.
 const IDLE_MIN: Duration = Duration::from_millis(80);
 const FIRST_IDLE: Duration = Duration::from_millis(1_200);
-/// A start is worth its processor time if that is short, or if a full run takes this many times as long.
+/// Screening is only worthwhile if a start takes little processor time, or if a full run takes this many times as long.
 const CPU_SHORT: Duration = Duration::from_millis(500);
 const STARTS_PER_RUN: u32 = 4;
 
@@ -55,12 +58,16 @@ impl Screener {
                 if disk.is_empty() {
                     continue;
                 }
+
+                // Several crashes can leave the same files, which are only started once.
                 let known = screened().get(&disk.digest()).cloned();
                 let is_new = known.is_none();
                 let mut recovery = match known {
                     Some(known) => known,
-                    None => recover(solo, &disk, boots(&candidate.state), idle).await?,
+                    None => recover(solo, &disk, power_failures(&candidate.state), idle).await?,
                 };
+
+                // A new kind of recovery may be chance, so the node is started a second time.
                 if is_new
                     && !self.with_findings(|findings| {
                         findings.kinds.has(item.role(), &findings.kinds.difference(&recovery, baseline))
@@ -68,9 +75,10 @@ impl Screener {
                 {
                     // A repair may sleep for a while.
                     let idle = if baseline.is_ready && !recovery.is_ready { idle + 2 * FIRST_IDLE } else { idle };
-                    let again = recover(solo, &disk, boots(&candidate.state), idle).await?;
+                    let again = recover(solo, &disk, power_failures(&candidate.state), idle).await?;
                     recovery = self.with_findings(|findings| findings.kinds.reconcile(recovery, again));
                 }
+
                 let examples = candidate.examples(captured, item);
                 if is_new {
                     self.count_state();
@@ -100,8 +108,9 @@ impl Screener {
     ) -> Option<bool> {
         let idle = self.state().idle_times.get(&run.item.role()).copied().unwrap_or(IDLE_MIN);
         let result = with_solo(run, context, async |solo| {
+            // If the kind doesn't show at once, wait longer, in case the node sleeps.
             for idle in [idle, idle + FIRST_IDLE] {
-                let recovery = recover(solo, &run.captured.last, boots(aim), idle).await?;
+                let recovery = recover(solo, &run.captured.last, power_failures(aim), idle).await?;
                 if self.with_findings(|findings| {
                     findings.kinds.all.iter().any(|kind| kind.id == id && kind.difference.is_shown_by(&recovery))
                 }) {
@@ -119,34 +128,43 @@ impl Screener {
         if let Some(known) = self.state().idle_times.get(&recording.item.role()) {
             return Ok(*known);
         }
+
         let (mut recovery, _) = solo.recover(&baseline_state(recording), 0, IDLE_MIN).await?;
         let mut idle = IDLE_MIN;
         ensure!(!recovery.is_endless(), "a node that is started alone never becomes idle");
-        let run = self.mean_run();
+        let mean_run = self.mean_run();
         ensure!(
-            recovery.cpu <= CPU_SHORT.max(run / STARTS_PER_RUN),
+            recovery.cpu <= CPU_SHORT.max(mean_run / STARTS_PER_RUN),
             "one start takes {:.1} s of CPU time, and a full run only {:.1} s",
             recovery.cpu.as_secs_f64(),
-            run.as_secs_f64()
+            mean_run.as_secs_f64()
         );
+
+        // A node that isn't ready may be sleeping. If it does more when it is watched longer, its pause sets the time.
         if !recovery.is_ready {
-            let (patient, _) = solo.recover(&baseline_state(recording), 0, FIRST_IDLE).await?;
-            if patient.is_ready || patient.failure != recovery.failure || patient.pages_read > recovery.pages_read {
-                idle += patient.longest_pause * 5 / 4;
+            let (longer_recovery, _) = solo.recover(&baseline_state(recording), 0, FIRST_IDLE).await?;
+            if longer_recovery.is_ready
+                || longer_recovery.failure != recovery.failure
+                || longer_recovery.pages_read > recovery.pages_read
+            {
+                idle += longer_recovery.longest_pause * 5 / 4;
             }
-            recovery = patient;
+            recovery = longer_recovery;
         }
+
         let has_data = !baseline_state(recording).kinds_of_files().is_empty();
         ensure!(recovery.pages_read > 0 || !has_data, "a node that is started alone does not read its files");
         self.state().idle_times.insert(recording.item.role(), idle);
         Ok(idle)
     }
 
+    /// The mean time of the search's full runs.
     fn mean_run(&self) -> Duration {
         let state = self.state();
         state.spent_on_runs / state.runs.max(1)
     }
 
+    /// The recovery from the baseline state of a recording. It is started twice, to find the steps that are noise.
     async fn baseline_recovery<'r>(
         &self,
         solo: &mut Solo<'_>,
@@ -170,16 +188,17 @@ fn baseline_state(CapturedRun { captured, .. }: &CapturedRun) -> DiskState {
     if captured.first.kinds_of_files().is_empty() { captured.last.killed() } else { captured.first.killed() }
 }
 
-fn boots(state: &CrashState) -> u64 {
+/// How often the machine has rebooted for this state: once after a power failure, which gives it a new boot id.
+fn power_failures(state: &CrashState) -> u64 {
     matches!(state, CrashState::AtCall { crash: Crash::PowerFailure { .. }, .. }).into()
 }
 
 /// Starts the node, and once more if it has changed its files: a repair may leave damage that only the next start
 /// meets.
-async fn recover(solo: &mut Solo<'_>, disk: &DiskState, boots: u64, idle: Duration) -> Result<Recovery> {
-    let (mut recovery, left) = solo.recover(disk, boots, idle).await?;
-    if left.digest() != disk.digest() && !left.is_empty() && !recovery.is_endless() {
-        let (second, _) = solo.recover(&left, boots, idle).await?;
+async fn recover(solo: &mut Solo<'_>, disk: &DiskState, power_failures: u64, idle: Duration) -> Result<Recovery> {
+    let (mut recovery, disk_afterwards) = solo.recover(disk, power_failures, idle).await?;
+    if disk_afterwards.digest() != disk.digest() && !disk_afterwards.is_empty() && !recovery.is_endless() {
+        let (second, _) = solo.recover(&disk_afterwards, power_failures, idle).await?;
         if let Some(failure) = second.failure.filter(|failure| recovery.failure.as_ref() != Some(failure)) {
             let first = recovery.failure.get_or_insert(RecoveryFailure::new(FailureKind::Crash, "starts"));
             first.text = format!("{}, and at the next start {}", first.text, failure.text);
@@ -190,13 +209,14 @@ async fn recover(solo: &mut Solo<'_>, disk: &DiskState, boots: u64, idle: Durati
     Ok(recovery)
 }
 
+/// Sets up a machine for the recording's victim alone, and calls `work` with it.
 fn with_solo<T>(
     recording: &CapturedRun,
     context: &ScreeningContext<'_>,
     work: impl AsyncFnOnce(&mut Solo<'_>) -> Result<T>,
 ) -> Result<T> {
     let CapturedRun { settings, plan, captured, .. } = recording;
-    // With a sign in its name, the machine sees the same paths as in the recording.
+    // With a `+` in the folder's name, the machine sees the same paths as in the recording.
     let scratch = tempfile::Builder::new().prefix("solo+").tempdir_in(context.scratch)?;
     let setup = Setup {
         plan,

@@ -16,7 +16,7 @@ const NAME_WIDTH: usize = 44;
 /// The number of outcomes that have a column even if no item has them.
 const USUAL_COLUMNS: usize = 4;
 
-/// The levels at which the summary reports coverage. Each groups similar items into *classes*.
+/// The levels at which the summary reports coverage, from wide to narrow. Each groups similar items into classes.
 const LEVELS: [&str; 3] =
     ["pairs of a fault and a step", "of these pairs by role", "of these pairs by state of the node"];
 
@@ -116,7 +116,7 @@ impl Counts {
         (all > 0).then(|| format!("{tried} of {all} targeted faults (items){outcomes}"))
     }
 
-    /// `12 held, 40 not tried`
+    /// The counts that are not zero: `12 held, 40 not tried`.
     pub fn in_words(self) -> String {
         let parts = self.named().into_iter().filter(|(_, count)| *count > 0);
         Vec::from_iter(parts.map(|(name, count)| format!("{count} {name}"))).join(", ")
@@ -273,6 +273,7 @@ impl Table {
     }
 }
 
+/// The content of one cell of the HTML table.
 fn cell(counts: Counts) -> Markup {
     html! {
         @for (name, count) in counts.named().into_iter().filter(|(_, count)| *count > 0) {

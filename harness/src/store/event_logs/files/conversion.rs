@@ -3,7 +3,8 @@
 //! Logs only show events. The rest of a history is made up here from the user's flags: the header with the promises,
 //! the kills of crashed nodes, and whether every message had time to arrive (`--settled`).
 //!
-//! After all files are read, the parent module calls `sentences` once, and `write` for each test run.
+//! After all files are read, the parent module calls `sentences` once, and `write` for each test run. Both read the
+//! user's flags (`settings`) and all that was found in the files (`reading`). Nodes are positions in `reading.nodes`.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -18,6 +19,7 @@ use temblor_checkers::table::{PropertyKind, find};
 use super::Conversion;
 use super::inputs::{Inputs, number_in};
 use super::reading::{LogNode, Reading, TestRun};
+use crate::store::event_logs::messages::AlreadyRecorded;
 use crate::store::event_logs::texts::{Naming, PatternKey};
 use crate::store::event_logs::writer::Writer;
 use crate::store::event_logs::{Arrival, Ending, EventLogs, OrderPromises};
@@ -31,13 +33,10 @@ const DEFAULT_PROMISES: [(&str, PatternKey); 6] = [
     ("one-leader-per-term", PatternKey::Leader),
     ("one-vote-per-term", PatternKey::Vote),
 ];
-// A `Conversion` has the user's flags (`settings`), the delivery semantics (`messaging`), and all that was found in the
-// files (`reading`). Its `members` and `crashed` are positions in `reading.nodes`.
+
 impl Conversion<'_> {
     /// What was read, assumed and skipped.
     pub(super) fn sentences(&self, inputs: &Inputs) -> Vec<String> {
-        // `matches` counts the matches of each pattern, `notes` describes what was not read, and `unused` says for each
-        // key why a matching line was ignored.
         let Reading { nodes, matches, notes, unused, .. } = self.reading;
         let mut sentences = Vec::new();
         for (at, node) in nodes.iter().enumerate() {
@@ -83,8 +82,10 @@ impl Conversion<'_> {
         if let Some(word) = self.reading.leader_hints.group_word {
             sentences.push(format!("assumed: all leaders are of one {word} (if not, add <group> to the patterns)"));
         }
+
         // Which nodes send messages.
         sentences.extend(self.role_sentences());
+
         // What the logs cover.
         sentences.extend(self.cut_sentences());
         if self.patterns.iter().all(|(key, _)| *key != PatternKey::Run) {
@@ -99,6 +100,7 @@ impl Conversion<'_> {
                 "not checked: whether nodes apply the same entries, since {text:?} has no <entry> or <id>"
             ));
         }
+
         // How the run ended.
         if self.crashed.is_empty() {
             sentences.push("assumed: no node crashed, so `survives` holds (list crashes with --crashed)".to_owned());
@@ -144,6 +146,7 @@ impl Conversion<'_> {
         // The summary tells the checker what the logs leave open; here, a restart that missing lines may hide.
         events.summary.unseen_restart =
             events.restarted_sender(&may_have_restarted).map(|node| events.nodes[node].name.clone());
+
         // The header's `Guarantees` say which nodes log each kind of event. In shared files, a node sits out a test run
         // unless it has lines in it (`present`), or its whole log is empty.
         let names: Vec<String> = events.nodes.iter().map(|node| node.name.clone()).collect();
@@ -154,29 +157,30 @@ impl Conversion<'_> {
         let mut guarantees = Guarantees::default();
         guarantees.messaging = self.messaging.clone();
         for (key, _) in self.patterns {
-            let nodes = taking_part.clone().filter(|node| self.logs_key(**node, *key));
+            let nodes = taking_part.clone().filter(|node| self.is_expected_to_log(**node, *key));
             guarantees.logs.insert(key.name().to_owned(), nodes.map(|node| names[*node].clone()).collect());
         }
         events.expect_acknowledgements(guarantees.logs.get(PatternKey::Acknowledged.name()).map_or(&[], Vec::as_slice));
         let header = self.header(&names, events.naming);
 
-        // Match deliveries with broadcasts. The two flags say whether a recorded history already has the requests and
-        // the leaders; here there is none.
-        let resolved = events.resolve(OrderPromises::of(&header), false, false);
-        // `false` writes the ids of messages as strings. Log files have no times, so all events are due at op 0 and
-        // time 0.
-        let mut writer = Writer::new(out, &events, resolved, false);
-        writer.op("nemesis", "info", "run", &guarantees.header_with_checksum(&header))?;
-        writer.events_until(0, 0)?;
+        // Match deliveries with broadcasts.
+        let resolved = events.resolve(OrderPromises::of(&header), AlreadyRecorded::default());
+
+        // Log files have no times, so all events are due at op 0 and time 0.
+        let has_numeric_ids = false;
+        let mut writer = Writer::new(out, &events, resolved, has_numeric_ids);
+        writer.write_op("nemesis", "info", "run", &guarantees.header_with_checksum(&header))?;
+        writer.write_events_until(0, 0)?;
+
         // End as a run of temblor would: `drained` closes the wait for outstanding messages.
         for name in self.crashed.iter().map(|node| &names[*node]) {
-            writer.op("nemesis", "invoke", "kill", &json!({ "node": name }))?;
-            writer.op(name, "info", "exit", &json!({ "status": "signal 9" }))?;
+            writer.write_op("nemesis", "invoke", "kill", &json!({ "node": name }))?;
+            writer.write_op(name, "info", "exit", &json!({ "status": "signal 9" }))?;
         }
-        writer.op("nemesis", "info", SUMMARY, &json!(events.summary))?;
+        writer.write_op("nemesis", "info", SUMMARY, &json!(events.summary))?;
         let unsettled =
             (!self.settings.is_settled).then_some("the run may not have settled (if it had, add --settled)");
-        writer.op("nemesis", "ok", "drained", &json!({ "unsettled": unsettled }))?;
+        writer.write_op("nemesis", "ok", "drained", &json!({ "unsettled": unsettled }))?;
         writer.finish()
     }
 
@@ -262,8 +266,9 @@ impl Conversion<'_> {
         if promised.is_empty() {
             promised = self.default_promises(naming);
         }
-        promised
-            .retain(|name| self.settings.is_settled || find(name).is_some_and(|it| it.kind != PropertyKind::Liveness));
+        promised.retain(|name| {
+            self.settings.is_settled || find(name).is_some_and(|property| property.kind != PropertyKind::Liveness)
+        });
 
         let promises: Map<String, Value> =
             promised.into_iter().map(|name| (name.to_owned(), "always".into())).collect();

@@ -1,4 +1,7 @@
 //! Decides which log files lack lines: because the user says so with `--cut`, or because their content shows it.
+//!
+//! Once all files are read, `infer_cuts` adds to the conversion's `cuts`, and `apply_cuts` puts them into each test run
+//! as gaps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -43,7 +46,7 @@ pub(super) enum Reason {
 }
 
 /// The nodes that each reason applies to.
-pub(super) type Reasons = BTreeMap<Reason, BTreeSet<usize>>;
+pub(super) type NodesByReason = BTreeMap<Reason, BTreeSet<usize>>;
 
 impl Cut {
     /// The node that lacks lines; `None` if all do.
@@ -94,7 +97,8 @@ impl std::fmt::Display for Cut {
 }
 
 impl Conversion<'_> {
-    /// Adds the logs that show by themselves that they lack lines. A test run after a separator has its beginning.
+    /// Adds the logs that show by themselves that they lack lines. `first_run` is the test run that may lack its
+    /// beginning, because no separator precedes it.
     pub(super) fn infer_cuts(&mut self, first_run: Option<&TestRun>) {
         for node in self.members.iter().filter(|node| self.reading.is_rotated(**node)) {
             self.cuts.entry(Reason::Rotated).or_default().insert(*node);
@@ -102,16 +106,20 @@ impl Conversion<'_> {
         if self.settings.are_whole {
             return;
         }
+
         // A role without patterns, such as a broker, has no lines that could be missing.
-        let logging =
-            self.members.iter().filter(|node| self.patterns.iter().any(|(key, _)| self.logs_key(**node, *key)));
+        let logging = self
+            .members
+            .iter()
+            .filter(|node| self.patterns.iter().any(|(key, _)| self.is_expected_to_log(**node, *key)));
         let (empty, others): (Vec<usize>, Vec<usize>) = logging.partition(|node| self.reading.is_empty(**node));
         // A crashed node's log may lack all its lines anyway.
         for node in empty.into_iter().filter(|node| !self.crashed.contains(node)) {
             self.cuts.entry(Reason::Empty).or_default().insert(node);
         }
+
         let Some(TestRun { events, .. }) = first_run else { return };
-        for (node, sign) in events.late_beginnings(&others, |node| self.logs_key(node, PatternKey::Start)) {
+        for (node, sign) in events.late_beginnings(&others, |node| self.is_expected_to_log(node, PatternKey::Start)) {
             if !self.is_cut(node, Place::Start) && !self.is_cut(node, Place::Anywhere) {
                 self.cuts.entry(Reason::Late(sign)).or_default().insert(node);
             }
@@ -142,13 +150,16 @@ impl Conversion<'_> {
             }
         }
         run.sparse.iter().for_each(|node| events.make_sparse(*node));
+
+        // Missing lines can only hide a restart if starts are logged, or the node is known to have crashed.
         lacking.retain(|node| self.logs_starts() || self.crashed.contains(node));
         run.may_have_restarted = lacking;
+
         if self.cuts.contains_key(&Reason::Declared(Place::Anywhere)) {
-            events.summary.hole.get_or_insert("a log may lack lines anywhere (--cut)".to_owned());
+            run.note_missing_lines("a log may lack lines anywhere (--cut)".to_owned());
         }
-        if self.cuts.contains_key(&Reason::Empty) && self.settings.is_settled && events.naming.has_deliveries {
-            events.summary.hole.get_or_insert("a log is empty, so its node may have delivered nothing".to_owned());
+        if self.cuts.contains_key(&Reason::Empty) && self.settings.is_settled && run.events.naming.has_deliveries {
+            run.note_missing_lines("a log is empty, so its node may have delivered nothing".to_owned());
         }
     }
 

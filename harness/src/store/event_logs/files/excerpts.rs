@@ -15,17 +15,20 @@ const DATE_LENGTH: usize = 11;
 /// The most lines that a long line is wrapped into.
 const WRAPPED_MAX: usize = 8;
 /// A file is in reverse order if its time goes back at least this often. A clock may step back once.
-const STEPS_BACK_MIN: u32 = 2;
+const BACKWARD_COUNT_MIN: u32 = 2;
 
 /// The timestamps of the events in one file. Only those of the same node are compared, since clocks differ.
 #[derive(Default)]
 pub(super) struct Timeline {
     /// By node: the timestamp of its previous event.
     previous: BTreeMap<usize, Timestamp>,
+    /// The hashes of the lines so far.
     lines: HashSet<u64>,
+    /// Whether the previous line was a copy.
     is_within_copy: bool,
-    steps_forward: u32,
-    steps_back: u32,
+    /// How often a node's time went forward, and how often back.
+    forward_count: u32,
+    backward_count: u32,
 }
 
 /// A timestamp as it is written. It is compared as text.
@@ -35,21 +38,22 @@ struct Timestamp {
 }
 
 impl Timeline {
-    /// Records a line with an event. Returns whether it is a copy: it has come before, date and time included, and
-    /// later lines since.
+    /// Records a line with an event. Returns whether it is a copy: the same line, with the same date and time, has come
+    /// before.
     pub fn is_repeated(&mut self, node: usize, line: &str) -> bool {
         let Some(now) = Timestamp::of(line) else { return false };
         let order = self.previous.get(&node).and_then(|previous| now.compare(previous));
         let is_known = !self.lines.insert(of_bytes(line.as_bytes())) && now.has_date();
-        // The copy of the node's last line is no earlier than that line.
+        // A known line with the node's latest timestamp may be a real repetition, unless the lines before it were
+        // copies.
         if is_known && (order != Some(Ordering::Equal) || self.is_within_copy) {
             self.is_within_copy = true;
             return true;
         }
         self.is_within_copy = false;
         match order {
-            Some(Ordering::Greater) => self.steps_forward += 1,
-            Some(Ordering::Less) => self.steps_back += 1,
+            Some(Ordering::Greater) => self.forward_count += 1,
+            Some(Ordering::Less) => self.backward_count += 1,
             Some(Ordering::Equal) | None => {}
         }
         self.previous.insert(node, now);
@@ -63,7 +67,7 @@ impl Timeline {
     }
 
     pub fn is_newest_first(&self) -> bool {
-        self.steps_back >= STEPS_BACK_MIN && self.steps_forward == 0
+        self.backward_count >= BACKWARD_COUNT_MIN && self.forward_count == 0
     }
 }
 
@@ -81,6 +85,7 @@ impl Timestamp {
         matches!(self.date[..], [.., b'0'..=b'9' | b' ', b'0'..=b'9', b' ' | b'T'])
     }
 
+    /// The order of two timestamps; `None` if their text doesn't show it.
     fn compare(&self, other: &Self) -> Option<Ordering> {
         let is_sortable = |date: &[u8]| [b"0000-00-00", b"0000/00/00"].iter().any(|form| has_form(date, *form));
         let passes_midnight = self.time.starts_with(b"00") && other.time.starts_with(b"23");

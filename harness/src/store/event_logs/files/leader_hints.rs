@@ -31,8 +31,10 @@ impl LeaderHints {
         if matched.key == PatternKey::Leader && matched.group.is_none() && self.group_word.is_none() {
             self.group_word = GROUP_WORDS.into_iter().find(|word| line.contains(word));
         }
-        let is_of_leader = |id: &u64| matched.node.as_ref().is_some_and(|leader| *leader == id.to_string());
-        if let Some(id) = first_id(&line).filter(|id| !is_of_leader(id)) {
+
+        // An id is the writer's own unless it is that of the leader which the line names.
+        let names_leader = |id: &u64| matched.node.as_ref().is_some_and(|leader| *leader == id.to_string());
+        if let Some(id) = first_id(&line).filter(|id| !names_leader(id)) {
             self.ids.entry(node).or_insert(Some(id)).take_if(|earlier| *earlier != id);
         }
     }
@@ -51,11 +53,11 @@ impl LeaderHints {
 
 /// The number in `id=2`, `myid:2` or `"node_id": 2`.
 fn first_id(line: &str) -> Option<u64> {
-    let is_of_node = |at: &usize| {
+    let names_node = |at: &usize| {
         let mut words = line[..*at].trim_end_matches(['_', '-', '.']).rsplit(|c: char| !c.is_ascii_alphabetic());
         words.next().is_some_and(|prefix| ID_PREFIXES.contains(&prefix))
     };
-    line.match_indices("id").map(|(at, _)| at).take(ID_FIELDS_MAX).filter(is_of_node).find_map(|at| {
+    line.match_indices("id").map(|(at, _)| at).take(ID_FIELDS_MAX).filter(names_node).find_map(|at| {
         let value = line[at + 2..].trim_start_matches('"').strip_prefix(['=', ':'])?.trim_start_matches([' ', '"']);
         value.split(|c: char| !c.is_ascii_alphanumeric()).next()?.parse().ok()
     })

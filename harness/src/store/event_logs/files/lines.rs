@@ -22,6 +22,7 @@ pub(super) struct Lines {
     pub bytes: Vec<u8>,
     /// The number of the current line, from 1.
     pub number: u64,
+    /// Whether any line has ended with an LF.
     has_line_feeds: bool,
     /// Whether the current line ended with a CR alone.
     is_after_return: bool,
@@ -31,6 +32,7 @@ pub(super) struct Lines {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LineEnd {
     Complete,
+    /// The line had more than [`KEPT_MAX`] bytes, and lacks the rest.
     Shortened,
     /// The input ended first.
     Unfinished,
@@ -58,10 +60,11 @@ impl Lines {
     /// Reads the next line; `None` at the end.
     pub fn advance(&mut self) -> io::Result<Option<LineEnd>> {
         self.bytes.clear();
-        // Among line feeds, a CR redraws a progress bar, and editors don't count it.
+        // In a file with LFs, a CR alone redraws a progress bar. Editors don't count that as a new line.
         if !(self.is_after_return && self.has_line_feeds) {
             self.number += 1;
         }
+
         let mut length = 0;
         let ending = loop {
             let buffer = self.input.fill_buf()?;
@@ -80,6 +83,8 @@ impl Lines {
                 break ending;
             }
         };
+
+        // CR LF is one line ending.
         self.is_after_return = ending == b'\r';
         if self.is_after_return && self.input.fill_buf()?.starts_with(b"\n") {
             self.input.consume(1);

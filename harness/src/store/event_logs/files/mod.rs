@@ -1,9 +1,9 @@
 //! Makes a history from the log files of a run that temblor did not make (`temblor check --text`).
 //!
-//! The user gives patterns such as `--text 'deliver=got <id>'`, each with a [`PatternKey`] for the event that its lines show.
-//! Without patterns, the logs must have the format of university assignments ([`COURSE`]). A file may be shared by
-//! several nodes; `<self>` in a pattern then matches the writer's name. The files may hold several runs of the user's
-//! test, which are checked separately.
+//! The user gives patterns such as `--text 'deliver=got <id>'`, each with a [`PatternKey`] for the event that its lines
+//! show. Without patterns, the logs must have the format of university assignments ([`COURSE`]). A file may be shared
+//! by several nodes; `<self>` in a pattern then matches the writer's name. The files may hold several runs of the
+//! user's test, which are checked separately.
 //!
 //! `convert` is the entry point. `inputs` finds the files, `reading` collects their events, and `conversion` writes the
 //! history. This file runs those steps, and resolves the node names in the user's flags.
@@ -33,9 +33,9 @@ use temblor_checkers::verdict::{Outcome, Verdict};
 use tempfile::{SpooledData, SpooledTempFile};
 
 pub(crate) use self::cuts::Cut;
-use self::cuts::{Place, Reason, Reasons};
+use self::cuts::{NodesByReason, Place, Reason};
 use self::inputs::Inputs;
-use self::reading::{LogNode, Reading, TestRun};
+use self::reading::{LogNode, OpenLastLine, Reading, TestRun};
 pub(crate) use self::roles::Roles;
 use self::test_runs::TestRuns;
 use super::quotes::{Quote, Quotes};
@@ -71,6 +71,7 @@ pub(crate) struct Settings {
     pub redelivery: Option<Redelivery>,
     /// The nodes that only subscribe to some groups of messages, each with its groups.
     pub subscribes: Vec<(String, Vec<String>)>,
+    /// The syntax of wildcards in the names of groups, if they have any.
     pub wildcards: Option<Wildcards>,
     /// The groups whose messages may arrive in other groups, each with those.
     pub routes: Vec<(String, Vec<String>)>,
@@ -85,6 +86,7 @@ pub(crate) struct Settings {
     pub are_whole: bool,
     /// Whether all messages had time to arrive, so that liveness can be checked.
     pub is_settled: bool,
+    /// The checker's options.
     pub options: Options,
 }
 
@@ -92,7 +94,7 @@ pub(crate) struct Settings {
 pub(crate) struct Source {
     quotes: Quotes,
     /// The number of each op's quote.
-    numbers: Vec<u32>,
+    quote_numbers: Vec<u32>,
     /// What was read, assumed and skipped.
     pub sentences: Vec<String>,
 }
@@ -104,27 +106,33 @@ struct Conversion<'a> {
     reading: &'a Reading<'a>,
     /// The nodes of the system. A shared file may also have the lines of clients and other services.
     members: BTreeSet<usize>,
+    /// The nodes that owe no deliveries.
     publishers: BTreeSet<usize>,
     /// Which messages each receiver owes, and in which order it may get them again.
     messaging: Messaging,
     crashed: BTreeSet<usize>,
     /// The nodes whose logs lack lines, by reason.
-    cuts: Reasons,
+    cuts: NodesByReason,
     /// Whether reading stopped at the limit of events or test runs.
     is_truncated: bool,
 }
 
 impl Settings {
+    /// Whether the user gave no patterns, so that the files must have the [`COURSE`] format.
+    fn uses_course_format(&self) -> bool {
+        self.texts.is_empty()
+    }
+
     /// Whether patterns say whose line each is. Otherwise each file is a node.
     fn has_shared_files(&self) -> bool {
         self.texts.iter().any(|(_, text)| text.contains(SELF))
     }
 
     /// Checks that in shared files, every pattern can tell which node wrote its line.
-    fn check_owners(&self) -> Result<()> {
-        let needs_owners = self.has_shared_files() && self.texts.iter().all(|(key, _)| *key != PatternKey::Node);
+    fn check_writers(&self) -> Result<()> {
+        let needs_writers = self.has_shared_files() && self.texts.iter().all(|(key, _)| *key != PatternKey::Node);
         match self.texts.iter().find(|(key, text)| *key != PatternKey::Run && !text.contains(SELF)) {
-            Some((_, text)) if needs_owners => Err(usage(format!(
+            Some((_, text)) if needs_writers => Err(usage(format!(
                 "{text:?} does not say whose line it is, but another pattern does; add <self> to it, or add --text 'node=PATTERN' with <node>"
             ))),
             _ => Ok(()),
@@ -135,7 +143,7 @@ impl Settings {
 impl Source {
     /// The lines that the op with this index was made from.
     pub fn quotes(&self, index: u64) -> Vec<Quote> {
-        self.numbers.get(index as usize).map(|number| self.quotes.get(*number)).unwrap_or_default()
+        self.quote_numbers.get(index as usize).map(|number| self.quotes.get(*number)).unwrap_or_default()
     }
 }
 
@@ -162,17 +170,17 @@ fn first_line(path: &Path) -> Option<String> {
 pub(crate) fn convert(paths: &[PathBuf], settings: &Settings) -> Result<(File, Source)> {
     let user_patterns: Vec<(PatternKey, &str)> = settings.texts.iter().map(|(key, text)| (*key, &**text)).collect();
     let patterns = if user_patterns.is_empty() { &COURSE[..] } else { &user_patterns };
-    settings.check_owners()?;
+    settings.check_writers()?;
     let inputs = Inputs::from_arguments(paths)?;
-    // `false`: don't trust a last line that has no newline.
-    let reading = Reading::read(&inputs, patterns, settings, false)?;
+
+    let reading = Reading::read(&inputs, patterns, settings, OpenLastLine::Skip)?;
 
     // A last line without a newline was skipped, though it is usually whole. Read again with such lines, and use that
     // history unless it has a violation: none may rest on a line that could be cut off.
     let can_read_again = !inputs.logs.iter().flat_map(|log| &log.paths).any(|path| lines::is_pipe(path));
     if reading.has_open_last_line
         && can_read_again
-        && let Ok(trusting) = Reading::read(&inputs, patterns, settings, true)
+        && let Ok(trusting) = Reading::read(&inputs, patterns, settings, OpenLastLine::Trust)
     {
         let (file, source) = history_of(trusting, &inputs, patterns, settings)?;
         if check(|| Ok(FromStart { file: &file, at: 0 }), &settings.options)?.outcome != Outcome::Violation {
@@ -210,27 +218,7 @@ fn history_of(
     let crashed = settings.crashed.iter().map(|name| find("--crashed", name)).collect::<Result<_>>()?;
     let publishers = settings.publishers.iter().map(|name| find("--publishers", name)).collect::<Result<_>>()?;
 
-    let mut messaging = settings.messaging(&Vec::from_iter(reading.nodes.iter().map(|node| node.name.clone())));
-    for (name, groups) in &settings.subscribes {
-        let node = &reading.nodes[find("--subscribes", name)?];
-        messaging.subscribes.entry(node.name.clone()).or_default().extend_from_slice(groups);
-    }
-    for names in &settings.consumer_groups {
-        let mut group = Vec::new();
-        for name in names {
-            let name = &reading.nodes[find("--consumer-group", name)?].name;
-            if messaging.consumer_groups.iter().chain([&group]).flatten().any(|member| member == name) {
-                return Err(usage(format!("--consumer-group: {name} is in a consumer group already")));
-            }
-            group.push(name.clone());
-        }
-        messaging.consumer_groups.push(group);
-    }
-    // Refuse a property that needs every message at every node, if subscribers may miss some.
-    let promises = settings.options.require.as_ref().unwrap_or(&settings.promises);
-    if let Some(why) = promises.iter().find_map(|name| messaging.conflict(name)) {
-        return Err(usage(why));
-    }
+    let messaging = messaging_from_flags(settings, &reading.nodes, inputs)?;
 
     let cuts = declared_cuts(settings, inputs, &reading, &members, is_truncated)?;
     let mut conversion = Conversion {
@@ -249,12 +237,41 @@ fn history_of(
     let mut sentences = conversion.sentences(inputs);
     let count = runs.len();
     for (nth, run) in runs.iter_mut().enumerate() {
-        // The flags say whether this is the first test run, and whether it is the last.
-        conversion.apply_cuts(run, nth == 0, nth + 1 == count);
+        let is_first = nth == 0;
+        let is_last = nth + 1 == count;
+        conversion.apply_cuts(run, is_first, is_last);
     }
 
-    let (file, numbers) = write_deciding_run(&conversion, runs, &mut sentences)?;
-    Ok((file, Source { quotes: reading.quotes, numbers, sentences }))
+    let (file, quote_numbers) = write_deciding_run(&conversion, runs, &mut sentences)?;
+    Ok((file, Source { quotes: reading.quotes, quote_numbers, sentences }))
+}
+
+/// Which messages each receiver owes, by the user's flags. Fails if that contradicts a property to check.
+fn messaging_from_flags(settings: &Settings, nodes: &[LogNode], inputs: &Inputs) -> Result<Messaging> {
+    let mut messaging = settings.messaging(&Vec::from_iter(nodes.iter().map(|node| node.name.clone())));
+    for (name, groups) in &settings.subscribes {
+        let node = &nodes[node_called("--subscribes", name, nodes, inputs)?];
+        messaging.subscribes.entry(node.name.clone()).or_default().extend_from_slice(groups);
+    }
+
+    for names in &settings.consumer_groups {
+        let mut group = Vec::new();
+        for name in names {
+            let name = &nodes[node_called("--consumer-group", name, nodes, inputs)?].name;
+            if messaging.consumer_groups.iter().chain([&group]).flatten().any(|member| member == name) {
+                return Err(usage(format!("--consumer-group: {name} is in a consumer group already")));
+            }
+            group.push(name.clone());
+        }
+        messaging.consumer_groups.push(group);
+    }
+
+    // Refuse a property that needs every message at every node, if subscribers may miss some.
+    let promises = settings.options.require.as_ref().unwrap_or(&settings.promises);
+    if let Some(why) = promises.iter().find_map(|name| messaging.conflict(name)) {
+        return Err(usage(why));
+    }
+    Ok(messaging)
 }
 
 /// Finds the nodes that each `--cut` applies to.
@@ -264,8 +281,8 @@ fn declared_cuts(
     reading: &Reading<'_>,
     members: &BTreeSet<usize>,
     is_truncated: bool,
-) -> Result<Reasons> {
-    let mut cuts = Reasons::new();
+) -> Result<NodesByReason> {
+    let mut cuts = NodesByReason::new();
     for (position, cut) in settings.cuts.iter().enumerate() {
         // A cut between two files of one log was applied while they were read.
         if inputs.logs.iter().flat_map(|log| log.paths.windows(2)).any(|files| cut.is_between(&files[0], &files[1])) {
@@ -299,8 +316,8 @@ fn write_deciding_run(
     let count = runs.len();
     if count == 1 {
         let mut file = tempfile::tempfile().context(failed)?;
-        let numbers = conversion.write(runs.remove(0), &mut file).context(failed)?;
-        return Ok((file, numbers));
+        let quote_numbers = conversion.write(runs.remove(0), &mut file).context(failed)?;
+        return Ok((file, quote_numbers));
     }
 
     let mut results = TestRuns::new();
@@ -308,15 +325,15 @@ fn write_deciding_run(
         ticker.set(format!("checking run {nth} of {}", counted(count, "test run", "test runs")));
         let title = run.title.clone();
         let mut history = SpooledTempFile::new(IN_MEMORY_MAX);
-        let numbers = conversion.write(run, &mut history).context(failed)?;
+        let quote_numbers = conversion.write(run, &mut history).context(failed)?;
         let history = history.into_inner();
         let verdict = check_history(&history, &conversion.settings.options)?;
-        results.add(title, (history, numbers), &verdict);
+        results.add(title, (history, quote_numbers), &verdict);
     }
 
-    let ((history, numbers), summary) = results.finish();
+    let ((history, quote_numbers), summary) = results.finish();
     sentences.extend(summary);
-    Ok((into_file(history).context(failed)?, numbers))
+    Ok((into_file(history).context(failed)?, quote_numbers))
 }
 
 /// The names in shared files that count as nodes: those with events, and those that differ from one only in digits.

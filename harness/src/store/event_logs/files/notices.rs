@@ -26,12 +26,17 @@ pub(super) enum Notice<'a> {
 
 impl<'a> Notice<'a> {
     pub fn of(line: &'a str) -> Option<Self> {
-        static WORDS: LazyLock<[Finder<'static>; 2]> =
-            LazyLock::new(|| ["message", "has been rotated since unit was started"].map(Finder::new));
-        if WORDS[0].find(line.as_bytes()).is_none() {
-            let rotated = WORDS[1].find(line.as_bytes()).map(|_| Self::Rotated);
+        static MESSAGE: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("message"));
+        static ROTATED: LazyLock<Finder<'static>> =
+            LazyLock::new(|| Finder::new("has been rotated since unit was started"));
+
+        // All but two notices contain the word "message", which rules out most lines quickly.
+        if MESSAGE.find(line.as_bytes()).is_none() {
+            let rotated = ROTATED.find(line.as_bytes()).map(|_| Self::Rotated);
             return rotated.or((line == "-- No entries --").then_some(Self::NoEntries));
         }
+
+        // `message repeated 3 times: [LINE]`, or `last message repeated 3 times`.
         if let Some((before, times, after)) = split_at_number(line, "message repeated ", " time") {
             if let Some(folded) = after.strip_prefix("s: [").and_then(|rest| rest.trim_end().strip_suffix(']')) {
                 let line = [before, folded.trim_start()].concat();
@@ -46,6 +51,7 @@ impl<'a> Notice<'a> {
             let program = before.split_whitespace().next_back().filter(is_program);
             return Some(Self::Repeated { times, program, host: words.next().filter(|word| !word.contains(':')) });
         }
+
         if split_at_number(line, "Forwarding to syslog missed ", " message").is_some() {
             return Some(Self::DroppedEarlier);
         }

@@ -35,22 +35,24 @@ use crate::store::event_logs::texts::{Naming, PatternKey};
 use crate::store::event_logs::{Arrival, EVENTS_MAX, EventLogs};
 
 /// The interval between progress messages.
-const PROGRESS: Duration = Duration::from_secs(3);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 const RUNS_MAX: usize = 100_000;
 
 /// The state of reading the log files: the nodes, events and problems found so far.
 pub(super) struct Reading<'a> {
     settings: &'a Settings,
-    /// The patterns in use: those of the course format if `settings.texts`, the user's own, is empty.
+    /// The patterns in use: the user's own, or else those of the course format.
     patterns: &'a [(PatternKey, &'a str)],
     /// How the patterns identify messages.
     pub naming: Naming,
+    /// Whether patterns name the writer of each line, so that a file may have several nodes.
     has_shared_files: bool,
     /// Whether a last line without a newline counts as whole.
     trusts_last_lines: bool,
     /// Whether an event was skipped because its line had no newline.
     pub has_open_last_line: bool,
     pub nodes: Vec<LogNode>,
+    /// The position of each node in `nodes`.
     by_name: BTreeMap<String, usize>,
     /// The test runs that have events, by the number of separators before them.
     pub runs: BTreeMap<usize, TestRun>,
@@ -64,7 +66,8 @@ pub(super) struct Reading<'a> {
     pub quotes: Quotes,
     /// Signs in the lines that nodes are numbered or grouped otherwise than assumed.
     pub leader_hints: LeaderHints,
-    events: usize,
+    /// The number of events so far, in all test runs.
+    event_count: usize,
     /// What was not read, in words.
     pub notes: Vec<String>,
     /// Whether a line says that others are missing.
@@ -79,6 +82,13 @@ pub(super) struct Reading<'a> {
     pub unused: BTreeMap<PatternKey, String>,
     /// When progress was last shown.
     progress_shown_at: Instant,
+}
+
+/// What to do with a file's last line if it has no newline, and so may be cut off.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OpenLastLine {
+    Skip,
+    Trust,
 }
 
 /// The events between two separators, from all logs.
@@ -99,13 +109,15 @@ pub(super) struct TestRun {
 /// The position in a log, and what is remembered of its earlier lines.
 #[derive(Default)]
 struct Cursor {
+    /// The log's position among the inputs.
     log: usize,
     file: String,
     line: u64,
-    /// How many separators this log has had, and the last one.
+    /// How many separators this log has had, which identifies the current test run.
     run: usize,
+    /// The place and the text of the last separator.
     title: String,
-    /// The nodes that have had lines since then, and are not yet counted as present.
+    /// The nodes that have had lines since that separator.
     present: BTreeSet<usize>,
     /// The timestamps so far, which reveal copied lines and files in reverse order.
     timeline: Timeline,
@@ -132,7 +144,7 @@ impl<'a> Reading<'a> {
         inputs: &Inputs,
         patterns: &'a [(PatternKey, &'a str)],
         settings: &'a Settings,
-        trusts_last_lines: bool,
+        open_last_line: OpenLastLine,
     ) -> Result<Self> {
         let naming = Naming::of_files(patterns).map_err(|(at, why)| usage(format!("{:?}: {why}", patterns[at].1)))?;
         let mut reading = Self {
@@ -140,19 +152,19 @@ impl<'a> Reading<'a> {
             patterns,
             naming,
             has_shared_files: settings.has_shared_files(),
-            trusts_last_lines,
+            trusts_last_lines: open_last_line == OpenLastLine::Trust,
             has_open_last_line: false,
             nodes: Vec::new(),
             by_name: BTreeMap::new(),
             runs: BTreeMap::new(),
-            // `OF_FILES` has the keys `node` and `run`. `to_owned` leaves variables such as `{name}` unfilled.
+            // Variables such as `{name}` stay as they are, because the node is not known yet.
             prefix_reader: LineReader::new(patterns, str::to_owned).only(|key| PatternKey::OF_FILES.contains(&key)),
             // The node's name and number are unknown, so any text (`<*>`) matches in their place.
             shared_reader: reader_for(patterns, "<*>", None),
             matches: Matches::new(patterns),
             quotes: Quotes::default(),
             leader_hints: LeaderHints::default(),
-            events: 0,
+            event_count: 0,
             notes: Vec::new(),
             has_missing_lines: false,
             empty_logs: BTreeSet::new(),
@@ -168,16 +180,17 @@ impl<'a> Reading<'a> {
                 reading.add_node(&log.name, Some(numbers.as_ref().map_or(at as u64 + 1, |numbers| numbers[at])), at);
             }
         }
-        let mut separators = Vec::new();
+
+        let mut separator_counts = Vec::new();
         for (at, log) in inputs.logs.iter().enumerate() {
-            separators.push(reading.read_log(at, log)?);
+            separator_counts.push(reading.read_log(at, log)?);
         }
 
-        reading.check_separators(&separators, inputs)?;
-        reading.check_groups();
-        reading.check_numbers();
+        reading.check_separators(&separator_counts, inputs)?;
+        reading.check_election_groups();
+        reading.check_node_numbers();
         for path in &inputs.left_out {
-            reading.check_left_out(path);
+            reading.check_left_out_file(path);
         }
 
         // Logs without any event still give one empty history.
@@ -190,7 +203,7 @@ impl<'a> Reading<'a> {
 
     /// Whether the limit of events or test runs has been reached.
     pub fn is_full(&self) -> bool {
-        self.events >= EVENTS_MAX || self.runs.len() > RUNS_MAX
+        self.event_count >= EVENTS_MAX || self.runs.len() > RUNS_MAX
     }
 
     /// Whether the log of a node has no lines at all.
@@ -204,14 +217,14 @@ impl<'a> Reading<'a> {
     }
 
     /// Checks that all logs with lines have the same number of separators, unless reading stopped early.
-    fn check_separators(&self, separators: &[usize], inputs: &Inputs) -> Result<()> {
-        let mut with_lines = (0..separators.len()).filter(|at| !self.empty_logs.contains(at));
+    fn check_separators(&self, separator_counts: &[usize], inputs: &Inputs) -> Result<()> {
+        let mut with_lines = (0..separator_counts.len()).filter(|at| !self.empty_logs.contains(at));
         if let Some(first) = with_lines.next()
-            && let Some(other) = with_lines.find(|at| separators[*at] != separators[first])
+            && let Some(other) = with_lines.find(|at| separator_counts[*at] != separator_counts[first])
             && !self.is_full()
         {
-            let [first, other] =
-                [first, other].map(|at| format!("{} times in {}", separators[at], inputs.logs[at].paths[0].display()));
+            let [first, other] = [first, other]
+                .map(|at| format!("{} times in {}", separator_counts[at], inputs.logs[at].paths[0].display()));
             return Err(usage(format!(
                 "the `run` pattern matches {first}, but {other}, so their test runs can't be paired"
             )));
@@ -221,7 +234,7 @@ impl<'a> Reading<'a> {
 
     /// Marks the `follows` lines (a node names its leader) as unusable if only one of `leader` and `follows` names the
     /// group of the election, such as a shard.
-    fn check_groups(&mut self) {
+    fn check_election_groups(&mut self) {
         let has_group = |wanted| self.patterns.iter().any(|(key, text)| *key == wanted && text.contains("<group>"));
         let have_both_matched = self.matches.has(PatternKey::Leader) && self.matches.has(PatternKey::Follows);
         if have_both_matched && has_group(PatternKey::Leader) != has_group(PatternKey::Follows) {
@@ -232,7 +245,7 @@ impl<'a> Reading<'a> {
 
     /// Drops the numbers that nodes got from their names, if their lines contradict them. Followers would name the
     /// wrong leader.
-    fn check_numbers(&mut self) {
+    fn check_node_numbers(&mut self) {
         let numbers = Vec::from_iter(self.nodes.iter().map(|node| node.number));
         if self.matches.has(PatternKey::Follows)
             && let Some((node, id)) = self.leader_hints.misnumbered(&numbers)
@@ -249,33 +262,46 @@ impl<'a> Reading<'a> {
     /// Reads the files of the log at position `at`. Returns the number of its separators.
     fn read_log(&mut self, at: usize, log: &Log) -> Result<usize> {
         let mut cursor = Cursor { log: at, ..Cursor::default() };
-        let earlier_events = self.events;
-        let mut other_lines = 0;
+        let earlier_events = self.event_count;
+        let mut lines_without_event = 0;
         for (nth, path) in log.paths.iter().enumerate() {
             if nth > 0 {
                 self.apply_cuts_between(&log.paths[nth - 1], path, &mut cursor);
             }
             cursor.file = path.display().to_string();
-            other_lines += self.read_file(path, &mut cursor)?;
+            lines_without_event += self.read_file(path, &mut cursor)?;
             // Refuse a file that has its newest lines first, if the order matters.
             self.check_order(&cursor)?;
         }
         self.end_run(&mut cursor);
+
         // An empty log that the user has named stands for a node that logged nothing. `previous` reveals a line
         // that matched a pattern but gave no event, which neither count includes.
-        if other_lines == 0 && self.events == earlier_events && cursor.previous.is_empty() && !self.is_full() {
+        if lines_without_event == 0
+            && self.event_count == earlier_events
+            && cursor.previous.is_empty()
+            && !self.is_full()
+        {
             self.empty_logs.insert(at);
             if self.has_shared_files && log.is_named && !self.by_name.contains_key(&log.name) {
                 self.add_node(&log.name, number_in(&log.name), at);
             }
         }
+
         // Refuse a file without events that was merely found in a directory. As a node, it would lack every message.
         // That matters in the course format, and if the user says that all messages had time to arrive (`is_settled`).
-        let owes_messages = self.settings.texts.is_empty()
+        let owes_messages = self.settings.uses_course_format()
             || self.naming.has_deliveries && self.settings.is_settled && !self.has_shared_files;
-        let may_deliver =
-            self.patterns.iter().any(|text| text.0 == PatternKey::Deliver && self.settings.applies(&log.name, *text));
-        if log.is_guessed && owes_messages && may_deliver && other_lines > 0 && self.events == earlier_events {
+        let may_deliver = self
+            .patterns
+            .iter()
+            .any(|&(key, text)| key == PatternKey::Deliver && self.settings.applies(&log.name, (key, text)));
+        if log.is_guessed
+            && owes_messages
+            && may_deliver
+            && lines_without_event > 0
+            && self.event_count == earlier_events
+        {
             return Err(usage(format!(
                 "{} has no events, so it may not be a node's log; list the log files instead of their directory",
                 cursor.file
@@ -293,8 +319,8 @@ impl<'a> Reading<'a> {
 
         let failed = || format!("failed to read {}", path.display());
         let mut lines = Lines::open(path).with_context(failed)?;
-        let mut other_lines = 0;
-        let mut first_other = None;
+        let mut lines_without_event = 0;
+        let mut first_without_event = None;
         // `end` says whether the line is complete, was shortened, or lacks its newline.
         while let Some(end) = lines.advance().with_context(failed)? {
             cursor.line = lines.number;
@@ -314,31 +340,34 @@ impl<'a> Reading<'a> {
             // for that.
             let is_excerpt = cursor.line <= excerpts::LINES_MAX;
             cursor.is_wrapped = is_excerpt && excerpts::wraps_in_number(text, &decoded(lines.peek()));
-            // The call returns whether the line has an event or is a logger's notice, such as "message repeated".
-            if self.read_line_or_notice(text, end, cursor)? || text.trim().is_empty() {
+            let is_recognized = self.read_line_or_notice(text, end, cursor)?;
+            if is_recognized || text.trim().is_empty() {
                 cursor.wrapped_line.end();
             } else {
                 if is_excerpt {
-                    self.look_for_lost_events(text, cursor);
+                    self.look_for_hidden_events(text, cursor);
                 }
-                other_lines += 1;
-                first_other.get_or_insert(cursor.line);
+                lines_without_event += 1;
+                first_without_event.get_or_insert(cursor.line);
             }
             self.apply_cuts_at_line(cursor);
 
-            if cursor.line.is_multiple_of(1_024) && self.progress_shown_at.elapsed() >= PROGRESS {
+            if cursor.line.is_multiple_of(1_024) && self.progress_shown_at.elapsed() >= PROGRESS_INTERVAL {
                 self.progress_shown_at = Instant::now();
-                progress(&format!("reading {}: {} lines, {} events so far", cursor.file, cursor.line, self.events));
+                progress(&format!(
+                    "reading {}: {} lines, {} events so far",
+                    cursor.file, cursor.line, self.event_count
+                ));
             }
         }
 
-        if let Some(first) = first_other
-            && self.settings.texts.is_empty()
+        if let Some(first) = first_without_event
+            && self.settings.uses_course_format()
         {
-            let lines = counted(other_lines, "unrecognized line", "unrecognized lines");
+            let lines = counted(lines_without_event, "unrecognized line", "unrecognized lines");
             self.notes.push(format!("{lines} from {}:{first} on", cursor.file));
         }
-        Ok(other_lines)
+        Ok(lines_without_event)
     }
 
     /// The current test run, with all nodes that are known by now.
@@ -369,7 +398,7 @@ impl<'a> Reading<'a> {
 
     /// Looks for events in a file that was in the user's directory, but not chosen as a log. If it has any, or is an
     /// unreadable log, the history is incomplete.
-    fn check_left_out(&mut self, path: &Path) {
+    fn check_left_out_file(&mut self, path: &Path) {
         if self.is_full() || !path.is_file() {
             return;
         }
@@ -408,6 +437,12 @@ impl<'a> Reading<'a> {
 }
 
 impl TestRun {
+    /// Tells the checker that lines are missing, so that this run can show violations but is never OK. Only the first
+    /// reason is kept.
+    pub fn note_missing_lines(&mut self, why: String) {
+        self.events.summary.hole.get_or_insert(why);
+    }
+
     /// Adds those of `nodes` that this run does not know yet.
     pub fn add_nodes(&mut self, nodes: &[LogNode]) {
         for (at, node) in nodes.iter().enumerate().skip(self.events.nodes.len()) {

@@ -1,4 +1,7 @@
 //! Decides which log files are those of senders, and which those of receivers.
+//!
+//! The user's flags or a description's roles say which patterns apply to which node. Senders that deliveries name, but
+//! that have no log, are added as nodes once all files are read.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -45,12 +48,12 @@ impl Settings {
 
 impl Conversion<'_> {
     /// Whether a node is expected to log this kind of event.
-    pub(super) fn logs_key(&self, node: usize, key: PatternKey) -> bool {
+    pub(super) fn is_expected_to_log(&self, node: usize, key: PatternKey) -> bool {
         if key == PatternKey::Deliver && self.publishers.contains(&node) {
             return false;
         }
         let name = &self.reading.nodes[node].name;
-        self.patterns.iter().any(|text| text.0 == key && self.settings.applies(name, *text))
+        self.patterns.iter().any(|&(other, text)| other == key && self.settings.applies(name, (key, text)))
     }
 
     /// What is assumed about senders.
@@ -63,7 +66,7 @@ impl Conversion<'_> {
         let matches = &self.reading.matches;
         for &node in &self.members {
             let only_sends = matches.has_at(node, PatternKey::Broadcast) && !matches.has_at(node, PatternKey::Deliver);
-            if only_sends && self.logs_key(node, PatternKey::Deliver) {
+            if only_sends && self.is_expected_to_log(node, PatternKey::Deliver) {
                 let name = &self.reading.nodes[node].name;
                 sentences.push(format!(
                     "assumed: {name} only sends, but just for the orders (for validity and agreement, add --publishers {name})"
@@ -118,10 +121,10 @@ impl EventLogs {
         for log in &mut self.nodes {
             let mut numbers = BTreeSet::new();
             for event in log.segments.iter_mut().flat_map(|segment| &mut segment.events) {
-                let EventKind::Deliver { sender, key } = &mut event.kind else { continue };
+                let EventKind::Deliver { sender, message_key: number } = &mut event.kind else { continue };
                 *sender = Some(symbol);
-                if !numbers.insert(*key) {
-                    self.summary.repeated_number.get_or_insert(*key);
+                if !numbers.insert(*number) {
+                    self.summary.repeated_number.get_or_insert(*number);
                 }
             }
         }

@@ -13,14 +13,22 @@ const NAMED_MAX: usize = 10;
 /// The results so far. `T` is the history of a run.
 pub(super) struct TestRuns<T> {
     count: usize,
+    /// The titles of the runs with a violation.
     failed: Vec<String>,
     first_failed: Option<TitledRun<T>>,
     /// The first run that had a property's events, and still left it unknown.
     first_without_verdict: Option<TitledRun<T>>,
     /// The run with the most checks, clean ones first.
-    best: Option<((bool, u64), TitledRun<T>)>,
-    /// How many runs lacked the events of each property. A test of elections applies no entries.
+    best: Option<(Score, TitledRun<T>)>,
+    /// How many runs lacked the events of each property. For example, a test of elections delivers no log entries.
     lacking: BTreeMap<String, usize>,
+}
+
+/// How much a run without a violation has shown. A clean one beats any other.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Score {
+    is_clean: bool,
+    checks: u64,
 }
 
 /// The history of one test run, with the place and text of its separator.
@@ -41,12 +49,14 @@ impl<T> TestRuns<T> {
         }
     }
 
+    /// Records the next test run with its verdict.
     pub fn add(&mut self, title: String, history: T, verdict: &Verdict) {
         self.count += 1;
         let title = if title.is_empty() { "the beginning".to_owned() } else { title };
         let run = TitledRun { title, history };
         let promised = || verdict.properties.iter().filter(|property| property.standing == Standing::Promised);
         let unknown = || promised().filter(|property| property.judgement == Judgement::Unknown);
+
         if verdict.outcome == Outcome::Violation {
             self.failed.push(run.title.clone());
             self.first_failed.get_or_insert(run);
@@ -54,7 +64,8 @@ impl<T> TestRuns<T> {
             self.first_without_verdict.get_or_insert(run);
         } else {
             unknown().for_each(|property| *self.lacking.entry(property.property.clone()).or_default() += 1);
-            let score = (verdict.outcome == Outcome::Clean, promised().map(|property| property.exercised).sum());
+            let checks = promised().map(|property| property.exercised).sum();
+            let score = Score { is_clean: verdict.outcome == Outcome::Clean, checks };
             if self.best.as_ref().is_none_or(|(best, _)| *best < score) {
                 self.best = Some((score, run));
             }

@@ -1,4 +1,7 @@
 //! Reads and checks `launcher`, and the keys `started-as`, `on-restart` and `ports` of a process.
+//!
+//! A launcher is the user's own command that starts all servers, such as `honcho start`. temblor recognizes each server
+//! by its `started-as` pattern, and moves it to a node. Without a launcher, a `[[test]]` (a suite) starts the servers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,17 +30,20 @@ pub(in crate::systems::daemons) struct Launcher {
     pub folder: String,
     pub environment: BTreeMap<String, String>,
     pub wait: Wait,
+    /// The longest time that the launcher may take.
     pub limit: Duration,
 }
 
 /// How long a launcher may go on once all servers run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wait {
+    /// Until the launcher exits.
     Exit,
     /// Until the launcher exits or only waits, but no longer than this.
     AtMost(Duration),
 }
 
+/// The table form of `launcher`, before it is validated.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Table {
@@ -120,13 +126,13 @@ impl Description {
     /// Fixes the size of each role that the launcher fills, so that no search draws another one.
     pub(in crate::systems::daemons) fn fix_launched_sizes(&mut self) {
         for position in 0..self.roles.len() {
-            let listed = match self.launched_in(&self.roles[position]) {
+            let pattern_count = match self.launched_in(&self.roles[position]) {
                 Some((_, StartedAs::Each(patterns))) => Some(u16::try_from(patterns.len()).unwrap_or(u16::MAX)),
                 Some(_) => None,
                 None => continue,
             };
             let role = &mut self.roles[position];
-            let size = listed.or(role.nodes).unwrap_or(DEFAULT_NODES);
+            let size = pattern_count.or(role.nodes).unwrap_or(DEFAULT_NODES);
             role.min_nodes = Some(size);
             role.max_nodes = Some(size);
             role.nodes = Some(size);
@@ -169,6 +175,7 @@ impl Description {
         }
     }
 
+    /// Checks the patterns of a role's launched process, and that the role has no keys that a launcher rules out.
     fn check_launched(&self, role: &Role, text: &str) -> Result<(), Mistake> {
         let Some((process, started_as)) = self.launched_in(role) else { return Ok(()) };
         let refused = |why: &str| Err(mistake_near(text, r"started-as\s*=", why.to_owned()));

@@ -3,6 +3,9 @@
 //! Each `[role.NAME]` table becomes a [`Role`], and so do the keys at the top level. A role's files, preparations,
 //! processes and actions move into the description's own lists, tagged with the role. The keys `after` and
 //! `after-start` give the order in which roles start.
+//!
+//! `gather_roles` runs once, right after the TOML is parsed. It empties `Description::role`, the tables as they were
+//! written, and fills `Description::roles`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,7 +17,7 @@ use toml::{Spanned, Value};
 
 use super::{Role, RoleTable, SetupStep, TOP};
 use crate::config::diagnostic::Mistake;
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 use crate::systems::daemons::Description;
 use crate::systems::daemons::description::{Action, Adapter, File, Prepare, Process};
 use crate::systems::daemons::features::check_name;
@@ -34,7 +37,7 @@ type RoleTables = BTreeMap<Spanned<String>, RoleTable>;
 
 impl RoleTable {
     /// Whether the table has keys of its own, so that it is not just the result of a misspelt `[[role.NAME.process]]`.
-    fn is_deliberate(&self) -> bool {
+    fn has_own_keys(&self) -> bool {
         self.nodes.is_some()
             || self.after.is_some()
             || self.after_start.is_some()
@@ -54,29 +57,29 @@ impl Description {
             return Err(Mistake::at(name, format!("a description can have at most {ROLES_MAX} roles")));
         }
 
-        let top = self.take_top_level(!tables.is_empty(), text)?;
-        let has_top = top.is_some();
-        self.roles.extend(top);
-        // `has_tests` and `targets_of_tests` skip the entries of `test` that only send background requests, whereas
-        // `test` lacks a folder of Antithesis tests. So both are asked, here and below.
+        let top_level_role = self.take_top_level(!tables.is_empty(), text)?;
+        let has_top_level_role = top_level_role.is_some();
+        self.roles.extend(top_level_role);
+        // Both `has_tests()` and the list `test` are consulted, here and below: the method skips tests that only send
+        // background requests, and the list lacks the Antithesis tests.
         for (name, table) in tables.clone() {
-            check_table(&name, &table, has_top, self.has_tests() || !self.test.is_empty())?;
+            check_table(&name, &table, has_top_level_role, self.has_tests() || !self.test.is_empty())?;
             check_spelling(&name, &table, &tables)?;
             self.add_role(name.into_inner(), table);
         }
 
         // A test without `on` runs on a client machine, which is a node without daemons.
         let has_clients = self.roles.iter().any(|role| self.processes_of(role).next().is_none());
-        let has_unplaced =
+        let has_test_without_on =
             self.targets_of_tests().any(|on| on.is_none()) || self.test.iter().any(|test| test.on.is_none());
-        if !has_clients && has_unplaced {
+        if !has_clients && has_test_without_on {
             self.add_clients();
         }
 
         self.order_roles(&tables)?;
         self.choose_main_adapter(&tables)?;
         self.add_workload_of_tests();
-        self.setup.iter().try_for_each(|step| self.check_step(step))
+        self.setup.iter().try_for_each(|step| self.check_setup_step(step))
     }
 
     /// Sets `adapter` to the first adapter of any role, and checks that all adapters support the same workloads.
@@ -90,15 +93,16 @@ impl Description {
             return Err(Mistake { message, span: tables.keys().next().map(Spanned::span) });
         }
 
-        if let Some(other) = self.adapters().find(|other| asks(other) != asks(&self.adapter)) {
-            let message = format!("all adapters need the same `asks`; another one has {:?}", asks(&self.adapter));
+        if let Some(other) = self.adapters().find(|other| workload_names(other) != workload_names(&self.adapter)) {
+            let message =
+                format!("all adapters need the same `asks`; another one has {:?}", workload_names(&self.adapter));
             return Err(Mistake { message, span: other.asks.first().map(Spanned::span) });
         }
         Ok(())
     }
 
     /// Checks that a set-up step doesn't await nodes that start only after it, which would be a deadlock.
-    fn check_step(&self, step: &SetupStep) -> Result<(), Mistake> {
+    fn check_setup_step(&self, step: &SetupStep) -> Result<(), Mistake> {
         let (step_position, _) = self.target_of_step(step)?;
         let step_role = &self.roles[step_position].name;
 
@@ -131,17 +135,17 @@ impl Description {
         }
         check_ready(self.ready.as_ref(), adapter.is_some())?;
 
-        let listed = listed_size(&self.node);
+        let listed_count = listed_size(&self.node);
         Ok(Some(Role {
             name: TOP.to_owned(),
-            nodes: self.nodes.or(listed),
-            min_nodes: self.min_nodes.or(listed),
-            max_nodes: self.max_nodes.or(listed),
+            nodes: self.nodes.or(listed_count),
+            min_nodes: self.min_nodes.or(listed_count),
+            max_nodes: self.max_nodes.or(listed_count),
             listed: std::mem::take(&mut self.node),
             in_turn: self.in_turn,
             server: self.server,
             faulty: self.model.faulty,
-            after: self.after.iter().flat_map(names).flatten().collect(),
+            after: self.after.iter().flat_map(role_names).flatten().collect(),
             after_start: Vec::new(),
             each: std::mem::take(&mut self.each),
             adapter,
@@ -155,7 +159,7 @@ impl Description {
 
     /// Rejects the top-level keys that would have no effect, because the top level has no nodes.
     fn check_no_top_level_node_keys(&self, text: &str) -> Result<(), Mistake> {
-        let stray = [
+        let node_keys = [
             ("nodes", self.nodes.or(self.min_nodes).or(self.max_nodes).is_some()),
             ("[[file]]", !self.file.is_empty()),
             ("[[prepare]]", !self.prepare.is_empty()),
@@ -166,7 +170,7 @@ impl Description {
             ("in-turn", self.in_turn),
             ("server", self.server.is_some()),
         ];
-        let Some((key, _)) = stray.iter().find(|(_, is_there)| *is_there) else { return Ok(()) };
+        let Some((key, _)) = node_keys.iter().find(|(_, is_there)| *is_there) else { return Ok(()) };
 
         let message = format!("{key} at the top level does not apply to any node; move it into a role");
         Err(mistake_near(text, &format!(r"(?m)^[\[ ]*(min-|max-)?{}\b", key.trim_matches(['[', ']'])), message))
@@ -185,18 +189,18 @@ impl Description {
             self.add_replicas(&name, replicas);
         }
 
-        let listed = listed_size(&table.node);
+        let listed_count = listed_size(&table.node);
         self.roles.push(Role {
             name,
-            nodes: table.nodes.map(Spanned::into_inner).or(listed).or(table.min_nodes).or(Some(1)),
-            min_nodes: table.min_nodes.or(listed),
-            max_nodes: table.max_nodes.or(listed),
+            nodes: table.nodes.map(Spanned::into_inner).or(listed_count).or(table.min_nodes).or(Some(1)),
+            min_nodes: table.min_nodes.or(listed_count),
+            max_nodes: table.max_nodes.or(listed_count),
             listed: table.node,
             in_turn: table.in_turn,
             server: table.server,
             faulty: table.faulty.unwrap_or(default_faulty),
-            after: table.after.iter().flat_map(names).flatten().collect(),
-            after_start: table.after_start.iter().flat_map(names).flatten().collect(),
+            after: table.after.iter().flat_map(role_names).flatten().collect(),
+            after_start: table.after_start.iter().flat_map(role_names).flatten().collect(),
             each: table.each,
             adapter: table.adapter,
             ready: table.ready.map(Spanned::into_inner).unwrap_or_default(),
@@ -231,7 +235,7 @@ impl Description {
     fn check_role_dependencies(&self, tables: &RoleTables) -> Result<(), Mistake> {
         let of_tables = tables.values().flat_map(|table| table.after.iter().chain(&table.after_start));
         for after in of_tables.chain(&self.after) {
-            let Some(earlier) = names(after) else {
+            let Some(earlier) = role_names(after) else {
                 return Err(Mistake::at(after, "expected a role name, or a list of role names"));
             };
             for name in &earlier {
@@ -241,8 +245,8 @@ impl Description {
         Ok(())
     }
 
-    /// Computes the `depth` of each role, and puts the main role first: the top level, or else the daemons that start
-    /// last.
+    /// Computes each role's `depth`, the length of the longest chain of roles that start before it. Then puts the main
+    /// role first: the top level, or else the daemons that start last.
     fn order_roles(&mut self, tables: &RoleTables) -> Result<(), Mistake> {
         self.check_role_dependencies(tables)?;
 
@@ -265,7 +269,7 @@ impl Description {
             return Err(Mistake { message, span: after.map(Spanned::span) });
         }
 
-        roles.sort_cold_by_key(|role| {
+        roles.stable_sort_by_key(|role| {
             let has_daemons = self.processes_of(role).next().is_some();
             Reverse((has_daemons, role.name == TOP, role.depth, role.adapter.is_some()))
         });
@@ -275,17 +279,17 @@ impl Description {
 }
 
 /// The names of the workloads that an adapter supports.
-fn asks(adapter: &Adapter) -> Vec<&String> {
+fn workload_names(adapter: &Adapter) -> Vec<&String> {
     adapter.asks.iter().map(Spanned::get_ref).collect()
 }
 
 /// Rejects a role that is probably a typo: a misspelt header such as `[[role.stor.process]]` would add a machine.
 fn check_spelling(name: &Spanned<String>, table: &RoleTable, tables: &RoleTables) -> Result<(), Mistake> {
-    if table.is_deliberate() {
+    if table.has_own_keys() {
         return Ok(());
     }
-    let deliberate = tables.iter().filter(|(_, other)| other.is_deliberate()).map(|(name, _)| &**name.get_ref());
-    if let Some(meant) = nearest(name.get_ref(), deliberate)
+    let defined_roles = tables.iter().filter(|(_, other)| other.has_own_keys()).map(|(name, _)| &**name.get_ref());
+    if let Some(meant) = nearest(name.get_ref(), defined_roles)
         && meant.bytes().next() == name.get_ref().bytes().next()
     {
         let message = format!("unknown role {name}; did you mean {meant}? To define a new role, give it `nodes = 1`");
@@ -294,11 +298,17 @@ fn check_spelling(name: &Spanned<String>, table: &RoleTable, tables: &RoleTables
     Ok(())
 }
 
-/// Checks a role's name and size, and that something runs on it. `has_top` is whether the top level is a role too.
-fn check_table(name: &Spanned<String>, table: &RoleTable, has_top: bool, has_tests: bool) -> Result<(), Mistake> {
+/// Checks a role's name and size, and that something runs on it. `has_top_level_role` is whether the top level is a
+/// role too.
+fn check_table(
+    name: &Spanned<String>,
+    table: &RoleTable,
+    has_top_level_role: bool,
+    has_tests: bool,
+) -> Result<(), Mistake> {
     let text = check_name(name)?;
     let refused = |message: String| Err(Mistake::at(name, message));
-    if RESERVED.contains(&text) || text == TOP && has_top || text.len() > 48 || text.contains('_') {
+    if RESERVED.contains(&text) || text == TOP && has_top_level_role || text.len() > 48 || text.contains('_') {
         let rule = "it is used in hostnames, so use at most 48 letters, digits and -";
         return refused(format!(
             "{text} is not a valid role name: {rule}; {}, {TOP} are reserved",
@@ -346,7 +356,7 @@ fn check_ready(ready: Option<&Spanned<Ready>>, has_adapter: bool) -> Result<(), 
 }
 
 /// The role names in a value of `after`; `None` if it is neither a string nor a list of strings.
-fn names(after: &Spanned<Value>) -> Option<Vec<String>> {
+fn role_names(after: &Spanned<Value>) -> Option<Vec<String>> {
     match after.get_ref() {
         Value::Array(names) => names.iter().map(|name| name.as_str().map(str::to_owned)).collect(),
         name => Some(vec![name.as_str()?.to_owned()]),

@@ -12,7 +12,7 @@ use temblor_workloads::plan::RequestTemplate;
 use toml::Spanned;
 
 use crate::config::diagnostic::Mistake;
-use crate::host::sort::SortCold;
+use crate::host::sort::StableSort;
 
 /// A request as the description has it.
 pub(super) type Request = BTreeMap<Spanned<String>, toml::Value>;
@@ -27,7 +27,7 @@ const LITERALLY: &str = "to send it literally, wrap it in { one_of = [...] }";
 /// Validates a request, and converts it into a template. Its keys keep the order in which they were written.
 pub(super) fn template(request: &Spanned<Request>) -> Result<RequestTemplate, Mistake> {
     let mut entries = Vec::from_iter(request.get_ref());
-    entries.sort_cold_by_key(|(key, _)| key.span().start);
+    entries.stable_sort_by_key(|(key, _)| key.span().start);
     let mut fields = Map::new();
     for (key, value) in entries {
         let name = key.get_ref();
@@ -50,7 +50,7 @@ pub(super) fn template(request: &Spanned<Request>) -> Result<RequestTemplate, Mi
 fn check_key(key: &str, value: &toml::Value) -> Result<(), String> {
     let similar_key =
         |known: &[&'static str]| nearest(key, known.iter().copied()).filter(|known| known.get(..1) == key.get(..1));
-    let meant = match (key, value) {
+    let suggestion = match (key, value) {
         ("type", toml::Value::String(_)) | ("final" | "reads", toml::Value::Boolean(_)) => None,
         ("weight", toml::Value::Integer(0..=WEIGHT_MAX)) => None,
         ("type", _) => return Err("`type` must be a string, such as \"transfer\"".to_owned()),
@@ -64,8 +64,8 @@ fn check_key(key: &str, value: &toml::Value) -> Result<(), String> {
         _ => None,
     };
 
-    match meant {
-        Some(meant) => Err(format!("`{key}` would be sent as a field; did you mean `{meant}`?")),
+    match suggestion {
+        Some(suggestion) => Err(format!("`{key}` would be sent as a field; did you mean `{suggestion}`?")),
         None => Ok(()),
     }
 }

@@ -1,4 +1,7 @@
 //! The system calls that a machine's clock has to see, and what each needs.
+//!
+//! Most programs read the time through the vDSO. These are the calls that use the wall clock without it, and those that
+//! install the fake clock: `exec`, and the loader's two requests, which are `clock_gettime` with a made-up clock id.
 
 use nix::libc;
 
@@ -9,7 +12,7 @@ use crate::testbed::seccomp::{Abi, Call, Rule};
 const EXECS: [(Abi, i64); 4] =
     [(Abi::Native, libc::SYS_execve), (Abi::Native, libc::SYS_execveat), (Abi::Compat, 11), (Abi::Compat, 358)];
 /// The bits of a futex operation that say what it does, and by which clock.
-const OPERATION: u32 = !libc::FUTEX_PRIVATE_FLAG as u32;
+const FUTEX_OPERATION_MASK: u32 = !libc::FUTEX_PRIVATE_FLAG as u32;
 const ALL_BITS: u32 = u32::MAX;
 const REALTIME: u32 = libc::CLOCK_REALTIME as u32;
 const ABSOLUTE: u32 = libc::TIMER_ABSTIME as u32;
@@ -23,21 +26,28 @@ struct TimedCall {
     deadline: usize,
     /// The time is absolute wall time only if these arguments, under these masks, have these values.
     only_if: &'static [(usize, u32, u32)],
+    /// The offset of the routine in the clock's code that replaces the call.
     routine: u64,
 }
 
+/// A call that blocks until a deadline.
 const fn wait(number: i64, deadline: usize, only_if: &'static [(usize, u32, u32)]) -> TimedCall {
     TimedCall { number, deadline, only_if, routine: raw::WAIT }
 }
 
+/// A call that sets a timer.
 const fn timer(number: i64) -> TimedCall {
     TimedCall { number, deadline: 2, only_if: &[(1, ABSOLUTE, ABSOLUTE)], routine: raw::SET_TIMER }
 }
 
 const TIMED_CALLS: [TimedCall; 10] = [
-    wait(libc::SYS_futex, 3, &[(1, OPERATION, (libc::FUTEX_WAIT_BITSET | libc::FUTEX_CLOCK_REALTIME) as u32)]),
-    wait(libc::SYS_futex, 3, &[(1, OPERATION, (libc::FUTEX_LOCK_PI2 | libc::FUTEX_CLOCK_REALTIME) as u32)]),
-    wait(libc::SYS_futex, 3, &[(1, OPERATION, libc::FUTEX_LOCK_PI as u32)]),
+    wait(
+        libc::SYS_futex,
+        3,
+        &[(1, FUTEX_OPERATION_MASK, (libc::FUTEX_WAIT_BITSET | libc::FUTEX_CLOCK_REALTIME) as u32)],
+    ),
+    wait(libc::SYS_futex, 3, &[(1, FUTEX_OPERATION_MASK, (libc::FUTEX_LOCK_PI2 | libc::FUTEX_CLOCK_REALTIME) as u32)]),
+    wait(libc::SYS_futex, 3, &[(1, FUTEX_OPERATION_MASK, libc::FUTEX_LOCK_PI as u32)]),
     wait(libc::SYS_futex_waitv, 3, &[(4, ALL_BITS, REALTIME)]),
     wait(SYS_FUTEX_WAIT, 4, &[(5, ALL_BITS, REALTIME)]),
     wait(libc::SYS_clock_nanosleep, 2, &[(0, ALL_BITS, REALTIME), (1, ABSOLUTE, ABSOLUTE)]),
@@ -80,6 +90,8 @@ pub fn rules() -> Vec<Rule> {
     let clocks = (0..u32::BITS).filter(|clock| WALL_CLOCKS & (1 << clock) != 0).chain([OPEN, LOADED]);
     rules.extend(clocks.map(|clock| hold(libc::SYS_clock_gettime).with_argument(0, ALL_BITS, clock)));
     rules.extend([libc::SYS_gettimeofday, libc::SYS_time].map(hold));
+
+    // The clock's own code makes the same calls, and must reach the kernel.
     let mut rules = Rule::except_from_page(rules, BASE);
     rules.extend(EXECS.map(|(abi, number)| Rule::hold(abi, number)));
     rules

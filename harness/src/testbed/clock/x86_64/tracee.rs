@@ -1,4 +1,7 @@
 //! Reads and changes a thread of another process. For changes, ptrace must have stopped it.
+//!
+//! A machine's fake clock is a file with code and data, which each program maps at [`BASE`]. These methods inject the
+//! loader that maps it, point the vDSO's time functions at it, and redirect the system calls that bypass the vDSO.
 
 use std::io::{self, IoSliceMut};
 
@@ -39,10 +42,14 @@ impl Tracee {
         }
         let vdso = self.find_vdso(registers.rsp)?;
         let Patch { loader, clock_gettime, .. } = self.patch_for(vdso)?;
+
+        // Copy the loader into the vDSO. Its first word is a slot for the address of the true `clock_gettime`.
         for (at, word) in (vdso + loader..).step_by(8).zip(words(raw::loader())) {
             self.write_vdso(at, word)?;
         }
         self.write_vdso(vdso + loader, vdso + clock_gettime)?;
+
+        // Jump to the loader, with the entry point of the program in r12 and the vDSO in r13.
         let rip = vdso + loader + LOAD;
         Ok(ptrace::setregs(self.0, user_regs_struct { rip, r12: registers.rip, r13: vdso, ..registers })?)
     }
@@ -57,6 +64,8 @@ impl Tracee {
     /// Makes the thread run the clock's code in place of a call.
     pub fn redirect(self, call: &Call, to: Redirection) {
         let Some(registers) = self.registers_in(call) else { return };
+        // The entry at `REDIRECTED` gets the call's number and its deadline argument in rax, the return address in rcx,
+        // and the routine to run in r11.
         let redirected = user_regs_struct {
             rip: BASE + REDIRECTED,
             rax: registers.orig_rax | ((to.deadline as u64) << 16),
@@ -79,8 +88,8 @@ impl Tracee {
         (is_same && [-(PLACEHOLDER as i64), -ERESTARTSYS].contains(&rax.cast_signed())).then_some(registers)
     }
 
-    /// The stack of a new program has the count of its arguments, two lists that end with 0, and then pairs: see
-    /// getauxval(3).
+    /// Reads the vDSO's address from the stack of a new program. That has the count of arguments, two lists that end
+    /// with 0, and then the pairs of getauxval(3).
     fn find_vdso(self, stack: u64) -> io::Result<u64> {
         let start = stack + 8;
         let pages = (start / PAGE..).map(|page| start.max(page * PAGE)..(page + 1) * PAGE);

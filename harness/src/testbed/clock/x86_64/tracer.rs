@@ -42,15 +42,12 @@ pub(crate) struct Tracer {
 /// What to do when an attached thread stops.
 #[derive(Clone, Copy, Debug)]
 enum PendingAction {
+    /// The thread called `exec` at this time. The new program has to run the loader first.
     Exec(Instant),
-    FinishLoader {
-        call: Call,
-        vdso: u64,
-    },
-    Redirect {
-        call: Call,
-        to: Redirection,
-    },
+    /// The loader has mapped the clock's file. The vDSO at this address has to be patched.
+    FinishLoader { call: Call, vdso: u64 },
+    /// The thread has to run a routine of the clock's file instead of this call.
+    Redirect { call: Call, to: Redirection },
     /// The thread was killed during its stop, and only has to be reaped.
     Reap,
 }
@@ -77,23 +74,25 @@ impl Tracer {
     /// Handles an intercepted call.
     pub fn handle(&mut self, listener: &Listener, call: Call) {
         match calls::purpose(&call) {
+            // A special resource limit marks the programs that keep the true clock.
             Some(Purpose::Exec) if soft_limit(call.thread, TRUE_CLOCK.0) != Some(TRUE_CLOCK.1) => {
                 let attached = self.attach(call.thread, PendingAction::Exec(Instant::now()));
                 let was_waiting = listener.proceed(&call);
                 // If the call fails, only this stops the thread. Otherwise the thread may have another number by now.
                 let _ = ptrace::interrupt(call.thread);
-                if let (Err(why), true) = (attached, was_waiting) {
-                    self.count_unreached(&why);
+                if was_waiting && let Err(why) = attached {
+                    self.record_unreached(&why);
                 }
             }
             Some(Purpose::Open) => listener.answer_with_file(&call, self.file.as_fd()),
             Some(Purpose::Loaded { vdso, mapped: BASE }) => {
                 let stopping = self.stop_after(listener, &call, PendingAction::FinishLoader { call, vdso });
-                stopping.unwrap_or_else(|why| self.count_unreached(&why));
+                stopping.unwrap_or_else(|why| self.record_unreached(&why));
             }
+            // The loader's `mmap` has failed, so `mapped` is a negated error number.
             Some(Purpose::Loaded { mapped, .. }) => {
                 let error = Errno::from_raw(mapped.wrapping_neg() as i32);
-                self.count_unreached(&io::Error::other(format!("it can't map the clock ({error})")));
+                self.record_unreached(&io::Error::other(format!("it can't map the clock ({error})")));
                 listener.proceed(&call);
             }
             Some(Purpose::Clock(to)) if self.needs_redirection(to) && Tracee(call.thread).has_clock() => {
@@ -108,6 +107,7 @@ impl Tracer {
     pub fn changed(&mut self, thread: Pid, status: ExitStatus) {
         let action = self.attached.remove(&thread);
         let Some(signal) = status.stopped_signal() else { return };
+        // waitpid(2) reports a ptrace event in the third byte of the status.
         let event = status.into_raw() >> 16;
         let result = match action {
             _ if event == libc::PTRACE_EVENT_EXEC => {
@@ -123,8 +123,10 @@ impl Tracer {
             }
             Some(PendingAction::Exec(_) | PendingAction::Reap) | None => Ok(()),
         };
+
+        // Without an event, a signal stopped the thread, and still has to be delivered.
         match raw::detach(thread, if event == 0 { signal } else { 0 }) {
-            Ok(()) => result.unwrap_or_else(|why| self.count_unreached(&why)),
+            Ok(()) => result.unwrap_or_else(|why| self.record_unreached(&why)),
             Err(_) => _ = self.attached.insert(thread, PendingAction::Reap),
         }
     }
@@ -157,11 +159,12 @@ impl Tracer {
     }
 
     /// Counts a program that goes on with the true clock, for the evidence.
-    fn count_unreached(&mut self, why: &io::Error) {
+    fn record_unreached(&mut self, why: &io::Error) {
         // The controller has made the file, in memory and large enough.
         let _ = layout::read(&self.file, UNREACHED)
             .and_then(|count| layout::write(&self.file, UNREACHED, count.saturating_add(1)));
-        if !std::mem::replace(&mut self.has_warned, true) {
+        if !self.has_warned {
+            self.has_warned = true;
             note(&format!("warning: a program still sees the real clock, because {why}"));
         }
     }

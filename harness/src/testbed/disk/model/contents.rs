@@ -83,6 +83,7 @@ impl Contents {
         self.pages.range(range).map(|(number, _)| *number)
     }
 
+    /// A page for writing. It is created if it is missing, and copied first if another version shares it.
     pub(super) fn page_mut(&mut self, number: u64, page_counter: &PageCounter) -> &mut [u8] {
         let page = Arc::make_mut(&mut self.pages).entry(number).or_insert_with(|| Arc::new(page_counter.page(&ZEROS)));
         if Arc::get_mut(page).is_none() {
@@ -108,7 +109,7 @@ impl Contents {
         self.pages.len() as u64
     }
 
-    /// Shares a page of another version.
+    /// Makes one page the same as in `other`, without copying its bytes.
     pub(super) fn share(&mut self, number: u64, other: &Self) {
         let pages = Arc::make_mut(&mut self.pages);
         match other.pages.get(&number) {
@@ -123,9 +124,11 @@ impl Contents {
         if self.numbers(size.div_ceil(PAGE)..u64::MAX).next().is_some() {
             Arc::make_mut(&mut self.pages).split_off(&size.div_ceil(PAGE));
         }
-        let rest = (size % PAGE) as usize;
-        if let Some(page) = self.pages.get(&(size / PAGE)).filter(|page| page.bytes[rest..] != ZEROS[rest..]) {
-            self.page_mut(size / PAGE, &page.page_counter.clone())[rest..].fill(0);
+        let end_in_page = (size % PAGE) as usize;
+        if let Some(page) =
+            self.pages.get(&(size / PAGE)).filter(|page| page.bytes[end_in_page..] != ZEROS[end_in_page..])
+        {
+            self.page_mut(size / PAGE, &page.page_counter.clone())[end_in_page..].fill(0);
         }
     }
 

@@ -9,6 +9,9 @@
 //! Since Linux 5.6 (`Ext4DioreadNolock`), ext4 allocates new blocks as unwritten extents: they read as zeros, and a
 //! commit does not wait for their data. Marking them as written is a change of its own, which may come only after the
 //! commit of the file's size and name.
+//!
+//! The served disk calls these methods for each sync and close, and as time passes. They work on the volume's `journal`
+//! and on the durable half of each inode, which is what survives a power failure.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -128,21 +131,25 @@ impl Volume {
         self.flush_all(|_| true);
     }
 
-    /// Makes the changes after the one with this number durable, with the names that lead to them, and little else.
+    /// Makes the changes after the one with this number durable, with the names that lead to them. Earlier changes stay
+    /// pending, unless these depend on them.
     pub fn sync_since(&mut self, number: u64) {
         if self.last_change == number {
             return;
         }
         let changed = Vec::from_iter(self.inodes.keys().copied().filter(|ino| self.has_changed_since(*ino, number)));
-        let mut needed = BTreeSet::new();
+
+        // A changed file is only reachable if the names of all directories above it are durable too.
+        let mut changed_and_ancestors = BTreeSet::new();
         for mut ino in changed.iter().copied() {
-            while needed.insert(ino) {
+            while changed_and_ancestors.insert(ino) {
                 ino = self.parent(ino);
             }
         }
         self.commit_selected(|entry| {
             let Change::Names(names) = &entry.change else { return entry.number > number };
-            entry.number > number || names.iter().any(|(.., ino)| ino.is_some_and(|ino| needed.contains(&ino)))
+            entry.number > number
+                || names.iter().any(|(.., ino)| ino.is_some_and(|ino| changed_and_ancestors.contains(&ino)))
         });
         changed.into_iter().for_each(|ino| self.flush(ino));
     }
@@ -243,27 +250,27 @@ impl Volume {
     /// a directory also commits all earlier such moves, or two directories could end up within each other.
     pub(super) fn commit_selected(&mut self, is_selected: impl Fn(&Entry) -> bool) {
         // Going from the newest entry to the oldest, collect what the entries selected so far have touched.
-        let mut names = BTreeSet::new();
-        let mut files = BTreeSet::new();
-        let mut has_moved = false;
+        let mut touched_names = BTreeSet::new();
+        let mut truncated_files = BTreeSet::new();
+        let mut has_directory_move = false;
         let mut selected = Vec::new();
         for entry in std::mem::take(&mut self.journal).into_iter().rev() {
-            let moves = self.moves_directory(&entry.change);
+            let is_directory_move = self.moves_directory(&entry.change);
             let is_needed = match &entry.change {
-                Change::Truncate(ino, _) => files.contains(ino),
-                _ if moves && has_moved => true,
-                change => change.names().any(|(directory, name)| names.contains(&(directory, name.clone()))),
+                Change::Truncate(ino, _) => truncated_files.contains(ino),
+                _ if is_directory_move && has_directory_move => true,
+                change => change.names().any(|(directory, name)| touched_names.contains(&(directory, name.clone()))),
             };
             if !is_needed && !is_selected(&entry) {
                 self.journal.push_front(entry);
                 continue;
             }
 
-            names.extend(entry.change.names().map(|(directory, name)| (directory, name.clone())));
+            touched_names.extend(entry.change.names().map(|(directory, name)| (directory, name.clone())));
             if let Change::Truncate(ino, _) = entry.change {
-                files.insert(ino);
+                truncated_files.insert(ino);
             }
-            has_moved |= moves;
+            has_directory_move |= is_directory_move;
             selected.push(entry);
         }
 
@@ -291,6 +298,7 @@ impl Volume {
     /// Commits a file's pending truncations and rewrites, which must be durable before any later data.
     fn commit_truncations(&mut self, ino: Ino) {
         let Some(inode) = self.inodes.get_mut(&ino) else { return };
+        // `last_truncation` is the number of a journal entry, or 0 if none is pending.
         match std::mem::take(&mut inode.last_truncation) {
             0 => {}
             number if self.profile.is_ext4() => self.commit_through(number),

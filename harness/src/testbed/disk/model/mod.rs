@@ -62,8 +62,9 @@ pub(crate) struct Volume {
     /// The size of the rewritten files in the journal, in bytes.
     rewritten_bytes: u64,
     page_counter: PageCounter,
-    /// The time since the disk was made, and when to next write old data back.
+    /// The time since the disk was made.
     now: Duration,
+    /// When to next look for old data to write back.
     write_back_at: Duration,
     /// The pages that are left while the disk is nearly full.
     pub room: Option<u64>,
@@ -83,11 +84,12 @@ pub(crate) struct Inode {
     pub file: File,
     /// The names in a directory.
     pub entries: BTreeMap<OsString, Ino>,
+    /// The names in a directory that survive any power failure.
     durable_entries: BTreeMap<OsString, Ino>,
     /// The directory and the name that the inode got last.
     last_name: (Ino, OsString),
     pub links: u32,
-    /// The durable names and entries of the journal that lead to it.
+    /// The number of durable names and journal entries that refer to the inode, and so keep it alive.
     references: u32,
     /// The kernel's references to the inode: its FUSE lookups that it has not forgotten yet.
     lookups: u64,
@@ -99,6 +101,7 @@ pub(crate) struct Inode {
     last_truncation: u64,
     /// The number of its latest write.
     pub written: u64,
+    /// The volume's time of the inode's first change that has not been written back.
     dirty_since: Option<Duration>,
     /// Whether the file was truncated to nothing since its last sync.
     is_emptied: bool,
@@ -183,12 +186,12 @@ impl Volume {
     }
 
     /// Writes to a file. Returns how many bytes there was room for.
-    pub fn write(&mut self, ino: Ino, from: u64, bytes: &[u8]) -> Result<usize> {
-        check_size(from, bytes.len() as u64)?;
+    pub fn write(&mut self, ino: Ino, offset: u64, bytes: &[u8]) -> Result<usize> {
+        check_size(offset, bytes.len() as u64)?;
         let room = self.room.unwrap_or(u64::MAX);
         let mut written = 0;
         self.modify(ino, |file, page_counter| {
-            let (count, has_grown) = file.write(from, bytes, room, page_counter);
+            let (count, has_grown) = file.write(offset, bytes, room, page_counter);
             written = count;
             has_grown
         })?;
@@ -199,10 +202,11 @@ impl Volume {
         if written == 0 && !bytes.is_empty() { Err(Errno::ENOSPC) } else { Ok(written) }
     }
 
-    /// Writes a page of a mapped file. A real disk would have refused it much earlier, so now it has to fit.
-    pub fn write_mapped(&mut self, ino: Ino, from: u64, bytes: &[u8]) -> Result<usize> {
+    /// Writes a page of a mapped file, even on a full disk. A real disk would have refused it at the page fault, and an
+    /// error can't reach the program now.
+    pub fn write_mapped(&mut self, ino: Ino, offset: u64, bytes: &[u8]) -> Result<usize> {
         let room = self.room.take();
-        let written = self.write(ino, from, bytes);
+        let written = self.write(ino, offset, bytes);
         self.room = room;
         written
     }
@@ -250,7 +254,7 @@ impl Volume {
         })
     }
 
-    /// Makes a kernel that checks the times of files drop what it has cached of them.
+    /// Changes each file's mtime by 1 ns, which makes the kernel drop its cached pages.
     pub fn invalidate_caches(&mut self) {
         self.inodes.values_mut().for_each(|inode| inode.modified += Duration::from_nanos(1));
     }
@@ -260,14 +264,14 @@ impl Volume {
         let now = self.now;
         let page_counter = self.page_counter.clone();
         let inode = self.touch(ino)?;
-        let before = inode.file.blocks;
+        let blocks_before = inode.file.blocks;
         if change(&mut inode.file, &page_counter) {
             inode.last_resize = inode.last_change;
         }
         inode.modified = inode.ctime;
         inode.dirty_since.get_or_insert(now);
-        let after = inode.file.blocks;
-        self.room = self.room.map(|room| (room + before).saturating_sub(after));
+        let blocks_after = inode.file.blocks;
+        self.room = self.room.map(|room| (room + blocks_before).saturating_sub(blocks_after));
         Ok(())
     }
 }
@@ -304,6 +308,6 @@ impl Inode {
     }
 }
 
-fn check_size(from: u64, length: u64) -> Result<()> {
-    if from.saturating_add(length) > SIZE_MAX { Err(Errno::EFBIG) } else { Ok(()) }
+fn check_size(offset: u64, length: u64) -> Result<()> {
+    if offset.saturating_add(length) > SIZE_MAX { Err(Errno::EFBIG) } else { Ok(()) }
 }

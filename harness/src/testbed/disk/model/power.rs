@@ -118,7 +118,7 @@ fn evidence(before: &Leaves, after: &Leaves) -> Vec<Value> {
         }
     }
 
-    changes.sort_by_key(|(differ, _)| std::cmp::Reverse(*differ));
+    changes.sort_by_key(|(differing_bytes, _)| std::cmp::Reverse(*differing_bytes));
     truncate_evidence(changes.into_iter().map(|(_, entry)| entry).collect())
 }
 
@@ -139,7 +139,7 @@ fn describe_change(
     let old = before.get(path);
     let new = after.get(path);
     // What became of the name: it is gone, it is back after a removal, or it leads to an earlier inode again.
-    let name = match (old, new) {
+    let name_change = match (old, new) {
         (Some(_), None) => Some("lost"),
         (None, Some(_)) => Some("back"),
         (Some((old, _)), Some((new, _))) if old != new => Some("older"),
@@ -149,20 +149,20 @@ fn describe_change(
     let nothing = Contents::default();
     let old_contents = old.map_or(&nothing, |(_, contents)| contents);
     let new_contents = new.map_or(&nothing, |(_, contents)| contents);
-    let differ = old_contents.differences(new_contents);
-    if name.is_none() && differ == 0 && old_contents.size == new_contents.size {
+    let differing_bytes = old_contents.differences(new_contents);
+    if name_change.is_none() && differing_bytes == 0 && old_contents.size == new_contents.size {
         return None;
     }
 
     let sizes = [old_contents.size, new_contents.size];
-    let mut entry = json!({ "file": path.display().to_string(), "bytes": sizes, "differ": differ });
-    if let Some(name) = name {
-        entry["name"] = json!(name);
+    let mut entry = json!({ "file": path.display().to_string(), "bytes": sizes, "differ": differing_bytes });
+    if let Some(name_change) = name_change {
+        entry["name"] = json!(name_change);
     }
     if let (Some((inode, _)), None) = (old, new)
         && let Some(earlier) = restored.get(inode)
     {
         entry["renamed_from"] = json!(earlier.display().to_string());
     }
-    Some((differ, entry))
+    Some((differing_bytes, entry))
 }

@@ -1,5 +1,5 @@
-//! Records the calls on a disk, and how a plan would name each. Calls are counted by the pattern of their file, since
-//! names may be random.
+//! Records the calls on a disk so that a plan can name each, as in "the third write to `*.log`". Calls are counted by
+//! the pattern of their file, since names may be random.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -13,7 +13,7 @@ use crate::host::pattern::template_of_path;
 use crate::host::wildcard::Wildcard;
 use crate::testbed::disk::model::{Ino, Tear, Volume};
 
-/// Beyond this many patterns for one call, names are random in a way that templates don't show.
+/// The most file patterns for one kind of call. Any further file counts only under `*`.
 const PATTERNS_MAX: usize = 100;
 
 /// A call on a disk.
@@ -38,15 +38,16 @@ pub(crate) struct RecordedCall {
     pub progress: Progress,
 }
 
-/// Counts calls as a fault does that waits for one.
+/// Counts calls in the same way as a fault that waits for the nth call.
 #[derive(Debug, Default)]
 pub(super) struct Counter {
-    templates: HashMap<Arc<str>, Arc<str>>,
-    counts: HashMap<Call, Vec<Count>>,
+    pattern_by_path: HashMap<Arc<str>, Arc<str>>,
+    /// For each kind of call, its counts by file pattern. The first is for `*`.
+    counts: HashMap<Call, Vec<PatternCount>>,
 }
 
 #[derive(Debug)]
-struct Count {
+struct PatternCount {
     pattern: Arc<str>,
     wildcard: Wildcard,
     calls: u32,
@@ -95,35 +96,38 @@ impl Counter {
         let mut paths = io.paths(volume);
         let (path, old_path): (Arc<str>, _) = (paths.pop().expect("a call has a file").into(), paths.pop());
         let pattern = self
-            .templates
+            .pattern_by_path
             .entry(Arc::clone(&path))
             .or_insert_with(|| pattern_of(&path, self.counts.values().flatten()));
 
-        let new = |pattern: &str| Count {
+        // A new pattern starts with the earlier calls that it matches.
+        let new_count = |pattern: &str| PatternCount {
             pattern: pattern.into(),
             wildcard: Wildcard::new(pattern),
             calls: RecordedCall::count(earlier, call, pattern),
         };
-        let counts = self.counts.entry(call).or_insert_with(|| vec![new("*")]);
+        let counts = self.counts.entry(call).or_insert_with(|| vec![new_count("*")]);
         if counts.len() < PATTERNS_MAX && counts.iter().all(|count| count.pattern != *pattern) {
-            counts.push(new(pattern));
+            counts.push(new_count(pattern));
         }
-        counts
-            .iter_mut()
-            .for_each(|count| count.calls += u32::from(matches(&count.wildcard, &path, old_path.as_deref())));
+        for count in counts.iter_mut() {
+            if matches(&count.wildcard, &path, old_path.as_deref()) {
+                count.calls += 1;
+            }
+        }
 
-        let counter = counts.iter().find(|count| count.pattern == *pattern).unwrap_or(&counts[0]);
+        let own_count = counts.iter().find(|count| count.pattern == *pattern).unwrap_or(&counts[0]);
         RecordedCall {
             call,
             path,
             old_path,
-            pattern: Arc::clone(&counter.pattern),
+            pattern: Arc::clone(&own_count.pattern),
             bytes: io.bytes.clone(),
             needs_room: io.needs_room(volume),
             can_fail: io.can_fail(volume),
             has_failed: false,
             tearable: io.tearable(volume),
-            nth: counter.calls,
+            nth: own_count.calls,
             nth_of_all: counts[0].calls,
             progress,
         }
@@ -138,23 +142,19 @@ pub(crate) fn pattern_of_file(path: &str) -> String {
     pattern_of(path, std::iter::empty()).to_string()
 }
 
-/// The template of a path. A hash or a temporary name now and then looks like a word, and then gets the pattern of its
-/// siblings.
-fn pattern_of<'c>(path: &str, mut known: impl Iterator<Item = &'c Count>) -> Arc<str> {
+/// The pattern of a path, with wildcards for its variable parts. A random temporary name sometimes looks like a word,
+/// so a `known` pattern of temporary files is preferred.
+fn pattern_of<'c>(path: &str, mut known: impl Iterator<Item = &'c PatternCount>) -> Arc<str> {
+    // Stores such as git name folders by two digits of a hash. Replace those with a number, which gets a wildcard.
     let is_hash = |part: &str| part.len() == 2 && part != "db" && part.bytes().all(|byte| byte.is_ascii_hexdigit());
     let parts = path.split('/').map(|part| if is_hash(part) { "0" } else { part });
     let template = template_of_path(&Vec::from_iter(parts).join("/"));
-    match known
-        .find(|count| count.pattern.contains("tmp_") && count.pattern.ends_with("_*") && count.wildcard.matches(path))
-    {
+    let sibling = known
+        .find(|count| count.pattern.contains("tmp_") && count.pattern.ends_with("_*") && count.wildcard.matches(path));
+    match sibling {
         Some(sibling) => Arc::clone(&sibling.pattern),
-        None => {
-            if Wildcard::new(&template).matches_file(path) {
-                template.into()
-            } else {
-                "*".into()
-            }
-        }
+        None if Wildcard::new(&template).matches_file(path) => template.into(),
+        None => "*".into(),
     }
 }
 

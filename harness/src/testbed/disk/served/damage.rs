@@ -28,6 +28,7 @@ pub(super) fn apply(fault: (&Kind, Option<&str>), volume: &mut Volume, protected
     evidence
 }
 
+/// The chosen files, as a [`Disk`] on which `inflict` does the damage.
 struct TargetFiles<'a> {
     volume: &'a mut Volume,
     files: BTreeMap<String, Ino>,
@@ -52,11 +53,12 @@ impl<'a> TargetFiles<'a> {
         };
         let mut files: Vec<(String, Ino)> = all.filter(is_eligible).collect();
 
-        // `./*.log` also fits `audit.log`, but a search means the numbered ones.
+        // A search derives a pattern such as `./*.log` from numbered files. It also fits `audit.log`, so prefer the
+        // files whose own pattern it is.
         let has_exact_pattern = |path: &str| {
             pattern
                 .and_then(|pattern| pattern.strip_prefix("./"))
-                .is_some_and(|kind| super::pattern_of_file(path) == kind)
+                .is_some_and(|exact| super::pattern_of_file(path) == exact)
         };
         if files.iter().any(|(path, _)| has_exact_pattern(path)) {
             files.retain(|(path, _)| has_exact_pattern(path));
@@ -80,17 +82,25 @@ impl<'a> TargetFiles<'a> {
 /// The position of the file to damage. Each one has a chance, since small files often matter most.
 fn choose_file(kind: &Kind, volume: &Volume, files: &[(String, Ino)], seed: u64) -> usize {
     let inodes: Vec<_> = files.iter().flat_map(|(_, ino)| volume.get(*ino)).collect();
-    let mut written: Vec<u64> = inodes.iter().map(|inode| inode.written).collect();
-    written.sort_unstable();
-    let recent = written[written.len().saturating_sub(RECENT)];
+    let mut write_times: Vec<u64> = inodes.iter().map(|inode| inode.written).collect();
+    write_times.sort_unstable();
+    let recent_since = write_times[write_times.len().saturating_sub(RECENT)];
     let weights = inodes.iter().map(|inode| match kind {
+        // For one seed in four, all files are equally likely.
         _ if mix(seed, &[0]).is_multiple_of(4) => 1,
         Kind::Bitflip { .. } => inode.file.live.end_of_data(),
-        _ => u64::from(inode.written >= recent) * u64::from(inode.file.live.end_of_data().ilog2() + 1),
+        _ if inode.written >= recent_since => u64::from(inode.file.live.end_of_data().ilog2() + 1),
+        _ => 0,
     });
-    let sums: Vec<u64> = weights.scan(0, |sum, weight| Some(std::mem::replace(sum, *sum + weight) + weight)).collect();
-    let draw = mix(seed, &[1]) % sums[sums.len() - 1];
-    sums.partition_point(|sum| *sum <= draw)
+
+    let mut total = 0;
+    let mut cumulative_weights = Vec::new();
+    for weight in weights {
+        total += weight;
+        cumulative_weights.push(total);
+    }
+    let draw = mix(seed, &[1]) % total;
+    cumulative_weights.partition_point(|sum| *sum <= draw)
 }
 
 impl Disk for TargetFiles<'_> {

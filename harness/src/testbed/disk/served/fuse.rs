@@ -44,7 +44,7 @@ use submit::serve;
 /// `fsync` of it syncs the whole disk.
 const WHOLE_DISK_HANDLE: FileHandle = FileHandle(0);
 const SECTOR: u64 = 512;
-const CACHED: FopenFlags = FopenFlags::FOPEN_KEEP_CACHE;
+const KEEP_CACHE: FopenFlags = FopenFlags::FOPEN_KEEP_CACHE;
 
 /// One mount of a served disk.
 pub(super) struct Mount {
@@ -53,12 +53,13 @@ pub(super) struct Mount {
     incarnation: u64,
     /// How long the kernel may cache attributes. Zero if reads may fail, so that it asks before each cached read.
     attribute_ttl: Duration,
-    /// What each open directory had when it was first read, so that changes don't make a reader skip names.
+    /// The entries of each open directory at its first read, by handle, so that later changes don't make a reader skip
+    /// names.
     listings: Arc<Mutex<BTreeMap<u64, Listing>>>,
     /// The open files. Only the effects of calls change them, so they change in the same order as the volume.
     descriptors: Arc<Mutex<Descriptors>>,
     /// The next unused file handle.
-    handles: AtomicU64,
+    next_handle: AtomicU64,
     /// Distinguishes a suite's calls from its server's; `None` unless this is the data folder of a suite's server.
     callers: Option<Callers>,
 }
@@ -237,7 +238,7 @@ impl Filesystem for Mount {
             locked(&descriptors).open(handle.0, ino.0);
             Ok(())
         };
-        serve!(self, request, None, reply, open, |reply: ReplyOpen, ()| reply.opened(handle, CACHED));
+        serve!(self, request, None, reply, open, |reply: ReplyOpen, ()| reply.opened(handle, KEEP_CACHE));
     }
 
     fn create(
@@ -287,19 +288,19 @@ impl Filesystem for Mount {
         request: &Request,
         ino: INodeNo,
         _: FileHandle,
-        from: u64,
+        offset: u64,
         length: u32,
-        opened: OpenFlags,
+        open_flags: OpenFlags,
         _: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        if is_misaligned(opened, from, length.into()) {
+        if is_misaligned(open_flags, offset, length.into()) {
             return reply.error(fuser::Errno::EINVAL);
         }
 
         // Without `O_DIRECT`, the kernel reads to fill its cache, and the program may never see an error.
-        let origin = if opened.0 & libc::O_DIRECT == 0 { Origin::Cache } else { Origin::Program };
-        let io = Some(Io { origin, ..Io::on(None, ino.0, from..from.saturating_add(length.into())) });
+        let origin = if open_flags.0 & libc::O_DIRECT == 0 { Origin::Cache } else { Origin::Program };
+        let io = Some(Io { origin, ..Io::on(None, ino.0, offset..offset.saturating_add(length.into())) });
         let answer = |reply: ReplyData, bytes: Vec<u8>| reply.data(&bytes);
         // `live` is the content that programs see, synced or not.
         serve!(
@@ -307,7 +308,7 @@ impl Filesystem for Mount {
             request,
             io,
             reply,
-            move |volume| Ok(volume.get(ino.0)?.file.live.read(from, length.into())),
+            move |volume| Ok(volume.get(ino.0)?.file.live.read(offset, length.into())),
             answer
         );
     }
@@ -317,35 +318,36 @@ impl Filesystem for Mount {
         request: &Request,
         ino: INodeNo,
         handle: FileHandle,
-        from: u64,
+        offset: u64,
         bytes: &[u8],
         flags: WriteFlags,
-        opened: OpenFlags,
+        open_flags: OpenFlags,
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
         let bytes = bytes.to_vec();
         // With the write-back cache off, only the pages of a mapped file are written from the cache.
         let is_mapped = flags.contains(WriteFlags::FUSE_WRITE_CACHE);
-        if !is_mapped && is_misaligned(opened, from, bytes.len() as u64) {
+        if !is_mapped && is_misaligned(open_flags, offset, bytes.len() as u64) {
             return reply.error(fuser::Errno::EINVAL);
         }
 
         let origin = if is_mapped { Origin::Mapping } else { Origin::Program };
-        let io = Some(Io { origin, ..Io::on(Some(Call::Write), ino.0, from..from.saturating_add(bytes.len() as u64)) });
+        let io =
+            Some(Io { origin, ..Io::on(Some(Call::Write), ino.0, offset..offset.saturating_add(bytes.len() as u64)) });
         let write = if is_mapped { Volume::write_mapped } else { Volume::write };
 
         // `O_SYNC` includes this bit, and the kernel also sets it for a write with `RWF_DSYNC`.
-        let is_synchronous = !is_mapped && opened.0 & libc::O_DSYNC != 0;
+        let is_synchronous = !is_mapped && open_flags.0 & libc::O_DSYNC != 0;
         let thread = request.pid();
         let descriptors = Arc::clone(&self.descriptors);
         let effect = move |volume: &mut Volume| {
-            let count = write(volume, ino.0, from, &bytes)?;
+            let count = write(volume, ino.0, offset, &bytes)?;
             if is_synchronous && count > 0 {
                 // The kernel follows up with a sync from the same thread, which must cover only these bytes. That sync
                 // is part of the same system call, so `expect_sync` ensures that no kill prevents it.
-                locked(&descriptors).wrote_synchronously(handle.0, thread, from..from + count as u64);
-                volume.expect_sync(ino.0, from..from + count as u64, sync_extent(opened));
+                locked(&descriptors).wrote_synchronously(handle.0, thread, offset..offset + count as u64);
+                volume.expect_sync(ino.0, offset..offset + count as u64, sync_extent(open_flags));
             }
             Ok(count)
         };
@@ -413,18 +415,18 @@ impl Filesystem for Mount {
         reply.opened(handle, FopenFlags::empty());
     }
 
-    fn readdir(&self, request: &Request, ino: INodeNo, handle: FileHandle, from: u64, reply: ReplyDirectory) {
+    fn readdir(&self, request: &Request, ino: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectory) {
         let listings = Arc::clone(&self.listings);
-        let is_new = from == 0 || !locked(&listings).contains_key(&handle.0);
+        let needs_listing = offset == 0 || !locked(&listings).contains_key(&handle.0);
 
-        let answer = move |mut reply: ReplyDirectory, fresh: Option<Listing>| {
+        let answer = move |mut reply: ReplyDirectory, new_listing: Option<Listing>| {
             let mut listings = locked(&listings);
-            if let Some(fresh) = fresh {
-                listings.insert(handle.0, fresh);
+            if let Some(new_listing) = new_listing {
+                listings.insert(handle.0, new_listing);
             }
 
             let entries = listings.get(&handle.0).into_iter().flatten();
-            for ((ino, kind, name), next_offset) in entries.zip(1..).skip(from as usize) {
+            for ((ino, kind, name), next_offset) in entries.zip(1..).skip(offset as usize) {
                 let is_full = reply.add(INodeNo(*ino), next_offset, *kind, name);
                 if is_full {
                     break;
@@ -432,7 +434,14 @@ impl Filesystem for Mount {
             }
             reply.ok();
         };
-        serve!(self, request, None, reply, move |volume| is_new.then(|| listing(volume, ino.0)).transpose(), answer);
+        serve!(
+            self,
+            request,
+            None,
+            reply,
+            move |volume| needs_listing.then(|| listing(volume, ino.0)).transpose(),
+            answer
+        );
     }
 
     fn releasedir(&self, _: &Request, _: INodeNo, handle: FileHandle, _: OpenFlags, reply: ReplyEmpty) {
@@ -457,23 +466,23 @@ impl Filesystem for Mount {
         request: &Request,
         ino: INodeNo,
         _: FileHandle,
-        from: u64,
+        offset: u64,
         length: u64,
         mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
         let mode = mode.bits();
-        let end = from.saturating_add(length);
+        let end = offset.saturating_add(length);
         let call = if mode & FALLOC_FL_PUNCH_HOLE == 0 { Call::Allocate } else { Call::Punch };
-        let io = Some(Io::on(Some(call), ino.0, from..end));
+        let io = Some(Io::on(Some(call), ino.0, offset..end));
 
         self.submit_empty(request, io, reply, move |volume| {
             match mode & !FALLOC_FL_KEEP_SIZE {
-                0 => volume.reserve(ino.0, from..end)?,
-                FALLOC_FL_PUNCH_HOLE => volume.punch(ino.0, from..end)?,
+                0 => volume.reserve(ino.0, offset..end)?,
+                FALLOC_FL_PUNCH_HOLE => volume.punch(ino.0, offset..end)?,
                 FALLOC_FL_ZERO_RANGE => {
-                    volume.reserve(ino.0, from..end)?;
-                    volume.zero(ino.0, from..end)?;
+                    volume.reserve(ino.0, offset..end)?;
+                    volume.zero(ino.0, offset..end)?;
                 }
                 _ => return Err(Errno::EOPNOTSUPP),
             }
@@ -489,13 +498,13 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// What the sync of a synchronous write covers.
-fn sync_extent(opened: OpenFlags) -> Extent {
-    if opened.0 & libc::O_SYNC == libc::O_SYNC { Extent::All } else { Extent::Data }
+fn sync_extent(open_flags: OpenFlags) -> Extent {
+    if open_flags.0 & libc::O_SYNC == libc::O_SYNC { Extent::All } else { Extent::Data }
 }
 
 /// Whether a read or write breaks the rule that `O_DIRECT` transfers whole sectors only.
-fn is_misaligned(opened: OpenFlags, from: u64, length: u64) -> bool {
-    opened.0 & libc::O_DIRECT != 0 && !(from.is_multiple_of(SECTOR) && length.is_multiple_of(SECTOR))
+fn is_misaligned(open_flags: OpenFlags, offset: u64, length: u64) -> bool {
+    open_flags.0 & libc::O_DIRECT != 0 && !(offset.is_multiple_of(SECTOR) && length.is_multiple_of(SECTOR))
 }
 
 /// Describes a call on these names, each in its directory, to the faults.

@@ -60,7 +60,10 @@ impl IncompleteFiles {
             Some(call @ (Call::Write | Call::Allocate))
                 if failed.offsets.range(io.bytes.start..=io.bytes.end).next().is_some() =>
             {
-                failed.torn_size.take_if(|size| call == Call::Write && io.bytes.start < *size);
+                // A write that begins before the old end replaces the half record.
+                if call == Call::Write && failed.torn_size.is_some_and(|size| io.bytes.start < size) {
+                    failed.torn_size = None;
+                }
                 if failed.torn_size.is_none() {
                     failed.offsets.retain(|offset| !io.bytes.contains(offset));
                 }

@@ -4,9 +4,9 @@
 //! fail. A [`Trap`] holds one call for a while, and perhaps crashes the node right there. A plan names that call with
 //! an [`IoPoint`], such as "before the third sync of `wal*`".
 //!
-//! For each call, the server asks `traps`, then `delays`, then `fails`. A trapped call is held between `hold` and
-//! `stop_holding`. `evidence` ends the fault, and returns the JSON for the history. `Effect::Full` is not enforced
-//! here: the volume refuses what does not fit, and the server reports that through `count`.
+//! For each call, the server calls `try_trap`, then `added_delay`, then `injected_failure`. A trapped call is held
+//! between `hold` and `stop_holding`. `evidence` ends the fault, and returns the JSON for the history. `Effect::Full`
+//! is not enforced here: the volume refuses what does not fit, and the server reports that through `count_hit`.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -70,12 +70,12 @@ pub(super) enum Effect {
     Full { room: u64 },
     /// Syncs take longer, and with `writes` so do writes.
     Slow { delay: Duration, writes: bool },
-    /// The next `left` calls of this kind fail: syncs, or reads for `None`.
-    Error { call: Option<Call>, left: u64 },
+    /// The next `errors_left` calls of this kind fail: syncs, or reads for `None`.
+    Error { call: Option<Call>, errors_left: u64 },
     /// One call is held, and perhaps the node crashes there.
     Trap(Trap),
-    /// One call gets this error. `trap` only finds that call, and `is_over` is set once it has failed.
-    SingleError { trap: Trap, error: Errno, is_over: bool },
+    /// One call gets this error. `trap` only finds that call, and `has_failed` is set once it has failed.
+    SingleError { trap: Trap, error: Errno, has_failed: bool },
 }
 
 /// What an error does to a call.
@@ -110,16 +110,17 @@ pub(super) struct Trap {
     crashes: bool,
     /// Whether a sync does not count if it has nothing to do.
     skips_empty_syncs: bool,
-    /// The paths without numbers that have got a call of this kind, in order; see [`Self::is_awaited_file`].
-    seen: Vec<String>,
+    /// The files that have got a call of this kind, in the order of their first such call, and without the numbers in
+    /// their names; see [`Self::is_awaited_file`].
+    files_in_order: Vec<String>,
     /// The number of matching calls so far.
-    counted: u32,
+    matching_calls: u32,
     /// The paths of the call, once it has come.
-    paths: Option<Vec<String>>,
+    trapped_paths: Option<Vec<String>>,
     /// When the hold began, while it lasts.
     held_since: Option<Instant>,
     /// How long the hold lasted, once it is over.
-    held: Option<Duration>,
+    held_for: Option<Duration>,
 }
 
 impl Io {
@@ -165,7 +166,7 @@ impl Injection {
     }
 
     /// The injection for a disk fault of a plan.
-    pub fn of(kind: &Kind) -> Self {
+    pub fn for_fault(kind: &Kind) -> Self {
         let (effect, pattern) = match kind {
             Kind::DiskFull { free_bytes, .. } => (Effect::Full { room: free_bytes / PAGE }, &None),
             Kind::DiskSlow { delay_us, writes, .. } => {
@@ -184,17 +185,17 @@ impl Injection {
     }
 
     /// An error at a single call.
-    pub fn once(kind: &Kind, at: &IoPoint) -> Self {
+    pub fn single_error(kind: &Kind, at: &IoPoint) -> Self {
         let error = if matches!(kind, Kind::DiskFull { .. }) { Errno::ENOSPC } else { Errno::EIO };
         // This trap neither stalls nor crashes.
-        let effect = Effect::SingleError { trap: Trap::new(at.clone(), 0, false), error, is_over: false };
+        let effect = Effect::SingleError { trap: Trap::new(at.clone(), 0, false), error, has_failed: false };
         Self::new(effect, at.file.as_deref())
     }
 
     /// A power failure, without a stall, that is timed by the node's writes. For `Write::Any`, it strikes just before
     /// the next sync that has work to do, so that it can lose writes that were acknowledged too early. Otherwise it
     /// strikes just after the next creation of a file.
-    pub fn at(write: Write) -> Self {
+    pub fn power_failure_at(write: Write) -> Self {
         let mut point = IoPoint::after(Call::Create);
         if write == Write::Any {
             point.call = Call::Sync;
@@ -205,18 +206,18 @@ impl Injection {
     }
 
     /// Counts a new call. If it is the awaited one, returns when to hold it.
-    pub fn traps(&mut self, io: &Io, volume: &Volume) -> Option<TrapTiming> {
+    pub fn try_trap(&mut self, io: &Io, volume: &Volume) -> Option<TrapTiming> {
         let Effect::Trap(trap) = &mut self.effect else { return None };
-        if trap.paths.is_some() || trap.skips_empty_syncs && io.has_nothing_to_sync(volume) {
+        if trap.trapped_paths.is_some() || trap.skips_empty_syncs && io.has_nothing_to_sync(volume) {
             return None;
         }
 
-        let paths = trap.count(self.pattern.as_ref(), io, volume)?;
+        let paths = trap.count_call(self.pattern.as_ref(), io, volume)?;
         if let Some(number) = trap.point.tear {
             // If no file can be torn yet, wait for a later call.
             self.tear = Some(Tear { ino: io.tearable(volume)?, number });
         }
-        trap.paths = Some(paths);
+        trap.trapped_paths = Some(paths);
         Some(if trap.point.after { TrapTiming::AfterEffect } else { TrapTiming::BeforeEffect })
     }
 
@@ -230,7 +231,7 @@ impl Injection {
     /// Ends the hold and returns what follows; `None` if the fault holds no call.
     pub fn stop_holding(&mut self) -> Option<AfterStall> {
         let Effect::Trap(trap) = &mut self.effect else { return None };
-        trap.held = Some(trap.held_since.take()?.elapsed());
+        trap.held_for = Some(trap.held_since.take()?.elapsed());
         Some(if trap.crashes { AfterStall::Crash } else { AfterStall::Resume })
     }
 
@@ -239,20 +240,20 @@ impl Injection {
     pub fn handle_kill(&mut self) {
         let would_crash = self.stop_holding() == Some(AfterStall::Crash);
         if let Effect::Trap(trap) = &mut self.effect
-            && (would_crash || trap.held.is_none())
+            && (would_crash || trap.held_for.is_none())
         {
-            trap.paths = None;
-            trap.held = None;
+            trap.trapped_paths = None;
+            trap.held_for = None;
         }
     }
 
     /// Returns the time that the fault adds to a call, and counts that as a hit.
-    pub fn delays(&mut self, io: &Io, volume: &Volume) -> Duration {
+    pub fn added_delay(&mut self, io: &Io, volume: &Volume) -> Duration {
         match (&self.effect, io.call) {
             (&Effect::Slow { delay, .. }, Some(Call::Sync))
             | (&Effect::Slow { delay, writes: true }, Some(Call::Write)) => {
                 for path in io.paths(volume) {
-                    self.count(path);
+                    self.count_hit(path);
                 }
                 delay
             }
@@ -262,17 +263,23 @@ impl Injection {
 
     /// Decides whether the fault makes a call fail, and counts the hit. `protected` has the files that temblor wrote
     /// itself, which an [`Effect::Error`] spares. `retries` recognizes the kernel's read-ahead.
-    pub fn fails(&mut self, io: &Io, volume: &mut Volume, protected: &Protected, retries: &Retries) -> Option<Failure> {
+    pub fn injected_failure(
+        &mut self,
+        io: &Io,
+        volume: &mut Volume,
+        protected: &Protected,
+        retries: &Retries,
+    ) -> Option<Failure> {
         match self.effect {
-            Effect::SingleError { is_over: false, .. } => self.fail_single_call(io, volume),
+            Effect::SingleError { has_failed: false, .. } => self.fail_single_call(io, volume),
             _ => self.fail_read_or_sync(io, volume, protected, retries),
         }
     }
 
     /// Applies an [`Effect::SingleError`] to the awaited call, or else to the first later one that can get its error.
     fn fail_single_call(&mut self, io: &Io, volume: &mut Volume) -> Option<Failure> {
-        let Effect::SingleError { trap, error, is_over } = &mut self.effect else { return None };
-        let paths = trap.count(self.pattern.as_ref(), io, volume)?;
+        let Effect::SingleError { trap, error, has_failed } = &mut self.effect else { return None };
+        let paths = trap.count_call(self.pattern.as_ref(), io, volume)?;
         if !io.can_fail(volume) || *error == Errno::ENOSPC && !io.needs_room(volume) {
             return None;
         }
@@ -291,9 +298,9 @@ impl Injection {
             (_, _, error) => Failure::Error(error),
         };
 
-        *is_over = true;
-        trap.paths = Some(paths.clone());
-        self.count(paths.last()?.clone());
+        *has_failed = true;
+        trap.trapped_paths = Some(paths.clone());
+        self.count_hit(paths.last()?.clone());
         Some(failure)
     }
 
@@ -305,7 +312,9 @@ impl Injection {
         protected: &Protected,
         retries: &Retries,
     ) -> Option<Failure> {
-        let (Effect::Error { call, left: left @ 1.. }, &Subject::Inode(ino)) = (&mut self.effect, &io.subject) else {
+        let (Effect::Error { call, errors_left: errors_left @ 1.. }, &Subject::Inode(ino)) =
+            (&mut self.effect, &io.subject)
+        else {
             return None;
         };
 
@@ -315,7 +324,7 @@ impl Injection {
             return None;
         }
         let path = volume.path(ino);
-        if protected.covers(volume, &path, ino) || !matches(self.pattern.as_ref(), std::slice::from_ref(&path)) {
+        if protected.covers(volume, &path, ino) || !matches_any(self.pattern.as_ref(), std::slice::from_ref(&path)) {
             return None;
         }
 
@@ -324,11 +333,11 @@ impl Injection {
             return Some(Failure::ReadAhead);
         }
 
-        *left -= 1;
+        *errors_left -= 1;
         if is_sync {
             volume.fail_sync(ino);
         }
-        self.count(path);
+        self.count_hit(path);
         Some(Failure::Error(Errno::EIO))
     }
 
@@ -337,7 +346,7 @@ impl Injection {
     }
 
     /// Counts a hit on this file.
-    pub fn count(&mut self, path: String) {
+    pub fn count_hit(&mut self, path: String) {
         self.calls += 1;
         if self.files.len() < NAMED_MAX || self.files.contains_key(&path) {
             *self.files.entry(path).or_default() += 1;
@@ -356,7 +365,7 @@ impl Injection {
         let files: Vec<Value> =
             self.files.iter().map(|(file, calls)| json!({ "file": file, "calls": calls })).collect();
         let mut evidence = json!({ "calls": self.calls, "files": files });
-        if let Effect::SingleError { trap: Trap { point, paths: Some(paths), .. }, .. } = &self.effect {
+        if let Effect::SingleError { trap: Trap { point, trapped_paths: Some(paths), .. }, .. } = &self.effect {
             evidence["at"] = evidence_of(point, paths);
         }
         Some(evidence)
@@ -366,7 +375,7 @@ impl Injection {
 impl Effect {
     /// Errors for `count` calls of this kind, or for all of them.
     fn errors(call: Option<Call>, count: Option<u32>) -> Self {
-        Self::Error { call, left: count.map_or(u64::MAX, u64::from) }
+        Self::Error { call, errors_left: count.map_or(u64::MAX, u64::from) }
     }
 }
 
@@ -381,16 +390,16 @@ pub(crate) fn evidence_of(point: &IoPoint, paths: &[String]) -> Value {
 
 impl Trap {
     /// Counts a call if it is of the awaited kind. Returns its paths if it is the awaited one, or a later one.
-    fn count(&mut self, pattern: Option<&Wildcard>, io: &Io, volume: &Volume) -> Option<Vec<String>> {
+    fn count_call(&mut self, pattern: Option<&Wildcard>, io: &Io, volume: &Volume) -> Option<Vec<String>> {
         if io.call != Some(self.point.call) {
             return None;
         }
         let paths = io.paths(volume);
-        if !matches(pattern, &paths) || !self.is_awaited_file(paths.last()?) {
+        if !matches_any(pattern, &paths) || !self.is_awaited_file(paths.last()?) {
             return None;
         }
-        self.counted += 1;
-        (self.counted >= self.point.nth).then_some(paths)
+        self.matching_calls += 1;
+        (self.matching_calls >= self.point.nth).then_some(paths)
     }
 
     fn new(point: IoPoint, stall_us: u64, crashes: bool) -> Self {
@@ -399,23 +408,23 @@ impl Trap {
             stall: Duration::from_micros(stall_us),
             crashes,
             skips_empty_syncs: false,
-            seen: Vec::new(),
-            counted: 0,
-            paths: None,
+            files_in_order: Vec::new(),
+            matching_calls: 0,
+            trapped_paths: None,
             held_since: None,
-            held: None,
+            held_for: None,
         }
     }
 
     /// The call that was trapped, and for how long it was stalled; `None` unless a hold has ended.
     fn evidence(self) -> Option<Value> {
-        let Self { point, stall, paths, held, .. } = self;
-        let (paths, held) = paths.zip(held)?;
+        let Self { point, stall, trapped_paths, held_for, .. } = self;
+        let (paths, held_for) = trapped_paths.zip(held_for)?;
         let at = evidence_of(&point, &paths);
         Some(if stall.is_zero() {
             json!({ "at": at })
         } else {
-            json!({ "at": at, "stalled_us": held.as_micros() as u64 })
+            json!({ "at": at, "stalled_us": held_for.as_micros() as u64 })
         })
     }
 
@@ -424,10 +433,10 @@ impl Trap {
     fn is_awaited_file(&mut self, path: &str) -> bool {
         let Some(nth) = self.point.nth_file.map(|nth| nth as usize) else { return true };
         let numberless = without_numbers(path);
-        if self.seen.len() < nth && !self.seen.contains(&numberless) {
-            self.seen.push(numberless.clone());
+        if self.files_in_order.len() < nth && !self.files_in_order.contains(&numberless) {
+            self.files_in_order.push(numberless.clone());
         }
-        self.seen.get(nth - 1) == Some(&numberless)
+        self.files_in_order.get(nth - 1) == Some(&numberless)
     }
 }
 
@@ -445,7 +454,8 @@ pub(crate) fn is_meant(pattern: &str, path: &str) -> bool {
     Wildcard::new(pattern).matches_file(path)
 }
 
-fn matches(pattern: Option<&Wildcard>, paths: &[String]) -> bool {
+/// Whether any of the paths matches the pattern. Without a pattern, all do.
+fn matches_any(pattern: Option<&Wildcard>, paths: &[String]) -> bool {
     pattern.is_none_or(|pattern| paths.iter().any(|path| pattern.matches_file(path)))
 }
 

@@ -80,6 +80,7 @@ pub(crate) struct DiskSettings {
 pub(crate) struct ServedDisk {
     server: Arc<Server>,
     settings: DiskSettings,
+    /// The thread that continues delayed calls.
     timer: Option<JoinHandle<()>>,
 }
 
@@ -88,8 +89,8 @@ impl ServedDisk {
     pub fn new(settings: DiskSettings, wake: impl Fn() + Send + 'static) -> io::Result<Self> {
         map_large_buffers();
         let server = Arc::new(Server::new(settings, Box::new(wake)));
-        let timed = Arc::clone(&server);
-        let timer = thread::Builder::new().name("disk-timer".to_owned()).spawn(move || timed.run_timers())?;
+        let timer_server = Arc::clone(&server);
+        let timer = thread::Builder::new().name("disk-timer".to_owned()).spawn(move || timer_server.run_timers())?;
         Ok(Self { server, settings, timer: Some(timer) })
     }
 
@@ -186,10 +187,10 @@ impl ServedDisk {
     }
 
     /// Records how far the run has got, and whether the faults of the plan begin to count calls now.
-    pub fn set_progress(&self, progress: Progress, begins: bool) {
+    pub fn set_progress(&self, progress: Progress, begins_counting: bool) {
         if let Some(points) = &mut self.server.lock().points {
             points.progress = progress;
-            if begins {
+            if begins_counting {
                 points.begin_counting();
             }
         }
@@ -224,14 +225,16 @@ impl ServedDisk {
         state.volume.sync_all();
     }
 
-    /// Begins a fault that acts on calls; an error may be for a single one.
+    /// Begins a fault that acts on calls. With `at`, it makes only that one call fail.
     pub fn begin(&self, fault: u32, kind: &Kind, at: Option<&IoPoint>) {
-        self.server.lock().begin(fault, at.map_or_else(|| Injection::of(kind), |at| Injection::once(kind, at)));
+        self.server
+            .lock()
+            .begin(fault, at.map_or_else(|| Injection::for_fault(kind), |at| Injection::single_error(kind, at)));
     }
 
     /// Freezes the disk at the next write of this kind, for a power failure.
     pub fn await_write(&self, fault: u32, write: Write) {
-        self.server.lock().begin(fault, Injection::at(write));
+        self.server.lock().begin(fault, Injection::power_failure_at(write));
     }
 
     /// Ends a fault. Returns its evidence, if it has hit a call. If it was holding that call for a crash, the disk now
@@ -271,6 +274,7 @@ impl ServedDisk {
     pub fn damage(&self, fault: u32, kind: &Kind, file: Option<&str>) -> Vec<Value> {
         let state = &mut *self.server.lock();
         let seed = seed_of_fault(self.settings.seed, fault);
+        // Only a power failure has `keep_ppm`, the share of the unsynced data that survives.
         if let Some(keep_ppm) = kind.keep_ppm() {
             return state.volume.lose_power(Survival::new(seed, keep_ppm), state.tears.remove(&fault));
         }
@@ -279,20 +283,22 @@ impl ServedDisk {
 }
 
 /// Serves a mount of the machine that this command starts. Returns the socket on which the machine has to send it.
-fn serve(files: impl Filesystem, command: &mut Command) -> io::Result<(RawFd, JoinHandle<()>)> {
+fn serve(file_system: impl Filesystem, command: &mut Command) -> io::Result<(RawFd, JoinHandle<()>)> {
     let (controller_end, machine_end) = UnixStream::pair()?;
     let socket = machine_end.as_raw_fd();
     pass_on(command, OwnedFd::from(machine_end));
-    Ok((socket, spawn_session(files, move || mount::receive(&controller_end))?))
+    Ok((socket, spawn_session(file_system, move || mount::receive(&controller_end))?))
 }
 
+/// Starts a thread that waits for the FUSE device of a mount, and then serves it.
 fn spawn_session(
-    files: impl Filesystem,
-    device: impl FnOnce() -> Option<OwnedFd> + Send + 'static,
+    file_system: impl Filesystem,
+    receive_device: impl FnOnce() -> Option<OwnedFd> + Send + 'static,
 ) -> io::Result<JoinHandle<()>> {
     thread::Builder::new().name("disk".to_owned()).spawn(move || {
         // Both fail only if the machine ends meanwhile.
-        let session = device().map(|device| Session::from_fd(files, device, SessionACL::All, Config::default()));
+        let session =
+            receive_device().map(|device| Session::from_fd(file_system, device, SessionACL::All, Config::default()));
         let _ = session.map(|session| session.and_then(Session::run));
     })
 }

@@ -1,4 +1,7 @@
 //! Records the crash points of a disk: a copy of it just before each call that changes something.
+//!
+//! An exploration later restarts the store from these copies, to check its recovery. A run has far more calls than fit
+//! in memory, so points are grouped into kinds by the calls that precede them, and common kinds are sampled.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -58,12 +61,13 @@ pub(crate) struct CrashPoint {
     pub disk: DiskState,
     /// The position of that call.
     pub call: usize,
-    /// A label that similar points share: the period, and the last three calls that differ.
+    /// A label that similar points share: the period, and the last three calls, not counting repeats.
     pub kind: Arc<str>,
     /// Whether this is the first point since a reply. Whatever is unsynced then is most at stake.
     pub follows_reply: bool,
-    /// Whether a write can be torn here, though at most calls like this one none can.
+    /// Whether a write can be torn here, which is rare for calls with this label.
     pub is_rare_tear: bool,
+    /// The memory that the copy takes beside its pages, in bytes.
     cost: u64,
 }
 
@@ -80,18 +84,20 @@ pub(crate) struct CrashPoints {
     /// has it.
     pub has_mapped_writes: bool,
     pub(super) progress: Progress,
-    /// Whether a call has got an error. A point needs a history that has it.
+    /// Whether a call has got an error. Later points are only valid with a history that contains that error.
     pub has_failed: bool,
     /// A file that exists while the machine is being prepared.
-    preparing: Option<PathBuf>,
+    preparing_marker: Option<PathBuf>,
     counter: Counter,
-    /// The labels of the last calls that differ, and how often the last one has come in a row.
-    recent: [String; 3],
+    /// The labels of the last three calls, oldest first. Consecutive equal labels count once.
+    recent_labels: [String; 3],
+    /// How often the newest label has repeated.
     repeats: u32,
     /// For each label: how many calls had it, and at how many of them a write could be torn.
-    tearable: HashMap<String, (u64, u64)>,
+    tear_counts: HashMap<String, (u64, u64)>,
     /// For each kind: how many points there were, and one in how many is kept.
     strides: HashMap<Arc<str>, (u64, u64)>,
+    /// The sum of the costs of all points.
     cost: u64,
 }
 
@@ -111,8 +117,8 @@ impl Period {
 
 impl CrashPoints {
     /// An empty recording that continues after these calls.
-    pub fn after(calls: &[RecordedCall], preparing: PathBuf) -> Self {
-        Self { calls: calls.to_vec(), preparing: Some(preparing), ..Self::default() }
+    pub fn after(calls: &[RecordedCall], preparing_marker: PathBuf) -> Self {
+        Self { calls: calls.to_vec(), preparing_marker: Some(preparing_marker), ..Self::default() }
     }
 
     /// Forgets the calls so far: the faults of the plan count from here on.
@@ -124,7 +130,9 @@ impl CrashPoints {
     /// Records that the latest call has got an error.
     pub(super) fn fail(&mut self) {
         self.has_failed = true;
-        self.calls.last_mut().into_iter().for_each(|call| call.has_failed = true);
+        if let Some(call) = self.calls.last_mut() {
+            call.has_failed = true;
+        }
     }
 
     /// Records the disk with which an incarnation begins.
@@ -148,32 +156,36 @@ impl CrashPoints {
             return;
         }
 
-        self.preparing.take_if(|mark| !mark.exists());
+        // No crash can be judged during the preparation, or between an error and the moment when the history has it.
+        self.preparing_marker.take_if(|marker| !marker.exists());
         let mut progress = self.progress;
-        progress.period.take_if(|period| self.preparing.is_some() || self.has_failed && *period != Period::AfterError);
+        if self.preparing_marker.is_some() || self.has_failed && progress.period != Some(Period::AfterError) {
+            progress.period = None;
+        }
 
         let recorded = self.counter.next(&self.calls, (call, io), volume, progress);
         let label = recorded.label();
         let follows_reply = self.calls.last().is_some_and(|last| last.progress.ended < progress.ended);
 
-        let (all, tearable) = self.tearable.entry(label.clone()).or_default();
-        *all += 1;
+        let (call_count, tearable_count) = self.tear_counts.entry(label.clone()).or_default();
+        *call_count += 1;
         if recorded.tearable.is_some() {
-            *tearable += 1;
+            *tearable_count += 1;
         }
-        let is_rare_tear = recorded.tearable.is_some() && RARE_TEAR_RATIO * *tearable <= *all;
+        let is_rare_tear = recorded.tearable.is_some() && RARE_TEAR_RATIO * *tearable_count <= *call_count;
         self.calls.push(recorded);
 
         self.repeats += 1;
-        if label != self.recent[2] {
-            self.recent.rotate_left(1);
-            self.recent[2] = label;
+        if label != self.recent_labels[2] {
+            self.recent_labels.rotate_left(1);
+            self.recent_labels[2] = label;
             self.repeats = 0;
         }
         let Some(period) = progress.period else { return };
 
-        // The many points within a long series must not crowd out those at its beginning.
-        let series = if is_rare_tear {
+        // A suffix gives notable points a kind of their own, so that sampling keeps them. It also keeps the many points
+        // within a long series of equal calls from crowding out those at its beginning.
+        let suffix = if is_rare_tear {
             " with a rare tear"
         } else if follows_reply {
             " after a reply"
@@ -182,8 +194,9 @@ impl CrashPoints {
         } else {
             " again"
         };
-        let kind: Arc<str> = format!("{period:?}: {}{series}", self.recent.join(", ")).into();
+        let kind: Arc<str> = format!("{period:?}: {}{suffix}", self.recent_labels.join(", ")).into();
 
+        // Keep one in `stride` points of this kind.
         let (seen, stride) = self.strides.entry(Arc::clone(&kind)).or_insert((0, 1));
         *seen += 1;
         if seen.is_multiple_of(*stride) {
@@ -206,23 +219,26 @@ impl CrashPoints {
 
     /// Drops every other point of the most common kinds, and will keep fewer of them. Returns whether there was any.
     pub(super) fn thin(&mut self) -> bool {
+        // Select the kinds that have at least half as many points as the largest.
         let mut counts: HashMap<Arc<str>, usize> = HashMap::new();
         self.points.iter().for_each(|point| *counts.entry(Arc::clone(&point.kind)).or_default() += 1);
         let Some(largest) = counts.values().copied().max() else { return false };
         counts.retain(|_, count| 2 * *count >= largest);
         counts.keys().for_each(|kind| {
-            _ = self.strides.entry(Arc::clone(kind)).and_modify(|(_, stride)| *stride = stride.saturating_mul(2))
+            if let Some((_, stride)) = self.strides.get_mut(kind) {
+                *stride = stride.saturating_mul(2);
+            }
         });
 
-        let mut dropped = 0;
+        let mut singles_seen = 0;
         let before = self.points.len();
         self.points.retain(|point| {
             let Some(left) = counts.get_mut(&point.kind) else { return true };
             *left -= 1;
-            // Single points go too, if no kind has more.
+            // If every kind has only one point, drop every other kind.
             if largest == 1 {
-                dropped += 1;
-                return dropped % 2 == 0;
+                singles_seen += 1;
+                return singles_seen % 2 == 0;
             }
             *left % 2 == 0
         });

@@ -52,9 +52,10 @@ pub(crate) enum Notice {
 pub(super) struct Server {
     state: Mutex<State>,
     /// Wakes the timer thread.
-    ticks: Arc<Condvar>,
+    timer_wakeup: Arc<Condvar>,
 }
 
+/// The files, the faults and the waiting calls of one disk.
 pub(super) struct State {
     pub volume: Volume,
     /// The paths of the files that temblor itself has written. Faults that fail a series of reads or syncs spare them.
@@ -63,9 +64,11 @@ pub(super) struct State {
     pub points: Option<CrashPoints>,
     /// The number of the current incarnation. Each has its own mount.
     pub incarnation: u64,
+    /// The notices that the executor has yet to take.
     pub notices: Vec<Notice>,
     /// The number of calls by kind and path, since the map was last taken.
     pub calls: BTreeMap<(Call, String), u64>,
+    /// The highest value of [`Self::memory`] so far.
     pub peak_memory: u64,
     /// The pages that this incarnation has read, if they are recorded.
     pub footprint: Option<Footprint>,
@@ -82,27 +85,29 @@ pub(super) struct State {
     settings: DiskSettings,
     mode: Mode,
     has_power: bool,
+    /// The faults in force, by their ids.
     faults: BTreeMap<u32, Injection>,
     /// The calls that came while the disk was frozen.
-    held: Vec<Pending>,
+    calls_while_frozen: Vec<Pending>,
     /// The call that each fault has trapped.
-    trapped: BTreeMap<u32, Pending>,
-    /// The timers by their due times, with the count `timers_set` to break ties.
+    trapped_calls: BTreeMap<u32, Pending>,
+    /// The timers by their due times, with the count `timers_created` to break ties.
     timers: BTreeMap<(Instant, u64), Timer>,
-    timers_set: u64,
+    timers_created: u64,
     /// The zero of the volume's clock.
-    begun: Instant,
-    ticks: Arc<Condvar>,
+    clock_zero: Instant,
+    timer_wakeup: Arc<Condvar>,
     /// Wakes the executor when there is a new notice.
     wake: Box<dyn Fn() + Send>,
 }
 
+/// What the disk does with new calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
     Serving,
     /// The disk holds every call.
     Frozen,
-    /// The node is dying or down, so no call is held.
+    /// The node is dying or down, so no call is held. Calls have their effect at once, or fail if the power is off.
     Released,
     Closed,
 }
@@ -114,9 +119,10 @@ struct Pending {
     operation: Operation,
     stage: Stage,
     /// The fault that traps the call after its effect.
-    fault: Option<u32>,
+    trap_after_effect: Option<u32>,
 }
 
+/// How far a call has come on its way to its effect.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     New,
@@ -135,7 +141,7 @@ enum Timer {
 
 impl Server {
     pub fn new(settings: DiskSettings, wake: Box<dyn Fn() + Send>) -> Self {
-        let ticks = Arc::new(Condvar::new());
+        let timer_wakeup = Arc::new(Condvar::new());
         let state = State {
             volume: Volume::new(settings.profile),
             protected: Arc::default(),
@@ -154,15 +160,15 @@ impl Server {
             mode: Mode::Released,
             has_power: true,
             faults: BTreeMap::new(),
-            held: Vec::new(),
-            trapped: BTreeMap::new(),
+            calls_while_frozen: Vec::new(),
+            trapped_calls: BTreeMap::new(),
             timers: BTreeMap::new(),
-            timers_set: 0,
-            begun: Instant::now(),
-            ticks: Arc::clone(&ticks),
+            timers_created: 0,
+            clock_zero: Instant::now(),
+            timer_wakeup: Arc::clone(&timer_wakeup),
             wake,
         };
-        Self { state: Mutex::new(state), ticks }
+        Self { state: Mutex::new(state), timer_wakeup }
     }
 
     pub fn lock(&self) -> MutexGuard<'_, State> {
@@ -181,7 +187,7 @@ impl Server {
                 state.expire(timer);
                 continue;
             }
-            let waited = self.ticks.wait_timeout(state, next.unwrap_or(Duration::from_secs(3_600)));
+            let waited = self.timer_wakeup.wait_timeout(state, next.unwrap_or(Duration::from_secs(3_600)));
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
     }
@@ -193,19 +199,20 @@ impl State {
         if incarnation == self.incarnation {
             self.is_used = true;
             self.has_synced |= io.as_ref().is_some_and(|io| io.call == Some(Call::Sync));
-            self.advance(Pending { io, operation, stage: Stage::New, fault: None });
+            self.advance(Pending { io, operation, stage: Stage::New, trap_after_effect: None });
         }
     }
 
     /// Accepts a call of a suite on the folder of its server. No fault sees it, and its effect is durable at once.
     pub fn call_from_suite(&mut self, incarnation: u64, operation: Operation) {
         if incarnation == self.incarnation {
-            let before = self.volume.latest_change();
+            let last_change = self.volume.latest_change();
+            // Lift the limit of a disk-full fault for this call.
             let room = self.volume.room.take();
-            let answer = operation(Ok(&mut self.volume));
+            let send_reply = operation(Ok(&mut self.volume));
             self.volume.room = room;
-            self.volume.sync_since(before);
-            answer();
+            self.volume.sync_since(last_change);
+            send_reply();
         }
     }
 
@@ -216,7 +223,7 @@ impl State {
     /// Replaces the files with those of a copy, and continues that copy's clock.
     pub fn restore(&mut self, copy: DiskState) {
         // Set the clock's zero back by the copy's age. The copy aged on this host, so that instant exists.
-        self.begun = Instant::now().checked_sub(copy.volume.age()).expect("this host has served it for so long");
+        self.clock_zero = Instant::now().checked_sub(copy.volume.age()).expect("this host has served it for so long");
         self.volume = copy.volume;
         self.protected = copy.protected;
 
@@ -250,7 +257,7 @@ impl State {
         if self.mode == Mode::Serving {
             self.freeze();
         } else if self.mode == Mode::Released && self.has_power {
-            self.volume.advance(self.begun.elapsed());
+            self.volume.advance(self.clock_zero.elapsed());
         }
         self.has_power = false;
     }
@@ -264,13 +271,14 @@ impl State {
         self.mode = Mode::Released;
         self.faults.values_mut().for_each(Injection::handle_kill);
 
-        // What a process has written to a mapped file is the kernel's, and survives a kill.
-        let trapped = std::mem::take(&mut self.trapped).into_values();
+        // Of the trapped calls, only writes of mapped pages go on: those pages belong to the kernel, so they survive a
+        // kill.
+        let trapped_calls = std::mem::take(&mut self.trapped_calls).into_values();
         let mut waiting: Vec<Pending> =
-            trapped.filter(|call| call.io.as_ref().is_some_and(|io| io.origin == Origin::Mapping)).collect();
+            trapped_calls.filter(|call| call.io.as_ref().is_some_and(|io| io.origin == Origin::Mapping)).collect();
         waiting.append(&mut self.take_delayed_calls());
         self.timers.clear();
-        waiting.append(&mut self.held);
+        waiting.append(&mut self.calls_while_frozen);
         for call in waiting {
             self.advance(call);
         }
@@ -290,7 +298,7 @@ impl State {
         self.has_power = false;
         self.release(self.incarnation);
         self.mode = Mode::Closed;
-        self.ticks.notify_one();
+        self.timer_wakeup.notify_one();
     }
 
     /// Begins a fault.
@@ -330,27 +338,29 @@ impl State {
     /// Takes a call through its remaining stages, until it is answered or has to wait.
     fn advance(&mut self, mut call: Pending) {
         match self.mode {
-            Mode::Frozen => return self.held.push(call),
+            Mode::Frozen => return self.calls_while_frozen.push(call),
             Mode::Released if self.has_power => {
                 call.stage = Stage::Due;
-                call.fault = None;
+                call.trap_after_effect = None;
             }
             // Without power the call is dropped, which fails it with EIO.
             Mode::Released | Mode::Closed => return,
             Mode::Serving => {}
         }
 
+        // A fault may trap the call, either now or after its effect.
         if let (Stage::New, Some(io)) = (call.stage, &call.io) {
             call.stage = Stage::Counted;
             self.count_call(io);
             let mut faults = self.faults.iter_mut();
-            match faults.find_map(|(id, fault)| Some((*id, fault.traps(io, &self.volume)?))) {
-                Some((fault, TrapTiming::AfterEffect)) => call.fault = Some(fault),
+            match faults.find_map(|(id, fault)| Some((*id, fault.try_trap(io, &self.volume)?))) {
+                Some((fault, TrapTiming::AfterEffect)) => call.trap_after_effect = Some(fault),
                 Some((fault, TrapTiming::BeforeEffect)) => return self.hold_call(fault, call),
                 None => {}
             }
         }
 
+        // The call waits for the disk's latency.
         if let (Stage::Counted, Some(io)) = (call.stage, &call.io) {
             call.stage = Stage::Due;
             let time = self.latency(io);
@@ -359,14 +369,14 @@ impl State {
             }
         }
 
-        let answer = self.execute(call.io.as_ref(), call.operation);
-        match call.fault {
+        let send_reply = self.execute(call.io.as_ref(), call.operation);
+        match call.trap_after_effect {
             // The effect has happened, so the fault holds a call that only replies.
             Some(fault) => self.hold_call(
                 fault,
-                Pending { io: None, operation: Box::new(|_| answer), stage: Stage::Due, fault: None },
+                Pending { io: None, operation: Box::new(|_| send_reply), stage: Stage::Due, trap_after_effect: None },
             ),
-            None => answer(),
+            None => send_reply(),
         }
     }
 
@@ -387,16 +397,16 @@ impl State {
             time = self.settings.sync;
         }
         for fault in self.faults.values_mut() {
-            time += fault.delays(io, &self.volume);
+            time += fault.added_delay(io, &self.volume);
         }
         time
     }
 
     /// Holds a call for the stall time of the fault that trapped it. If that fault has ended, the call goes on.
     fn hold_call(&mut self, fault: u32, mut call: Pending) {
-        call.fault = None;
+        call.trap_after_effect = None;
         let Some(stall) = self.faults.get_mut(&fault).and_then(Injection::hold) else { return self.advance(call) };
-        self.trapped.insert(fault, call);
+        self.trapped_calls.insert(fault, call);
         if stall.is_zero() { self.end_stall(fault) } else { self.set_timer(stall, Timer::Stall(fault)) }
     }
 
@@ -408,7 +418,7 @@ impl State {
                 self.notify(Notice::Stopped(fault));
             }
             Some(AfterStall::Resume) => {
-                if let Some(call) = self.trapped.remove(&fault) {
+                if let Some(call) = self.trapped_calls.remove(&fault) {
                     self.advance(call);
                 }
             }
@@ -436,14 +446,14 @@ impl State {
     }
 
     fn set_timer(&mut self, time: Duration, timer: Timer) {
-        self.timers_set += 1;
-        self.timers.insert((Instant::now() + time, self.timers_set), timer);
-        self.ticks.notify_one();
+        self.timers_created += 1;
+        self.timers.insert((Instant::now() + time, self.timers_created), timer);
+        self.timer_wakeup.notify_one();
     }
 
     fn freeze(&mut self) {
         if self.mode == Mode::Serving {
-            self.volume.advance(self.begun.elapsed());
+            self.volume.advance(self.clock_zero.elapsed());
             self.mode = Mode::Frozen;
         }
     }

@@ -27,7 +27,7 @@ pub(crate) struct SuiteFolder {
     /// The inode that each of the folder's files has on the disk.
     files: BTreeMap<PathBuf, Ino>,
     /// The number of the disk's last change before the server began.
-    imported: u64,
+    last_import_change: u64,
 }
 
 /// Distinguishes the calls of a server from those of its suite.
@@ -55,8 +55,8 @@ impl SuiteFolder {
 impl ServedDisk {
     /// Replaces the disk's files with copies of those in a folder, which are durable.
     pub fn borrow(&self, folder: OwnedFd) -> io::Result<SuiteFolder> {
-        let mut lent = SuiteFolder { folder, files: BTreeMap::new(), imported: 0 };
-        let root = lent.path();
+        let mut suite_folder = SuiteFolder { folder, files: BTreeMap::new(), last_import_change: 0 };
+        let root = suite_folder.path();
         let host_entries = entries(&root)?;
         if host_entries.iter().map(|(_, metadata)| metadata.len()).sum::<u64>() > self.settings.limit {
             let limit = shown(self.settings.limit);
@@ -69,15 +69,15 @@ impl ServedDisk {
         volume.clear();
         files::copy_in(&root, &host_entries, volume)?;
         volume.touch(ROOT)?.mode = root.metadata()?.mode();
-        lent.files = volume.walk();
+        suite_folder.files = volume.walk();
         for (path, metadata) in &host_entries {
-            if let Some(ino) = path.strip_prefix(&root).ok().and_then(|path| lent.files.get(path)) {
+            if let Some(ino) = path.strip_prefix(&root).ok().and_then(|path| suite_folder.files.get(path)) {
                 volume.touch(*ino)?.modified = metadata.modified()?;
             }
         }
         volume.sync_all();
-        lent.imported = volume.latest_change();
-        Ok(lent)
+        suite_folder.last_import_change = volume.latest_change();
+        Ok(suite_folder)
     }
 
     /// Serves the mount with this device, for the server in this network namespace.
@@ -110,7 +110,7 @@ impl ServedDisk {
         let before = volume.walk();
         let mut evidence = volume.lose_power(Survival::new(seed, keep_ppm), None);
 
-        // Suites wait for a pid file to vanish, and may have seen that.
+        // A removed pid file must not come back: suites wait for it to vanish, and this one may already have seen that.
         let is_pid_file = |path: &Path| path.extension().is_some_and(|ending| ending == "pid");
         for (path, ino) in volume.walk().into_iter().filter(|(path, _)| is_pid_file(path) && !before.contains_key(path))
         {
@@ -121,25 +121,28 @@ impl ServedDisk {
     }
 
     /// Writes what has changed back to the folder. With `is_damaged`, any file may have changed.
-    pub fn copy_back(&self, lent: &mut SuiteFolder, is_damaged: bool) -> io::Result<()> {
+    pub fn copy_back(&self, suite_folder: &mut SuiteFolder, is_damaged: bool) -> io::Result<()> {
         let volume = &self.server.lock().volume;
-        let root = lent.path();
+        let root = suite_folder.path();
         let current = volume.walk();
-        let before = std::mem::replace(&mut lent.files, current.clone());
+        let before = std::mem::replace(&mut suite_folder.files, current.clone());
+
+        // Remove the names that are gone or have another inode now, children before their parents.
         for (path, _) in before.iter().rev().filter(|(path, ino)| current.get(*path) != Some(ino)) {
             remove(&root.join(path))?;
         }
 
-        let mut written: BTreeMap<Ino, PathBuf> = BTreeMap::new();
+        // Write what is new or has changed. A further name of an inode becomes a hard link.
+        let mut first_paths: BTreeMap<Ino, PathBuf> = BTreeMap::new();
         for (path, ino) in &current {
             let is_new = before.get(path) != Some(ino);
-            if is_new || is_damaged || volume.has_changed_since(*ino, lent.imported) {
+            if is_new || is_damaged || volume.has_changed_since(*ino, suite_folder.last_import_change) {
                 let path = root.join(path);
-                match written.get(ino).filter(|_| is_new) {
+                match first_paths.get(ino).filter(|_| is_new) {
                     Some(first) => fs::hard_link(first, &path)?,
                     None => write_entry(volume, *ino, &path, is_new)?,
                 }
-                written.insert(*ino, path);
+                first_paths.insert(*ino, path);
             }
         }
         fs::set_permissions(root, permissions(volume.get(ROOT)?))

@@ -1,6 +1,9 @@
 //! Puts a server's data folder on its node's disk: the controller copies the files there, and the disk is mounted on
 //! the folder, for the suite too. When the server has ended, the files are copied back, and the suite is stopped
 //! meanwhile.
+//!
+//! A suite is a user's test command that starts its own servers. The tracer calls `copy_to_disk` when a server starts,
+//! `release_mount` when it ends, and `unmount_unused` from its loop. All work on its list `disk_mounts`.
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
@@ -104,13 +107,14 @@ impl Tracer {
     /// Has the data folder of a server copied to its disk. Returns the mount to make, if the folder needs one.
     pub(super) fn copy_to_disk(&mut self, id: ServerId) -> Result<Option<DiskMount>> {
         let Some(folder) = self.servers[&id].folder.clone() else { return Ok(None) };
-        if let Some(at) = self.overlapping_mount(&folder) {
-            let disk = &mut self.disk_mounts[at];
+        // A folder that is already on a disk stays there, and the servers share it.
+        if let Some(index) = self.overlapping_mount(&folder) {
+            let disk = &mut self.disk_mounts[index];
             disk.users.insert(id);
             disk.unused_since = None;
             disk.is_killed = false;
             disk.is_shared = true;
-            return self.report(&Report::Shared(self.disk_mounts[at].owner)).map(|()| None);
+            return self.report(&Report::Shared(self.disk_mounts[index].owner)).map(|()| None);
         }
 
         let is_new = !folder.exists() && DirBuilder::new().recursive(true).mode(0o700).create(&folder).is_ok();
@@ -136,6 +140,7 @@ impl Tracer {
         }))
     }
 
+    /// The files in a folder that any traced process has open, each with a descriptor to bind-mount it from.
     fn open_files_in(&self, folder: &Path) -> Vec<(PathBuf, File)> {
         let processes = BTreeSet::from_iter(self.threads.values().map(|thread| thread.process));
         let links = processes.into_iter().flat_map(|pid| {
@@ -157,7 +162,7 @@ impl Tracer {
         let is_empty = fs::read_dir(&path).is_ok_and(|mut entries| entries.next().is_none());
         if is_empty && umount2(&path, MntFlags::MNT_DETACH).is_ok() {
             disk.is_removed = true;
-            // The files from before the mount are still there.
+            // The mount hid the original files. Remove them, so that the rmdir succeeds.
             fs::read_dir(&path).into_iter().flatten().flatten().for_each(|entry| _ = remove(&entry.path()));
         }
     }
@@ -183,7 +188,7 @@ impl Tracer {
         for disk in Vec::from_iter(self.disk_mounts.extract_if(.., |disk| disk.is_unused() && disk.unmount())) {
             self.report(&Report::Returned { server: disk.owner, is_killed: disk.is_killed && !disk.is_removed })?;
             if disk.is_new && !disk.is_removed && !self.servers.contains_key(&disk.owner) {
-                // This only succeeds if the server has never used it.
+                // Remove a folder that was only created for the mount. This fails if the server has put files there.
                 let _ = fs::remove_dir(&disk.folder);
             }
         }

@@ -2,6 +2,9 @@
 //!
 //! A kill ends all processes but the main one, whose threads never run another instruction of the server: one of them
 //! executes a stand-in. So the suite keeps its child, and the next incarnation has the same pid and the same output.
+//!
+//! The [`Tracer`] calls these methods for each order of the controller and each ptrace stop of a server's thread. They
+//! move the server through its [`Stage`]s: after a kill `Dying`, `StandIn` and `Parked`, then `Starting` and `Running`.
 
 use std::fs::File;
 use std::time::{Duration, Instant};
@@ -59,11 +62,11 @@ impl Server {
 impl Tracer {
     pub(super) fn execute_order(&mut self, id: ServerId, order: Order) -> Result<()> {
         let threads = self.threads_of(Some(id));
-        // The controller has the report of its end already.
+        // If the server is gone, its end has already been reported.
         let Some(server) = self.servers.get_mut(&id) else { return Ok(()) };
         match order {
-            Order::Start => return self.start(id),
-            Order::Kill => return self.kill(id, &threads),
+            Order::Start => return self.start_server(id),
+            Order::Kill => return self.kill_server(id, &threads),
             Order::Pause => {
                 interrupt(&threads);
                 server.stage = Stage::Paused { held: Vec::new(), since: Some(Instant::now()) };
@@ -78,10 +81,12 @@ impl Tracer {
         Ok(())
     }
 
-    fn start(&mut self, id: ServerId) -> Result<()> {
+    /// Lets a parked stand-in execute the server, once the controller has its network namespace and has mounted its
+    /// disk.
+    fn start_server(&mut self, id: ServerId) -> Result<()> {
         let server = &self.servers[&id];
         let main = server.main;
-        // The suite may have killed it in this moment.
+        // The suite may have just killed the stand-in.
         let (Stage::Parked { .. }, Ok(network)) = (&server.stage, File::open(format!("/proc/{main}/ns/net"))) else {
             return Ok(());
         };
@@ -90,6 +95,7 @@ impl Tracer {
         let disk = self.copy_to_disk(id)?;
         let channel = self.channel.as_ref().expect("only the controller gives orders");
         channel.send(network)?;
+        // A loan is a data folder that lies on the node's disk while the server runs.
         let has_loan =
             disk.map(|disk| disk.mount(channel).map(|()| self.disk_mounts.push(disk))).transpose()?.is_some();
         self.report(&Report::Starting { server: id, has_loan, is_abandoned })?;
@@ -104,7 +110,8 @@ impl Tracer {
         Ok(())
     }
 
-    fn kill(&mut self, id: ServerId, threads: &[Pid]) -> Result<()> {
+    /// Kills all processes of a server but the main one, which is stopped in order to become a stand-in.
+    fn kill_server(&mut self, id: ServerId, threads: &[Pid]) -> Result<()> {
         let server = self.servers.get_mut(&id).expect("the caller has found it");
         // The main process stops first, so that it never sees a child die.
         interrupt(threads);
@@ -137,10 +144,10 @@ impl Tracer {
         let server = self.servers.get_mut(&id).expect("it was just found");
 
         match &mut server.stage {
-            Stage::Running if is_from_suite && hand_to_first_thread(process, thread, next) => resume(thread, 0),
+            Stage::Running if is_from_suite && forward_to_main_thread(process, thread, next) => resume(thread, 0),
             Stage::Running => next.apply(thread),
             Stage::Paused { held, .. } => held.push((thread, next)),
-            // It was created during the kill.
+            // This process was created during the kill, and must die too.
             _ if process != server.main => _ = kill(process, Signal::SIGKILL),
             Stage::Dying if event == libc::PTRACE_EVENT_STOP => {
                 server.stage = Stage::StandIn;
@@ -150,24 +157,26 @@ impl Tracer {
                 }
                 resume(thread, 0);
             }
-            // Within a system call, a thread can't be sent elsewhere. It stops again before it returns.
+            // Within a system call, a thread can't be made to execute the stand-in. Stop it again before it returns.
             Stage::Dying => {
                 interrupt(&[thread]);
                 resume(thread, 0);
             }
-            // The stand-in's exec ends the other threads.
+            // Leave the server's other threads stopped. The stand-in's exec will end them.
             Stage::StandIn if thread != server.stand_in_thread && event != libc::PTRACE_EVENT_EXEC => {}
             Stage::Starting if event == libc::PTRACE_EVENT_EXEC => {
                 server.stage = Stage::Running;
                 resume(thread, 0);
             }
+            // This is the stand-in itself. It parks by sending itself `PARK`.
             stage => {
                 server.stand_in_thread = thread;
                 match next {
                     Continuation::Run(signal) if signal == PARK as i32 && raw::sender(thread) == Some(process) => {
                         *stage = Stage::Parked { is_reported: false };
                     }
-                    // Any other signal was meant for a handler of the server.
+                    // Any other signal was meant for a handler of the server. Only a request to end or a crash ends the
+                    // stand-in.
                     Continuation::Run(signal @ 1..) if is_from_suite && raw::bit(signal) & TERMINATION_SIGNALS != 0 => {
                         resume(thread, libc::SIGTERM)
                     }
@@ -183,8 +192,8 @@ impl Tracer {
     /// Reports the servers that have parked or paused, and ends the parked ones that the suite is done with.
     pub(super) fn poll_servers(&mut self) -> Result<()> {
         for id in Vec::from_iter(self.servers.iter().filter(|(_, server)| server.is_waiting()).map(|(id, _)| *id)) {
-            let threads = self.threads_of(Some(id)).len();
-            if matches!(self.servers[&id].stage, Stage::Parked { is_reported: false }) && threads == 1 {
+            let thread_count = self.threads_of(Some(id)).len();
+            if matches!(self.servers[&id].stage, Stage::Parked { is_reported: false }) && thread_count == 1 {
                 self.release_mount(id, false);
                 self.unmount_unused()?;
             }
@@ -196,12 +205,12 @@ impl Tracer {
                     server.stage = Stage::StandIn;
                     resume(server.main, libc::SIGTERM);
                 }
-                Stage::Parked { is_reported: is_reported @ false } if threads == 1 && !is_still_mounted => {
+                Stage::Parked { is_reported: is_reported @ false } if thread_count == 1 && !is_still_mounted => {
                     *is_reported = true;
                     self.report(&Report::Parked(id))?;
                 }
                 Stage::Paused { held, since }
-                    if held.len() >= threads || since.is_some_and(|since| since.elapsed() > PAUSE_WAIT) =>
+                    if held.len() >= thread_count || since.is_some_and(|since| since.elapsed() > PAUSE_WAIT) =>
                 {
                     *since = None;
                     self.report(&Report::Paused(id))?;
@@ -213,9 +222,9 @@ impl Tracer {
     }
 }
 
-/// Forwards a termination signal to the first thread of a process, which gets it when nothing is traced. Python relies
-/// on that.
-fn hand_to_first_thread(process: Pid, thread: Pid, next: Continuation) -> bool {
+/// Forwards a termination signal to the main thread of a process, which would get it if nothing were traced. Python
+/// relies on that. Returns whether the signal was forwarded.
+fn forward_to_main_thread(process: Pid, thread: Pid, next: Continuation) -> bool {
     let Continuation::Run(signal @ 1..) = next else { return false };
     thread != process
         && raw::bit(signal) & TERMINATION_SIGNALS != 0

@@ -1,4 +1,8 @@
 //! The servers of a suite, from the exec that starts one to the end of its last process.
+//!
+//! A suite is a user's test command that starts and stops its own servers. The [`Tracer`] follows all its processes
+//! with ptrace, and calls these methods at each exec, signal and exit. An exec that matches a `started-as` pattern
+//! stays stopped in `pending_servers`, until the controller has been asked for a node. It then moves to `servers`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -31,25 +35,29 @@ use crate::testbed::launcher::{self, DataFolder, Match, ServerCommand};
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The paths of inherited descriptors.
-const STREAMS: [&str; 3] = ["/dev/stdin", "/dev/fd", "/proc/self/fd"];
+const DESCRIPTOR_PATHS: [&str; 3] = ["/dev/stdin", "/dev/fd", "/proc/self/fd"];
 
+/// A server that the suite has started, with all its processes.
 pub(super) struct Server {
     /// The index of the pattern that the server matches.
     pattern: usize,
     pub stage: Stage,
-    /// The process whose end is that of the server: the first one, or else the daemon that it has left.
+    /// The process whose exit ends the server: the first one, or else the daemon that it has forked before it exited.
     pub main: Pid,
     /// The thread of that process which runs the stand-in.
     pub stand_in_thread: Pid,
+    /// The living processes of the server.
     pub processes: BTreeSet<Pid>,
     /// The status of the main process, once that has ended.
     pub status: Option<ExitStatus>,
+    /// The command, environment and descriptors with which the server starts.
     pub exec: ExecSpec,
+    /// The arguments for a restart after a fault.
     pub restart_arguments: Vec<String>,
     /// Whether a fault has killed the server, and it has not listened since.
     pub is_restarting: bool,
     /// The files that the server's arguments named when it started.
-    inputs: Vec<PathBuf>,
+    input_files: Vec<PathBuf>,
     /// The node's log; `None` for a server without a node.
     pub log: Option<File>,
     /// The server's data folder, if its node has a disk for that.
@@ -58,23 +66,25 @@ pub(super) struct Server {
     pub network: Option<u64>,
     /// The server's ports on the suite's own machine, where they must not look free.
     pub reserved: BTreeMap<SocketAddr, OwnedFd>,
-    /// The signals that the suite has sent to each process of the server.
+    /// The signals that the suite has sent to each process of the server, as a bit mask.
     pub signals: BTreeMap<Pid, u64>,
 }
 
 /// A process that has stopped right after its exec of a server, and waits for a node.
 pub(super) struct PendingServer {
     pid: Pid,
+    /// The pattern that the command matches, and the node's number if the command shows it.
     found: Match,
     exec: ExecSpec,
+    /// The server's data folder, if the description says how to find it.
     folder: Option<PathBuf>,
     since: Instant,
 }
 
 /// The signals with which a suite ends a server, apart from SIGKILL.
 pub(super) const TERMINATION_SIGNALS: u64 = raw::bit(libc::SIGTERM) | raw::bit(libc::SIGINT) | raw::bit(libc::SIGQUIT);
-/// The signals with which a suite makes a server crash, perhaps of another signal. After SIGQUIT, many servers go on or
-/// shut down.
+/// The signals with which a suite makes a server crash, even if the server then dies of another one. SIGQUIT is not
+/// among them, since many servers survive it or shut down.
 const FATAL_SIGNALS: u64 = raw::bit(libc::SIGILL)
     | raw::bit(libc::SIGTRAP)
     | raw::bit(libc::SIGABRT)
@@ -97,11 +107,11 @@ impl Server {
     /// Whether the suite has removed what the server needs for a restart, or the server had an input that can be read
     /// only once.
     pub fn is_abandoned(&self) -> bool {
-        let is_stream = |path: PathBuf| STREAMS.iter().any(|stream| path.starts_with(stream));
+        let is_stream = |path: PathBuf| DESCRIPTOR_PATHS.iter().any(|stream| path.starts_with(stream));
         !self.folder.iter().chain([&self.exec.folder]).all(|folder| folder.is_dir())
-            || !self.inputs.iter().all(|input| input.exists())
+            || !self.input_files.iter().all(|input| input.exists())
             || self.exec.arguments.iter().any(|argument| argument == "-")
-            || paths_of(&self.exec).any(is_stream)
+            || paths_in_arguments(&self.exec).any(is_stream)
     }
 
     /// Whether the server has its data folder on a disk, and all its processes have got SIGKILL.
@@ -111,10 +121,10 @@ impl Server {
     }
 
     /// Whether a new server with this data folder should wait for this server to end.
-    fn is_exiting_before(&self, folder: Option<&PathBuf>) -> bool {
-        let has_folder = self.folder.as_ref().zip(folder).is_some_and(|(own, other)| overlap(own, other));
+    fn must_end_before(&self, folder: Option<&PathBuf>) -> bool {
+        let shares_folder = self.folder.as_ref().zip(folder).is_some_and(|(own, other)| overlap(own, other));
         Status::of(self.main).pending_signals() & raw::bit(libc::SIGKILL) != 0
-            || has_folder && (self.status.is_some() || self.has_received(self.main, TERMINATION_SIGNALS))
+            || shares_folder && (self.status.is_some() || self.has_received(self.main, TERMINATION_SIGNALS))
     }
 }
 
@@ -123,9 +133,12 @@ impl Tracer {
     pub(super) fn recognize(&mut self, pid: Pid) -> bool {
         // A program that can't be read, such as one of 32 bits, runs in place.
         let pending = self.pending_server(pid).ok().flatten();
-        pending.map(|pending| self.pending_servers.push(pending)).is_some()
+        let Some(pending) = pending else { return false };
+        self.pending_servers.push(pending);
+        true
     }
 
+    /// Reads the command and the state of a process that has just called exec; `None` if it matches no pattern.
     fn pending_server(&self, pid: Pid) -> io::Result<Option<PendingServer>> {
         let tracee = Tracee::new(pid)?;
         let Some((found, program, arguments)) = tracee.find(self.patterns.iter().map(|(pattern, _)| pattern))? else {
@@ -153,15 +166,16 @@ impl Tracer {
         Ok(Some(PendingServer { pid, found, exec, folder, since: Instant::now() }))
     }
 
-    /// Gives the new servers their nodes. One that takes over from another waits for that one's node and data folder.
+    /// Gives the pending servers their nodes. If the suite is restarting a server, the new one first waits until the
+    /// old one has released its node and data folder.
     pub(super) fn admit_pending_servers(&mut self) -> Result<()> {
         for pending in std::mem::take(&mut self.pending_servers) {
             let folder = pending.folder.as_ref();
-            let is_early = self.servers.values().any(|server| server.is_exiting_before(folder))
+            let must_wait = self.servers.values().any(|server| server.must_end_before(folder))
                 || folder
                     .and_then(|folder| self.overlapping_mount(folder))
                     .is_some_and(|at| self.disk_mounts[at].is_unused());
-            if is_early && pending.since.elapsed() < HANDOVER_TIMEOUT {
+            if must_wait && pending.since.elapsed() < HANDOVER_TIMEOUT {
                 self.pending_servers.push(pending);
             } else {
                 self.admit(pending)?;
@@ -170,17 +184,21 @@ impl Tracer {
         Ok(())
     }
 
+    /// Asks the controller for a node, and resumes the process: as that node's stand-in, or unchanged if it gets none.
     fn admit(&mut self, PendingServer { pid, found, exec, folder, .. }: PendingServer) -> Result<()> {
         self.read_output()?;
         self.last_server += 1;
         let id = self.last_server;
         let command = Box::new(command_of(&exec));
+
+        // Without a controller, this is a trial run, which only lists the servers.
         if self.channel.is_none() {
             let running = self.servers.values().filter(|server| server.pattern == found.pattern).count() + 1;
             let arguments = command.arguments.clone();
             let data_folder = DataFolder::guess(&command);
             report(&launcher::Report::Server { pattern: found.pattern, running, arguments, data_folder });
         }
+
         let reply = self.ask(&Report::New { server: id, found, pid: pid.as_raw(), command, folder: folder.clone() })?;
 
         let mut server = Server {
@@ -190,7 +208,7 @@ impl Tracer {
             stand_in_thread: pid,
             processes: BTreeSet::from([pid]),
             status: None,
-            inputs: paths_of(&exec).filter(|path| path.is_file()).collect(),
+            input_files: paths_in_arguments(&exec).filter(|path| path.is_file()).collect(),
             exec,
             restart_arguments: Vec::new(),
             is_restarting: false,
@@ -213,9 +231,10 @@ impl Tracer {
                 server.exec.environment.retain(|entry| !entry.starts_with(format!("{name}=").as_bytes()));
                 server.exec.environment.push(format!("{name}={value}").into_bytes());
             }
-            // The suite may have killed it meanwhile.
+            // Make the process execute the stand-in. That fails if the suite has killed it meanwhile.
             let _ = replace(pid, &server.exec.command(id)?);
         }
+
         self.threads.insert(pid, Thread { process: pid, server: Some(id) });
         self.servers.insert(id, server);
         resume(pid, 0);
@@ -227,15 +246,15 @@ impl Tracer {
         let (Continuation::Run(signal @ 1..), Some(server)) = (next, self.servers.get_mut(&id)) else {
             return Ok(false);
         };
-        // A sender that has ended may have been the suite's `kill`.
+        // Any sender outside the server counts as the suite, even one that has already exited, as `kill` does.
         let is_from_suite = raw::sender(thread).is_some_and(|sender| !server.processes.contains(&sender));
         if is_from_suite {
-            let sent = server.signals.entry(self.threads[&thread].process).or_default();
+            let sent_mask = server.signals.entry(self.threads[&thread].process).or_default();
             // Only the last request to end counts: SIGQUIT may have asked for a thread dump.
             if raw::bit(signal) & TERMINATION_SIGNALS != 0 {
-                *sent &= !TERMINATION_SIGNALS;
+                *sent_mask &= !TERMINATION_SIGNALS;
             }
-            *sent |= raw::bit(signal);
+            *sent_mask |= raw::bit(signal);
             if raw::bit(signal) & FATAL_SIGNALS != 0 {
                 let is_main = self.threads[&thread].process == server.main;
                 self.report(&Report::Provoked { server: id, is_main })?;
@@ -253,16 +272,19 @@ impl Tracer {
             return Ok(());
         }
 
-        // A child's exit code may stand for anything. That of a wrapper script stands for its server's signal.
+        // Decide whether this is a crash. An exit code such as 139 counts as a signal only for the main process, which
+        // may be a wrapper script. A crash that the suite has provoked with a signal does not count.
         let is_fatal =
             crash_signal(&status_text(status)).is_some() && (status.signal().is_some() || thread == server.main);
         let is_from_sigquit = status.signal() == Some(libc::SIGQUIT) || status.code() == Some(128 + libc::SIGQUIT);
-        let causes = if is_from_sigquit { raw::bit(libc::SIGQUIT) } else { FATAL_SIGNALS };
+        let explaining_signals = if is_from_sigquit { raw::bit(libc::SIGQUIT) } else { FATAL_SIGNALS };
         let is_provoked = server.signals.keys().any(|process| {
             (*process == thread || *process == server.main || status.signal().is_none())
-                && server.has_received(*process, causes)
+                && server.has_received(*process, explaining_signals)
         });
         let has_crashed = is_fatal && !is_provoked && server.stage.runs_server();
+
+        // If the main process exits cleanly and leaves another one behind, the server has daemonized.
         if thread == server.main && server.status.is_none() {
             match server.processes.first() {
                 Some(daemon) if status.success() && !server.has_received(thread, TERMINATION_SIGNALS) => {
@@ -272,15 +294,16 @@ impl Tracer {
             }
         }
 
-        let is_over = server.processes.is_empty();
+        let has_no_processes = server.processes.is_empty();
         if has_crashed {
             self.read_output()?;
             self.report(&Report::Crashed { server: id, status: status_text(status) })?;
         }
-        if is_over { self.end_server(id, status) } else { Ok(()) }
+        if has_no_processes { self.end_server(id, status) } else { Ok(()) }
     }
 
-    fn end_server(&mut self, id: ServerId, last: ExitStatus) -> Result<()> {
+    /// Removes a server whose last process has exited, releases its disk, and reports its end.
+    fn end_server(&mut self, id: ServerId, last_status: ExitStatus) -> Result<()> {
         let server = self.servers.remove(&id).expect("it has just ended");
         self.read_output()?;
         self.release_mount(id, server.is_killed() && server.stage.runs_server());
@@ -289,12 +312,16 @@ impl Tracer {
         let is_signalled = server.is_killed()
             || server.has_received(server.main, TERMINATION_SIGNALS | FATAL_SIGNALS)
             || !server.stage.runs_server();
-        self.report(&Report::Ended { server: id, status: status_text(server.status.unwrap_or(last)), is_signalled })
+        self.report(&Report::Ended {
+            server: id,
+            status: status_text(server.status.unwrap_or(last_status)),
+            is_signalled,
+        })
     }
 }
 
 /// The paths that a server's arguments may mean.
-fn paths_of(exec: &ExecSpec) -> impl Iterator<Item = PathBuf> {
+fn paths_in_arguments(exec: &ExecSpec) -> impl Iterator<Item = PathBuf> {
     let words = exec.arguments.iter().skip(1).map(|word| word.rsplit_once('=').map_or(&**word, |(_, value)| value));
     words.map(|word| exec.folder.join(word))
 }

@@ -72,9 +72,11 @@ pub(super) fn main(Argument { file }: &Argument) -> Result<()> {
     }
     std::env::set_current_dir("/")?;
     enter_new_network().context("failed to create a network namespace for a server")?;
+    // The tracer holds this process here until the node starts.
     raise(PARK)?;
 
     if exec.is_restart {
+        // Reap the children of the killed incarnation. Its seccomp rules are still in force.
         while reap(ANY, Wait::Poll).is_some() {}
     } else {
         trace(&calls::server_rules()).context("failed to watch the output of a server")?;
@@ -94,6 +96,7 @@ pub(super) fn main(Argument { file }: &Argument) -> Result<()> {
 fn close_own_descriptors(exec: &ExecSpec) -> Result<()> {
     for number in descriptors_of(Pid::this()) {
         let is_inherited = exec.descriptors.get(&number) == Some(&inode_of(Pid::this(), number));
+        // The link of a pipe reads `pipe:[N]`, which is not an absolute path.
         let is_pipe = || fs::read_link(format!("/proc/self/fd/{number}")).is_ok_and(|target| target.is_relative());
         if !is_inherited || is_pipe() && raw::is_broken_pipe(number) {
             let _ = close(number);
@@ -101,9 +104,9 @@ fn close_own_descriptors(exec: &ExecSpec) -> Result<()> {
     }
     // The server has closed some that it inherited, or nobody reads them any more. Its next incarnation expects them to
     // work.
-    let open_ones = descriptors_of(Pid::this()).into_iter().filter(|number| inode_of(Pid::this(), *number) != 0);
-    let open_ones = Vec::from_iter(open_ones);
-    for number in (0..=2).chain(exec.descriptors.keys().copied()).filter(|number| !open_ones.contains(number)) {
+    let open_numbers = descriptors_of(Pid::this()).into_iter().filter(|number| inode_of(Pid::this(), *number) != 0);
+    let open_numbers = Vec::from_iter(open_numbers);
+    for number in (0..=2).chain(exec.descriptors.keys().copied()).filter(|number| !open_numbers.contains(number)) {
         raw::move_descriptor(open(Path::new("/dev/null"), OFlag::O_RDWR, Mode::empty())?, number);
     }
     Ok(())

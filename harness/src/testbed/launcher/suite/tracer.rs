@@ -1,5 +1,8 @@
 //! `temblor suite`: runs a suite under ptrace(2), and ends as the suite does. Its end kills whatever the suite has
 //! left.
+//!
+//! A suite is a user's test command that starts its own servers. This file has the tracer's loop, which tracks each
+//! thread and its server. `servers` gives new servers their nodes, and `faults` carries out the controller's orders.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -36,23 +39,30 @@ const POLL_MS: u8 = 5;
 /// The most stops that are handled before the controller's orders get their turn.
 const STOPS_MAX: usize = 100;
 
+/// The state of all traced processes.
 pub(super) struct Tracer {
+    /// The `started-as` patterns, each with the rule for finding the data folder of such a server.
     pub patterns: Vec<(Pattern, Option<DataFolder>)>,
-    /// The connection to the controller; `None` in a survey.
+    /// The connection to the controller; `None` in a survey, the trial run that only lists the servers.
     pub channel: Option<Channel>,
     pub threads: BTreeMap<Pid, Thread>,
     pub servers: BTreeMap<ServerId, Server>,
+    /// The latest id that a server has got.
     pub last_server: ServerId,
     /// The processes that have executed a server, and wait for their node.
     pub pending_servers: Vec<PendingServer>,
+    /// The data folders that are mounted from nodes' disks.
     pub disk_mounts: Vec<DiskMount>,
+    /// The suite's threads that have just killed a server, and are held until it has died.
     pub killers: Killers,
+    /// The suite's stdout and stderr, which show its test cases.
     output: Output,
 }
 
 #[derive(Clone, Copy)]
 pub(super) struct Thread {
     pub process: Pid,
+    /// `None` for a thread of the suite itself.
     pub server: Option<ServerId>,
 }
 
@@ -78,7 +88,7 @@ pub(super) fn main(spec: &SuiteSpec, command: &[String]) -> Result<()> {
         .stdout(output.writer.try_clone()?)
         .stderr(output.writer.try_clone()?);
     if channel.is_none() {
-        // The input of a survey's machine never ends.
+        // In a survey, this process's stdin never ends, so a suite that reads it would hang.
         suite.stdin(Stdio::null());
     }
     // In a session of its own, the suite can signal its whole process group.
@@ -105,6 +115,7 @@ pub(super) fn main(spec: &SuiteSpec, command: &[String]) -> Result<()> {
 fn enter_copy(PrivateCopy { logs, kept }: &PrivateCopy, folder: &Path) -> Result<()> {
     let workspace = Workspace::create_in_own_namespace(logs, folder)?;
     let view = View { logs: logs.clone(), roots: workspace.roots.clone(), kept: kept.clone(), copy: None };
+    // Dropping it would delete the copy, which is the controller's job.
     std::mem::forget(workspace);
     view.mount()?;
 
@@ -115,19 +126,21 @@ fn enter_copy(PrivateCopy { logs, kept }: &PrivateCopy, folder: &Path) -> Result
 }
 
 impl Tracer {
+    /// Handles stops, exits and orders until the suite's first process, `root`, exits.
     fn run(&mut self, root: Pid) -> Result<ExitStatus> {
-        let children = watch_children()?;
+        let child_events = watch_children()?;
         loop {
-            while children.read_signal()?.is_some() {}
-            let mut stops = 0;
-            while let Some((thread, end)) = raw::peek().filter(|_| stops < STOPS_MAX) {
-                stops += 1;
-                match end {
-                    // Its parent learns of the end only after the data folder is back.
+            while child_events.read_signal()?.is_some() {}
+            let mut handled_stops = 0;
+            while let Some((thread, exit_status)) = raw::peek().filter(|_| handled_stops < STOPS_MAX) {
+                handled_stops += 1;
+                match exit_status {
+                    // Reap the thread last, so that its parent learns of the end only once the data folder has been
+                    // restored.
                     Some(status) => self.handle_end(thread, status).map(|()| _ = reap(thread, Wait::Poll))?,
-                    None => self.take_stop(thread)?,
+                    None => self.handle_stop(thread)?,
                 }
-                if let Some(status) = end.filter(|_| thread == root) {
+                if let Some(status) = exit_status.filter(|_| thread == root) {
                     return self.read_output().map(|()| status);
                 }
             }
@@ -144,7 +157,7 @@ impl Tracer {
             self.poll_servers()?;
             self.admit_pending_servers()?;
 
-            let timeout = if stops == STOPS_MAX || self.channel.as_ref().is_some_and(Channel::has_backlog) {
+            let timeout = if handled_stops == STOPS_MAX || self.channel.as_ref().is_some_and(Channel::has_backlog) {
                 PollTimeout::ZERO
             } else if self.is_waiting() {
                 POLL_MS.into()
@@ -152,7 +165,7 @@ impl Tracer {
                 PollTimeout::NONE
             };
             let inputs =
-                [children.as_fd(), self.output.as_fd()].into_iter().chain(self.channel.iter().map(AsFd::as_fd));
+                [child_events.as_fd(), self.output.as_fd()].into_iter().chain(self.channel.iter().map(AsFd::as_fd));
             let _ = poll(&mut Vec::from_iter(inputs.map(|input| PollFd::new(input, PollFlags::POLLIN))), timeout);
         }
     }
@@ -164,11 +177,12 @@ impl Tracer {
             || self.servers.values().any(Server::is_waiting)
     }
 
-    /// Reports the cases that have ended.
+    /// Reads the suite's output, and reports the test cases that have ended.
     pub fn read_output(&mut self) -> Result<()> {
         self.output.read().into_iter().try_for_each(|case| self.report(&Report::Case(case)))
     }
 
+    /// Sends a report to the controller, and waits for its reply.
     pub fn ask(&mut self, report: &Report) -> Result<Reply> {
         let reply = self.channel.as_mut().map_or(Ok(Reply::Refused), |channel| channel.ask(report));
         reply.context("temblor no longer listens to the suite")
@@ -178,7 +192,8 @@ impl Tracer {
         self.ask(report).map(drop)
     }
 
-    fn take_stop(&mut self, thread: Pid) -> Result<()> {
+    /// Handles a ptrace stop of a thread, and decides how it continues.
+    fn handle_stop(&mut self, thread: Pid) -> Result<()> {
         // A kill may have ended the stop. The exit is then handled in a later round.
         let Some(stop) = raw::take_stop(thread) else { return Ok(()) };
         let signal = stop & 0xFF;
@@ -188,15 +203,15 @@ impl Tracer {
             return Ok(());
         };
 
-        let other = || ptrace::getevent(thread).map(|pid| Pid::from_raw(pid as i32));
+        let event_pid = || ptrace::getevent(thread).map(|pid| Pid::from_raw(pid as i32));
         match event {
             libc::PTRACE_EVENT_FORK | libc::PTRACE_EVENT_VFORK | libc::PTRACE_EVENT_CLONE => {
-                // The parent may end before the child's first stop.
-                let _ = other().map(|child| self.register(child));
+                // Register the child now, because the parent may end before the child first stops.
+                let _ = event_pid().map(|child| self.register(child));
             }
             libc::PTRACE_EVENT_EXEC => {
                 // The thread that has called `exec` goes on under the number of its process.
-                let _ = other().map(|former| (former != thread).then(|| self.threads.remove(&former)));
+                let _ = event_pid().map(|former| (former != thread).then(|| self.threads.remove(&former)));
                 if server.is_none() && self.recognize(thread) {
                     return Ok(());
                 }
@@ -234,7 +249,7 @@ impl Tracer {
         let creator = if process == thread { status.pid("PPid") } else { process };
         let server = match self.threads.get(&creator) {
             Some(creator) => creator.server,
-            // Its parent was killed in this moment.
+            // Its parent has just been killed, so recognize the server by its network namespace.
             None => {
                 let network = network_of(thread);
                 self.servers

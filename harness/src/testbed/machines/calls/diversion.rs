@@ -1,4 +1,8 @@
 //! Decides which packets go to the proxy's mirrors instead of to the machines.
+//!
+//! A mirror is a network namespace of the proxy with the same address as a machine. The router offers each frame to
+//! [`Diversion::intercept`]. A SYN on a diverted link waits until the proxy has connected to the real server, and the
+//! connection's later frames then go to the server's mirror.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -18,7 +22,7 @@ const DIRECT: u8 = 2;
 const REFUSED: u8 = 3;
 /// After this many new connections, the flows that had already ended at the previous sweep are forgotten.
 const SWEEP_INTERVAL: u64 = 8_192;
-/// The most frames that wait of one connection. TCP sends the others again.
+/// The most blocked frames that are kept for one connection. TCP resends the others.
 const HELD_MAX: usize = 32;
 
 pub(in crate::testbed::machines) struct Diversion {
@@ -26,10 +30,11 @@ pub(in crate::testbed::machines) struct Diversion {
     pub mirrors: Vec<Arc<Tap>>,
     /// The links whose new connections are diverted, each from the caller to the server.
     pub links: BTreeSet<(usize, usize)>,
+    /// The diverted connections, by caller and server.
     flows: BTreeMap<(Endpoint, Endpoint), Flow>,
-    /// What cuts have kept from passing between the proxy and servers, by sender and receiver.
+    /// The frames between the proxy and servers that a partition blocks, by sender and receiver.
     blocked: BTreeMap<(Endpoint, Endpoint), Vec<Vec<u8>>>,
-    opened: u64,
+    flows_opened: u64,
     proxy: UnboundedSender<Opening>,
 }
 
@@ -38,7 +43,7 @@ struct Flow {
     sequence: u32,
     /// The connection's stage, which the proxy shares until the connection has ended.
     stage: Arc<AtomicU8>,
-    has_ended: bool,
+    had_ended_at_sweep: bool,
 }
 
 /// A SYN that waits for the proxy.
@@ -47,6 +52,7 @@ pub(super) struct Opening {
     pub server: Endpoint,
     frame: Vec<u8>,
     stage: Arc<AtomicU8>,
+    /// The taps of the server's machine and of its mirror.
     machine: Arc<Tap>,
     mirror: Arc<Tap>,
 }
@@ -68,7 +74,14 @@ impl Opening {
 
 impl Diversion {
     pub(super) fn new(mirrors: Vec<Arc<Tap>>, proxy: UnboundedSender<Opening>) -> Self {
-        Self { mirrors, links: BTreeSet::new(), flows: BTreeMap::new(), blocked: BTreeMap::new(), opened: 0, proxy }
+        Self {
+            mirrors,
+            links: BTreeSet::new(),
+            flows: BTreeMap::new(),
+            blocked: BTreeMap::new(),
+            flows_opened: 0,
+            proxy,
+        }
     }
 
     /// Whether the proxy has the connection that `caller` has opened.
@@ -89,6 +102,7 @@ impl Diversion {
             return false;
         };
 
+        // A SYN with another sequence number opens a new connection on the same ports.
         let flow_of_packet =
             self.flows.get(&(from, to)).filter(|flow| !segment.is_initial_syn || flow.sequence == segment.sequence);
         // If a refusal gets lost, the same SYN comes again.
@@ -98,7 +112,10 @@ impl Diversion {
             None if segment.is_initial_syn && self.links.contains(&(from.machine, to.machine)) => {
                 let stage = Arc::new(AtomicU8::new(CONNECTING));
                 let mirror = Arc::clone(&self.mirrors[to.machine]);
-                self.add((from, to), Flow { sequence: segment.sequence, stage: Arc::clone(&stage), has_ended: false });
+                self.add(
+                    (from, to),
+                    Flow { sequence: segment.sequence, stage: Arc::clone(&stage), had_ended_at_sweep: false },
+                );
                 // The proxy only ends with the run.
                 let _ = self.proxy.send(Opening {
                     caller: from,
@@ -114,7 +131,8 @@ impl Diversion {
         true
     }
 
-    /// Keeps a frame until its cut ends: all that it holds, or else the last one, which then wakes the connection.
+    /// Keeps a frame until its partition ends. A partition that holds packets keeps all frames. One that drops them
+    /// keeps only the last, which wakes the connection afterwards.
     pub fn block(&mut self, ends: (Endpoint, Endpoint), frame: &[u8], is_held: bool) {
         let frames = self.blocked.entry(ends).or_default();
         frames.truncate(if is_held { HELD_MAX - 1 } else { 0 });
@@ -123,10 +141,11 @@ impl Diversion {
 
     /// Removes the frames that no cut blocks any more, each with its sender and receiver.
     pub fn unblock(&mut self, is_cut: impl Fn(Endpoint, Endpoint) -> bool) -> Vec<(Endpoint, Endpoint, Vec<u8>)> {
-        let free: BTreeMap<_, _>;
-        (self.blocked, free) =
+        let unblocked: BTreeMap<_, _>;
+        (self.blocked, unblocked) =
             std::mem::take(&mut self.blocked).into_iter().partition(|((from, to), _)| is_cut(*from, *to));
-        free.into_iter()
+        unblocked
+            .into_iter()
             .flat_map(|((from, to), frames)| frames.into_iter().map(move |frame| (from, to, frame)))
             .collect()
     }
@@ -137,9 +156,14 @@ impl Diversion {
     }
 
     fn add(&mut self, ends: (Endpoint, Endpoint), flow: Flow) {
-        self.opened += 1;
-        if self.opened.is_multiple_of(SWEEP_INTERVAL) {
-            self.flows.retain(|_, flow| !std::mem::replace(&mut flow.has_ended, Arc::strong_count(&flow.stage) == 1));
+        self.flows_opened += 1;
+        if self.flows_opened.is_multiple_of(SWEEP_INTERVAL) {
+            self.flows.retain(|_, flow| {
+                let is_stale = flow.had_ended_at_sweep;
+                // The proxy drops its reference to the stage when the connection ends.
+                flow.had_ended_at_sweep = Arc::strong_count(&flow.stage) == 1;
+                !is_stale
+            });
         }
         self.flows.insert(ends, flow);
     }

@@ -1,4 +1,8 @@
 //! The thread of the proxy: it opens the two sockets of each connection, and moves bytes between them and a [`Relay`].
+//!
+//! The sockets live in mirrors, which are network namespaces with the same addresses as the machines. So the proxy can
+//! connect to the server from the caller's address, and accept the caller at the server's. The [`Relay`] applies the
+//! faults; this file only does its I/O.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,9 +46,11 @@ pub(in crate::testbed::machines) struct CallProxy {
 struct MirrorSockets {
     proxy: CallProxy,
     namespaces: Vec<Namespace>,
+    /// The server addresses at which the proxy listens already.
     listening: RefCell<BTreeSet<SocketAddr>>,
     /// The handshakes that are under way, by caller and server.
-    awaited: RefCell<BTreeMap<(SocketAddr, SocketAddr), oneshot::Sender<TcpStream>>>,
+    pending_accepts: RefCell<BTreeMap<(SocketAddr, SocketAddr), oneshot::Sender<TcpStream>>>,
+    /// The read buffer, which all connections share.
     buffer: RefCell<Vec<u8>>,
 }
 
@@ -55,9 +61,14 @@ impl CallProxy {
             veths.into_iter().map(|veth| (veth.namespace, Arc::new(veth.tap))).unzip();
         let proxy = Self { registry: Arc::default(), clock };
         let (sender, mut openings) = mpsc::unbounded_channel();
-        let (listening, awaited) = Default::default();
-        let mirrors =
-            MirrorSockets { proxy: proxy.clone(), namespaces, listening, awaited, buffer: vec![0; READ_MAX].into() };
+        let (listening, pending_accepts) = Default::default();
+        let mirrors = MirrorSockets {
+            proxy: proxy.clone(),
+            namespaces,
+            listening,
+            pending_accepts,
+            buffer: vec![0; READ_MAX].into(),
+        };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         std::thread::Builder::new().name("calls".to_owned()).spawn(move || {
             let mirrors = Rc::new(mirrors);
@@ -70,6 +81,7 @@ impl CallProxy {
         Ok((proxy, Diversion::new(taps, sender)))
     }
 
+    /// Locks the registry, and updates its time.
     pub fn registry(&self) -> MutexGuard<'_, Registry> {
         let mut registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
         registry.now_ns = self.clock.now_ns();
@@ -78,17 +90,21 @@ impl CallProxy {
 }
 
 impl MirrorSockets {
+    /// Proxies one connection, from the caller's SYN until both sides have ended.
     async fn serve(self: Rc<Self>, opening: Opening) {
         let server = match self.connect(&opening).await {
             Ok(server) => server,
             Err(error) => return opening.bypass(&error),
         };
+
+        // The server has accepted. Let the caller's SYN through, and wait for the listener to hand its socket over.
         let (sender, accepted) = oneshot::channel();
-        self.awaited.borrow_mut().insert((opening.caller.address(), opening.server.address()), sender);
+        self.pending_accepts.borrow_mut().insert((opening.caller.address(), opening.server.address()), sender);
         opening.accept();
         let Ok(Ok(caller)) = timeout(HANDSHAKE_TIMEOUT, accepted).await else { return reset(server) };
+
         let route = Route { from: opening.caller.machine, to: opening.server.machine, port: opening.server.port };
-        // The programs have decided already how to pack their bytes.
+        // The programs have already chosen how to batch their writes, so the proxy must not delay them.
         let _ = caller.set_nodelay(true).and(server.set_nodelay(true));
         let mut relay = Relay::new(route);
         self.pump(&mut relay, [Some(caller), Some(server)]).await;
@@ -97,9 +113,9 @@ impl MirrorSockets {
 
     /// Connects to the server as the caller, and listens as the server.
     async fn connect(self: &Rc<Self>, &Opening { caller, server, .. }: &Opening) -> io::Result<TcpStream> {
-        let stream = self.bound(caller)?.connect(server.address()).await?;
+        let stream = self.bind_as(caller)?.connect(server.address()).await?;
         if !self.listening.borrow().contains(&server.address()) {
-            let listener = self.bound(server)?.listen(BACKLOG)?;
+            let listener = self.bind_as(server)?.listen(BACKLOG)?;
             let mirrors = Rc::clone(self);
             self.listening.borrow_mut().insert(server.address());
             spawn_local(async move {
@@ -108,8 +124,8 @@ impl MirrorSockets {
                         sleep(TICK).await;
                         continue;
                     };
-                    match mirrors.awaited.borrow_mut().remove(&(peer, server.address())) {
-                        Some(awaited) => awaited.send(stream).unwrap_or_else(reset),
+                    match mirrors.pending_accepts.borrow_mut().remove(&(peer, server.address())) {
+                        Some(waiter) => waiter.send(stream).unwrap_or_else(reset),
                         None => reset(stream),
                     }
                 }
@@ -118,7 +134,8 @@ impl MirrorSockets {
         Ok(stream)
     }
 
-    fn bound(&self, end: Endpoint) -> io::Result<TcpSocket> {
+    /// Creates a socket in an endpoint's mirror, bound to that endpoint's address and port.
+    fn bind_as(&self, end: Endpoint) -> io::Result<TcpSocket> {
         let socket = self.namespaces[end.machine].within(if end.address().is_ipv4() {
             TcpSocket::new_v4
         } else {
@@ -128,22 +145,27 @@ impl MirrorSockets {
         socket.bind(end.address()).map(|()| socket)
     }
 
+    /// Moves bytes until both sides have ended. `sockets` is indexed by side; a socket that was reset is `None`.
     async fn pump(&self, relay: &mut Relay, mut sockets: [Option<TcpStream>; 2]) {
         let mut is_shut = [false; 2];
         loop {
             let is_waiting = relay.advance(&mut self.proxy.registry());
-            let mut has_changed = false;
+
+            // Pass on the closes and resets that are due.
+            let mut has_reset = false;
             for side in [CALLER, SERVER] {
-                match (relay.end_for(side), &mut sockets[side]) {
+                match (relay.due_end(side), &mut sockets[side]) {
                     (Some(End::Close), Some(socket)) if !is_shut[side] => {
                         is_shut[side] = true;
                         let _ = socket.shutdown().await;
                     }
                     (Some(End::Reset), socket @ Some(_)) => {
                         sleep(TICK).await;
-                        socket.take().into_iter().for_each(reset);
+                        if let Some(socket) = socket.take() {
+                            reset(socket);
+                        }
                         relay.abandon(side);
-                        has_changed = true;
+                        has_reset = true;
                     }
                     _ => {}
                 }
@@ -152,7 +174,7 @@ impl MirrorSockets {
             if [CALLER, SERVER].iter().all(|&side| sockets[side].is_none() || relay.has_ended(side) && is_shut[side]) {
                 return;
             }
-            if has_changed {
+            if has_reset {
                 continue;
             }
 
@@ -168,6 +190,7 @@ impl MirrorSockets {
         }
     }
 
+    /// Does one non-blocking write and one read on a side's socket, and reports the results to the relay.
     fn transfer(&self, relay: &mut Relay, side: usize, socket: &TcpStream) {
         if !relay.output[side].is_empty() {
             match socket.try_write(&relay.output[side]) {
@@ -176,7 +199,7 @@ impl MirrorSockets {
                 Err(_) => relay.write_failed(side),
             }
         }
-        if relay.reads(side) {
+        if relay.can_read(side) {
             let buffer = &mut self.buffer.borrow_mut()[..];
             match socket.try_read(buffer) {
                 Ok(0) => relay.ended(side, End::Close, &mut self.proxy.registry()),
@@ -191,7 +214,7 @@ impl MirrorSockets {
 /// Waits until a side can do what the relay wants of it.
 async fn ready(relay: &Relay, side: usize, sockets: &[Option<TcpStream>; 2]) {
     let wanted = [
-        relay.reads(side).then_some(Interest::READABLE),
+        relay.can_read(side).then_some(Interest::READABLE),
         (!relay.output[side].is_empty()).then_some(Interest::WRITABLE),
     ];
     match sockets[side].as_ref().zip(wanted.into_iter().flatten().reduce(Interest::add)) {
@@ -200,6 +223,7 @@ async fn ready(relay: &Relay, side: usize, sockets: &[Option<TcpStream>; 2]) {
     }
 }
 
+/// Closes a socket with RST instead of FIN.
 fn reset(socket: TcpStream) {
     let _ = rustix::net::sockopt::set_socket_linger(&socket, Some(Duration::ZERO));
     drop(socket);

@@ -2,7 +2,7 @@
 //!
 //! The conductor arms and heals faults with [`CallOrder`]s, and reads [`CallNotice`]s. The proxy's connections all
 //! share the [`Registry`]. For each call, its connection calls `choose`, then `open`, and at the reply `answered`. The
-//! connection itself injects the chosen fault, and updates the public fields of its [`Armed`].
+//! connection itself injects the chosen fault, and updates the public fields of its [`ArmedFault`].
 
 use std::collections::BTreeMap;
 
@@ -32,19 +32,17 @@ pub(crate) struct Route {
 #[derive(Debug)]
 pub(crate) enum CallOrder {
     /// Wait for a call between these pairs of a caller and a server, on one of these ports if any are listed.
-    Arm {
-        fault: Box<Call>,
-        links: Vec<(usize, usize)>,
-        ports: Vec<u16>,
-    },
+    Arm { fault: Box<Call>, links: Vec<(usize, usize)>, ports: Vec<u16> },
     /// End the fault's hold.
     Release,
+    /// Heal the fault.
     Lift,
 }
 
 /// What the proxy reports.
 #[derive(Clone, Debug)]
 pub(crate) enum CallNotice {
+    /// A call has begun.
     Seen(Box<SeenCall>),
     /// The call with this id has got a reply. The ids of all calls that began meanwhile are at most `latest`.
     Answered {
@@ -55,17 +53,11 @@ pub(crate) enum CallNotice {
         access: Access,
     },
     /// The fault `id` has begun to hold its caller.
-    Held {
-        id: u32,
-        caller: usize,
-    },
-    /// Another call has written while this fault, which waits for that, holds its caller.
+    Held { id: u32, caller: usize },
+    /// The fault with this id holds its caller until another call has written, and that has now happened.
     Written(u32),
     /// The fault is over; without an effect, `hit` has the reason.
-    Ended {
-        id: u32,
-        hit: Result<Box<Hit>, &'static str>,
-    },
+    Ended { id: u32, hit: Result<Box<Hit>, &'static str> },
 }
 
 /// A call that has begun, in a run that records them.
@@ -79,6 +71,7 @@ pub(crate) struct SeenCall {
     /// The type of the latest request to an adapter.
     pub during: Option<String>,
     pub identity: Identity,
+    /// Whether the call is no HTTP request, but a turn: the bytes that the caller sends until the server replies.
     pub is_turn: bool,
 }
 
@@ -105,43 +98,48 @@ pub(super) struct OpenCall {
     pub is_partial: bool,
 }
 
+/// The armed faults, and the notices for the conductor. All connections of the proxy share it.
 #[derive(Debug, Default)]
 pub(in crate::testbed::machines) struct Registry {
     pub(super) now_ns: u64,
-    /// The number of the workload's current operation, which may cause several calls, and its type. An operation begins
-    /// whenever an adapter gets a request.
+    /// The number of the workload's current operation, which may cause several calls. An operation begins whenever an
+    /// adapter gets a request.
     pub(super) operation: u64,
+    /// The type of the current operation, such as `write`.
     during: Option<String>,
-    pub(super) faults: BTreeMap<u32, Armed>,
+    pub(super) faults: BTreeMap<u32, ArmedFault>,
     /// Whether every call is reported, so that a search can later aim faults at them.
     pub records: bool,
     /// The number of calls that have been reported.
-    recorded: u64,
+    reported_calls: u64,
     pub(super) notices: Vec<CallNotice>,
 }
 
 /// A fault, from its arming until its end has been reported.
 #[derive(Debug, Default)]
-pub(super) struct Armed {
+pub(super) struct ArmedFault {
     fault: Call,
+    /// The pairs of a caller and a server whose calls may be hit.
     links: Vec<(usize, usize)>,
+    /// The servers' ports on which calls may be hit; empty for all.
     ports: Vec<u16>,
     /// The number of matching calls so far.
-    counted: u32,
+    matching_calls: u32,
     /// Whether a matching call could not get the fault's HTTP status, because it was not HTTP/1.1.
-    lacked_http: bool,
+    could_not_send_status: bool,
     /// The evidence, from the moment when a call is chosen. It is cleared if that call ends without an effect.
     pub hit: Option<Hit>,
     /// The chosen call, which its connection stores here so that its retry can be recognized.
     pub call: Option<OpenCall>,
     /// Whether a retry of that call, or a call with the same content, has been answered since.
-    pub is_repeated: bool,
+    pub is_retry_answered: bool,
     /// Whether the caller is being held.
     pub is_held: bool,
     /// Whether the conductor has ended the hold.
     pub is_released: bool,
     /// Whether the call's connection still has to do something for the fault.
-    pub is_pending: bool,
+    pub has_pending_work: bool,
+    /// When the conductor healed the fault, in ns.
     pub healed_ns: Option<u64>,
 }
 
@@ -150,7 +148,7 @@ impl Registry {
     pub fn execute(&mut self, id: u32, order: CallOrder) {
         match (order, self.faults.get_mut(&id)) {
             (CallOrder::Arm { fault, links, ports }, _) => {
-                self.faults.insert(id, Armed { fault: *fault, links, ports, ..Armed::default() });
+                self.faults.insert(id, ArmedFault { fault: *fault, links, ports, ..ArmedFault::default() });
             }
             (CallOrder::Release, Some(armed)) => armed.is_released = true,
             (CallOrder::Lift, Some(armed)) => _ = armed.healed_ns.get_or_insert(self.now_ns),
@@ -168,8 +166,9 @@ impl Registry {
     pub fn take_notices(&mut self) -> Vec<CallNotice> {
         let Self { faults, notices, now_ns, .. } = self;
         faults.retain(|&id, armed| {
-            let is_over =
-                armed.healed_ns.is_some_and(|healed_ns| !armed.is_pending || *now_ns > healed_ns + HEALED_WAIT_NS);
+            let is_over = armed
+                .healed_ns
+                .is_some_and(|healed_ns| !armed.has_pending_work || *now_ns > healed_ns + HEALED_WAIT_NS);
             if is_over {
                 notices.push(CallNotice::Ended { id, hit: armed.take_evidence() });
             }
@@ -178,9 +177,9 @@ impl Registry {
         std::mem::take(notices)
     }
 
-    /// Counts a call for each waiting fault that it matches. Returns the first fault that is due, provided that the
-    /// connection `is_free` of other faults.
-    pub(super) fn choose(&mut self, route: Route, head: &Head, is_free: bool) -> Option<(u32, Call)> {
+    /// Counts a call for each waiting fault that it matches. Returns the first fault that is due, provided that no
+    /// other fault is acting on the connection (`is_connection_free`).
+    pub(super) fn choose(&mut self, route: Route, head: &Head, is_connection_free: bool) -> Option<(u32, Call)> {
         let mut chosen = None;
         for (id, armed) in self.faults.iter_mut().filter(|(_, armed)| armed.hit.is_none() && armed.healed_ns.is_none())
         {
@@ -191,17 +190,17 @@ impl Registry {
                 // Only HTTP/1.1 can get a status. A fault that names its call skips this one. A generated fault has no
                 // name and can't know the protocol, so it closes the connection instead.
                 fault.caller = Response::Close;
-                armed.lacked_http = true;
+                armed.could_not_send_status = true;
                 if fault.name.is_some() {
                     continue;
                 }
             }
 
-            armed.counted = armed.counted.saturating_add(1);
+            armed.matching_calls = armed.matching_calls.saturating_add(1);
             // If the nth call could not be hit, a later one takes its place, unless the fault is `exact` (it has a
             // call's full name instead of a pattern).
-            let is_due = armed.counted == fault.nth || armed.counted > fault.nth && !fault.exact;
-            if is_due && is_free && chosen.is_none() {
+            let is_due = armed.matching_calls == fault.nth || armed.matching_calls > fault.nth && !fault.exact;
+            if is_due && is_connection_free && chosen.is_none() {
                 let mut hit = Hit::default();
                 hit.from = route.from;
                 hit.to = route.to;
@@ -212,7 +211,7 @@ impl Registry {
 
                 armed.hit = Some(hit);
                 // The connection has yet to delay or drop a call that the server must not get now.
-                armed.is_pending = fault.server != Delivery::Now;
+                armed.has_pending_work = fault.server != Delivery::Now;
                 chosen = Some((*id, fault));
             }
         }
@@ -225,11 +224,11 @@ impl Registry {
         let mut id = None;
         // A turn has no full name if it only carries HTTP/2 streams, which are the real calls.
         if self.records && identity.full_name.is_some() && self.notices.len() < NOTICES_MAX {
-            self.recorded += 1;
-            id = Some(self.recorded);
+            self.reported_calls += 1;
+            id = Some(self.reported_calls);
             self.notices.push(CallNotice::Seen(Box::new(SeenCall {
-                id: self.recorded,
-                previous: previous.replace(self.recorded),
+                id: self.reported_calls,
+                previous: previous.replace(self.reported_calls),
                 route,
                 during: self.during.clone(),
                 identity: identity.clone(),
@@ -250,31 +249,32 @@ impl Registry {
         }
     }
 
-    /// Handles the server's reply to any call, which may be the write or the retry that a fault waits for. `reply` is
-    /// its status. `hit_by` is the fault on the call's own connection, for which the call is no retry.
-    pub(super) fn answered(&mut self, call: &OpenCall, reply: &str, hit_by: Option<u32>) {
+    /// Handles the server's reply to any call, which may be the write or the retry that a fault waits for. `hit_by` is
+    /// the fault on the call's own connection, for which the call is no retry.
+    pub(super) fn answered(&mut self, call: &OpenCall, status: &str, hit_by: Option<u32>) {
         let access = call.identity.access;
         if let Some(id) = call.id {
             let likeness = likeness(&call.content);
-            self.notices.push(CallNotice::Answered { id, latest: self.recorded, likeness, access });
+            self.notices.push(CallNotice::Answered { id, latest: self.reported_calls, likeness, access });
         }
 
         // Any reply to a turn counts as success. HTTP needs a 2xx status, and gRPC needs OK.
-        let is_accepted = call.line.is_none() || reply.starts_with('2') || reply == "OK";
+        let is_accepted = call.line.is_none() || status.starts_with('2') || status == "OK";
         let has_written = is_accepted && access != Access::Reads && call.identity.full_name.is_some();
         for (id, armed) in &mut self.faults {
-            let (Some(_), Some(first)) = (&armed.hit, &armed.call) else { continue };
-            if call.at_ns <= first.at_ns {
+            let (Some(_), Some(hit_call)) = (&armed.hit, &armed.call) else { continue };
+            if call.at_ns <= hit_call.at_ns {
                 continue;
             }
 
             // `Hold::Write` holds the caller until a different write to the same port has succeeded.
-            let is_rival = has_written && call.route.port == first.route.port && !call.has_content_of(first);
-            if armed.is_held && armed.fault.hold == Some(Hold::Write) && is_rival {
+            let is_competing_write =
+                has_written && call.route.port == hit_call.route.port && !call.has_content_of(hit_call);
+            if armed.is_held && armed.fault.hold == Some(Hold::Write) && is_competing_write {
                 self.notices.push(CallNotice::Written(*id));
             }
             if hit_by != Some(*id) {
-                armed.detect_retry(call, reply);
+                armed.detect_retry(call, status);
             }
         }
     }
@@ -310,13 +310,13 @@ impl OpenCall {
     }
 }
 
-impl Armed {
+impl ArmedFault {
     /// Takes the fault's evidence, or the reason why it had no effect.
     fn take_evidence(&mut self) -> Result<Box<Hit>, &'static str> {
         match self.hit.take() {
             Some(hit) if hit.got.is_some() => Ok(Box::new(hit)),
             Some(_) => Err("the call was still under way"),
-            None if self.lacked_http => {
+            None if self.could_not_send_status => {
                 Err("only a call in plain HTTP/1.1 can get a status; HTTP/2 has no statuses yet")
             }
             None => Err("no such call came"),
@@ -324,25 +324,27 @@ impl Armed {
     }
 
     /// Records an answered call as the retry of the one that was hit, if it is that.
-    fn detect_retry(&mut self, call: &OpenCall, reply: &str) {
-        let (Some(hit), Some(first)) = (&mut self.hit, &self.call) else { return };
+    fn detect_retry(&mut self, call: &OpenCall, status: &str) {
+        let (Some(hit), Some(hit_call)) = (&mut self.hit, &self.call) else { return };
         // A retry comes from the same caller, after it has got the fault's result.
-        if call.route.from != first.route.from || hit.got_ns.is_none_or(|got_ns| call.at_ns < got_ns) {
+        if call.route.from != hit_call.route.from || hit.got_ns.is_none_or(|got_ns| call.at_ns < got_ns) {
             return;
         }
 
         // The same name within one operation is enough, since a retry may have a new id or time in it, or be encrypted.
-        let is_same_operation =
-            call.identity.name() == first.identity.name() && call.operation == first.operation && call.operation > 0;
-        if is_same_operation || call.has_content_of(first) {
-            hit.retry.get_or_insert_with(|| CallRetry::new(call.route.to, call.at_ns, Some(reply.to_owned())));
+        let is_same_operation = call.identity.name() == hit_call.identity.name()
+            && call.operation == hit_call.operation
+            && call.operation > 0;
+        if is_same_operation || call.has_content_of(hit_call) {
+            hit.retry.get_or_insert_with(|| CallRetry::new(call.route.to, call.at_ns, Some(status.to_owned())));
         }
-        self.is_repeated |= hit.retry.is_some() || (&call.line, &call.content) == (&first.line, &first.content);
+        self.is_retry_answered |=
+            hit.retry.is_some() || (&call.line, &call.content) == (&hit_call.line, &hit_call.content);
     }
 
     /// Records that the caller has been waiting since this time. That stands as the evidence if it gives up first.
-    pub fn keep_waiting(&mut self, since_ns: u64) {
-        self.is_pending = true;
+    pub fn record_no_reply_since(&mut self, since_ns: u64) {
+        self.has_pending_work = true;
         if let Some(hit) = self.hit.as_mut().filter(|hit| hit.got.is_none()) {
             hit.set_result(CallerResult::NoReply, since_ns);
         }
@@ -362,11 +364,11 @@ impl Armed {
     ) -> Option<&'h str> {
         let fault = &self.fault;
         // The port must suit both the conductor's order and the plan's fault.
-        let fits = self.links.contains(&(from, to))
+        let is_in_scope = self.links.contains(&(from, to))
             && (self.ports.is_empty() || self.ports.contains(&port))
             && fault.port.is_none_or(|wanted| wanted == port)
             && fault.during.as_ref().is_none_or(|wanted| Some(wanted) == during);
-        if !fits {
+        if !is_in_scope {
             return None;
         }
 

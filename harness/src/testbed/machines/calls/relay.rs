@@ -1,15 +1,16 @@
 //! The state machine of one connection through the proxy, which injects faults into single remote calls.
 //!
 //! The relay does no I/O. It gets the bytes of each `side` ([`CALLER`] or [`SERVER`]), has them parsed into requests
-//! and replies, and fills an output buffer for each side. The end of a turn often has to be guessed from silence.
+//! and replies, and fills an output buffer for each side. Outside HTTP/1.1, a call is a turn: the bytes that the caller
+//! sends until the server replies. The end of a turn often has to be guessed from silence.
 //!
 //! The [`Registry`], which all connections share, chooses the call that a fault hits. That call becomes the relay's
-//! [`Target`], and the fault's [`Armed`] entry collects the evidence.
+//! [`Target`], and the fault's [`ArmedFault`] entry collects the evidence.
 //!
-//! The proxy's loop calls `advance`, writes `output`, closes the sockets that `end_for` names, and passes what it reads
+//! The proxy's loop calls `advance`, writes `output`, closes the sockets that `due_end` names, and passes what it reads
 //! to `feed` or `ended`. It calls `finish` last. The parser calls back into `handle` with each [`Event`]. A fault goes
-//! through `begin`, `is_due`, perhaps a hold, and `inject`. While `Armed::is_pending` is set, the registry keeps a
-//! healed fault for a few more seconds.
+//! through `begin_call`, `is_fault_due`, perhaps a hold, and `inject`. While `ArmedFault::has_pending_work` is set, the
+//! registry keeps a healed fault for a few more seconds.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,7 +18,7 @@ use temblor_checkers::faults::CallerResult;
 use temblor_workloads::faults::{Delivery, Response};
 
 use super::protocols::{CALLER, Event, Head, Parser, Partial, SERVER, Sink, StreamEvent, UPGRADED};
-use super::registry::{Armed, CallNotice, OpenCall, Registry, Route};
+use super::registry::{ArmedFault, CallNotice, OpenCall, Registry, Route};
 use super::target::{End, Target, UNNUMBERED};
 
 /// The request of a turn is complete after this much silence, in ns.
@@ -53,21 +54,22 @@ pub(super) struct Relay {
     is_broken: [bool; 2],
     /// By side: when it last sent bytes, in ns.
     last_sent_ns: [u64; 2],
-    /// When the bytes came that the parser has held back longest, in ns.
-    held_ns: u64,
+    /// When the parser began to hold back the current request, in ns.
+    held_since_ns: u64,
     /// The unanswered calls that are answered in order.
-    open: VecDeque<OpenCall>,
+    open_calls: VecDeque<OpenCall>,
     /// The unanswered calls of HTTP/2, by their streams.
     streams: BTreeMap<u32, OpenCall>,
     /// How many in-order calls have begun. The target's `number` is its position among them.
-    calls: u64,
+    calls_begun: u64,
     /// How many replies to in-order calls have ended.
-    replies: u64,
+    replies_ended: u64,
     /// The id of the connection's latest recorded call.
-    previous: Option<u64>,
+    previous_call_id: Option<u64>,
+    /// The call that a fault hits. A connection has at most one at a time.
     target: Option<Target>,
-    /// Whether calls behind the target were dropped, so that the connection must not go on.
-    has_dropped: bool,
+    /// Whether calls after the target were dropped. The connection then can't go on, even once the fault is over.
+    has_dropped_calls: bool,
 }
 
 impl Relay {
@@ -76,7 +78,7 @@ impl Relay {
     }
 
     /// Whether there is room for more bytes from a side.
-    pub fn reads(&self, side: usize) -> bool {
+    pub fn can_read(&self, side: usize) -> bool {
         let is_full = side == SERVER && self.target.as_ref().is_some_and(Target::is_full);
         self.ends[side].is_none() && self.output[1 - side].is_empty() && !is_full
     }
@@ -87,8 +89,8 @@ impl Relay {
 
     /// Handles bytes from a side.
     pub fn feed(&mut self, side: usize, bytes: &[u8], registry: &mut Registry) {
-        if side == CALLER && self.is_cut_off() {
-            self.has_dropped = true;
+        if side == CALLER && self.drops_caller_bytes() {
+            self.has_dropped_calls = true;
             return;
         }
 
@@ -97,7 +99,7 @@ impl Relay {
             self.last_sent_ns[side] = registry.now_ns;
         }
         if side == CALLER && self.parser.partial().is_none() {
-            self.held_ns = registry.now_ns;
+            self.held_since_ns = registry.now_ns;
         }
 
         // The parser numbers turns within the workload's current operation.
@@ -137,8 +139,8 @@ impl Relay {
         self.ends[side].get_or_insert(End::Close);
     }
 
-    /// How the connection to a side has to end now, if it has to.
-    pub fn end_for(&self, side: usize) -> Option<End> {
+    /// How the proxy must end its connection to a side now; `None` if it stays open.
+    pub fn due_end(&self, side: usize) -> Option<End> {
         if !self.output[side].is_empty() {
             return None;
         }
@@ -165,7 +167,7 @@ impl Relay {
         let is_overdue = match self.parser.partial() {
             Some(Partial::Head) => silent_ns > HEAD_TIMEOUT_NS,
             Some(Partial::FirstLine | Partial::Body) => silent_ns > NAMING_TIMEOUT_NS,
-            Some(Partial::Turn) => silent_ns > NAMING_TIMEOUT_NS || registry.now_ns > self.held_ns + HELD_MAX_NS,
+            Some(Partial::Turn) => silent_ns > NAMING_TIMEOUT_NS || registry.now_ns > self.held_since_ns + HELD_MAX_NS,
             None => false,
         };
         if is_overdue {
@@ -217,21 +219,21 @@ impl Relay {
     /// it wait for another call.
     pub fn finish(self, registry: &mut Registry) {
         if let Some(armed) = self.target.and_then(|target| registry.faults.get_mut(&target.id)) {
-            armed.is_pending = false;
+            armed.has_pending_work = false;
             armed.hit.take_if(|hit| hit.got.is_none());
         }
     }
 
     /// Whether the caller's further bytes are dropped, because the fault will end its connection before them.
-    fn is_cut_off(&self) -> bool {
-        self.target.as_ref().is_some_and(Target::cuts_off_caller)
+    fn drops_caller_bytes(&self) -> bool {
+        self.target.as_ref().is_some_and(Target::drops_caller_bytes)
     }
 
     /// Whether the server has sent all its reply to the call of a fault.
     fn is_reply_complete(&self, target: &Target, now_ns: u64) -> bool {
         let Some(answered_ns) = target.answered_ns else { return false };
         let Some(turns) = self.parser.turns() else {
-            return self.replies > target.number || self.has_ended(SERVER) && self.parser.is_until_close();
+            return self.replies_ended > target.number || self.has_ended(SERVER) && self.parser.is_until_close();
         };
 
         // An HTTP/2 stream marks its own end. But if the fault chose a turn (it has a `number`) within a stream whose
@@ -258,32 +260,32 @@ impl Relay {
 
     /// Forwards or withholds the bytes of an event, or records the boundary that it marks.
     fn handle(&mut self, event: Event<'_>, registry: &mut Registry) {
-        let is_cut_off = self.is_cut_off();
-        // The server is replying to the target while `replies == target.number`.
-        let replies = self.replies;
+        let drops_caller_bytes = self.drops_caller_bytes();
+        // The server is replying to the target while `replies_ended == target.number`.
+        let replies_ended = self.replies_ended;
 
         match (event, self.target.as_mut()) {
             (Event::Request([]), _) => {}
-            (Event::Call(_) | Event::Request(_), _) if is_cut_off => self.has_dropped = true,
-            (Event::Payload(_), _) if is_cut_off => {}
-            (Event::Call(head), _) => self.begin(head, registry),
+            (Event::Call(_) | Event::Request(_), _) if drops_caller_bytes => self.has_dropped_calls = true,
+            (Event::Payload(_), _) if drops_caller_bytes => {}
+            (Event::Call(head), _) => self.begin_call(head, registry),
             // A payload is a request's content without framing. It is not forwarded, but kept to recognize a retry.
             (Event::Payload(bytes), _) => {
-                if let Some(call) = self.open.back_mut() {
+                if let Some(call) = self.open_calls.back_mut() {
                     call.add(bytes);
                 }
             }
             // A later part of the turn may change the server's data.
             (Event::Writes, _) => {
-                if let Some(call) = self.open.back_mut() {
+                if let Some(call) = self.open_calls.back_mut() {
                     call.record_write();
                 }
             }
             (Event::Request(bytes), Some(target)) => target.route_request(bytes, &mut self.output[SERVER]),
             (Event::Request(bytes), None) => self.output[SERVER].extend_from_slice(bytes),
-            (Event::RequestEnd, target) => end_request(self.open.back_mut(), target),
+            (Event::RequestEnd, target) => end_request(self.open_calls.back_mut(), target),
 
-            (Event::Reply(bytes), Some(target)) => target.route_reply(bytes, replies, &mut self.output[CALLER]),
+            (Event::Reply(bytes), Some(target)) => target.route_reply(bytes, replies_ended, &mut self.output[CALLER]),
             (Event::Reply(bytes), None) => self.output[CALLER].extend_from_slice(bytes),
             // The caller may need an interim reply, such as `100 Continue`, to finish its request.
             (Event::Interim, Some(target)) if target.answered_ns.is_none() => {
@@ -291,33 +293,37 @@ impl Relay {
             }
             // After an upgrade to HTTP/2, the open call continues as a stream.
             (Event::Upgraded, target) => {
-                self.streams.extend(self.open.pop_front().map(|call| (UPGRADED, call)));
+                self.streams.extend(self.open_calls.pop_front().map(|call| (UPGRADED, call)));
                 if let Some(target) =
-                    target.filter(|target| replies == target.number && target.fault.server == Delivery::Now)
+                    target.filter(|target| replies_ended == target.number && target.fault.server == Delivery::Now)
                 {
                     target.upgrade(&mut self.output);
                 }
-                self.replies += 1;
+                self.replies_ended += 1;
             }
             // The next turn completes the work, as with the rows of a `COPY`, so the fault waits for that reply.
             (Event::ContinuesInNextTurn, Some(target))
-                if replies == target.number && !self.open.is_empty() && target.fault.server == Delivery::Now =>
+                if replies_ended == target.number
+                    && !self.open_calls.is_empty()
+                    && target.fault.server == Delivery::Now =>
             {
                 target.move_to_next_turn();
             }
             // A reply has begun, and `reply` is its status.
             (Event::Answer(reply), target) => {
-                let Some(call) = self.open.pop_front() else { return };
+                let Some(call) = self.open_calls.pop_front() else { return };
                 registry.answered(&call, &reply, target.as_ref().map(|target| target.id));
-                if let Some(target) = target.filter(|target| replies == target.number && !target.is_reply_complete) {
+                if let Some(target) =
+                    target.filter(|target| replies_ended == target.number && !target.is_reply_complete)
+                {
                     target.record_answer(call, reply, registry);
                 }
             }
             (Event::ReplyEnd, target) => {
-                if let Some(target) = target.filter(|target| replies == target.number) {
+                if let Some(target) = target.filter(|target| replies_ended == target.number) {
                     target.reply_length = Some(target.reply.len());
                 }
-                self.replies += 1;
+                self.replies_ended += 1;
             }
             (Event::Stream(stream, event), _) => self.handle_stream(stream, event, registry),
             (Event::Interim | Event::ContinuesInNextTurn, _) => {}
@@ -355,35 +361,35 @@ impl Relay {
     }
 
     /// Registers a new call, and makes it the target if a fault chooses it.
-    fn begin(&mut self, head: Head, registry: &mut Registry) {
+    fn begin_call(&mut self, head: Head, registry: &mut Registry) {
         // A fault can only choose this call if the connection has no target yet.
         if let Some((id, fault)) = registry.choose(self.route, &head, self.target.is_none()) {
             // The server does not see this request yet, so the proxy has to ask for its body.
-            if head.expects_continue && fault.server != Delivery::Now && self.replies == self.calls {
+            if head.expects_continue && fault.server != Delivery::Now && self.replies_ended == self.calls_begun {
                 self.output[CALLER].extend(b"HTTP/1.1 100 Continue\r\n\r\n");
             }
-            self.target = Some(Target::new(id, fault, &head, self.calls));
+            self.target = Some(Target::new(id, fault, &head, self.calls_begun));
         } else if let Some(target) = &mut self.target {
             // If this is the first HTTP/2 stream within the target's turn, the fault waits for that stream's reply.
             target.adopt(&head, registry);
         }
 
         let stream = head.stream;
-        let call = registry.open(self.route, head, &mut self.previous);
+        let call = registry.open(self.route, head, &mut self.previous_call_id);
         match stream {
             Some(stream) => drop(self.streams.insert(stream, call)),
             None => {
-                self.calls += 1;
-                self.open.push_back(call);
+                self.calls_begun += 1;
+                self.open_calls.push_back(call);
             }
         }
     }
 
     /// Whether the call has come far enough for the fault to hold the caller or respond to it.
-    fn is_due(&self, target: &Target, armed: &Armed, now_ns: u64) -> bool {
+    fn is_fault_due(&self, target: &Target, armed: &ArmedFault, now_ns: u64) -> bool {
         // If the server does not get the call now, that is after the request and all earlier replies.
         if target.fault.server != Delivery::Now {
-            let is_next = self.replies >= target.number || target.stream.is_some();
+            let is_next = self.replies_ended >= target.number || target.stream.is_some();
             return target.is_request_complete && (is_next || self.has_ended(SERVER));
         }
 
@@ -395,45 +401,46 @@ impl Relay {
 
     /// Takes the next steps of a fault. Returns whether it still controls the connection.
     fn advance_fault(&mut self, target: &mut Target, Registry { faults, notices, now_ns, .. }: &mut Registry) -> bool {
-        let is_now = target.fault.server == Delivery::Now;
-        let Some(armed @ Armed { hit: Some(_), .. }) = faults.get_mut(&target.id) else {
+        let server_gets_call_now = target.fault.server == Delivery::Now;
+        let Some(armed @ ArmedFault { hit: Some(_), .. }) = faults.get_mut(&target.id) else {
             // The fault is over. It keeps control only if the connection can't go on, since bytes were dropped or
             // faked.
-            return target.handle_fault_end(self.has_dropped, self.has_ended(CALLER));
+            return target.handle_fault_end(self.has_dropped_calls, self.has_ended(CALLER));
         };
 
         // If the server will never answer this call, the fault waits for another one.
-        if is_now && (self.has_ended(SERVER) || target.is_cancelled) && target.answered_ns.is_none() {
+        if server_gets_call_now && (self.has_ended(SERVER) || target.is_cancelled) && target.answered_ns.is_none() {
             armed.hit = None;
             return false;
         }
-        if !self.is_due(target, armed, *now_ns) {
+        if !self.is_fault_due(target, armed, *now_ns) {
             if let Some(answered_ns) = target.answered_ns {
                 // Record "no reply" as the evidence for now, in case the caller gives up first.
-                armed.keep_waiting(answered_ns);
+                armed.record_no_reply_since(answered_ns);
             }
             return true;
         }
 
         // Remember the call, so that the registry can recognize its retry.
         if armed.call.is_none() {
-            armed.call = target.stream.map_or(self.open.back(), |stream| self.streams.get(&stream)).cloned();
+            armed.call = target.stream.map_or(self.open_calls.back(), |stream| self.streams.get(&stream)).cloned();
         }
         if !target.has_responded
             && let Some(hit) = &mut armed.hit
         {
             // Record whether the fault had to act before the reply ended.
-            hit.unfinished = is_now && !target.is_reply_complete && target.needs_whole_reply();
+            hit.unfinished = server_gets_call_now && !target.is_reply_complete && target.needs_whole_reply();
         }
 
+        // The fault may keep the caller waiting until the conductor releases it or heals the fault.
         let is_held = target.fault.hold.is_some() && !armed.is_released && armed.healed_ns.is_none();
         if is_held && !armed.is_held {
             notices.push(CallNotice::Held { id: target.id, caller: self.route.from });
         }
         armed.is_held = is_held;
-        armed.is_pending = true;
+        armed.has_pending_work = true;
         if is_held {
-            armed.keep_waiting(*now_ns);
+            armed.record_no_reply_since(*now_ns);
             return true;
         }
 
@@ -442,7 +449,7 @@ impl Relay {
 
     /// Gives the caller the fault's response, and the server a late call. Returns whether the fault still controls the
     /// connection.
-    fn inject(&mut self, target: &mut Target, armed: &mut Armed, now_ns: u64) -> bool {
+    fn inject(&mut self, target: &mut Target, armed: &mut ArmedFault, now_ns: u64) -> bool {
         // `advance_fault` has checked that `hit` is set.
         let hit = armed.hit.as_mut().expect("it has one");
         if target.fault.caller == Response::Slices {
@@ -459,7 +466,7 @@ impl Relay {
             }
             // After the true reply, the connection goes on normally.
             if matches!(target.fault.caller, Response::Slices | Response::Reply) {
-                armed.is_pending = false;
+                armed.has_pending_work = false;
                 return false;
             }
             target.has_responded = true;
@@ -470,17 +477,18 @@ impl Relay {
             }
         }
 
-        // A late call arrives after its retry has been answered (`is_repeated`), or else when the fault is healed.
+        // A late call arrives after its retry has been answered, or else when the fault is healed.
         let is_late = target.fault.server == Delivery::Late && !self.has_ended(SERVER);
-        if is_late && !target.is_delivered && (armed.is_repeated || armed.healed_ns.is_some()) {
+        if is_late && !target.is_delivered && (armed.is_retry_answered || armed.healed_ns.is_some()) {
             target.deliver(&mut self.output[SERVER]);
             hit.late_ns = Some(now_ns);
         }
-        armed.is_pending = !target.has_responded || is_late && !target.is_reply_complete;
+        armed.has_pending_work = !target.has_responded || is_late && !target.is_reply_complete;
         true
     }
 }
 
+/// Records that a call's request is complete. `target` is set if a fault hits that call.
 fn end_request(call: Option<&mut OpenCall>, target: Option<&mut Target>) {
     if let Some(call) = call {
         call.is_partial = false;

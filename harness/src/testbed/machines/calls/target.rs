@@ -11,7 +11,7 @@ use temblor_checkers::faults::CallerResult;
 use temblor_workloads::faults::{Call, Delivery, Response};
 
 use super::protocols::{Head, OPENING, Turns, UPGRADED};
-use super::registry::{Armed, OpenCall, Registry};
+use super::registry::{ArmedFault, OpenCall, Registry};
 use crate::host::text::counted;
 
 /// The `number` of a call on a stream, whose reply has no fixed position.
@@ -21,7 +21,7 @@ const REPLY_MAX: usize = 1 << 20;
 /// The most bytes that are withheld of a late call. Of a longer call, only the end is late.
 const LATE_MAX: usize = 16 << 20;
 /// After this many unacknowledged bytes, HTTP/2 flow control may stall the server.
-const WINDOW: usize = 16 << 10;
+const UNACKNOWLEDGED_MAX: usize = 16 << 10;
 /// The number of slices, how many of them are single bytes, and the pause between two, in ns.
 const SLICES: u64 = 40;
 const SINGLE_BYTE_SLICES: u64 = 16;
@@ -39,6 +39,7 @@ pub(super) enum End {
 pub(super) struct Target {
     /// The id of the fault.
     pub id: u32,
+    /// What the server gets (`server`: the call now, late or never), and what the caller gets (`caller`).
     pub fault: Call,
     /// Whether the call is an HTTP `HEAD` request, whose reply has no body.
     is_head: bool,
@@ -52,11 +53,11 @@ pub(super) struct Target {
     /// Whether the call's work goes on in a turn that has not begun. Until then, the caller gets all replies.
     awaits_turn: bool,
     /// How many bytes of the server have been withheld.
-    received: usize,
+    withheld_bytes: usize,
     /// How many of those the proxy has acknowledged in the caller's place.
-    acknowledged: usize,
-    /// What the server has not got of a late call.
-    withheld: VecDeque<u8>,
+    acknowledged_bytes: usize,
+    /// The part of the request that is kept from the server until a late call is delivered.
+    withheld_request: VecDeque<u8>,
     pub is_request_complete: bool,
     /// Whether the request is, or has been, passed on to the server.
     pub is_delivered: bool,
@@ -74,7 +75,7 @@ pub(super) struct Target {
     /// How much of the reply the caller has got: bytes for `Response::Bytes`, and slices for `Response::Slices`.
     sent: u64,
     /// When the next slice is due, in ns.
-    due_ns: u64,
+    next_slice_ns: u64,
     /// Whether the caller gets nothing more: it has the fault's response, or the fault has left the connection broken.
     pub has_responded: bool,
     /// How the caller's connection then ends; `None` while it stays open.
@@ -99,7 +100,7 @@ impl Target {
         self.awaits_turn = false;
         if self.stream.is_none() && head.stream.is_some() && self.answered_ns.is_none() {
             self.stream = head.stream;
-            if let Some(Armed { hit: Some(hit), .. }) = registry.faults.get_mut(&self.id) {
+            if let Some(ArmedFault { hit: Some(hit), .. }) = registry.faults.get_mut(&self.id) {
                 hit.full_name.clone_from(&head.identity.full_name);
             }
         }
@@ -133,7 +134,8 @@ impl Target {
     /// Whether the fault has to wait for the end of the reply.
     pub fn needs_whole_reply(&self) -> bool {
         // The end would never come if the buffer is full, or if the server waits for the caller's window to grow.
-        let is_stalled = self.is_full() || self.stream.is_some() && self.passes_reply() && self.received > WINDOW;
+        let is_stalled =
+            self.is_full() || self.stream.is_some() && self.passes_reply() && self.withheld_bytes > UNACKNOWLEDGED_MAX;
         self.fault.caller != Response::Slices && !is_stalled && self.sent == 0
     }
 
@@ -145,15 +147,17 @@ impl Target {
     /// Sends HTTP/2 window updates in the caller's place, so that the server can finish a long reply that the caller
     /// will never see. `turns` is the connection's parser, which builds the frames.
     pub fn acknowledge(&mut self, turns: &Turns, to_server: &mut Vec<u8>) {
-        let bytes = self.received - self.acknowledged;
-        let is_due =
-            bytes > WINDOW && self.fault.server == Delivery::Now && !self.passes_reply() && !self.is_reply_complete;
+        let bytes = self.withheld_bytes - self.acknowledged_bytes;
+        let is_due = bytes > UNACKNOWLEDGED_MAX
+            && self.fault.server == Delivery::Now
+            && !self.passes_reply()
+            && !self.is_reply_complete;
         if is_due
             && let Some(stream) = self.stream
             && let Some(frames) = turns.window_update(stream, bytes as u32)
         {
             to_server.extend(frames);
-            self.acknowledged = self.received;
+            self.acknowledged_bytes = self.withheld_bytes;
         }
     }
 
@@ -165,7 +169,7 @@ impl Target {
     }
 
     /// Whether to drop the caller's further bytes, since they come after the fault has ended its connection.
-    pub fn cuts_off_caller(&self) -> bool {
+    pub fn drops_caller_bytes(&self) -> bool {
         if matches!(self.fault.caller, Response::Slices | Response::Reply) {
             return false;
         }
@@ -180,14 +184,14 @@ impl Target {
         if self.is_delivered {
             to_server.extend_from_slice(bytes);
         } else if self.fault.server == Delivery::Late {
-            self.withheld.extend(bytes);
-            to_server.extend(self.withheld.drain(..self.withheld.len().saturating_sub(LATE_MAX)));
+            self.withheld_request.extend(bytes);
+            to_server.extend(self.withheld_request.drain(..self.withheld_request.len().saturating_sub(LATE_MAX)));
         }
     }
 
     /// Lets a late call arrive.
     pub fn deliver(&mut self, to_server: &mut Vec<u8>) {
-        to_server.extend(std::mem::take(&mut self.withheld));
+        to_server.extend(std::mem::take(&mut self.withheld_request));
         self.is_delivered = true;
     }
 
@@ -199,18 +203,18 @@ impl Target {
         self.withholds_frames |= is_last || self.is_request_complete;
     }
 
-    /// Forwards bytes of the server that belong to earlier calls, and withholds the rest. `replies` counts the replies
-    /// that have ended on the connection.
-    pub fn route_reply(&mut self, bytes: &[u8], replies: u64, to_caller: &mut Vec<u8>) {
+    /// Forwards bytes of the server that belong to earlier calls, and withholds the rest. `replies_ended` counts the
+    /// replies that have ended on the connection.
+    pub fn route_reply(&mut self, bytes: &[u8], replies_ended: u64, to_caller: &mut Vec<u8>) {
         if self.has_responded {
             return;
         }
-        // An `UNNUMBERED` call is above every count, so there `withholds_frames` decides.
-        if replies < self.number && !self.withholds_frames || self.awaits_turn {
+        // For an `UNNUMBERED` call the first comparison is always true, so `withholds_frames` alone decides.
+        if replies_ended < self.number && !self.withholds_frames || self.awaits_turn {
             return to_caller.extend_from_slice(bytes);
         }
 
-        self.received += bytes.len();
+        self.withheld_bytes += bytes.len();
         self.reply.extend_from_slice(bytes);
         if !self.passes_reply() {
             self.reply.truncate(REPLY_MAX);
@@ -218,20 +222,20 @@ impl Target {
     }
 
     /// Records the status of the server's reply in the fault's evidence.
-    pub fn record_answer(&mut self, call: OpenCall, reply: String, registry: &mut Registry) {
+    pub fn record_answer(&mut self, call: OpenCall, status: String, registry: &mut Registry) {
         if !self.is_delivered {
             return;
         }
         self.answered_ns.get_or_insert(registry.now_ns);
-        if let Some(Armed { hit: Some(hit), call: hit_call, .. }) = registry.faults.get_mut(&self.id) {
-            hit.reply = Some(reply);
+        if let Some(ArmedFault { hit: Some(hit), call: hit_call, .. }) = registry.faults.get_mut(&self.id) {
+            hit.reply = Some(status);
             *hit_call = Some(call);
         }
     }
 
     /// Handles the end of the fault. Returns whether the connection can't go on, because bytes were dropped or faked.
     pub fn handle_fault_end(&mut self, has_dropped_calls: bool, has_caller_ended: bool) -> bool {
-        let has_dropped_reply = self.acknowledged > 0 || self.received > REPLY_MAX && !self.passes_reply();
+        let has_dropped_reply = self.acknowledged_bytes > 0 || self.withheld_bytes > REPLY_MAX && !self.passes_reply();
         self.has_responded |= self.fault.server != Delivery::Now || has_dropped_calls || has_dropped_reply;
         self.is_reply_complete = true;
 
@@ -287,7 +291,7 @@ impl Target {
 
     /// Sends the next slice if it is due: first single bytes, then equal parts. Returns whether that was the last one.
     fn send_slice(&mut self, output: &mut Vec<u8>, now_ns: u64) -> bool {
-        if now_ns >= self.due_ns {
+        if now_ns >= self.next_slice_ns {
             let count = if self.sent < SINGLE_BYTE_SLICES {
                 1
             } else {
@@ -295,7 +299,7 @@ impl Target {
             };
             output.extend(self.reply.drain(..count.min(self.reply.len())));
             self.sent += 1;
-            self.due_ns = now_ns + SLICE_NS;
+            self.next_slice_ns = now_ns + SLICE_NS;
         }
         self.sent == SLICES || self.reply_length.is_some() && self.reply.is_empty()
     }

@@ -1,6 +1,6 @@
 //! Tests which resets and late frames the router derives from the packets of a connection.
 
-use super::{CLOSING_NS, Connections, ResetTarget, later};
+use super::{CLOSING_NS, Connections, ResetTarget, later_sequence};
 use crate::testbed::machines::packet::{Endpoint, IpVersion, PacketHeaders, Segment};
 
 const CLIENT: Endpoint = Endpoint { machine: 1, version: IpVersion::V4, port: 40_000 };
@@ -43,17 +43,17 @@ fn resets(sent: &[(usize, Vec<u8>)]) -> Vec<(usize, u32)> {
 fn a_connection_has_resumed_only_if_it_stays_open() {
     for (closes, resumed) in [(false, vec![7]), (true, vec![])] {
         let mut connections = established();
-        assert_eq!(connections.take_used(0).len(), 1);
+        assert_eq!(connections.take_used_routes(0).len(), 1);
 
         let mut data = packet(CLIENT, SERVER, 111, 5, Some(0));
         connections.record_lost(&data, &[]);
         connections.record_sent(&data, 7);
         connections.record_passed(&data);
-        assert!(connections.take_used(8).is_empty());
+        assert!(connections.take_used_routes(8).is_empty());
 
         data.segment.as_mut().unwrap().is_fin = closes;
         connections.record_passed(&data);
-        assert_eq!(Vec::from_iter(connections.take_used(8 + CLOSING_NS).into_values()), resumed);
+        assert_eq!(Vec::from_iter(connections.take_used_routes(8 + CLOSING_NS).into_values()), resumed);
     }
 }
 
@@ -65,7 +65,7 @@ fn a_connection_without_a_handshake_has_no_client() {
         connections.record_sent(&data, 0);
         connections.record_passed(&data);
     }
-    assert!(connections.take_used(0).is_empty());
+    assert!(connections.take_used_routes(0).is_empty());
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn an_idle_peer_gets_the_fin_that_was_lost_before_a_restart() {
     assert_eq!(connections.resend_lost(0, 1), [(1, vec![7])]);
 
     connections.record_lost(&fin, &[7]);
-    connections.forget_ends(0);
+    connections.forget_lost_fins_and_resets(0);
     connections.forget(0);
     assert!(connections.all.is_empty());
 }
@@ -188,7 +188,7 @@ fn a_window_probe_is_answered_after_a_boot_but_a_keepalive_is_not() {
 
 #[test]
 fn numbers_begin_anew_behind_the_last() {
-    assert_eq!(later(Some(u32::MAX), Some(3)), Some(3));
-    assert_eq!(later(Some(3), Some(u32::MAX)), Some(3));
-    assert_eq!(later(None, Some(3)), Some(3));
+    assert_eq!(later_sequence(Some(u32::MAX), Some(3)), Some(3));
+    assert_eq!(later_sequence(Some(3), Some(u32::MAX)), Some(3));
+    assert_eq!(later_sequence(None, Some(3)), Some(3));
 }

@@ -26,6 +26,7 @@ struct Sender {
     address: SocketAddr,
     /// The number of the socket to which it sends.
     port: usize,
+    /// This sender's own socket, so that the server's replies can be routed back to it.
     to_server: UdpSocket,
     last_sent: Instant,
 }
@@ -45,16 +46,19 @@ impl Relay {
 
     /// Passes on one datagram from the socket with this number.
     pub fn pass(&mut self, socket: usize, buffer: &mut [u8], readable: &Epoll) -> io::Result<()> {
-        if let Some(at) = socket.checked_sub(self.ports.len()) {
-            let Sender { address, port, to_server, .. } = &self.senders[at];
+        // A server's reply goes back to the sender.
+        if let Some(index) = socket.checked_sub(self.ports.len()) {
+            let Sender { address, port, to_server, .. } = &self.senders[index];
             let length = to_server.recv(buffer)?;
             return self.ports[*port].0.send_to(&buffer[..length], address).map(drop);
         }
+
+        // A datagram from localhost goes to the server.
         let (length, address) = self.ports[socket].0.recv_from(buffer)?;
         let existing = self.senders.iter().position(|sender| (sender.address, sender.port) == (address, socket));
-        let at = existing.map_or_else(|| self.add(address, socket, readable), Ok)?;
-        self.senders[at].last_sent = Instant::now();
-        self.senders[at].to_server.send(&buffer[..length]).map(drop)
+        let index = existing.map_or_else(|| self.add(address, socket, readable), Ok)?;
+        self.senders[index].last_sent = Instant::now();
+        self.senders[index].to_server.send(&buffer[..length]).map(drop)
     }
 
     /// Adds a sender, and returns its position.
@@ -62,14 +66,15 @@ impl Relay {
         let to_server = self.namespace.within(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)))?;
         to_server.connect(self.ports[port].1)?;
         let count = self.senders.len();
-        let at =
-            (0..count).min_by_key(|at| self.senders[*at].last_sent).filter(|_| count == SENDERS_MAX).unwrap_or(count);
-        watch(&to_server, self.ports.len() + at, readable)?;
+        let oldest = (0..count).min_by_key(|index| self.senders[*index].last_sent);
+        let index = if count == SENDERS_MAX { oldest.unwrap_or(count) } else { count };
+        watch(&to_server, self.ports.len() + index, readable)?;
         self.senders.push(Sender { address, port, to_server, last_sent: Instant::now() });
-        if at < count {
-            readable.delete(self.senders.swap_remove(at).to_server)?;
+        if index < count {
+            // This moves the new sender into the place of the oldest.
+            readable.delete(self.senders.swap_remove(index).to_server)?;
         }
-        Ok(at)
+        Ok(index)
     }
 }
 

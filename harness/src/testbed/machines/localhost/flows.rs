@@ -49,19 +49,22 @@ struct Route {
 
 #[derive(Debug)]
 struct Flow {
-    /// The server of a published port has none, because it sees the addresses of the network.
+    /// The client's and the server's socket. The server of a published port has none, because it sees the addresses of
+    /// the network.
     sockets: [Option<Socket>; 2],
     /// Whether each end of a connection may still send.
     is_open: [bool; 2],
 }
 
+/// The table of address translations, like that of a NAT.
 #[derive(Debug)]
 pub(super) struct Flows {
     flows: BTreeMap<Route, Flow>,
     /// The route of each socket, and which end of it the socket is.
     routes: BTreeMap<Socket, (Route, usize)>,
-    next_port: u16,
-    capacity: usize,
+    next_spare_port: u16,
+    /// The number of flows at which the closed ones are next forgotten.
+    cleanup_threshold: usize,
 }
 
 impl<'a> Packet<'a> {
@@ -86,14 +89,20 @@ impl<'a> Packet<'a> {
         self.segment.is_none_or(|segment| segment.is_initial_syn)
     }
 
-    fn between(&self, from: SocketAddr, to: SocketAddr) -> Vec<u8> {
+    /// The frame with other addresses and ports.
+    fn with_addresses(&self, from: SocketAddr, to: SocketAddr) -> Vec<u8> {
         readdressed(self.frame, self.protocol, self.payload, from, to)
     }
 }
 
 impl Flows {
     pub fn new() -> Self {
-        Self { flows: BTreeMap::new(), routes: BTreeMap::new(), next_port: SPARE_PORTS.start, capacity: FLOWS_MIN }
+        Self {
+            flows: BTreeMap::new(),
+            routes: BTreeMap::new(),
+            next_spare_port: SPARE_PORTS.start,
+            cleanup_threshold: FLOWS_MIN,
+        }
     }
 
     pub fn has(&self, socket: &Socket) -> bool {
@@ -134,7 +143,7 @@ impl Flows {
     pub fn outgoing(&mut self, machine: usize, packet: &Packet<'_>) -> Option<Vec<u8>> {
         let (route, end) = *self.routes.get(&packet.sender(machine))?;
         self.flows.get_mut(&route).expect("each route has its flow").record(end, packet);
-        Some(packet.between(route.ends[end], route.ends[1 - end]))
+        Some(packet.with_addresses(route.ends[end], route.ends[1 - end]))
     }
 
     /// A frame from the network as it goes to `lo`; `None` if it belongs to no flow.
@@ -144,7 +153,7 @@ impl Flows {
         let flow = self.flows.get_mut(&route).expect("it was found");
         let receiver = flow.sockets[1 - sender]?;
         flow.record(sender, &packet);
-        Some(packet.between(receiver.peer, receiver.local))
+        Some(packet.with_addresses(receiver.peer, receiver.local))
     }
 
     /// Forgets the flow whose addresses a program now uses on the network itself.
@@ -162,27 +171,28 @@ impl Flows {
         [(route, CLIENT), (route.reversed(), SERVER)].into_iter().find(|(route, _)| self.flows.contains_key(route))
     }
 
-    /// Whether a new flow may have this route. Datagrams keep theirs, because they have no end.
+    /// Whether a new flow may have this route. A UDP flow is never replaced, because nothing shows that it has ended.
     fn is_free(&self, route: Route) -> bool {
         let is_replaceable = |flow: &Flow| route.protocol == TCP && !flow.is_open();
         [route, route.reversed()].iter().all(|route| self.flows.get(route).is_none_or(is_replaceable))
     }
 
-    /// Takes the spare ports in turn, so that late packets still find their flow. A port in use is taken over only if
-    /// all are.
+    /// A route from a spare port of the client. The ports are used round-robin, so that late packets still find their
+    /// old flow. A port in use is taken over only if all are.
     fn spare_route(&mut self, protocol: u8, client: SocketAddr, server: SocketAddr) -> Route {
         let route = |port| Route { protocol, ends: [(client.ip(), port).into(), server] };
-        let mut ports = (self.next_port..SPARE_PORTS.end).chain(SPARE_PORTS.start..self.next_port);
-        let port = ports.find(|port| self.is_free(route(*port))).unwrap_or(self.next_port);
-        self.next_port = if port + 1 == SPARE_PORTS.end { SPARE_PORTS.start } else { port + 1 };
+        let mut ports = (self.next_spare_port..SPARE_PORTS.end).chain(SPARE_PORTS.start..self.next_spare_port);
+        let port = ports.find(|port| self.is_free(route(*port))).unwrap_or(self.next_spare_port);
+        self.next_spare_port = if port + 1 == SPARE_PORTS.end { SPARE_PORTS.start } else { port + 1 };
         route(port)
     }
 
+    /// Adds a flow, in place of any that has the same route or one of its sockets.
     fn insert(&mut self, route: Route, sockets: [Option<Socket>; 2]) {
-        if self.flows.len() >= self.capacity {
+        if self.flows.len() >= self.cleanup_threshold {
             self.flows.retain(|_, flow| flow.is_open());
             self.routes.retain(|_, (route, _)| self.flows.contains_key(route));
-            self.capacity = FLOWS_MIN.max(2 * self.flows.len());
+            self.cleanup_threshold = FLOWS_MIN.max(2 * self.flows.len());
         }
 
         self.remove(route);
@@ -218,6 +228,7 @@ impl Flow {
         self.is_open.contains(&true)
     }
 
+    /// Tracks whether each end is open: a SYN opens both, a reset closes both, and a FIN closes its sender.
     fn record(&mut self, sender: usize, packet: &Packet<'_>) {
         let Some(segment) = packet.segment else { return };
         if segment.is_initial_syn || segment.resets {

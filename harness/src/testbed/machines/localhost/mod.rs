@@ -26,10 +26,10 @@ pub(crate) use published::{Protocol, PublishedPort};
 pub(crate) use shared::SharedLocalhost;
 use shared::{Destination, Member};
 
-/// The epoll tokens of the veth pair and of `lo`. Lower numbers belong to the relay.
+/// The epoll tokens of the veth pair and of `lo`. Lower numbers are the sockets that relay published UDP ports.
 const VETH: u64 = u64::MAX;
-const FRAMES: u64 = u64::MAX - 1;
-/// The last instructions of a filter.
+const LOOPBACK_FRAMES: u64 = u64::MAX - 1;
+/// The BPF instructions that end a packet filter.
 const DROP: sock_filter = instruction(BPF_RET, 0);
 const KEEP: sock_filter = instruction(BPF_RET, u32::MAX);
 
@@ -60,7 +60,7 @@ impl Localhost {
         let loopback = PacketSocket::open(LOOPBACK)?;
         let readable = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?;
         readable.add(veth, EpollEvent::new(EpollFlags::EPOLLIN, VETH))?;
-        readable.add(&loopback, EpollEvent::new(EpollFlags::EPOLLIN, FRAMES))?;
+        readable.add(&loopback, EpollEvent::new(EpollFlags::EPOLLIN, LOOPBACK_FRAMES))?;
 
         let ports = match &services.shared {
             Some(shared) => Ports::Shared(Member::join(Arc::clone(shared), machine, &loopback)?),
@@ -73,23 +73,23 @@ impl Localhost {
     }
 
     /// Serves the next readable socket. Returns the length of a frame for the switch, if that gave one.
-    pub fn read(&self, to: &mut [u8], read_veth: impl FnOnce(&mut [u8]) -> Option<usize>) -> Option<usize> {
+    pub fn read(&self, buffer: &mut [u8], read_veth: impl FnOnce(&mut [u8]) -> Option<usize>) -> Option<usize> {
         let mut events = [EpollEvent::empty()];
         self.readable.wait(&mut events, EpollTimeout::ZERO).ok().filter(|count| *count == 1)?;
         match (events[0].data(), &self.ports) {
-            (VETH, Ports::Published(_)) => read_veth(to),
+            (VETH, Ports::Published(_)) => read_veth(buffer),
             (VETH, Ports::Shared(member)) => {
-                read_veth(to).inspect(|length| member.forget_conflicting_flow(&to[..*length]))
+                read_veth(buffer).inspect(|length| member.forget_conflicting_flow(&buffer[..*length]))
             }
-            (FRAMES, _) | (_, Ports::Shared(_)) => {
-                let length = self.loopback.read(to)?;
-                let frame = self.outgoing(&to[..length])?;
-                to[..frame.len()].copy_from_slice(&frame);
+            (LOOPBACK_FRAMES, _) | (_, Ports::Shared(_)) => {
+                let length = self.loopback.read(buffer)?;
+                let frame = self.outgoing(&buffer[..length])?;
+                buffer[..frame.len()].copy_from_slice(&frame);
                 Some(frame.len())
             }
             (socket, Ports::Published(published)) => {
                 // A server that is down loses the datagram.
-                let _ = lock(&published.relay).pass(socket as usize, to, &self.readable);
+                let _ = lock(&published.relay).pass(socket as usize, buffer, &self.readable);
                 None
             }
         }
@@ -109,7 +109,7 @@ impl Localhost {
         }
     }
 
-    /// Delivers a frame if it is for a socket on localhost. Returns whether there was room for it.
+    /// Delivers a frame to `lo`. Returns whether there was room for it, or `None` if it is not for localhost.
     pub fn write(&self, frame: &[u8]) -> Option<bool> {
         let frame = match &self.ports {
             Ports::Published(published) => lock(&published.flows).incoming(frame),
@@ -118,6 +118,7 @@ impl Localhost {
         frame.map(|frame| self.loopback.write(&frame))
     }
 
+    /// The number of frames that `lo` has lost since the last call, because the buffer was full.
     pub fn overrun(&self) -> u64 {
         self.loopback.overrun()
     }

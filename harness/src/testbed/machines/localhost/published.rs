@@ -44,7 +44,9 @@ pub(super) struct PublishedPorts {
     machine: usize,
     /// The servers of the TCP ports, by the port on localhost.
     servers: BTreeMap<u16, SocketAddr>,
+    /// The TCP connections, with their translated addresses.
     pub flows: Mutex<Flows>,
+    /// Forwards the datagrams of the UDP ports.
     pub relay: Mutex<Relay>,
     _listeners: Vec<TcpListener>,
 }
@@ -65,7 +67,7 @@ impl PublishedPorts {
             listeners.extend(bind_both(published.port, TcpListener::bind)?);
         }
         listeners.iter().try_for_each(|listener| attach_filter(listener.as_fd(), &mut [DROP]))?;
-        attach_filter(loopback.as_fd(), &mut segments_to(&tcp))?;
+        attach_filter(loopback.as_fd(), &mut tcp_port_filter(&tcp))?;
         Ok(Self {
             machine,
             servers: tcp.iter().map(|published| (published.port, published.server)).collect(),
@@ -100,15 +102,22 @@ pub(super) fn bind_both<S>(port: u16, bind: fn(SocketAddr) -> io::Result<S>) -> 
 }
 
 /// A filter for the Ethernet frames with TCP to these ports. It spares the router all other traffic on `lo`.
-fn segments_to(ports: &[PublishedPort]) -> Vec<sock_filter> {
+fn tcp_port_filter(ports: &[PublishedPort]) -> Vec<sock_filter> {
+    // The length of an Ethernet header, which ends with the EtherType.
+    const ETHERNET: u32 = 14;
+
     let load = |size, at| instruction(BPF_LD | size | BPF_ABS, at);
     let skip_unless = |value: u32, count| sock_filter { jf: count, ..instruction(BPF_JMP | BPF_JEQ, value) };
     let only_tcp = |at| [load(BPF_B, at), sock_filter { jt: 1, ..skip_unless(TCP.into(), 0) }, DROP];
-    // Both load the receiver's port. Only the header of IPv4 varies in length.
-    let v6 = [&only_tcp(14 + 6)[..], &[load(BPF_H, 14 + 40 + 2)]].concat();
-    let port = [instruction(BPF_LDX | BPF_B | BPF_MSH, 14), instruction(BPF_LD | BPF_H | BPF_IND, 14 + 2)];
-    let v4 = [&only_tcp(14 + 9)[..], &port, &[instruction(BPF_JMP | BPF_JA, v6.len() as u32)]].concat();
-    let version = [load(BPF_H, 12), skip_unless(libc::ETH_P_IP as u32, v4.len() as u8)];
-    let wanted = ports.iter().flat_map(|published| [skip_unless(published.port.into(), 1), KEEP]);
-    version.into_iter().chain(v4).chain(v6).chain(wanted).chain([DROP]).collect()
+
+    // Each branch drops all but TCP, and loads the destination port. The protocol is at byte 6 of IPv6's 40-byte
+    // header, and at byte 9 of IPv4's, whose length varies.
+    let v6 = [&only_tcp(ETHERNET + 6)[..], &[load(BPF_H, ETHERNET + 40 + 2)]].concat();
+    let load_v4_port =
+        [instruction(BPF_LDX | BPF_B | BPF_MSH, ETHERNET), instruction(BPF_LD | BPF_H | BPF_IND, ETHERNET + 2)];
+    let v4 = [&only_tcp(ETHERNET + 9)[..], &load_v4_port, &[instruction(BPF_JMP | BPF_JA, v6.len() as u32)]].concat();
+
+    let choose_branch = [load(BPF_H, ETHERNET - 2), skip_unless(libc::ETH_P_IP as u32, v4.len() as u8)];
+    let keep_ports = ports.iter().flat_map(|published| [skip_unless(published.port.into(), 1), KEEP]);
+    choose_branch.into_iter().chain(v4).chain(v6).chain(keep_ports).chain([DROP]).collect()
 }

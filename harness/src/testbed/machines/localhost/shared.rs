@@ -34,8 +34,8 @@ pub(crate) struct SharedLocalhost {
 #[derive(Debug)]
 struct State {
     flows: Flows,
-    /// By machine: the connection over which its kernel lists its sockets, as long as it has power.
-    kernels: Vec<Weak<Netlink>>,
+    /// By machine: the netlink connection that looks up its sockets. It is gone while the machine has no power.
+    sock_diags: Vec<Weak<Netlink>>,
     /// By protocol and address: the machine that last had a socket there.
     owners: BTreeMap<(u8, SocketAddr), usize>,
 }
@@ -45,7 +45,8 @@ struct State {
 pub(super) struct Member {
     localhost: Arc<SharedLocalhost>,
     machine: usize,
-    _kernel: Arc<Netlink>,
+    /// Keeps the entry in `State::sock_diags` alive.
+    _sock_diag: Arc<Netlink>,
 }
 
 /// Where a frame from `lo` has to go.
@@ -59,15 +60,15 @@ impl SharedLocalhost {
     pub fn new(nodes: usize, has_launcher: bool) -> Self {
         // A launcher may choose its servers' ports by asking for free ones, and should not get the same one twice.
         let end_of_nodes = EPHEMERAL_PORTS.end - if has_launcher { EPHEMERAL_PORTS.len() / 2 } else { 0 };
-        let each = (end_of_nodes - EPHEMERAL_PORTS.start) / nodes.max(1);
-        let first = |node| EPHEMERAL_PORTS.start + node * each;
+        let ports_per_node = (end_of_nodes - EPHEMERAL_PORTS.start) / nodes.max(1);
+        let first = |node| EPHEMERAL_PORTS.start + node * ports_per_node;
         let mut ports = Vec::from_iter((0..nodes).map(|node| first(node)..first(node + 1)));
         if has_launcher {
             ports.push(end_of_nodes..EPHEMERAL_PORTS.end);
         }
 
-        let kernels = ports.iter().map(|_| Weak::new()).collect();
-        let state = State { flows: Flows::new(), kernels, owners: BTreeMap::new() };
+        let sock_diags = ports.iter().map(|_| Weak::new()).collect();
+        let state = State { flows: Flows::new(), sock_diags, owners: BTreeMap::new() };
         Self { ports, state: Mutex::new(state) }
     }
 }
@@ -75,10 +76,11 @@ impl SharedLocalhost {
 impl Member {
     /// Takes over the `lo` of a machine. This thread has to be in its namespace.
     pub fn join(localhost: Arc<SharedLocalhost>, machine: usize, loopback: &PacketSocket) -> io::Result<Self> {
-        let kernel = Arc::new(Netlink::open_sockets()?);
-        check_lookups(&kernel)?;
+        let sock_diag = Arc::new(Netlink::open_sockets()?);
+        check_lookups(&sock_diag)?;
 
-        // The frames that the router writes have the true hardware address, which is all zeros.
+        // Capture only frames for the foreign hardware address. Those that the router writes back have the true one,
+        // which is all zeros.
         let is_foreign = sock_filter { jf: 1, ..instruction(BPF_JMP | BPF_JEQ, MAC[0].into()) };
         attach_filter(loopback.as_fd(), &mut [instruction(BPF_LD | BPF_B | BPF_ABS, 0), is_foreign, KEEP, DROP])?;
         let netlink = Netlink::open()?;
@@ -91,19 +93,21 @@ impl Member {
         let ports = &localhost.ports[machine];
         let _ = fs::write("/proc/sys/net/ipv4/ip_local_port_range", format!("{} {}", ports.start, ports.end - 1));
 
-        lock(&localhost.state).kernels[machine] = Arc::downgrade(&kernel);
-        Ok(Self { localhost, machine, _kernel: kernel })
+        lock(&localhost.state).sock_diags[machine] = Arc::downgrade(&sock_diag);
+        Ok(Self { localhost, machine, _sock_diag: sock_diag })
     }
 
     /// Decides where a frame from `lo` goes.
     pub fn route(&self, frame: &[u8]) -> Destination {
         self.route_flow(frame).unwrap_or_else(|| {
             let mut frame = frame.to_vec();
+            // Restore the true hardware address, so that the kernel accepts the frame this time.
             frame[VIRTIO..][..MAC.len()].fill(0);
             Destination::SameMachine(frame)
         })
     }
 
+    /// Routes a packet between two loopback addresses; `None` for any other frame, which stays on its machine.
     fn route_flow(&self, frame: &[u8]) -> Option<Destination> {
         let packet =
             Packet::read(frame).filter(|packet| packet.from.ip().is_loopback() && packet.to.ip().is_loopback())?;
@@ -111,9 +115,11 @@ impl Member {
         let state = &mut *lock(&self.localhost.state);
 
         let mut receiver = state.flows.peer_machine(&sender);
+        // The port may have moved to another machine since the last connection.
         if packet.may_begin_flow() {
             let owner = state.find_owner(&sender, receiver);
-            if receiver.replace(owner) != Some(owner) {
+            if receiver != Some(owner) {
+                receiver = Some(owner);
                 state.flows.add_shared(sender, owner);
             }
         }
@@ -140,29 +146,29 @@ impl Member {
 impl State {
     /// The machine that gets a packet of this socket. `peer` is the one that got its last packet.
     fn find_owner(&mut self, sender: &Socket, peer: Option<usize>) -> usize {
-        let port = (sender.protocol, sender.peer);
-        let last = self.owners.get(&port).copied().or(peer);
+        let destination = (sender.protocol, sender.peer);
+        let last_owner = self.owners.get(&destination).copied().or(peer);
 
         // The sender's own machine comes first, so nodes can still keep a port to themselves.
-        let mut machines = [sender.machine].into_iter().chain(peer).chain(last).chain(0..self.kernels.len());
+        let mut machines = [sender.machine].into_iter().chain(peer).chain(last_owner).chain(0..self.sock_diags.len());
         let owner = machines.find(|machine| {
-            let kernel = self.kernels[*machine].upgrade();
-            kernel.is_some_and(|kernel| kernel.has_receiver(sender.protocol, sender.local, sender.peer))
+            let sock_diag = self.sock_diags[*machine].upgrade();
+            sock_diag.is_some_and(|sock_diag| sock_diag.has_receiver(sender.protocol, sender.local, sender.peer))
         });
-        self.owners.extend(owner.map(|owner| (port, owner)));
+        self.owners.extend(owner.map(|owner| (destination, owner)));
 
         // The machine of a dead server refuses the connection, unless it is cut off or has no power.
-        owner.or(last).unwrap_or(sender.machine)
+        owner.or(last_owner).unwrap_or(sender.machine)
     }
 }
 
 /// Checks that the kernel finds sockets. Without the modules for that, it reports none.
-fn check_lookups(kernel: &Netlink) -> io::Result<()> {
+fn check_lookups(sock_diag: &Netlink) -> io::Result<()> {
     let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let tcp = TcpListener::bind(any_port)?;
     let udp = UdpSocket::bind(any_port)?;
     for (protocol, address, module) in [(TCP, tcp.local_addr()?, "tcp_diag"), (UDP, udp.local_addr()?, "udp_diag")] {
-        if !kernel.has_receiver(protocol, any_port, address) {
+        if !sock_diag.has_receiver(protocol, any_port, address) {
             return Err(io::Error::other(format!("a shared localhost needs the kernel module {module}")));
         }
     }

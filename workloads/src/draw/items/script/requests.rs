@@ -5,12 +5,13 @@
 
 use std::collections::BTreeSet;
 
-use super::Script;
+use super::{RequestMix, Script};
 use crate::plan::{Ask, Condition, When};
 use crate::workloads::LEASE_MS;
 
 /// The number of keys that a batch of requests uses.
 const KEYS: u64 = 2;
+/// The most registers that one batch of requests uses.
 const REGISTERS_MAX: u64 = 40;
 /// The number of locks. They are held for a while, so many requests need more of them.
 const LOCKS: u64 = 12;
@@ -22,10 +23,10 @@ const RENEWALS: u64 = 200;
 const CONTENDERS: u64 = 4;
 
 impl Script<'_> {
-    /// Sends up to `count` requests to `nodes` in turn, within this time or at the workload's rate. Unless
-    /// `are_writes`, only the first for each key is certain to be a write. Each call uses new registers, so that no
-    /// write hides the loss of an earlier one.
-    pub fn send(&mut self, nodes: &[String], count: u64, within_us: Option<u64>, are_writes: bool) {
+    /// Sends up to `count` requests to `nodes` in turn, within this time or at the workload's rate. Each call uses new
+    /// registers, so that no write hides the loss of an earlier one.
+    pub fn send(&mut self, nodes: &[String], count: u64, within_us: Option<u64>, mix: RequestMix) {
+        let are_writes = mix == RequestMix::WritesOnly;
         let write = self.builder.setting.main_request();
         let rate = u64::from(self.builder.options.rate);
         let within_us = within_us.unwrap_or(count * 1_000_000 / rate);
@@ -63,7 +64,7 @@ impl Script<'_> {
     pub fn write_in_burst(&mut self, nodes: &[String], count: u64) {
         let begin_us = self.now_us;
         let first = self.builder.plan.operations.len();
-        self.send(nodes, count, None, true);
+        self.send(nodes, count, None, RequestMix::WritesOnly);
         let paced_us = self.now_us - begin_us;
 
         // Move the writes together, 1 us apart.
@@ -103,13 +104,13 @@ impl Script<'_> {
     /// Sends `count` writes for the keys that are in use.
     pub fn overwrite(&mut self, nodes: &[String], count: u64) {
         let next_key = std::mem::replace(&mut self.next_key, self.first_key);
-        self.send(nodes, count, None, true);
+        self.send(nodes, count, None, RequestMix::WritesOnly);
         self.next_key = self.next_key.max(next_key);
     }
 
     /// Makes `count` writes at these nodes, and waits for the replies.
     pub fn write(&mut self, nodes: &[String], count: u64) {
-        self.send(nodes, count, None, true);
+        self.send(nodes, count, None, RequestMix::WritesOnly);
         self.wait(Condition::Answered(nodes.to_vec()), None);
     }
 

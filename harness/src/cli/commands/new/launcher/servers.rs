@@ -1,5 +1,9 @@
 //! Finds the servers among the programs that listened during a trial run of a launcher, and the `started-as` patterns
 //! that tell them apart.
+//!
+//! For example, three processes `redis-server --port 7001` to `7003` form one group, with the pattern
+//! `redis-server --port 700<number>`. The `lineage` of a listener has the pid and command of the process itself, and
+//! then those of its ancestors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -47,18 +51,20 @@ pub(super) fn groups(listeners: &[Listener]) -> Vec<Group> {
     groups
 }
 
-/// The process that has to move to a node with a listener: the listener itself, or one that manages it alone.
+/// The process that has to run on a listener's node: the listener itself, or an ancestor that manages only this one, as
+/// Patroni manages postgres.
 fn server_of<'a>(listener: &'a Listener, listeners: &[Listener]) -> &'a (i32, Vec<String>) {
     let name = name_of(&listener.lineage[0].1);
-    let manages_it = |(pid, command): &&(i32, Vec<String>)| {
-        let alike = listeners.iter().filter(|other| name_of(&other.lineage[0].1) == name);
-        let started = alike.filter(|other| other.lineage[1..].iter().any(|(above, _)| above == pid)).count();
-        let listens = listeners.iter().any(|other| other.lineage[0].0 == *pid);
-        CONTROL_PROGRAMS.contains(&file_name(&command[0])) || listens && started == 1
+    let is_manager = |(pid, command): &&(i32, Vec<String>)| {
+        let same_program = listeners.iter().filter(|other| name_of(&other.lineage[0].1) == name);
+        let started_count =
+            same_program.filter(|other| other.lineage[1..].iter().any(|(ancestor, _)| ancestor == pid)).count();
+        let listens_itself = listeners.iter().any(|other| other.lineage[0].0 == *pid);
+        CONTROL_PROGRAMS.contains(&file_name(&command[0])) || listens_itself && started_count == 1
     };
-    // The launcher itself comes last.
-    let between = listener.lineage.get(1..listener.lineage.len() - 1).unwrap_or_default();
-    between.iter().rfind(manages_it).unwrap_or(&listener.lineage[0])
+    // Leave out the launcher itself, which is the last ancestor.
+    let ancestors = listener.lineage.get(1..listener.lineage.len() - 1).unwrap_or_default();
+    ancestors.iter().rfind(is_manager).unwrap_or(&listener.lineage[0])
 }
 
 /// The name of the program, or of the script that it runs.
@@ -78,7 +84,7 @@ impl Group {
         let patterns = [numbered_pattern(&words), pattern_per_server(&words)]
             .into_iter()
             .flatten()
-            .find_map(|patterns| Some((order_by(&patterns, &servers)?, patterns)));
+            .find_map(|patterns| Some((node_order(&patterns, &servers)?, patterns)));
         match patterns {
             Some((order, patterns)) => {
                 Self { name, servers: order.into_iter().map(|at| servers[at].clone()).collect(), patterns }
@@ -94,13 +100,14 @@ impl Group {
             self.servers.iter().map(|server| Some(server.addresses.first()?.port())).collect::<Option<Vec<_>>>()?;
         let lowest = *ports.iter().min()?;
         let highest = *ports.iter().max()?;
+        // Even high ports were chosen deliberately if they lie close together.
         (highest < FIRST_EPHEMERAL_PORT || ports.len() > 1 && usize::from(highest - lowest) <= 100 * ports.len())
             .then_some(ports)
     }
 }
 
 /// For each node, the position of the only server that the patterns give it.
-fn order_by(patterns: &[String], servers: &[Server]) -> Option<Vec<usize>> {
+fn node_order(patterns: &[String], servers: &[Server]) -> Option<Vec<usize>> {
     let patterns = patterns.iter().map(|text| Pattern::parse(text).ok()).collect::<Option<Vec<_>>>()?;
     let mut order = BTreeMap::new();
     for (at, Server { command, .. }) in servers.iter().enumerate() {
@@ -153,10 +160,10 @@ fn pattern_per_server(commands: &[Vec<&str>]) -> Option<Vec<String>> {
 /// An argument that only this server has, with its position. A port that may be random is the last choice.
 fn unique_argument(commands: &[Vec<&str>], server: usize) -> Option<(usize, String)> {
     let others = commands.iter().enumerate().filter(|(other, _)| *other != server);
-    let of_others = BTreeSet::from_iter(others.flat_map(|(_, words)| words).map(|word| stable_part(word)));
+    let words_of_others = BTreeSet::from_iter(others.flat_map(|(_, words)| words).map(|word| stable_part(word)));
 
     let words = commands[server].iter().map(|word| stable_part(word)).enumerate().skip(1);
-    let unique = words.filter(|(_, word)| is_plain(word) && !word.starts_with('-') && !of_others.contains(word));
+    let unique = words.filter(|(_, word)| is_plain(word) && !word.starts_with('-') && !words_of_others.contains(word));
     let (at, word) = unique.min_by_key(|(_, word)| ends_with_ephemeral_port(word))?;
     Some((at, word.to_owned()))
 }
@@ -170,9 +177,9 @@ fn pattern(commands: &[Vec<&str>], server: usize, unique: Option<(usize, String)
     let words = &commands[server];
     let mut parts = BTreeMap::from([(0, file_name(words[0]).to_owned())]);
 
-    let common = (1..words.len()).filter(|at| commands.iter().all(|other| other.contains(&words[*at])));
-    let subjects = common.filter(|at| names_function(words[*at], words[at - 1]));
-    parts.extend(subjects.take(2).map(|at| (at, file_name(words[at]).to_owned())));
+    let shared_positions = (1..words.len()).filter(|at| commands.iter().all(|other| other.contains(&words[*at])));
+    let telling_positions = shared_positions.filter(|at| says_what_runs(words[*at], words[at - 1]));
+    parts.extend(telling_positions.take(2).map(|at| (at, file_name(words[at]).to_owned())));
 
     if let Some((at, word)) = unique {
         if words[at - 1].starts_with('-') && is_plain(words[at - 1]) {
@@ -183,24 +190,26 @@ fn pattern(commands: &[Vec<&str>], server: usize, unique: Option<(usize, String)
     Vec::from_iter(parts.into_values()).join(" ")
 }
 
-/// Whether an argument that follows `before` says what a program does: a script, a module or a subcommand.
-fn names_function(word: &str, before: &str) -> bool {
+/// Whether an argument that follows `previous_word` says what a program does: a script, a module or a subcommand.
+fn says_what_runs(word: &str, previous_word: &str) -> bool {
     if !is_plain(word) || word.starts_with('-') || word.contains(':') {
         return false;
     }
     let is_script = SCRIPT_ENDINGS.iter().any(|ending| word.ends_with(ending));
-    let is_subcommand = word == "start" || !before.starts_with('-') && !word.contains('/');
-    is_script || is_subcommand || before == "-m"
+    let is_subcommand = word == "start" || !previous_word.starts_with('-') && !word.contains('/');
+    is_script || is_subcommand || previous_word == "-m"
 }
 
 /// An argument without the part that may differ from run to run, such as a temporary directory.
 fn stable_part(word: &str) -> &str {
-    let Some(below) = word.strip_prefix('/') else { return word };
-    let project =
+    let Some(relative) = word.strip_prefix('/') else { return word };
+    let in_project =
         std::env::current_dir().ok().and_then(|folder| word.strip_prefix(folder.to_str()?)?.strip_prefix('/'));
-    project.unwrap_or_else(|| below.splitn(3, '/').last().unwrap_or(below))
+    // Outside the project, drop the first two components, as in `/tmp/XXXX/`.
+    in_project.unwrap_or_else(|| relative.splitn(3, '/').last().unwrap_or(relative))
 }
 
+/// Whether a word can stand in a pattern as it is.
 fn is_plain(word: &str) -> bool {
     !word.is_empty() && !word.contains(|c: char| c.is_whitespace() || c.is_control() || "<>{}".contains(c))
 }

@@ -62,11 +62,13 @@ impl Tables {
             fail_unexercised,
             typed: _,
         } = search;
+
         let conflicts = [plan.is_some(), *verify, *log_stderr, *runs > 1, resume.is_some()];
         assert!(!conflicts.contains(&true), "the command line refuses these beside --for");
         if availability_ppm.is_some() {
             return Err(usage("a search can't check --availability; use --runs instead of --for".to_owned()));
         }
+
         let mut tables =
             Self { file: Table::new(), search: Table::new(), scenario: scenario_of(system, over.as_deref()) };
         set(&mut tables.file, "time", budget.map(time));
@@ -80,6 +82,7 @@ impl Tables {
             "fifo-gaps",
             fifo_gaps.and_then(|gaps| Some(gaps.to_possible_value()?.get_name().to_owned())),
         );
+
         set(&mut tables.scenario, "bug", bug.as_deref());
         set(&mut tables.scenario, "node", args.foreign().map(Value::try_from).transpose()?);
         set(&mut tables.scenario, "executors", Some(vec![executor.name()]));
@@ -121,18 +124,22 @@ impl Tables {
             names,
             latency_dist,
             requests,
-            may_miss,
+            // Set by `temblor test`, which takes the flags and the defaults of Maelstrom.
+            may_miss: is_maelstrom,
             seed: _,
         } = wishes;
         let Self { search, scenario, file: _ } = self;
         let faults = if nemesis.is_empty() { system.nemesis() } else { nemesis.clone() };
         let workload = system.real().map(|_| system.workloads()[0]).or(workload.as_deref());
-        // A search varies what the user has left open. Maelstrom's defaults leave only the number of nodes open.
-        let is_fixed = |flag| flags.typed.contains(flag) || *may_miss;
-        let is_sized =
-            !may_miss || ["nodes", "node", "node-count", "nodes-file"].iter().any(|flag| flags.typed.contains(*flag));
+
+        // A search varies the settings that the user has not typed. Under `temblor test`, the defaults count as typed,
+        // except for the number of nodes.
+        let is_fixed = |flag| flags.typed.contains(flag) || *is_maelstrom;
+        let has_fixed_size = !is_maelstrom
+            || ["nodes", "node", "node-count", "nodes-file"].iter().any(|flag| flags.typed.contains(*flag));
+
         set(scenario, "faults", Some(vec![faults.join(",")]));
-        set(scenario, "nodes", nodes.filter(|_| is_sized).map(|nodes| vec![i64::from(nodes)]));
+        set(scenario, "nodes", nodes.filter(|_| has_fixed_size).map(|nodes| vec![i64::from(nodes)]));
         set(scenario, "workloads", workload.map(|name| vec![name]));
         set(scenario, "time-limit", time_limit.map(time));
         set(scenario, "rate", is_fixed("rate").then_some(*rate));
@@ -143,16 +150,17 @@ impl Tables {
         set(scenario, "nemesis-interval", nemesis_interval.map(time));
         set(scenario, "concurrency", concurrency.map(|clients| clients.text()));
         set(scenario, "beyond-model", beyond_model.then_some(true));
+
         set(search, "settle", settle.map(time));
         set(search, "disk", disk.map(|profile| profile.option_name()));
-        set(search, "node-names", (is_sized && !names.is_empty()).then(|| names.clone()));
+        set(search, "node-names", (has_fixed_size && !names.is_empty()).then(|| names.clone()));
         set(search, "latency-dist", (*latency_dist != Latency::Constant).then_some(Value::try_from(latency_dist)?));
         set(search, "requests", requests.filter(|_| is_fixed("rate")).map(Value::try_from).transpose()?);
         // `test` has an interval even if the user has not asked for one.
-        set(search, "storms", (*may_miss && !flags.typed.contains("nemesis-interval")).then_some(true));
+        set(search, "storms", (*is_maelstrom && !flags.typed.contains("nemesis-interval")).then_some(true));
         // The default time limit of `test` is not the user's choice.
         set(search, "short-first", (time_limit.is_some() && !flags.typed.contains("time-limit")).then_some(true));
-        set(search, "maelstrom", may_miss.then_some(true));
+        set(search, "maelstrom", is_maelstrom.then_some(true));
         self.add_transactions(transactions);
         Ok(())
     }

@@ -1,5 +1,8 @@
 //! Handles log lines that can't be used as they are: those that are cut off, wrapped, repeated, or stand for omitted
 //! ones.
+//!
+//! These methods are called while a line is read. They give a doubtful match a `flaw`, or record it in the reading's
+//! `unused`, so that the properties which depend on it end up unknown. `notes` tells the user what was skipped.
 
 use std::path::Path;
 
@@ -27,16 +30,22 @@ impl Reading<'_> {
             }
             return;
         }
-        let has_crashed =
+
+        // The file ends without a newline. The line is still usable if no value reaches its end, or if the run has
+        // settled and its node did not crash.
+        let means_node =
             |name: &String| node.is_none_or(|node| self.nodes[node].is_called(name, Path::new(&cursor.file)));
         let is_whole = !line_matches.is_empty() && line_matches.iter().all(|matched| !matched.is_open_ended);
-        let has_crashed = self.settings.crashed.iter().any(has_crashed);
+        let has_crashed = self.settings.crashed.iter().any(means_node);
         if is_whole || self.settings.is_settled && !has_crashed {
             return;
         }
-        // The programs of courses are stopped in the middle of their output.
-        if let Some(matched) =
-            line_matches.iter().find(|matched| matched.is_open_ended && !has_crashed && !self.settings.texts.is_empty())
+
+        // Otherwise the line is dropped. That is expected after a crash, and in the course format, whose programs are
+        // stopped in the middle of their output. In any other case it leaves properties unknown.
+        if let Some(matched) = line_matches
+            .iter()
+            .find(|matched| matched.is_open_ended && !has_crashed && !self.settings.uses_course_format())
         {
             if self.trusts_last_lines {
                 return;
@@ -56,7 +65,7 @@ impl Reading<'_> {
     }
 
     /// Checks whether a line without an event hides some: it marks omitted lines, is wrapped, or has Markdown in it.
-    pub(super) fn look_for_lost_events(&mut self, line: &str, cursor: &mut Cursor) {
+    pub(super) fn look_for_hidden_events(&mut self, line: &str, cursor: &mut Cursor) {
         if is_elision(line) {
             cursor.wrapped_line.end();
             return self.skip_elision(cursor);
@@ -86,10 +95,11 @@ impl Reading<'_> {
 
     /// Refuses a file that has been read in the wrong order, if that matters.
     pub(super) fn check_order(&self, cursor: &Cursor) -> Result<()> {
-        let is_ordered = |(key, _): &(PatternKey, &str)| {
+        let depends_on_order = |(key, _): &(PatternKey, &str)| {
             matches!(key, PatternKey::Deliver | PatternKey::Term | PatternKey::Start | PatternKey::Run)
         };
-        if cursor.timeline.is_newest_first() && (self.settings.is_settled || self.patterns.iter().any(is_ordered)) {
+        if cursor.timeline.is_newest_first() && (self.settings.is_settled || self.patterns.iter().any(depends_on_order))
+        {
             return Err(usage(format!("{} has its newest lines first; reverse it, for example with tac", cursor.file)));
         }
         Ok(())

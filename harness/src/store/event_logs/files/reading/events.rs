@@ -4,6 +4,9 @@
 //! recorded as unused, so that the properties which depend on its kind of event end up unknown instead of violated.
 //!
 //! Each log is one node with the same index, unless several nodes share the files.
+//!
+//! `read_line` is called for every line. It adds to the current test run's events, and to the reading's `matches`,
+//! `quotes` and `unused`.
 
 use anyhow::{Context as _, Result};
 
@@ -26,11 +29,11 @@ impl Reading<'_> {
 
         let mut writer = node;
         for (nth, mut matched) in line_matches.into_iter().enumerate() {
-            // `owner` is the writer's name, from the pattern's placeholder `<self>`. If the writer is known already,
-            // `check_owner` gives the match a flaw if that name has changed since the pattern's last match.
+            // A pattern's `<self>` names the line's writer. If that is known already, the name must at least be the
+            // same as in the pattern's last match.
             if let Some(node) = node {
-                self.nodes[node].check_owner(&mut matched);
-            } else if let Some(name) = &matched.owner {
+                self.nodes[node].check_writer(&mut matched);
+            } else if let Some(name) = &matched.writer_name {
                 writer = Some(self.node_named(name, cursor)?);
             }
             // Overlapping excerpts repeat lines, with the same timestamps.
@@ -71,7 +74,7 @@ impl Reading<'_> {
         for matched in self.prefix_reader.read(text) {
             // The matches of these two patterns are all counted under node 0.
             self.matches.count(0, matched.pattern);
-            match &matched.owner {
+            match &matched.writer_name {
                 // The name may be cut off: `n1` could be the beginning of `n12`.
                 Some(_) if end != LineEnd::Complete && matched.is_open_ended => {}
                 Some(name) => node = Some(self.node_named(name, cursor)?),
@@ -100,7 +103,7 @@ impl Reading<'_> {
     /// courses: `b 7` broadcasts message 7, and `d 2 7` delivers message 7 of node 2.
     pub(super) fn matches_in(&mut self, text: &str, node: Option<usize>) -> Vec<LineMatch> {
         match node {
-            _ if self.settings.texts.is_empty() => parse_course_line(text).into_iter().collect(),
+            _ if self.settings.uses_course_format() => parse_course_line(text).into_iter().collect(),
             Some(node) => self.nodes[node].reader.read(text),
             None => self.shared_reader.read(text),
         }
@@ -117,7 +120,7 @@ impl Reading<'_> {
         // grouped.
         self.quotes.link_term(quote, node, &matched);
         self.leader_hints.add(node, &matched, text);
-        self.events += 1;
+        self.event_count += 1;
 
         let TestRun { events, active, .. } = self.current_run(cursor);
         let has_earlier_events = !active.insert(node);

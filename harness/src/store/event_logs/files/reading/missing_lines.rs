@@ -110,7 +110,7 @@ impl Reading<'_> {
                 self.applied_cuts.insert(position);
                 let why = format!("lines are missing after {} (--cut)", cursor.place());
                 // Unlike `mark_incomplete`, this adds no note for the user, who declared them missing.
-                self.current_run(cursor).events.summary.hole.get_or_insert(why);
+                self.current_run(cursor).note_missing_lines(why);
             }
         }
     }
@@ -130,8 +130,8 @@ impl Reading<'_> {
     /// with a newer term could be among them.
     pub(super) fn check_earlier_term(&self, matched: &mut LineMatch, node: usize, cursor: &Cursor) {
         let is_meant = |name: &str| self.nodes[node].is_called(name, Path::new(&cursor.file));
-        let mut sparse = self.settings.cuts.iter().filter(|cut| cut.place == Place::Anywhere);
-        if matched.has_earlier_term && sparse.any(|cut| cut.node().is_none_or(is_meant)) {
+        let mut cuts_anywhere = self.settings.cuts.iter().filter(|cut| cut.place == Place::Anywhere);
+        if matched.has_earlier_term && cuts_anywhere.any(|cut| cut.node().is_none_or(is_meant)) {
             matched.flaw = Some("its own `term` line may be missing (--cut)".to_owned());
         }
     }
@@ -191,9 +191,10 @@ impl Reading<'_> {
             self.has_missing_lines = true;
             self.notes.push(why.clone());
         }
-        self.current_run(cursor).events.summary.hole.get_or_insert(why);
+        self.current_run(cursor).note_missing_lines(why);
     }
 }
+
 /// Whether a notice names this host. A mere number does not count, since it may be the day or the count.
 fn names_host(notice: &str, host: &str) -> bool {
     host.parse::<u64>().is_err() && has_word(notice, host)

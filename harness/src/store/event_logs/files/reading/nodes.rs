@@ -78,10 +78,10 @@ impl Reading<'_> {
 }
 
 impl LogNode {
-    /// Marks a match as unusable (a `flaw`) if its `<self>` (the `owner`) differs from that of this node's previous
+    /// Marks a match as unusable (a `flaw`) if its `<self>` differs from that of this node's previous
     /// line with the same pattern. The `node` pattern then covers several nodes.
-    pub(super) fn check_owner(&mut self, matched: &mut LineMatch) {
-        if let Some(name) = &matched.owner
+    pub(super) fn check_writer(&mut self, matched: &mut LineMatch) {
+        if let Some(name) = &matched.writer_name
             && let Some(other) = self.own_names.insert(matched.pattern, name.clone())
             && other != *name
         {

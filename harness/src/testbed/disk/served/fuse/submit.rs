@@ -13,7 +13,7 @@ use std::time::Duration;
 use fuser::{FileAttr, FileHandle, Generation, ReplyAttr, ReplyCreate, ReplyEmpty, ReplyEntry, Request};
 
 use super::metadata::{attributes, count_lookup};
-use super::{CACHED, Mount, locked};
+use super::{KEEP_CACHE, Mount, locked};
 use crate::testbed::disk::model::{Ino, Result, Volume};
 use crate::testbed::disk::served::injection::Io;
 use crate::testbed::disk::served::server::{Operation, SendReply, Server};
@@ -46,7 +46,7 @@ impl Mount {
             listings: Arc::default(),
             descriptors: Arc::default(),
             // Handle 0 is reserved for syncing the whole disk.
-            handles: AtomicU64::new(1),
+            next_handle: AtomicU64::new(1),
             callers: None,
         }
     }
@@ -57,7 +57,7 @@ impl Mount {
     }
 
     pub(super) fn new_handle(&self) -> FileHandle {
-        FileHandle(self.handles.fetch_add(1, Ordering::Relaxed))
+        FileHandle(self.next_handle.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Submits a call. If a fault makes it fail, `effect` is skipped and `answer` gets the error.
@@ -115,8 +115,7 @@ impl Mount {
         let open =
             move |volume: &mut Volume| make(volume).inspect(|made| locked(&descriptors).open(handle.0, made.ino.0));
         let answer = move |reply: ReplyCreate, attributes| {
-            // `CACHED` lets the kernel keep the file's cached pages.
-            reply.created(&attribute_ttl, &attributes, GENERATION, handle, CACHED)
+            reply.created(&attribute_ttl, &attributes, GENERATION, handle, KEEP_CACHE)
         };
         serve!(self, request, io, reply, open, answer);
     }

@@ -22,7 +22,7 @@ impl State {
     /// Performs a call or makes it fail. Returns its reply, which has not been sent yet.
     pub(super) fn execute(&mut self, io: Option<&Io>, operation: Operation) -> SendReply {
         // Let the simulated background writeback catch up to now.
-        self.volume.advance(self.begun.elapsed());
+        self.volume.advance(self.clock_zero.elapsed());
         if let Some(io) = io {
             self.record_for_exploration(io);
         }
@@ -83,7 +83,7 @@ impl State {
         let mut hit = None;
         if self.mode == Mode::Serving {
             hit = self.faults.iter_mut().find_map(|(id, fault)| {
-                Some((*id, fault.fails(io, &mut self.volume, &self.protected, &self.retries)?))
+                Some((*id, fault.injected_failure(io, &mut self.volume, &self.protected, &self.retries)?))
             });
         }
         if !self.faults.is_empty() {
@@ -103,7 +103,7 @@ impl State {
         let mut ids = Vec::new();
         for (id, fault) in &mut self.faults {
             if matches!(fault.effect, Effect::Full { .. }) {
-                fault.count(path.to_owned());
+                fault.count_hit(path.to_owned());
                 ids.push(*id);
             }
         }

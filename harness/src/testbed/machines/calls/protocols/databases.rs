@@ -1,4 +1,7 @@
 //! Finds the statements in what a client sends to PostgreSQL or MySQL, prepared ones included.
+//!
+//! The connection's parser passes each side's bytes to `request` or `reply`. Once the client's messages form a complete
+//! request, it calls `take_operation` for the name of that call, such as `COMMIT (INSERT)`.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +16,7 @@ use super::sql::{Statement, Transaction};
 const READ_MAX: usize = 64 << 10;
 const PREPARED_MAX: usize = 10_000;
 /// The bytes of a message that show its length, in PostgreSQL and in MySQL.
-const HEADER: usize = 5;
+const POSTGRES_HEADER: usize = 5;
 const MYSQL_HEADER: usize = 4;
 /// Commands of MySQL.
 const COM_QUIT: u8 = 1;
@@ -32,19 +35,23 @@ const MORE_RESULTS_EXISTS: u8 = 8;
 #[derive(Debug, Default)]
 pub(super) struct Database {
     is_mysql: bool,
-    /// The beginning of the client's present message, and how many bytes of an earlier one are still to come.
-    message: Vec<u8>,
-    skipped: usize,
+    /// The beginning of the client's current message.
+    partial_message: Vec<u8>,
+    /// The bytes still to come of a message that was longer than [`READ_MAX`].
+    bytes_to_skip: usize,
     /// The prepared statements, by their names or ids. MySQL gives the id in its reply, and until then the name is
     /// empty.
     prepared: BTreeMap<Vec<u8>, Statement>,
     transaction: Transaction,
+    /// Tracks which replies PostgreSQL still owes.
     postgres: Flow,
     /// Whether MySQL has announced more results.
     has_more_results: bool,
-    /// What the messages since the last [`Database::take_operation`] do, and how far they have come.
+    /// The statements that the messages since the last [`Database::take_operation`] run.
     statements: Vec<Statement>,
+    /// The name of the call if those messages run no statement, such as `PREPARE`.
     preparation: Option<&'static str>,
+    /// How far those messages are from a complete request.
     progress: Progress,
     /// Whether a pipeline has writes that nothing has committed yet.
     has_open_writes: bool,
@@ -90,7 +97,7 @@ impl Database {
         }
         match self.progress {
             _ if was_copying => Progress::Complete,
-            progress if self.message.is_empty() => progress,
+            progress if self.partial_message.is_empty() => progress,
             progress => progress.max(Progress::WithinMessage),
         }
     }
@@ -105,7 +112,9 @@ impl Database {
         let mut transaction = std::mem::take(&mut self.transaction);
         let operation = self.operation(&mut transaction);
         self.transaction = transaction;
-        (self.statements, self.preparation, self.progress) = Default::default();
+        self.statements = Vec::new();
+        self.preparation = None;
+        self.progress = Progress::default();
         operation
     }
 
@@ -113,66 +122,75 @@ impl Database {
         if !self.statements.is_empty() {
             return Some(transaction.run(&self.statements));
         }
-        let name = self.preparation.filter(|_| self.message.is_empty() && self.skipped == 0)?;
+        let name = self.preparation.filter(|_| self.partial_message.is_empty() && self.bytes_to_skip == 0)?;
         Some(Operation { name: name.to_owned(), access: Access::Reads, ..Operation::default() })
     }
 
     /// Parses bytes of the server. Returns whether the work goes on in the client's next turn.
     pub fn reply(&mut self, bytes: &[u8]) -> bool {
         if self.is_mysql {
+            // The OK after a prepare has the id of the statement, which was stored under an empty name until now.
             if let (Some(statement), Some([0, id @ ..])) = (self.prepared.remove(&b""[..]), bytes.get(4..9)) {
-                self.prepare(id, statement);
+                self.remember_prepared(id, statement);
             }
             self.has_more_results = has_more_results(bytes);
             return matches!(bytes, [_, _, _, 1, LOCAL_INFILE, ..]);
         }
         let waits_for_rows = self.postgres.reply(bytes);
-        // After a Flush, only the Sync commits.
+        // A pipeline that has only been flushed is committed by the Sync in the client's next turn.
         waits_for_rows || self.has_open_writes && !self.owes_reply() && !self.transaction.has_begun()
     }
 
     /// The next message, or the beginning of a long one, once it is there.
     fn next_message(&mut self, bytes: &mut &[u8]) -> Option<Vec<u8>> {
-        let count = self.skipped.min(bytes.len());
-        self.skipped -= count;
+        let count = self.bytes_to_skip.min(bytes.len());
+        self.bytes_to_skip -= count;
         *bytes = &bytes[count..];
-        self.fill(if self.is_mysql { MYSQL_HEADER } else { HEADER }, bytes)?;
-        let length = match self.message[..] {
+
+        self.buffer_up_to(if self.is_mysql { MYSQL_HEADER } else { POSTGRES_HEADER }, bytes)?;
+        let length = match self.partial_message[..] {
             [a, b, c, ..] if self.is_mysql => 4 + u32::from_le_bytes([a, b, c, 0]) as usize,
-            // The first message has no type.
+            // PostgreSQL's startup message has no type byte, only a length.
             [0, a, b, c, ..] => u32::from_be_bytes([0, a, b, c]) as usize,
             [_, a, b, c, d, ..] => 1 + u32::from_be_bytes([a, b, c, d]) as usize,
             _ => return None,
         };
-        self.fill(length.min(READ_MAX), bytes)?;
-        self.skipped = length.saturating_sub(self.message.len());
-        let next = self.message.split_off(length.clamp(1, self.message.len()));
-        Some(std::mem::replace(&mut self.message, next))
+
+        self.buffer_up_to(length.min(READ_MAX), bytes)?;
+        self.bytes_to_skip = length.saturating_sub(self.partial_message.len());
+        let next = self.partial_message.split_off(length.clamp(1, self.partial_message.len()));
+        Some(std::mem::replace(&mut self.partial_message, next))
     }
 
-    fn fill(&mut self, length: usize, bytes: &mut &[u8]) -> Option<()> {
-        let (taken, rest) = bytes.split_at(length.saturating_sub(self.message.len()).min(bytes.len()));
-        self.message.extend(taken);
+    /// Moves bytes into `partial_message` until that has this length. Returns `None` if there are too few.
+    fn buffer_up_to(&mut self, length: usize, bytes: &mut &[u8]) -> Option<()> {
+        let (taken, rest) = bytes.split_at(length.saturating_sub(self.partial_message.len()).min(bytes.len()));
+        self.partial_message.extend(taken);
         *bytes = rest;
-        (self.message.len() >= length).then_some(())
+        (self.partial_message.len() >= length).then_some(())
     }
 
+    /// Interprets a message of a PostgreSQL client. Its first byte is the type, and its first fields end with NUL.
     fn read_postgres(&mut self, message: &[u8]) -> Message {
-        let mut fields = message.get(HEADER..).unwrap_or_default().splitn(3, |byte| *byte == 0);
+        let mut fields = message.get(POSTGRES_HEADER..).unwrap_or_default().splitn(3, |byte| *byte == 0);
         let [first, second, rest] = [(); 3].map(|()| fields.next().unwrap_or_default());
         let progress = self.postgres.request(message);
         self.progress = self.progress.max(progress);
+
+        // A simple Query or a Sync ends the pipeline.
         self.has_open_writes &= !b"QS".contains(&message[0]);
+
+        // The types are startup and password, Query, Parse, Bind, and CopyData and CopyDone.
         match message[0] {
             _ if progress == Progress::Unanswered => Message::Other,
             0 | b'p' => Message::Prepares("login"),
             b'Q' => Message::Runs(Statement::all_in(first, false)),
             b'P' => {
-                self.prepare(first, Statement::all_in(second, false).pop().unwrap_or(Statement::UNKNOWN));
+                self.remember_prepared(first, Statement::all_in(second, false).pop().unwrap_or(Statement::UNKNOWN));
                 Message::Prepares("PREPARE")
             }
             b'B' => {
-                let statement = self.bound(second, rest);
+                let statement = self.bind_parameters(second, rest);
                 self.has_open_writes = statement.leaves_writes(self.has_open_writes);
                 Message::Runs(vec![statement])
             }
@@ -181,8 +199,10 @@ impl Database {
         }
     }
 
+    /// Interprets a packet of a MySQL client.
     fn read_mysql(&mut self, message: &[u8]) -> Message {
-        // A command has the sequence number 0.
+        // Skip the length. A command then has the sequence number 0. The server replies to all commands but these
+        // three.
         let command = message.get(3..).unwrap_or_default();
         if !matches!(command, [0, COM_QUIT | COM_STMT_SEND_LONG_DATA | COM_STMT_CLOSE, ..]) {
             self.progress = Progress::Complete;
@@ -190,24 +210,25 @@ impl Database {
         match command {
             [0, COM_QUERY, text @ ..] => Message::Runs(Statement::all_in(text, true)),
             [0, COM_STMT_PREPARE, text @ ..] => {
-                self.prepare(b"", Statement::all_in(text, true).pop().unwrap_or(Statement::UNKNOWN));
+                self.remember_prepared(b"", Statement::all_in(text, true).pop().unwrap_or(Statement::UNKNOWN));
                 Message::Prepares("PREPARE")
             }
             [0, COM_STMT_EXECUTE | COM_STMT_BULK_EXECUTE, rest @ ..] if rest.len() >= 4 => {
-                Message::Runs(vec![self.bound(&rest[..4], &rest[4..])])
+                Message::Runs(vec![self.bind_parameters(&rest[..4], &rest[4..])])
             }
             _ => Message::Other,
         }
     }
 
-    fn prepare(&mut self, name: &[u8], statement: Statement) {
+    fn remember_prepared(&mut self, name: &[u8], statement: Statement) {
         if self.prepared.len() >= PREPARED_MAX {
             self.prepared.clear();
         }
         self.prepared.insert(name.to_vec(), statement);
     }
 
-    fn bound(&self, name: &[u8], parameters: &[u8]) -> Statement {
+    /// The prepared statement with this name, executed with these parameters.
+    fn bind_parameters(&self, name: &[u8], parameters: &[u8]) -> Statement {
         self.prepared.get(name).unwrap_or(&Statement::UNKNOWN).with_parameters(parameters)
     }
 }

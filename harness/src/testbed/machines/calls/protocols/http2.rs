@@ -18,8 +18,8 @@ use super::identity::{Identity, MESSAGE_SUFFIX};
 use super::{CALLER, Event, Head, StreamEvent, names};
 
 /// The bytes before the caller's first frame, and those of a frame's header.
-const PREFACE: usize = 24;
-const HEADER: usize = 9;
+const PREFACE_LENGTH: usize = 24;
+const FRAME_HEADER_LENGTH: usize = 9;
 /// The stream that answers a request for an upgrade.
 pub(in crate::testbed::machines::calls) const UPGRADED: u32 = 1;
 /// What a caller sends first: the preface, and a frame without settings.
@@ -53,18 +53,19 @@ const GRPC_STATUSES: &str = "OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCE
 pub(super) struct Http2 {
     sides: [Side; 2],
     /// The streams whose replies have not ended.
-    open: BTreeMap<u32, Stream>,
+    open_streams: BTreeMap<u32, Stream>,
     /// The highest stream that the caller has opened.
-    latest: u32,
+    highest_stream: u32,
 }
 
 #[derive(Debug)]
 struct Stream {
+    /// The name of the stream's call.
     name: String,
     /// The latest gRPC or HTTP status of the reply.
     status: String,
     /// Whether the caller has sent data and left the stream open, and has got no data since.
-    has_message: bool,
+    has_unanswered_message: bool,
 }
 
 /// The state of the frames that one side sends.
@@ -78,6 +79,7 @@ struct Side {
     payload: Vec<u8>,
     /// The block of HTTP headers so far, which may span several frames, with the first of them.
     block: Option<(Frame, Vec<u8>)>,
+    /// The HPACK decoder, whose table spans all streams.
     decoder: Decoder<'static>,
 }
 
@@ -117,32 +119,32 @@ impl Http2 {
     pub fn new() -> Self {
         let mut sides = <[Side; 2]>::default();
         // Skip the preface as if it were the payload of a frame of an unknown type.
-        sides[CALLER].frame = Some((Frame { kind: u8::MAX, flags: 0, stream: 0 }, PREFACE));
+        sides[CALLER].frame = Some((Frame { kind: u8::MAX, flags: 0, stream: 0 }, PREFACE_LENGTH));
         for side in &mut sides {
             side.decoder.set_max_allowed_table_size(TABLE_MAX);
         }
-        Self { sides, open: BTreeMap::new(), latest: 0 }
+        Self { sides, open_streams: BTreeMap::new(), highest_stream: 0 }
     }
 
     /// A parser for a connection that began as the HTTP/1.1 request with this name, whose reply comes on stream 1
     /// (RFC 7540, section 3.2).
     pub fn upgraded(name: &str) -> Self {
-        let stream = Stream { name: name.to_owned(), status: String::new(), has_message: false };
-        Self { open: [(UPGRADED, stream)].into(), latest: UPGRADED, ..Self::new() }
+        let stream = Stream { name: name.to_owned(), status: String::new(), has_unanswered_message: false };
+        Self { open_streams: [(UPGRADED, stream)].into(), highest_stream: UPGRADED, ..Self::new() }
     }
 
     /// Emits the bytes of a side up to the end of a frame. Returns how many; `None` if they can't be read as HTTP/2.
     pub fn feed<'b>(&mut self, side: usize, bytes: &'b [u8], events: &mut Vec<Event<'b>>) -> Option<usize> {
-        // Split the bytes into the rest of a frame's header, up to `begin`, and payload.
+        // Split the bytes into the rest of a frame's header, up to `payload_start`, and payload.
         let sender = &mut self.sides[side];
-        let begin = if sender.frame.is_some() { 0 } else { sender.read_header(bytes) };
-        let Some((frame, left)) = sender.frame.take() else {
-            events.push(bytes_event(side, &bytes[..begin]));
-            return Some(begin);
+        let payload_start = if sender.frame.is_some() { 0 } else { sender.read_header(bytes) };
+        let Some((frame, payload_left)) = sender.frame.take() else {
+            events.push(bytes_event(side, &bytes[..payload_start]));
+            return Some(payload_start);
         };
-        let payload = &bytes[begin..bytes.len().min(begin + left)];
-        if payload.len() < left {
-            sender.frame = Some((frame, left - payload.len()));
+        let payload = &bytes[payload_start..bytes.len().min(payload_start + payload_left)];
+        if payload.len() < payload_left {
+            sender.frame = Some((frame, payload_left - payload.len()));
         }
 
         // A HEADERS frame counts as completed only with its last CONTINUATION.
@@ -158,24 +160,24 @@ impl Http2 {
             completed = Some(frame);
         }
 
-        // These events precede the bytes, so that a fault can withhold them. `begin > 0` means that the frame's header
-        // has just been completed, so each frame is announced once.
+        // These events precede the bytes, so that a fault can withhold them. `payload_start > 0` means that the frame's
+        // header has just been completed, so each frame is announced once.
         match frame.kind {
             DATA if side == CALLER => events.push(Event::Stream(frame.stream, StreamEvent::Payload(payload))),
-            DATA | HEADERS | RST_STREAM if side != CALLER && begin > 0 => {
+            DATA | HEADERS | RST_STREAM if side != CALLER && payload_start > 0 => {
                 events.push(Event::Stream(frame.stream, StreamEvent::ReplyFrame { is_last: frame.ends_stream() }));
             }
             _ => {}
         }
         self.begin_message(side, frame, payload, events);
 
-        let consumed = begin + payload.len();
+        let consumed = payload_start + payload.len();
         events.push(bytes_event(side, &bytes[..consumed]));
 
         if let Some(completed) = completed {
             events.extend(self.end_message(side, completed));
             if completed.ends_stream()
-                && let Some(event) = self.end(side, completed)
+                && let Some(event) = self.end_stream(side, completed)
             {
                 events.push(Event::Stream(frame.stream, event));
             }
@@ -203,16 +205,16 @@ impl Http2 {
         if frame.kind != DATA {
             return;
         }
-        let Some(stream) = self.open.get_mut(&frame.stream) else { return };
+        let Some(stream) = self.open_streams.get_mut(&frame.stream) else { return };
         let id = frame.stream | MESSAGE_BIT;
 
-        if side == CALLER && !frame.ends_stream() && !stream.has_message {
-            stream.has_message = true;
+        if side == CALLER && !frame.ends_stream() && !stream.has_unanswered_message {
+            stream.has_unanswered_message = true;
             let identity =
                 Identity { full_name: Some(format!("{}{MESSAGE_SUFFIX}", stream.name)), ..Identity::default() };
             events.push(Event::Call(Head { identity, stream: Some(id), ..Head::default() }));
         }
-        if stream.has_message {
+        if stream.has_unanswered_message {
             let event =
                 if side == CALLER { StreamEvent::Payload(payload) } else { StreamEvent::ReplyFrame { is_last: true } };
             events.push(Event::Stream(id, event));
@@ -221,45 +223,47 @@ impl Http2 {
 
     /// The event of a message after a whole frame. If the stream ends before any reply, it was no call of its own.
     fn end_message(&mut self, side: usize, frame: Frame) -> Option<Event<'static>> {
-        let stream = self.open.get_mut(&frame.stream).filter(|stream| stream.has_message)?;
+        let stream = self.open_streams.get_mut(&frame.stream).filter(|stream| stream.has_unanswered_message)?;
         let event = match frame.kind {
             DATA if side != CALLER => StreamEvent::Answer("a message".to_owned()),
             _ if frame.ends_stream() => StreamEvent::Cancelled,
             _ => return None,
         };
-        stream.has_message = false;
+        stream.has_unanswered_message = false;
         Some(Event::Stream(frame.stream | MESSAGE_BIT, event))
     }
 
     /// Handles a complete block of headers: the caller's begins a call, and the server's may have its status. Returns
     /// `None` if a request has no method, or too many streams are open.
     fn read_fields(&mut self, side: usize, stream: u32, fields: &Fields, events: &mut Vec<Event<'_>>) -> Option<()> {
-        if side == CALLER && stream > self.latest {
-            self.latest = stream;
+        if side == CALLER && stream > self.highest_stream {
+            self.highest_stream = stream;
             let headers = Vec::from_iter(fields.iter().map(|(name, value)| httparse::Header { name, value }));
             let method = field_text(fields, ":method")?;
             let target = field_text(fields, ":path").unwrap_or("/");
             let line = Some(format!("{method} {}", names::path(target)));
             let identity = names::of_stream(method, target, &headers);
-            self.open
-                .insert(stream, Stream { name: identity.name().to_owned(), status: String::new(), has_message: false });
+            self.open_streams.insert(
+                stream,
+                Stream { name: identity.name().to_owned(), status: String::new(), has_unanswered_message: false },
+            );
             events.push(Event::Call(Head { identity, line, stream: Some(stream), ..Head::default() }));
         } else if side != CALLER
-            && let Some(open) = self.open.get_mut(&stream)
+            && let Some(open) = self.open_streams.get_mut(&stream)
             && let Some(status) = reply_status(fields)
         {
             open.status = status;
         }
 
-        if self.open.len() > OPEN_MAX { None } else { Some(()) }
+        if self.open_streams.len() > OPEN_MAX { None } else { Some(()) }
     }
 
     /// The event for the frame with which a side ends a stream.
-    fn end(&mut self, side: usize, frame: Frame) -> Option<StreamEvent<'static>> {
+    fn end_stream(&mut self, side: usize, frame: Frame) -> Option<StreamEvent<'static>> {
         if side == CALLER && frame.kind != RST_STREAM {
             return Some(StreamEvent::RequestEnd);
         }
-        let status = self.open.remove(&frame.stream)?.status;
+        let status = self.open_streams.remove(&frame.stream)?.status;
         Some(match frame.kind {
             RST_STREAM if side == CALLER => StreamEvent::Cancelled,
             RST_STREAM => StreamEvent::Answer("RST_STREAM".to_owned()),
@@ -271,10 +275,10 @@ impl Http2 {
 impl Side {
     /// Returns how many of these bytes belong to the header of the next frame.
     fn read_header(&mut self, bytes: &[u8]) -> usize {
-        let count = bytes.len().min(HEADER - self.header.len());
+        let count = bytes.len().min(FRAME_HEADER_LENGTH - self.header.len());
         self.header.extend(&bytes[..count]);
         // A header has a 24-bit length, the type, the flags, and a reserved bit before the 31-bit stream id.
-        if let Some(&[a, b, c, kind, flags, ref stream @ ..]) = self.header.first_chunk::<HEADER>() {
+        if let Some(&[a, b, c, kind, flags, ref stream @ ..]) = self.header.first_chunk::<FRAME_HEADER_LENGTH>() {
             let frame = Frame { kind, flags, stream: u32::from_be_bytes(*stream) & (u32::MAX >> 1) };
             self.frame = Some((frame, u32::from_be_bytes([0, a, b, c]) as usize));
             self.header.clear();

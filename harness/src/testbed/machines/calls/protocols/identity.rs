@@ -45,9 +45,13 @@ impl Identity {
         match pattern {
             None => short,
             Some(name) if is_exact => full.filter(|full| *full == name),
+            // A message within a stream only matches a pattern that asks for details.
             Some(pattern) if short.is_none() && full?.ends_with(MESSAGE_SUFFIX) && !pattern.contains(" (") => None,
+            // `/Service/Method` stands for a gRPC call.
             Some(path) if path.starts_with('/') => full.filter(|full| matches(&format!("gRPC {}", &path[1..]), full)),
-            Some(pattern) => if is_full(pattern) { full } else { short }.filter(|name| matches(pattern, name)),
+            Some(pattern) => {
+                if is_for_full_names(pattern) { full } else { short }.filter(|name| matches(pattern, name))
+            }
         }
     }
 
@@ -72,7 +76,7 @@ pub(super) fn access_of(name: &str) -> Access {
 }
 
 /// Whether a pattern is for full names. No short name could match one of these.
-fn is_full(pattern: &str) -> bool {
+fn is_for_full_names(pattern: &str) -> bool {
     let is_module_command = pattern
         .split_once('.')
         .is_some_and(|(module, _)| !module.is_empty() && module.bytes().all(|byte| byte.is_ascii_uppercase()));
@@ -84,7 +88,8 @@ fn is_full(pattern: &str) -> bool {
 
 /// Whether a pattern stands for a name. In one with a path, `*` stays within its part.
 fn matches(pattern: &str, name: &str) -> bool {
-    let count = |text: &str, sign| text.split(" (").next().unwrap_or(text).matches(sign).count();
-    let has_form = || ['/', ' ', '?'].into_iter().all(|sign| count(pattern, sign) == count(name, sign));
-    (!pattern.contains(" /") || has_form()) && Wildcard::new(pattern).matches(name)
+    let count = |text: &str, separator| text.split(" (").next().unwrap_or(text).matches(separator).count();
+    let has_same_separators =
+        || ['/', ' ', '?'].into_iter().all(|separator| count(pattern, separator) == count(name, separator));
+    (!pattern.contains(" /") || has_same_separators()) && Wildcard::new(pattern).matches(name)
 }

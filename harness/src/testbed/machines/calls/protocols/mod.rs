@@ -1,7 +1,8 @@
 //! Finds the remote calls in the bytes of a connection, so that a fault can hit one.
 //!
-//! The [`Parser`] assumes HTTP/1.1. Once that fails, it hands over to [`Turns`]. Either way the output is a series of
-//! [`Event`]s: every byte, in its order, and marks where calls and replies begin and end.
+//! The [`Parser`] assumes HTTP/1.1. Once that fails, it hands over to [`Turns`], which treats the bytes that the caller
+//! sends until the server replies as one call. Either way the output is a series of [`Event`]s: every byte, in its
+//! order, and marks where calls and replies begin and end.
 //!
 //! Faults select calls by name, and a name may come from the body, as in GraphQL. So a request is held back until its
 //! name is known.
@@ -62,6 +63,7 @@ pub(super) struct Head {
 /// The output of the parser.
 #[derive(Debug)]
 pub(super) enum Event<'b> {
+    /// A call begins.
     Call(Head),
     /// Bytes of the caller, to be forwarded.
     Request(&'b [u8]),
@@ -111,6 +113,7 @@ pub(super) enum Partial {
     Turn,
 }
 
+/// The parser of one connection, for both directions.
 #[derive(Debug, Default)]
 pub(super) struct Parser {
     /// The parser that has taken over, once the connection is not HTTP/1.1.
@@ -124,7 +127,8 @@ pub(super) struct Parser {
     /// The request that is held back until its body has been read.
     held_request: Option<HeldRequest>,
     /// The methods of the calls without a reply.
-    open: VecDeque<String>,
+    unanswered_methods: VecDeque<String>,
+    /// Whether the caller has sent an HTTP request on this connection.
     has_had_request: bool,
 }
 
@@ -185,13 +189,13 @@ impl Parser {
         self.operation = operation;
         while !bytes.is_empty() && self.is_http() {
             let has_body = self.bodies[CALLER].is_some();
-            let count = if has_body { self.request_body(bytes, sink) } else { self.request_head(bytes, sink) };
+            let consumed = if has_body { self.request_body(bytes, sink) } else { self.request_head(bytes, sink) };
             if self.bodies[CALLER].take_if(|body| body.is_complete()).is_some() {
                 self.release_request(sink);
                 sink(Event::RequestEnd);
             }
-            match count {
-                Some(count) => bytes = &bytes[count..],
+            match consumed {
+                Some(consumed) => bytes = &bytes[consumed..],
                 None => self.switch_to_turns(sink),
             }
         }
@@ -203,15 +207,15 @@ impl Parser {
         // A call has to begin before its reply, even if its request is incomplete.
         self.release_request(sink);
         while !bytes.is_empty() && self.is_http() {
-            let count = match &mut self.bodies[SERVER] {
-                Some(body) => body.take(bytes).inspect(|count| sink(Event::Reply(&bytes[..*count]))),
+            let consumed = match &mut self.bodies[SERVER] {
+                Some(body) => body.take(bytes).inspect(|consumed| sink(Event::Reply(&bytes[..*consumed]))),
                 None => self.reply_head(bytes, sink),
             };
             if self.bodies[SERVER].take_if(|body| body.is_complete()).is_some() {
                 sink(Event::ReplyEnd);
             }
-            match count {
-                Some(count) => bytes = &bytes[count..],
+            match consumed {
+                Some(consumed) => bytes = &bytes[consumed..],
                 None => self.switch_to_turns(sink),
             }
         }
@@ -225,7 +229,7 @@ impl Parser {
             sink(Event::ReplyEnd);
         }
         // `Turns` needs to know how many HTTP calls are still unanswered.
-        self.turns = Some(Turns::new(self.open.len()));
+        self.turns = Some(Turns::new(self.unanswered_methods.len()));
         let held = std::mem::take(&mut self.heads[CALLER]);
         self.feed_turns(CALLER, &held, sink);
     }
@@ -247,10 +251,10 @@ impl Parser {
 
     /// Parses the head of a request. Returns how many of the bytes belong to it; `None` if they are not HTTP/1.1.
     fn request_head(&mut self, bytes: &[u8], sink: &mut Sink<'_>) -> Option<usize> {
-        let before = self.heads[CALLER].len();
+        let buffered_length = self.heads[CALLER].len();
 
         // Servers ignore empty lines before a request (RFC 9112, section 2.2).
-        if before == 0
+        if buffered_length == 0
             && self.has_had_request
             && let count @ 1.. = leading_newlines(bytes)
         {
@@ -258,15 +262,15 @@ impl Parser {
             return Some(count);
         }
 
-        let text = self.extended_head(CALLER, bytes)?;
-        if !may_begin_with_method(&text) || self.open.len() >= OPEN_MAX {
+        let head_bytes = self.extended_head(CALLER, bytes)?;
+        if !may_begin_with_method(&head_bytes) || self.unanswered_methods.len() >= OPEN_MAX {
             return None;
         }
         let mut headers = [EMPTY_HEADER; HEADERS_MAX];
         let mut request = Request::new(&mut headers);
-        let Status::Complete(length) = request.parse(&text).ok()? else {
-            self.heads[CALLER].clone_from(&text);
-            return Some(text.len() - before);
+        let Status::Complete(head_length) = request.parse(&head_bytes).ok()? else {
+            self.heads[CALLER].clone_from(&head_bytes);
+            return Some(head_bytes.len() - buffered_length);
         };
 
         let (method, target) = request.method.zip(request.path)?;
@@ -286,14 +290,15 @@ impl Parser {
         let is_graphql = values(request.headers, "content-type").any(|kind| kind.starts_with(b"application/graphql"));
 
         self.heads[CALLER].clear();
-        self.open.push_back(method.to_owned());
+        self.unanswered_methods.push_back(method.to_owned());
         self.bodies[CALLER] = Some(body);
         self.has_had_request = true;
-        self.held_request = Some(HeldRequest { head, is_graphql, bytes: text[..length].to_vec(), payload: Vec::new() });
+        self.held_request =
+            Some(HeldRequest { head, is_graphql, bytes: head_bytes[..head_length].to_vec(), payload: Vec::new() });
         if skips_body {
             self.release_request(sink);
         }
-        Some(length - before)
+        Some(head_length - buffered_length)
     }
 
     /// Parses the body of a request. Returns how many of the bytes belong to it; `None` if it is malformed.
@@ -337,15 +342,15 @@ impl Parser {
     /// Parses the head of a reply. Returns how many of the bytes belong to it; `None` if they are not an HTTP/1.1 reply
     /// to an open call.
     fn reply_head(&mut self, bytes: &[u8], sink: &mut Sink<'_>) -> Option<usize> {
-        let before = self.heads[SERVER].len();
-        let text = self.extended_head(SERVER, bytes)?;
-        let method = self.open.front()?;
+        let buffered_length = self.heads[SERVER].len();
+        let head_bytes = self.extended_head(SERVER, bytes)?;
+        let method = self.unanswered_methods.front()?;
         let mut headers = [EMPTY_HEADER; HEADERS_MAX];
         let mut response = Response::new(&mut headers);
-        let Status::Complete(length) = response.parse(&text).ok()? else {
-            self.heads[SERVER].clone_from(&text);
-            sink(Event::Reply(&bytes[..text.len() - before]));
-            return Some(text.len() - before);
+        let Status::Complete(head_length) = response.parse(&head_bytes).ok()? else {
+            self.heads[SERVER].clone_from(&head_bytes);
+            sink(Event::Reply(&bytes[..head_bytes.len() - buffered_length]));
+            return Some(head_bytes.len() - buffered_length);
         };
 
         let code = response.code?;
@@ -353,27 +358,32 @@ impl Parser {
         let has_body = !is_tunnel && method != "HEAD" && !matches!(code, ..200 | 204 | 304);
         let body = if has_body { Body::of(response.headers, Body::UntilClose)? } else { Body::Sized(0) };
         self.heads[SERVER].clear();
-        sink(Event::Reply(&bytes[..length - before]));
+        sink(Event::Reply(&bytes[..head_length - buffered_length]));
 
-        // An upgrade to HTTP/2 is followed only if no other request is under way. Otherwise it is a tunnel like any.
+        // The parser switches to HTTP/2 only if no other request is under way. Otherwise it treats the upgrade like any
+        // other tunnel.
         let is_h2c = code == 101 && values(response.headers, "upgrade").any(|name| name.eq_ignore_ascii_case(b"h2c"));
-        if is_h2c && self.open.len() == 1 && self.heads[CALLER].is_empty() && self.bodies[CALLER].is_none() {
+        if is_h2c
+            && self.unanswered_methods.len() == 1
+            && self.heads[CALLER].is_empty()
+            && self.bodies[CALLER].is_none()
+        {
             self.turns = Some(Turns::upgraded(method));
             sink(Event::Upgraded);
-            return Some(length - before);
+            return Some(head_length - buffered_length);
         }
 
         if code < 200 && !is_tunnel {
             sink(Event::Interim);
         } else {
-            self.open.pop_front();
+            self.unanswered_methods.pop_front();
             self.bodies[SERVER] = Some(body);
             sink(Event::Answer(code.to_string()));
         }
         if is_tunnel {
             self.switch_to_turns(sink);
         }
-        Some(length - before)
+        Some(head_length - buffered_length)
     }
 }
 

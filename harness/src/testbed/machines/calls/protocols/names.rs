@@ -12,7 +12,8 @@ use crate::host::pattern::template;
 /// The keys of a query that select the operation, in S3 and its like. Any other key could be a secret.
 const QUERY_KEYS: &str =
     "acl attributes comp delete list-type location partNumber tagging uploadId uploadType uploads versioning versions";
-const CONDITIONS: [&str; 3] = ["if-match", "if-none-match", "if-unmodified-since"];
+/// The headers whose presence is part of a name.
+const CONDITIONAL_HEADERS: [&str; 3] = ["if-match", "if-none-match", "if-unmodified-since"];
 /// The words that name a call in SQL and other protocols, and how far into a payload they are looked for.
 const VERBS: &str = "BEGIN COMMIT ROLLBACK SELECT INSERT UPDATE DELETE UPSERT MERGE REPLACE CREATE DROP ALTER COPY SHOW FIND FINDANDMODIFY PUB HPUB PING SET GET INCR APPEND CAS";
 const VERB_SEARCH_BYTES: usize = 64;
@@ -28,17 +29,18 @@ pub(super) fn path(target: &str) -> &str {
 
 /// The identity that the head of an HTTP/1.1 request shows.
 pub(super) fn of_request(method: &str, target: &str, headers: &[Header<'_>]) -> Identity {
-    let text = |name| values(headers, name).find_map(|value| str::from_utf8(value).ok());
-    let name = of_http(method, target, headers);
-    let operation = text("x-amz-target").filter(|operation| is_identifier(operation));
-    let is_signed_for_s3 = text("authorization").is_some_and(|signature| signature.contains("/s3/aws4_request"))
+    let header = |name| values(headers, name).find_map(|value| str::from_utf8(value).ok());
+    let name = http_name(method, target, headers);
+    // AWS services other than S3 name their operation in this header.
+    let operation = header("x-amz-target").filter(|operation| is_identifier(operation));
+    let is_signed_for_s3 = header("authorization").is_some_and(|signature| signature.contains("/s3/aws4_request"))
         || target.contains("%2Fs3%2Faws4_request");
     Identity {
         full_name: Some(operation.map_or_else(|| name.clone(), |operation| format!("{name} ({operation})"))),
         short_name: Some(name),
         shape: 0,
         access: access_of(method),
-        is_to_s3: operation.is_none() && (is_signed_for_s3 || text("x-amz-content-sha256").is_some()),
+        is_to_s3: operation.is_none() && (is_signed_for_s3 || header("x-amz-content-sha256").is_some()),
         by_first_bytes: None,
     }
 }
@@ -60,7 +62,7 @@ pub(super) fn of_stream(method: &str, target: &str, headers: &[Header<'_>]) -> I
 pub(super) fn add_body(identity: &mut Identity, body: &[u8], is_graphql: bool) {
     let mut operation = payload::read(body);
     if let Some(name) =
-        str::from_utf8(body).ok().filter(|_| is_graphql).and_then(|text| payload::of_graphql(text, None))
+        str::from_utf8(body).ok().filter(|_| is_graphql).and_then(|text| payload::graphql_operation(text, None))
     {
         operation.name = name;
     }
@@ -74,7 +76,8 @@ pub(super) fn add_body(identity: &mut Identity, body: &[u8], is_graphql: bool) {
 }
 
 /// The name of an HTTP request, such as `PUT /bucket/log/*.json if-none-match`.
-fn of_http(method: &str, target: &str, headers: &[Header<'_>]) -> String {
+fn http_name(method: &str, target: &str, headers: &[Header<'_>]) -> String {
+    // Replace the ids in the path with wildcards, but keep a version such as `v1`.
     let is_version = |part: &str| matches!(part.as_bytes(), [b'v', b'0'..=b'9']);
     let parts = path(target).split('/').map(|part| {
         if is_version(part) {
@@ -86,13 +89,15 @@ fn of_http(method: &str, target: &str, headers: &[Header<'_>]) -> String {
         }
     });
     let path = String::from_iter(Vec::from_iter(parts).join("/").chars().take(PATH_MAX));
+
+    // Append the known query keys and the conditional headers, without their values.
     let query = target.split_once('?').map_or("", |(_, query)| query);
     let keys = Vec::from_iter(
         QUERY_KEYS.split(' ').filter(|key| query.split('&').any(|pair| pair.split('=').next() == Some(key))),
     )
     .join("&");
     let name = format!("{method} {path}{}{keys}", if keys.is_empty() { "" } else { "?" });
-    CONDITIONS
+    CONDITIONAL_HEADERS
         .iter()
         .filter(|name| values(headers, name).next().is_some())
         .fold(name, |name, condition| name + " " + condition)
@@ -110,7 +115,7 @@ pub(super) fn verb(payload: &[u8]) -> Option<String> {
     {
         return Some(command.to_owned());
     }
-    // The last byte of a length may look like a letter.
+    // A PostgreSQL query begins with `Q` and a length, whose last byte may look like a letter. Skip both.
     let text = if payload.starts_with(b"Q\0") {
         String::from_utf8_lossy(payload.get(5..payload.len().min(VERB_SEARCH_BYTES))?).to_ascii_uppercase()
     } else {

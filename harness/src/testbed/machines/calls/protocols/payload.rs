@@ -13,9 +13,9 @@ use crate::host::pattern::template;
 /// The keys whose values choose an operation, and so belong to the shape.
 const SELECTORS: [&str; 9] =
     ["method", "methodName", "op", "operation", "operationName", "action", "command", "cmd", "type"];
-/// The keys of a request of GraphQL, and the name of one that is only a selection, which any text in braces would pass
-/// for.
+/// The keys that a GraphQL request may have.
 const GRAPHQL_KEYS: [&str; 5] = ["query", "variables", "operationName", "extensions", "id"];
+/// The name of a GraphQL query that is only a selection, `{ ... }`. Any text in braces looks like one.
 const ANONYMOUS: &str = "anonymous query";
 /// Deeper keys are mostly those of the user's data.
 const DEPTH_MAX: usize = 3;
@@ -36,27 +36,29 @@ pub(super) fn read(payload: &[u8]) -> Operation {
         names.extend(batch.iter().filter_map(operation_in));
     } else if text.starts_with('<') {
         for (tag, content) in text.split('<').filter_map(|element| element.split_once('>')) {
-            parts.insert(part(tag.split(' ').next().unwrap_or(tag), content));
+            parts.insert(shape_part(tag.split(' ').next().unwrap_or(tag), content));
         }
     } else if text.contains('&') && !text.contains(char::is_whitespace) {
-        parts.extend(text.split('&').filter_map(|pair| pair.split_once('=')).map(|(key, value)| part(key, value)));
+        parts
+            .extend(text.split('&').filter_map(|pair| pair.split_once('=')).map(|(key, value)| shape_part(key, value)));
     }
-    let reads = !names.is_empty() && names.iter().all(|name| name.starts_with("query ") || name == ANONYMOUS);
+    let only_reads = !names.is_empty() && names.iter().all(|name| name.starts_with("query ") || name == ANONYMOUS);
     Operation {
         name: listed(names.iter().map(String::as_str)),
         shape: hash_of_set(&parts),
-        access: if reads { Access::Reads } else { Access::Writes },
+        access: if only_reads { Access::Reads } else { Access::Writes },
         fingerprint: None,
     }
 }
 
+/// Adds the keys of a JSON value to the parts of its shape.
 fn add_keys(json: &Value, depth: usize, parts: &mut BTreeSet<String>) {
     match json {
         _ if depth == DEPTH_MAX => {}
         Value::Array(elements) => elements.iter().for_each(|element| add_keys(element, depth, parts)),
         Value::Object(fields) => {
             for (key, value) in fields {
-                parts.insert(part(key, value.as_str().unwrap_or_default()));
+                parts.insert(shape_part(key, value.as_str().unwrap_or_default()));
                 add_keys(value, depth + 1, parts);
             }
         }
@@ -64,9 +66,10 @@ fn add_keys(json: &Value, depth: usize, parts: &mut BTreeSet<String>) {
     }
 }
 
-fn part(key: &str, value: &str) -> String {
-    let selects = SELECTORS.iter().any(|selector| selector.eq_ignore_ascii_case(key)) && is_identifier(value);
-    if selects { format!("{key}={}", template(value)) } else { template(key) }
+/// What a field adds to the shape: its key, and also its value if that selects an operation, as in `method=put`.
+fn shape_part(key: &str, value: &str) -> String {
+    let is_selector = SELECTORS.iter().any(|selector| selector.eq_ignore_ascii_case(key)) && is_identifier(value);
+    if is_selector { format!("{key}={}", template(value)) } else { template(key) }
 }
 
 /// The operation of a request: one of GraphQL, such as `mutation Charge`, or the method of JSON-RPC.
@@ -74,7 +77,7 @@ fn operation_in(request: &Value) -> Option<String> {
     let name = |key| request[key].as_str().filter(|name| is_identifier(name));
     let is_graphql = request.as_object()?.keys().all(|key| GRAPHQL_KEYS.contains(&key.as_str()));
     match request["query"].as_str().filter(|_| is_graphql) {
-        Some(document) => of_graphql(document, name("operationName")),
+        Some(document) => graphql_operation(document, name("operationName")),
         None if request["jsonrpc"].is_string() => name("method").map(str::to_owned),
         None if request["extensions"]["persistedQuery"].is_object() => name("operationName").map(str::to_owned),
         None => None,
@@ -82,21 +85,25 @@ fn operation_in(request: &Value) -> Option<String> {
 }
 
 /// The type and the name of the chosen operation in a document. One without a name gets that of its first field.
-pub(super) fn of_graphql(document: &str, chosen: Option<&str>) -> Option<String> {
+pub(super) fn graphql_operation(document: &str, chosen: Option<&str>) -> Option<String> {
     let tokens = graphql_tokens(document);
-    let mut braces = 0_u32;
-    let mut parentheses = 0_u32;
-    let mut begin = 0;
-    for (at, token) in tokens.iter().enumerate() {
+    let mut brace_depth = 0_u32;
+    let mut paren_depth = 0_u32;
+    let mut definition_start = 0;
+    for (index, token) in tokens.iter().enumerate() {
         match *token {
-            "(" => parentheses += 1,
-            ")" => parentheses = parentheses.checked_sub(1)?,
-            _ if parentheses > 0 => {}
-            "}" => (braces, begin) = (braces.checked_sub(1)?, at + 1),
-            "{" if braces > 0 => braces += 1,
+            "(" => paren_depth += 1,
+            ")" => paren_depth = paren_depth.checked_sub(1)?,
+            _ if paren_depth > 0 => {}
+            "}" => {
+                brace_depth = brace_depth.checked_sub(1)?;
+                definition_start = index + 1;
+            }
+            "{" if brace_depth > 0 => brace_depth += 1,
             "{" => {
-                braces = 1;
-                let (kind, name) = match tokens[begin..at] {
+                brace_depth = 1;
+                // The tokens before a top-level brace are the head of a definition, such as `query Name`.
+                let (kind, name) = match tokens[definition_start..index] {
                     ["fragment", ..] => continue,
                     [] => return Some(ANONYMOUS.to_owned()),
                     [kind @ ("query" | "mutation" | "subscription"), ref rest @ ..] => (kind, rest.first().copied()),
@@ -104,8 +111,8 @@ pub(super) fn of_graphql(document: &str, chosen: Option<&str>) -> Option<String>
                 };
                 let name = name.filter(|name| is_identifier(name));
                 if chosen.is_none() || name.is_none() || name == chosen {
-                    let has_alias = tokens.get(at + 2) == Some(&":");
-                    let field = tokens.get(at + if has_alias { 3 } else { 1 }).copied();
+                    let has_alias = tokens.get(index + 2) == Some(&":");
+                    let field = tokens.get(index + if has_alias { 3 } else { 1 }).copied();
                     return name.or(field).filter(|name| is_identifier(name)).map(|name| format!("{kind} {name}"));
                 }
             }
@@ -161,11 +168,11 @@ pub(super) fn hash_of_set(parts: &BTreeSet<String>) -> u32 {
     parts.iter().fold(0, |hash, part| mix(hash, &[of_bytes(part.as_bytes())])) as u32
 }
 
-/// A hash that is the same for calls that look alike. It is too fine to be the same in every run, so it only sets their
-/// order.
+/// A hash that is the same for calls that look alike. It is more detailed than the shape and may differ between runs,
+/// so it only orders calls, and never identifies them.
 pub(in crate::testbed::machines::calls) fn likeness(content: &[u8]) -> u64 {
-    let begin = &content[..content.len().min(COMPARED_BYTES)];
-    let words = begin.split(|byte| !byte.is_ascii_graphic()).filter(|word| word.len() >= 4);
+    let prefix = &content[..content.len().min(COMPARED_BYTES)];
+    let words = prefix.split(|byte| !byte.is_ascii_graphic()).filter(|word| word.len() >= 4);
     let text = Vec::from_iter(words.map(String::from_utf8_lossy)).join(" ");
     match content {
         // Of a record of TLS, only the length is meaningful.

@@ -1,4 +1,7 @@
 //! The commands that a client sends to Redis: single ones, pipelines and transactions.
+//!
+//! A command is an array of strings, as in `*2\r\n$3\r\nGET\r\n$1\r\nk\r\n`. A turn is all that the client sends before
+//! the server replies.
 
 use std::collections::BTreeSet;
 
@@ -25,8 +28,8 @@ pub(super) struct Redis {
 /// How far the commands of one turn have come.
 #[derive(Debug, Default)]
 pub(super) struct Pipeline {
-    /// The bytes of its whole commands.
-    length: usize,
+    /// The length of the complete commands that have been parsed.
+    parsed_bytes: usize,
     /// How many commands have followed a MULTI that has no EXEC yet.
     queued: Option<usize>,
 }
@@ -35,13 +38,13 @@ impl Pipeline {
     /// Parses all bytes of the turn so far. A client that sends a command along with MULTI usually sends EXEC too
     /// before it reads.
     pub fn progress(&mut self, turn: &[u8]) -> Progress {
-        while self.length < turn.len() {
-            let mut rest = &turn[self.length..];
-            let Some(name) = whole_command(&mut rest) else {
-                let is_cut = turn[self.length] == b'*' && !rest.contains(&b'\n');
-                return if is_cut { Progress::WithinMessage } else { Progress::Complete };
+        while self.parsed_bytes < turn.len() {
+            let mut rest = &turn[self.parsed_bytes..];
+            let Some(name) = take_command(&mut rest) else {
+                let is_cut_short = turn[self.parsed_bytes] == b'*' && !rest.contains(&b'\n');
+                return if is_cut_short { Progress::WithinMessage } else { Progress::Complete };
             };
-            self.length = turn.len() - rest.len();
+            self.parsed_bytes = turn.len() - rest.len();
             self.queued = match &*name.to_ascii_uppercase() {
                 b"MULTI" => Some(0),
                 b"EXEC" | b"DISCARD" => None,
@@ -53,10 +56,10 @@ impl Pipeline {
 }
 
 /// Consumes a command, and returns its name.
-fn whole_command<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
-    let count = number(b'*', bytes)?;
-    let name = string(bytes)?;
-    (1..count).try_for_each(|_| string(bytes).map(drop)).map(|()| name)
+fn take_command<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
+    let count = take_length(b'*', bytes)?;
+    let name = take_string(bytes)?;
+    (1..count).try_for_each(|_| take_string(bytes).map(drop)).map(|()| name)
 }
 
 impl Redis {
@@ -64,25 +67,30 @@ impl Redis {
     pub fn request(&mut self, mut bytes: &[u8]) -> Option<Operation> {
         let mut names = Vec::new();
         let mut scripts = BTreeSet::new();
-        let mut is_whole = false;
-        while let Some(count) = number(b'*', &mut bytes) {
-            let Some(name) = string(&mut bytes).and_then(command) else { break };
-            let arguments = Vec::from_iter((1..count).map_while(|_| string(&mut bytes)));
-            is_whole = arguments.len() + 1 == count && bytes.is_empty();
+        let mut is_complete = false;
+        while let Some(count) = take_length(b'*', &mut bytes) {
+            let Some(name) = take_string(&mut bytes).and_then(command_name) else { break };
+            let arguments = Vec::from_iter((1..count).map_while(|_| take_string(&mut bytes)));
+            is_complete = arguments.len() + 1 == count && bytes.is_empty();
             if let Some(script) = arguments.first().filter(|_| name.starts_with("EVAL") || name == "FCALL") {
                 scripts.insert(String::from_utf8_lossy(script).into_owned());
             }
-            add(&mut names, &name);
+            add_unique(&mut names, &name);
+            // The call that ends a transaction is named after the queued commands too.
             match (&*name, &mut self.queued) {
                 ("MULTI", queued) => *queued = Some(Vec::new()),
-                ("EXEC" | "DISCARD", queued) => queued.take().iter().flatten().for_each(|name| add(&mut names, name)),
-                (_, Some(queued)) => add(queued, &name),
+                ("EXEC" | "DISCARD", queued) => {
+                    queued.take().iter().flatten().for_each(|name| add_unique(&mut names, name))
+                }
+                (_, Some(queued)) => add_unique(queued, &name),
                 (_, None) => {}
             }
         }
 
-        let reads = |name: &String| access_of(name) == Access::Reads || READS.split(' ').any(|read| read == name);
-        let access = if is_whole && names.iter().all(reads) { Access::Reads } else { Access::Writes };
+        let is_read = |name: &String| access_of(name) == Access::Reads || READS.split(' ').any(|read| read == name);
+        let access = if is_complete && names.iter().all(is_read) { Access::Reads } else { Access::Writes };
+
+        // The name lists the commands, as in `MULTI (SET, INCR)`.
         let (first, others) = names.split_first()?;
         let others = listed(others.iter().map(String::as_str).filter(|name| *name != "EXEC"));
         let name = if others.is_empty() { first.clone() } else { format!("{first} ({others})") };
@@ -90,19 +98,19 @@ impl Redis {
     }
 }
 
-fn add(names: &mut Vec<String>, name: &String) {
+fn add_unique(names: &mut Vec<String>, name: &String) {
     if names.len() < COMMANDS_MAX && !names.contains(name) {
         names.push(name.clone());
     }
 }
 
-fn command(word: &[u8]) -> Option<String> {
+fn command_name(word: &[u8]) -> Option<String> {
     let is_name = word.iter().all(|byte| byte.is_ascii_alphabetic() || b"._".contains(byte));
     (is_name && (1..=NAME_MAX).contains(&word.len())).then(|| String::from_utf8_lossy(word).to_ascii_uppercase())
 }
 
 /// Consumes a line such as `*3` or `$5`.
-fn number(sign: u8, bytes: &mut &[u8]) -> Option<usize> {
+fn take_length(sign: u8, bytes: &mut &[u8]) -> Option<usize> {
     let rest = bytes.strip_prefix(&[sign])?;
     let (digits, rest) = rest.split_at(rest.iter().take_while(|byte| byte.is_ascii_digit()).count());
     *bytes = rest.strip_prefix(b"\r\n")?;
@@ -110,8 +118,8 @@ fn number(sign: u8, bytes: &mut &[u8]) -> Option<usize> {
 }
 
 /// Consumes a bulk string. If it is incomplete, nothing is left.
-fn string<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
-    let length = number(b'$', bytes)?;
+fn take_string<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
+    let length = take_length(b'$', bytes)?;
     let (string, rest) = std::mem::take(bytes).split_at_checked(length)?;
     *bytes = rest.strip_prefix(b"\r\n")?;
     Some(string)

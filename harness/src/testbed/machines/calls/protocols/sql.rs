@@ -16,7 +16,7 @@ use super::identity::Operation;
 use super::payload::{hash_of_set, listed, quoted_length};
 
 /// The next three lists have the kinds of statements. Only these words get into names.
-const CHANGES: &str = "INSERT UPDATE DELETE MERGE UPSERT";
+const ROW_CHANGES: &str = "INSERT UPDATE DELETE MERGE UPSERT";
 const OTHER_WRITES: &str =
     "COMMIT REPLACE CREATE DROP ALTER TRUNCATE COPY LOAD CALL DO EXECUTE NOTIFY GRANT REVOKE REFRESH";
 const READS: &str = "SELECT SHOW BEGIN ROLLBACK SAVEPOINT RELEASE SET RESET DISCARD DEALLOCATE DECLARE FETCH CLOSE USE";
@@ -66,10 +66,11 @@ impl Statement {
             "ABORT" => "ROLLBACK",
             // A rollback to a savepoint does not end the transaction.
             "ROLLBACK" if words.any(|word| word == "TO") => "SAVEPOINT",
-            "WITH" => words.find_map(|word| find_word(CHANGES, word)).unwrap_or("SELECT"),
-            first => {
-                [CHANGES, OTHER_WRITES, READS].into_iter().find_map(|kinds| find_word(kinds, first)).unwrap_or("SQL")
-            }
+            "WITH" => words.find_map(|word| find_word(ROW_CHANGES, word)).unwrap_or("SELECT"),
+            first => [ROW_CHANGES, OTHER_WRITES, READS]
+                .into_iter()
+                .find_map(|kinds| find_word(kinds, first))
+                .unwrap_or("SQL"),
         };
         let may_write = find_word(READS, kind).is_none() || kind == "SELECT" && select_may_write(tokens);
 
@@ -115,17 +116,17 @@ impl Transaction {
         }
 
         // The call is named after its statements that may write, or after all if none does.
-        let all = committed.as_deref().unwrap_or(statements);
-        let has_writes = all.iter().any(|statement| statement.may_write);
-        let main = || all.iter().filter(|statement| statement.may_write == has_writes);
-        let kinds = listed(main().map(|statement| statement.kind));
+        let relevant = committed.as_deref().unwrap_or(statements);
+        let has_writes = relevant.iter().any(|statement| statement.may_write);
+        let naming_statements = || relevant.iter().filter(|statement| statement.may_write == has_writes);
+        let kinds = listed(naming_statements().map(|statement| statement.kind));
         let name = match (&committed, kinds.split_once(", ")) {
             (Some(_), _) if kinds.is_empty() => "COMMIT".to_owned(),
             (Some(_), _) => format!("COMMIT ({kinds})"),
             (None, Some((first, others))) => format!("{first} ({others})"),
             (None, None) => kinds,
         };
-        let shape = hash_of_set(&BTreeSet::from_iter(main().map(|statement| statement.shape.to_string())));
+        let shape = hash_of_set(&BTreeSet::from_iter(naming_statements().map(|statement| statement.shape.to_string())));
         Operation { name, shape, access, fingerprint: Some(fingerprint) }
     }
 
@@ -163,7 +164,7 @@ fn tokens(mut rest: &[u8], is_mysql: bool) -> Vec<String> {
     let mut tokens: Vec<String> = Vec::new();
     while !rest.is_empty() {
         // The length of the first byte with the word that follows it.
-        let word = 1 + rest[1..].iter().take_while(|byte| is_word_byte(byte)).count();
+        let word_length = 1 + rest[1..].iter().take_while(|byte| is_word_byte(byte)).count();
         let length = match rest {
             [b'-', b'-', ..] => length_through(rest, 2, b"\n"),
             [b'/', b'*', ..] => length_through(rest, 2, b"*/"),
@@ -173,9 +174,11 @@ fn tokens(mut rest: &[u8], is_mysql: bool) -> Vec<String> {
             [b'\'', ..] => quoted_length(rest, is_mysql),
             [b'"', ..] if is_mysql => quoted_length(rest, true),
             // PostgreSQL's dollar quoting: $tag$ ... $tag$.
-            [b'$', ..] if !is_mysql && rest.get(word) == Some(&b'$') => length_through(rest, word + 1, &rest[..=word]),
+            [b'$', ..] if !is_mysql && rest.get(word_length) == Some(&b'$') => {
+                length_through(rest, word_length + 1, &rest[..=word_length])
+            }
             [first, ..] if is_word_byte(first) || b"(;".contains(first) => {
-                let length = if is_word_byte(first) { word } else { 1 };
+                let length = if is_word_byte(first) { word_length } else { 1 };
                 tokens.push(String::from_utf8_lossy(&rest[..length]).to_ascii_uppercase());
                 length
             }

@@ -109,7 +109,7 @@ fn a_fault_spares_the_pipelined_call_before_it_and_drops_the_one_after_it() {
         send(&mut relay, CALLER, [GET, POST, GET].concat(), &mut registry);
         send(&mut relay, SERVER, OK.repeat(2), &mut registry);
         assert_eq!([SERVER, CALLER].map(|side| output(&mut relay, side)), [[GET, POST].concat(), [OK, got].concat()]);
-        assert_eq!(relay.end_for(CALLER), Some(end));
+        assert_eq!(relay.due_end(CALLER), Some(end));
         let hit = evidence(&mut registry);
         assert!(hit["reply"] == "200" && !hit.to_string().contains("secret"), "{hit}");
     }
@@ -124,7 +124,7 @@ fn a_late_call_arrives_after_its_retry_and_before_its_fault_ends() {
     first.ended(CALLER, End::Reset, &mut registry);
     send(&mut second, CALLER, POST, &mut registry);
     first.advance(&mut registry);
-    assert_eq!((output(&mut first, SERVER), first.end_for(SERVER)), (String::new(), None));
+    assert_eq!((output(&mut first, SERVER), first.due_end(SERVER)), (String::new(), None));
     send(&mut second, SERVER, OK, &mut registry);
     first.advance(&mut registry);
     assert_eq!((&*output(&mut first, SERVER), evidence(&mut registry)), (POST, Value::Null));
@@ -160,7 +160,7 @@ fn a_connection_that_lost_a_pipelined_call_ends_even_if_its_fault_is_lifted_earl
     send(&mut relay, CALLER, [POST, GET].concat(), &mut registry);
     assert_eq!(evidence(&mut registry), "the call was still under way");
     relay.advance(&mut registry);
-    assert_eq!(relay.end_for(CALLER), Some(End::Reset));
+    assert_eq!(relay.due_end(CALLER), Some(End::Reset));
 }
 
 #[test]
@@ -176,10 +176,10 @@ fn a_fault_waits_for_the_end_of_a_reply_of_any_size_but_not_for_ever() {
             &mut registry,
         );
         wait(&mut relay, 4_000, &mut registry);
-        assert!(relay.end_for(CALLER).is_none() && relay.reads(SERVER));
+        assert!(relay.due_end(CALLER).is_none() && relay.can_read(SERVER));
         send(&mut relay, SERVER, rest, &mut registry);
         wait(&mut relay, ms, &mut registry);
-        assert_eq!((relay.end_for(CALLER), &evidence(&mut registry)["unfinished"]), (Some(End::Close), &unfinished));
+        assert_eq!((relay.due_end(CALLER), &evidence(&mut registry)["unfinished"]), (Some(End::Close), &unfinished));
     }
 }
 
@@ -216,7 +216,7 @@ fn other_traffic_does_not_put_a_fault_off_and_a_caller_that_left_got_no_close() 
                 relay.ended(CALLER, End::Close, &mut registry);
             }
         }
-        assert_eq!((&*output(&mut relay, SERVER), relay.end_for(CALLER)), ("ask", Some(End::Close)));
+        assert_eq!((&*output(&mut relay, SERVER), relay.due_end(CALLER)), ("ask", Some(End::Close)));
         assert_eq!(evidence(&mut registry)["got"], got);
     }
 }

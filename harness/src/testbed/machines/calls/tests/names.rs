@@ -59,7 +59,7 @@ fn hit_by(fault: Value, requests: &[Vec<u8>], reply: &str) -> Option<usize> {
         send(&mut relay, SERVER, reply, &mut registry);
         wait(&mut relay, 200, &mut registry);
         relay.output[CALLER].clear();
-        relay.end_for(CALLER).is_some()
+        relay.due_end(CALLER).is_some()
     })
 }
 
@@ -199,7 +199,7 @@ fn a_commit_is_done_when_postgres_is_ready_again() {
     for (reply, end) in [(postgres(b'N', "a notice"), None), (READY.into(), None), (READY.into(), Some(End::Close))] {
         send(&mut relay, SERVER, reply, &mut registry);
         wait(&mut relay, 1_000, &mut registry);
-        assert_eq!(relay.end_for(CALLER), end);
+        assert_eq!(relay.due_end(CALLER), end);
     }
     let hit = evidence(&mut registry);
     assert_eq!([&hit["name"], &hit["full_name"]], ["BEGIN", "COMMIT (CALL)"]);

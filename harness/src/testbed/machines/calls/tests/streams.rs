@@ -67,13 +67,13 @@ fn a_fault_waits_for_the_trailers_of_its_own_stream_and_keeps_them_from_the_call
         let (other, [data, trailers]) = (reply(1, 9, "0").concat(), reply(3, size, "0"));
         send(&mut relay, SERVER, [&other[..], &data].concat(), &mut registry);
         wait(&mut relay, 1_000, &mut registry);
-        assert_eq!((std::mem::take(&mut relay.output[CALLER]), relay.end_for(CALLER)), (other, None));
+        assert_eq!((std::mem::take(&mut relay.output[CALLER]), relay.due_end(CALLER)), (other, None));
         send(&mut relay, SERVER, trailers, &mut registry);
         let mut sent = requests();
         if size > 9 {
             sent.extend([0, 3].map(|stream| frame(8, 0, stream, &(data.len() as u32).to_be_bytes())));
         }
-        assert_eq!((&relay.output[SERVER], relay.end_for(CALLER)), (&sent.concat(), Some(End::Close)));
+        assert_eq!((&relay.output[SERVER], relay.due_end(CALLER)), (&sent.concat(), Some(End::Close)));
 
         let mut retry = Relay::new(ROUTE);
         send(&mut retry, CALLER, requests().concat(), &mut registry);
@@ -95,7 +95,7 @@ fn turns_are_still_counted_and_wait_for_their_stream() {
             send(&mut relay, SERVER, frame(6, 0, 0, b"the ping"), &mut registry);
             wait(&mut relay, 1_000, &mut registry);
             relay.output[CALLER].clear();
-            assert_eq!(relay.end_for(CALLER), None);
+            assert_eq!(relay.due_end(CALLER), None);
         }
         send(&mut relay, SERVER, reply(3, 0, "0").concat(), &mut registry);
         let hit = evidence(&mut registry);
@@ -121,7 +121,7 @@ fn a_message_within_a_stream_is_a_call_of_its_own() {
             send(&mut relay, CALLER, frame(0, 0, 1, b"pay"), &mut registry);
             send(&mut relay, SERVER, frame(0, 0, 1, b"paid"), &mut registry);
             assert_eq!(
-                (std::mem::take(&mut relay.output[CALLER]).is_empty(), relay.end_for(CALLER)),
+                (std::mem::take(&mut relay.output[CALLER]).is_empty(), relay.due_end(CALLER)),
                 (end.is_some(), end)
             );
         }

@@ -23,7 +23,7 @@ fn hit_by(fault: &Value, greeting: &str, exchanges: &Exchanges<'_>) -> Option<us
         assert_eq!(std::mem::take(&mut relay.output[SERVER]), packets.concat());
         send(&mut relay, SERVER, reply, &mut registry);
         wait(&mut relay, 200, &mut registry);
-        let is_hit = relay.end_for(CALLER).is_some();
+        let is_hit = relay.due_end(CALLER).is_some();
         assert!(is_hit || relay.output[CALLER] == *reply);
         is_hit
     })
@@ -118,7 +118,7 @@ fn the_rest_of_a_pipeline_reaches_redis_after_its_first_reply() {
         wait(&mut relay, 50, &mut registry);
     }
     wait(&mut relay, 100, &mut registry);
-    assert_eq!((&*output(&mut relay, CALLER), relay.end_for(CALLER)), ("", Some(End::Close)));
+    assert_eq!((&*output(&mut relay, CALLER), relay.due_end(CALLER)), ("", Some(End::Close)));
 }
 
 #[test]
@@ -150,11 +150,11 @@ fn an_upgraded_call_is_done_when_its_stream_has_ended() {
         send(&mut relay, CALLER, "POST /pay HTTP/1.1\r\nUpgrade: h2c\r\n\r\n", &mut registry);
         send(&mut relay, SERVER, switch, &mut registry);
         wait(&mut relay, 500, &mut registry);
-        assert_eq!((&*output(&mut relay, CALLER), relay.end_for(CALLER)), (passed, None));
+        assert_eq!((&*output(&mut relay, CALLER), relay.due_end(CALLER)), (passed, None));
         assert_eq!(output(&mut relay, SERVER).contains("PRI * HTTP/2"), passed.is_empty());
         send(&mut relay, SERVER, b"\0\0\x01\x01\x05\0\0\0\x01\x88", &mut registry);
         relay.output[CALLER].clear();
-        assert_eq!(relay.end_for(CALLER), Some(End::Close));
+        assert_eq!(relay.due_end(CALLER), Some(End::Close));
         let hit = evidence(&mut registry);
         assert_eq!([&hit["reply"], &hit["got"]], ["200", got]);
     }
