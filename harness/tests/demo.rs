@@ -61,7 +61,7 @@ fn a_cell_in_which_nothing_happens_is_not_green() {
 fn in_full_every_bug_is_there() {
     let temblor = Temblor::new();
     let ended = temblor.run("demo --algorithms gossip --full --executor sim").expect(0);
-    assert!(ended.out.contains(" 2/2\n") && ended.out_has(": 2 found, "), "{}", ended.out);
+    assert!(ended.out.contains(" 2/2\n") && ended.out_has("2 found the planted bug"), "{}", ended.out);
 }
 
 #[apply(trial!)]

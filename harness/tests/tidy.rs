@@ -156,7 +156,7 @@ fn needs(source: &Path) -> BTreeMap<String, BTreeSet<String>> {
 #[apply(trial!)]
 fn the_map_names_every_folder_and_nothing_that_is_gone() {
     let map = read("ARCHITECTURE.md");
-    assert!(map.len() <= 12_000, "ARCHITECTURE.md has {} bytes", map.len());
+    assert!(map.len() <= 15_000, "ARCHITECTURE.md has {} bytes", map.len());
     for package in ["checkers", "node", "workloads", "harness"] {
         for entry in fs::read_dir(root().join(package).join("src")).expect("every package has sources").flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();

@@ -268,7 +268,7 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
         if slot == self.open_operations.len() {
             self.open_operations.push(FREE_SLOT);
         }
-        self.open_operations[slot] = OpenOperation { index: index, action };
+        self.open_operations[slot] = OpenOperation { index, action };
         if matches!(action, Action::Write(_) | Action::Append(_)) {
             self.open_writes.insert(slot);
         }

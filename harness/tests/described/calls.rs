@@ -111,7 +111,7 @@ fn every_call() {
     );
     let ended =
         temblor.run("run orders.toml --nemesis call --for 1h --fail-fast --jobs 1 --seed 1 --shard 1/1").expect(1);
-    for text in ["an order is there twice", "-> web:80 POST /orders/*", "done, but closed", "not tried"] {
+    for text in ["an order is there twice", "-> web:80 POST /orders/*", "done, but closed", "not tested:"] {
         assert_says(&ended, text);
     }
     let runs = temblor.json_lines("results/latest/runs.jsonl");

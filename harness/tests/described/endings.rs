@@ -125,7 +125,7 @@ fn deliveries_before_a_node_is_ready_survive_its_kill() {
     let temblor = system(&["promises.broadcast = ['agreement']", &adapter("broadcast", "sends delivers warms-up")]);
     let faults = [kill(1, 0, 1_000_000), kill(2, 4_000_000, 1_000)];
     temblor.write_plan(REQUESTS, &json!({ "faults": faults, "length_us": 4_500_000 }));
-    assert_says(&temblor.run_in_time(RUN, 0), "ok agreement");
+    assert_says(&temblor.run_in_time(RUN, 0), "ok survives");
 }
 
 #[apply(trial!)]
@@ -134,7 +134,7 @@ fn an_adapter_with_the_library_of_an_earlier_release_still_reports() {
     let temblor = system(&[RELIABLE, &adapter("broadcast", "sends delivers")]);
     temblor.write("adapter.py", include_str!("../released/8d9be70c/adapter.py.txt"));
     temblor.write_plan(REQUESTS, &json!({ "faults": [kill(1, 0, 500_000)] }));
-    assert_says(&temblor.run_in_time(RUN, 0), "ok agreement");
+    assert_says(&temblor.run_in_time(RUN, 0), "ok validity");
 }
 
 #[apply(trial!)]

@@ -91,7 +91,7 @@ fn interrupted_while_shrinking(has_checkpoint: bool) {
     let run = "results/latest/runs/000000";
     until("a smaller plan", || temblor.file(&format!("{run}/shrunk.json")).exists());
     running.signal(SIGTERM);
-    assert_says(&running.end().expect(1), "replays reproduce it");
+    assert_says(&running.end().expect(1), "fails in ");
     assert!(temblor.read("results/latest/FAILURES.md").contains("shrinking stopped early"));
     let results = || temblor.read("results/latest/runs.jsonl").matches(r#""shrinking_note":"shrunk to"#).count();
     let shown_plan = || temblor.read(&format!("{run}/shrunk/plan.json"));
@@ -215,7 +215,7 @@ fn version() {
     describe(&temblor, "version = ['echo', 'store <1.2>']");
     let scenario = "[[scenario]]\nsystems = ['store.toml']\nfaults = ['none']\ntime-limit = '300ms'";
     temblor.write("night.toml", format!("runs = 1\ncanary = false\n{scenario}"));
-    assert_says(&temblor.in_time(|| temblor.run("campaign night.toml"), 0), "tested: store.toml: store <1.2>");
+    assert_says(&temblor.in_time(|| temblor.run("campaign night.toml"), 0), "tested store.toml: store <1.2>");
     assert!(temblor.read("results/latest/index.html").contains("store &lt;1.2&gt;"));
 }
 

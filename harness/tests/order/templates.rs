@@ -88,7 +88,7 @@ fn the_template_for_a_work_queue_finds_a_lost_job() {
 #[apply(trial!)]
 #[needs(Need::Machines, Need::Program("redis-server"))]
 fn the_template_for_a_singleton_finds_two_active_copies() {
-    for (option, code, text) in [("NX", 0, "one-leader-at-a-time held"), ("", 1, "VIOLATION of one-leader-at-a-time")] {
+    for (option, code, text) in [("NX", 0, "eventual-leadership held"), ("", 1, "VIOLATION of one-leader-at-a-time")] {
         let temblor = Temblor::new();
         let lock = format!("redis-cli -h $SERVER SET lock 1 {option} | grep -q OK");
         temblor

@@ -133,6 +133,10 @@ pub(crate) enum Shrinking {
     NeedsProcesses,
 }
 
+/// Begins the clause of a note that names the faults that a failure needs.
+pub(crate) const NEEDS: &str = "it needs the";
+/// Ends a note's warning that some runs of a failure may have a different cause.
+pub(crate) const ANOTHER_BUG: &str = "another bug";
 /// Begins the note on a longer wait that could not be tried.
 pub(crate) const NO_LONGER_WAIT: &str = "not tried with a longer wait";
 

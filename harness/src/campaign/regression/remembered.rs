@@ -41,7 +41,7 @@ pub(crate) fn is_used(CampaignContext { definition, folder: own, .. }: &Campaign
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Scope {
     /// The cell has to retry the failure.
-    InScope,
+    Applies,
     /// The failure was found under other faults. A run under the cell's faults may still have it.
     OtherFaults,
     /// The failure was found with another workload, `--require` or `--disk`, or on a cluster too large for `explore`.
@@ -60,7 +60,7 @@ pub(crate) fn scope(context: &CampaignContext<'_>, regression: &Regression, cell
     }
     // A campaign with its own folder of regressions retries all of them.
     if !is_used(context) {
-        return Some(Scope::InScope);
+        return Some(Scope::Applies);
     }
 
     let has_same_checks = normalized(regression.judged_by.clone()) == normalized(options(cell));
@@ -70,7 +70,7 @@ pub(crate) fn scope(context: &CampaignContext<'_>, regression: &Regression, cell
 
     // A failure has a further plan for each situation in which it appeared. The closest of all plans decides.
     let main_plan_scope = scope_of_plan(regression, &regression.plan, cell);
-    if main_plan_scope == Scope::InScope {
+    if main_plan_scope == Scope::Applies {
         return Some(main_plan_scope);
     }
     let other_plans = situations::others(&context.definition.regressions, regression);
@@ -124,7 +124,7 @@ pub(crate) fn scope_of_plan(regression: &Regression, plan: &Plan, cell: &Cell) -
 
     // A plan beyond the system's fault model needs the cell's permission, unless the cell's own faults led to it.
     let is_allowed = cell.wishes.beyond_model || !plan.beyond_model || regression.under.contains(&cell.fault_list());
-    if is_asked && is_allowed { Scope::InScope } else { Scope::OtherFaults }
+    if is_asked && is_allowed { Scope::Applies } else { Scope::OtherFaults }
 }
 
 /// A retry also draws new random plans from `regression.under`. If an exploration is involved, this keeps only the

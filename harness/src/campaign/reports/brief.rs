@@ -9,13 +9,13 @@ use super::report::{
 };
 use super::summary::{FailureSummary, Summary};
 use super::{coverage, explored, other_wordings};
-use crate::campaign::records::line_state::{Replays, Shrinking, TriageState};
+use crate::campaign::records::line_state::{ANOTHER_BUG, NEEDS, Replays, Shrinking, TriageState};
 use crate::campaign::records::record::RetryOutcome;
 use crate::campaign::regression::earlier;
 use crate::campaign::search::report::SearchReport;
 use crate::host::exit::Exit;
 use crate::host::sort::StableSort;
-use crate::host::text::{and_listed, clipped, counted, harmless, verdict_first, wrap};
+use crate::host::text::{clipped, counted, harmless, verdict_first, wrap};
 
 /// The most failures and regressions to show. New failures are all shown.
 const SHOWN_MAX: usize = 3;
@@ -92,6 +92,8 @@ fn failure(summary: &Summary, position: usize, folder: &Path) -> String {
     lines.extend(failed_item_lines(summary, position, 1).next());
     lines.extend(triage.result_of_longer_wait().map(str::to_owned));
     lines.extend(reproduction(failure, &triage));
+    let warning = failure.unshrunk.split("; ").find_map(|clause| clause.split_once(ANOTHER_BUG));
+    lines.extend(warning.map(|(beginning, _)| format!("{beginning}{ANOTHER_BUG}")));
 
     let mut text = wrap(&clipped(&harmless(&headline_at(summary, position)), SENTENCE_MAX), 0) + "\n";
     for line in lines {
@@ -101,27 +103,27 @@ fn failure(summary: &Summary, position: usize, folder: &Path) -> String {
     text
 }
 
-/// Whether a failure of real processes returns in replays, and the faults that it needs.
+/// How often a failure of real processes returns in replays, and the faults that it needs.
 fn reproduction(failure: &FailureSummary, triage: &TriageState) -> Option<String> {
-    if failure.count == 0 {
-        return None;
-    }
-    let replays = match triage.replays {
+    match triage.replays {
+        _ if failure.count == 0 => return None,
         Replays::NotNeeded => return None,
         Replays::Pending => return Some("not replayed yet".to_owned()),
         Replays::Unreproduced => return Some("replays did not reproduce it, so it may be rare".to_owned()),
-        Replays::Reproduced => "replays reproduce it",
-    };
+        Replays::Reproduced => {}
+    }
 
-    let needed = Vec::from_iter(triage.needed_faults.iter().map(|class| format!("the {class}")));
-    Some(match (triage.shrinking, failure.size) {
-        (_, Some((_, 0))) => format!("{replays}, without any fault"),
-        _ if !needed.is_empty() => format!("{replays}; it needs {}", and_listed(needed.iter().map(String::as_str))),
-        (Shrinking::Finished | Shrinking::Unfinished, Some((_, faults))) => {
-            format!("{replays}; the smallest plan so far has {}", counted(faults, "fault", "faults"))
+    // The note begins with the failure rate. Only the note has that, and the names of the needed faults.
+    let rate = failure.unshrunk.split("; ").next().unwrap_or_default().replace(" on real processes", "");
+    let needed = triage.shrinking_note.split("; ").find(|clause| clause.starts_with(NEEDS));
+    Some(match (needed, triage.shrinking, failure.size) {
+        (_, _, Some((_, 0))) => rate,
+        (Some(needed), ..) => format!("{rate}; {needed}"),
+        (None, Shrinking::Finished | Shrinking::Unfinished, Some((_, faults))) => {
+            format!("{rate}; its saved plan has {}", counted(faults, "fault", "faults"))
         }
-        (Shrinking::Pending, _) => format!("{replays}; shrinking its plan has not finished"),
-        _ => format!("{replays}; its plan has not been shrunk"),
+        (None, Shrinking::Pending, _) => format!("{rate}; shrinking its plan has not finished"),
+        _ => format!("{rate}; its plan has not been shrunk"),
     })
 }
 
@@ -150,6 +152,7 @@ fn caveats(summary: &Summary, search: &SearchReport, folder: &Path) -> String {
 fn advice(summary: &Summary, search: &SearchReport) -> &'static str {
     let is_interrupted = summary.here.ended.last().is_some_and(|ended| ended.interrupted.is_some());
     match Exit::of_code(summary.exit) {
+        Exit::Violation if summary.failures.iter().all(|failure| failure.folder.is_none()) => "read FAILURES.md",
         Exit::Violation => "run `temblor explain` as above, to see what happened",
         Exit::Clean if search.has_items_left() => "repeat this command to test the rest; --verbose shows details",
         Exit::Clean => "repeat this command to try more plans; --verbose shows details",

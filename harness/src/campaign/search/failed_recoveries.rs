@@ -145,19 +145,17 @@ impl Screening {
     /// How many crash states were screened, in a sentence.
     pub fn amount(&self) -> Option<String> {
         let states = counted(self.states, "crash state", "crash states");
-        let kinds = counted(self.kinds, "way", "ways");
+        let kinds = counted(self.kinds, "distinct outcome", "distinct outcomes");
         let tried = self.kinds_tried;
-        (self.states > 0)
-            .then(|| format!("screened {states}, from which a node recovered in {kinds}; {tried} had a full run"))
+        (self.states > 0).then(|| format!("screened {states} without a verdict, with {kinds}; {tried} had a full run"))
     }
 
     /// Lines on what was not screened, and on the crash states that failed only in screening.
     pub fn warnings(&self) -> Vec<String> {
         let mut lines = Vec::from_iter(self.skipped.iter().map(|why| format!("crash states were not screened: {why}")));
         let unconfirmed = self.suspects.iter().take(NAMED_MAX);
-        lines.extend(
-            unconfirmed.map(|state| format!("unconfirmed (a node failed alone, but not in a full run): {state}")),
-        );
+        lines
+            .extend(unconfirmed.map(|state| format!("unconfirmed (a node failed when it was started alone): {state}")));
         if self.suspects.len() > NAMED_MAX {
             lines.push(format!("search.json lists all {} unconfirmed crash states", self.suspects.len()));
         }

@@ -322,7 +322,7 @@ impl SearchReport {
         let unmet = self.worklist.unmet_situations();
         if !unmet.is_empty() {
             let names = first_listed(unmet.iter().map(|name| format!("\"{name}\"")), unmet.len());
-            lines.push(format!("every fault missed in these situations: {names}; {ITEMS} has the reasons"));
+            lines.push(format!("no fault was tested in these situations: {names}; {ITEMS} has the reasons"));
         }
         lines.extend(self.screening.warnings());
         lines.extend(self.invalid_draws.iter().map(InvalidDraw::in_words));

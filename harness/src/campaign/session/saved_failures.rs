@@ -163,17 +163,17 @@ fn due<'a>(
     let mut due = Vec::new();
     for regression in all {
         let scopes = cells.iter().filter_map(|cell| Some((remembered::scope(context, &regression, cell)?, cell)));
-        // Scopes sort by how closely they match, with `InScope` first.
+        // Scopes sort by how closely they match, with `Applies` first.
         let nearest = scopes.min_by_key(|(scope, _)| *scope);
         let is_own = context.shard.has(turn);
-        if matches!(nearest, Some((Scope::InScope, _))) {
+        if matches!(nearest, Some((Scope::Applies, _))) {
             turn += 1;
         }
         if is_settled(&regression.name(), lines) {
             continue;
         }
         match nearest {
-            Some((Scope::InScope, cell)) if is_own => due.push((regression, cell)),
+            Some((Scope::Applies, cell)) if is_own => due.push((regression, cell)),
             _ => journal.append_entry(&skipped_entry(context, &regression, nearest))?,
         }
     }
@@ -197,13 +197,13 @@ fn skipped_entry(context: &CampaignContext<'_>, regression: &Regression, nearest
 
     // Failures are matched with regressions by the system's name. A failure must not be filed under a regression that
     // is out of scope, or the next campaign would not try it either.
-    if let Some((Scope::InScope | Scope::OtherFaults, cell)) = nearest {
+    if let Some((Scope::Applies | Scope::OtherFaults, cell)) = nearest {
         line.identity.system = cell.system_label();
     } else if context.definition.cells.iter().any(|cell| is_same_system(&cell.system_label(), &line.identity.system)) {
         line.identity.system += ", out of scope";
     }
 
-    let state = if matches!(nearest, Some((Scope::InScope, _))) { RetryState::OtherShard } else { RetryState::Other };
+    let state = if matches!(nearest, Some((Scope::Applies, _))) { RetryState::OtherShard } else { RetryState::Other };
     Entry::regression(line, state)
 }
 
@@ -222,7 +222,7 @@ fn is_settled(name: &str, lines: &[Line]) -> bool {
 /// Why this shard does not run a regression with this scope.
 fn why_not(scope: Scope) -> &'static str {
     match scope {
-        Scope::InScope => "another shard runs it",
+        Scope::Applies => "another shard runs it",
         Scope::OtherFaults => "found under other faults; `temblor regressions verify` runs it",
         Scope::OtherOptions => "found with another program, workload or option; `temblor regressions verify` runs it",
         Scope::Expected => "an `expected` entry matches it",
@@ -255,7 +255,7 @@ fn policy(
     }
 
     // All searches of a system share their regressions, so this one keeps to the faults that it was asked for.
-    let is_in_scope = |plan: &Plan| remembered::scope_of_plan(&regression, plan, cell) == Scope::InScope;
+    let is_in_scope = |plan: &Plan| remembered::scope_of_plan(&regression, plan, cell) == Scope::Applies;
     let mut restricted = regression.clone();
     remembered::restrict_new_plans(&mut restricted, cell);
     RetryPolicy::within(&is_in_scope, restricted, Some(folder), &settings, earlier, effort)

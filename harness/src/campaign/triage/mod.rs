@@ -305,7 +305,7 @@ fn is_of_system(context: &CampaignContext<'_>, regression: &Regression, cell: &C
         .into_iter()
         .chain(others)
         .filter_map(|cell| scope(context, regression, cell))
-        .any(|scope| matches!(scope, Scope::InScope | Scope::OtherFaults))
+        .any(|scope| matches!(scope, Scope::Applies | Scope::OtherFaults))
 }
 
 /// The existing regression of the same failure as `new`, if any. Its failure rate then need not be measured again.

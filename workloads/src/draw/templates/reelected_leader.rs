@@ -6,7 +6,7 @@
 //! 4. All links work for a moment, so that the node learns what it has missed.
 //! 5. The node leads again, and gets a few requests. Now the old replies arrive.
 //! 6. The node is isolated at once, so another node has to know all that it took for decided. Sometimes it still
-//! receives frames, and the old replies arrive when it gets requests that no other node can have.
+//!    receives frames, and the old replies arrive when it gets requests that no other node can have.
 //!
 //! A leader that takes an old acknowledgement, vote or commit for a new one counts nodes that have nothing. With a
 //! fixed order of leaders (views) the others are cut off in turn until it is this node's turn again.
@@ -37,14 +37,7 @@ impl PlanBuilder<'_> {
     /// Adds the sequence from `begin_us` on, if the plan has time for it. Returns its end, us.
     pub(in crate::draw) fn add_reelected_leader(&mut self, template: &Template, begin_us: u64) -> Option<u64> {
         let eighth_us = self.setting.assumed_patience_us() / 8;
-        let mut phases = PHASES.map(|(min, max)| eighth_us * self.rng.random_range(min..=max));
-        if self.rng.one_in(3) {
-            // Lengthen both terms, because where nodes lead in a fixed order, others have their turn first.
-            let turns = self.plan.nodes.len() as u64;
-            for term in [0, 4] {
-                phases[term] = phases[term] * turns / 3;
-            }
-        }
+        let phases = self.draw_phase_lengths(eighth_us);
         let total_us: u64 = phases.iter().sum();
         let has_room = self.plan.length_us > begin_us + total_us && self.plan.nodes.len() > 2 && self.options.rate > 0;
         if !has_room {
@@ -117,6 +110,19 @@ impl PlanBuilder<'_> {
         self.add_few_requests(&rest[0], deposed.middle(), deposed.lasts_us / 2);
         self.add_few_requests(&leader, second_term.middle(), second_term.lasts_us / 2);
         Some(end_us)
+    }
+
+    /// The length of each phase, in us. `eighth_us` is an eighth of the patience.
+    fn draw_phase_lengths(&mut self, eighth_us: u64) -> [u64; PHASES.len()] {
+        let mut phases = PHASES.map(|(min, max)| eighth_us * self.rng.random_range(min..=max));
+        if self.rng.one_in(3) {
+            // Lengthen both terms, because where nodes lead in a fixed order, others have their turn first.
+            let turns = self.plan.nodes.len() as u64;
+            for term in [0, 4] {
+                phases[term] = phases[term] * turns / 3;
+            }
+        }
+        phases
     }
 
     /// Draws the links from some of the `others` to `leader`.

@@ -11,7 +11,7 @@ use super::{Case, Group, is_same};
 use crate::campaign::records::failure_summary::FailureSummary;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::{Identity, Symptom, split_error, without_workload};
-use crate::campaign::records::line_state::{ReplayFailure, Shrinking};
+use crate::campaign::records::line_state::{ANOTHER_BUG, ReplayFailure, Shrinking};
 use crate::campaign::records::reached::{FailedItems, RunItem, Wording};
 use crate::campaign::records::record::{RegressionLine, RetryOutcome};
 use crate::host::sort::StableSort;
@@ -128,7 +128,7 @@ impl<'g> Group<'g> {
             // `failed_with` has the faults of the smaller plans that still failed.
             let has_smaller_failure = !state.failed_with.is_empty();
             if is_outlier && (self.lacks_needed_fault(case) || has_smaller_failure) {
-                notes += &format!("; run {} failed without that, so it may be another bug", case.run.number());
+                notes += &format!("; run {} failed without that, so it may be {ANOTHER_BUG}", case.run.number());
                 if state.shrinking != Shrinking::Pending {
                     notes += &format!(": {}", state.shrinking_note);
                 }
@@ -163,7 +163,7 @@ impl<'g> Group<'g> {
             1 => format!("run {}", first.run.number()),
             count => format!("run {} and {} more", first.run.number(), count - 1),
         };
-        format!("; {runs} lacked one of its faults, and may show another bug")
+        format!("; {runs} lacked one of its faults, and may show {ANOTHER_BUG}")
     }
 
     /// Puts the best example first.

@@ -14,6 +14,7 @@ use temblor_workloads::plan::Plan;
 
 use super::{PendingFailure, Stage};
 use crate::campaign::records::identity::Tries;
+use crate::campaign::records::line_state::NEEDS;
 use crate::campaign::records::line_state::Shrinking;
 use crate::campaign::regression::situations;
 use crate::campaign::triage::checkpoint::Checkpoint;
@@ -192,7 +193,7 @@ impl PendingFailure<'_> {
     fn note_needed_faults(&mut self, plan: &Plan) -> String {
         let names = Vec::from_iter(plan.faults.iter().map(|fault| faults::name_of(&fault.fault)));
         self.state.needed_faults = names.iter().filter_map(|name| Some(faults::find(name)?.class.to_owned())).collect();
-        format!("; it needs the {}", names.join(" and the "))
+        format!("; {NEEDS} {}", names.join(" and the "))
     }
 
     /// Gives the regression a smaller plan, which has failed as often as `tries` says.

@@ -107,7 +107,7 @@ impl Counts {
         let outcomes = [
             (self.held, "held"),
             (self.failed, "failed"),
-            (self.not_met, "not met (the fault missed)"),
+            (self.not_met, "not met (missed, or proved nothing)"),
             (self.blocked, "blocked by another failure"),
         ];
         let tried = outcomes.iter().map(|(count, _)| *count).fold(0, u64::saturating_add);
