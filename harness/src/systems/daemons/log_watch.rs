@@ -48,8 +48,8 @@ pub struct Claims {
     /// Whether the previous poll found new lines.
     was_growing: bool,
     /// Counts the writes to the file, with inotify. It is created only once lines have come in a burst, because inotify
-    /// instances are scarce.
-    write_counter: Option<io::Result<WriteCounter>>,
+    /// instances are scarce. An `io::Error` here would cost this public type its `UnwindSafe`.
+    write_counter: Option<Result<WriteCounter, io::ErrorKind>>,
     /// The number of lines before the read position.
     lines_read: u64,
     /// Collects stack traces, which span several lines.
@@ -220,7 +220,8 @@ impl LogReader {
                 continues_stream: self.was_growing && self.tail.at >= file_length,
             };
             if mark_batches(&mut log_events[first_new_event..], piece) {
-                self.write_counter.get_or_insert_with(|| WriteCounter::new(&self.tail.path));
+                self.write_counter
+                    .get_or_insert_with(|| WriteCounter::new(&self.tail.path).map_err(|error| error.kind()));
             }
             if extent == Extent::Piece {
                 break;
