@@ -205,7 +205,7 @@ fn stable_part(word: &str) -> &str {
     let Some(relative) = word.strip_prefix('/') else { return word };
     let in_project =
         std::env::current_dir().ok().and_then(|folder| word.strip_prefix(folder.to_str()?)?.strip_prefix('/'));
-    // Outside the project, drop the first two components, as in `/tmp/XXXX/`.
+    // Outside the project, drop the first two components, as in `/tmp/tmp.a1b2/`.
     in_project.unwrap_or_else(|| relative.splitn(3, '/').last().unwrap_or(relative))
 }
 
