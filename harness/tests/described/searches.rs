@@ -161,7 +161,9 @@ fn interrupted() {
     let runs = || journal().unwrap().matches(r#""line":"run""#).count();
     let (finished, ended) = (runs(), running.end().expect(3));
     assert!(runs() <= finished + 1, "no run begins after the signal");
-    assert_says(&ended, "targeted faults (items)");
+    assert_says(&ended, "items (recordings, targeted faults)");
+    let parts = ["INCONCLUSIVE", "\ntested:", "\nnot tested:", "\nnext:"].map(|label| ended.out.find(label));
+    assert!(parts[0] == Some(0) && parts.is_sorted(), "{}", ended.out);
     temblor.nothing_is_left();
     let before = read(&temblor, "campaign.json")["finished"].as_u64();
     let (finished, resumed) = (runs(), temblor.start("run --resume results/latest"));

@@ -113,7 +113,7 @@ fn an_archive_with_sources_replays_and_a_search_goes_on_from_a_learned_file() {
 fn a_search_goes_on_from_a_worklist_and_retries_its_saved_failure() {
     let temblor = copy_of("ec1ad2e5");
     let ended = temblor.violate_in_time("run store.toml --nemesis kill --for 1m --fail-fast --out learned");
-    for words in ["was saved without some settings", "targeted faults (items)", "1 known failure"] {
+    for words in ["was saved without some settings", "items (recordings, targeted faults)", "1 known failure"] {
         crate::described::assert_says(&ended, words);
     }
 }

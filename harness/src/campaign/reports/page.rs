@@ -11,7 +11,8 @@ use super::explored;
 use super::matrix::Matrix;
 use super::other_wordings;
 use super::report::{
-    closing_line, commands_in, details, failed_item_lines, first_at_same_step, headline_at, kept_as as regression_note,
+    closing_line, commands_in, failed_item_lines, first_at_same_step, headline_at, kept_as as regression_note,
+    triage_note, violated_promise,
 };
 use super::summary::{CellSummary, Summary};
 use crate::campaign::pool::disk_quota;
@@ -108,10 +109,13 @@ fn failure(summary: &Summary, position: usize, folder: &Path) -> Markup {
     html! {
         p { strong { (safe_text(&headline_at(summary, position))) } }
         p class="faint" {
-            (safe_text(&details(failure)))
+            (safe_text(&violated_promise(failure)))
             @if let Some(run) = failure.runs.first() { ". Seed " (failure.seed) ", run " (run) }
             @if let Some(note) = regression_note(failure) { "; " (safe_text(&note)) }
             "."
+        }
+        @if let Some(note) = triage_note(failure) {
+            ul { @for clause in note.split("; ") { li { (safe_text(&capitalised(clause))) "." } } }
         }
         @for line in failed_item_lines(summary, position, usize::MAX) { p { (safe_text(&capitalised(&line))) } }
         @if let Some(run_folder) = &failure.folder {
@@ -354,7 +358,7 @@ fn where_and_when(summary: &Summary, folder: &Path) -> Markup {
                 div { dt { "temblor" } dd { (safe_text(&here.temblor)) } }
                 @for invocation in &here.sessions {
                     div {
-                        dt { "Session" }
+                        dt { "Started" }
                         dd {
                             (safe_text(&invocation.date))
                             ", shard " (safe_text(&invocation.shard))

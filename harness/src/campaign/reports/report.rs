@@ -302,7 +302,7 @@ pub fn details(failure: &FailureSummary) -> String {
 }
 
 /// What replays and shrinking have shown of a failure, as clauses between semicolons.
-fn triage_note(failure: &FailureSummary) -> Option<&str> {
+pub(super) fn triage_note(failure: &FailureSummary) -> Option<&str> {
     (failure.count > 0 && !failure.unshrunk.is_empty()).then_some(&failure.unshrunk)
 }
 

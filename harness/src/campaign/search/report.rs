@@ -340,7 +340,7 @@ impl SearchReport {
         let mut gaps = Vec::new();
         if not_tried > 0 {
             let time = self.time_left().map_or(String::new(), |time| format!(" (about {time} more)"));
-            gaps.push(counted(not_tried, "targeted fault", "targeted faults") + &time);
+            gaps.push(counted(not_tried, "item", "items") + &time);
         }
 
         let counts = [

@@ -113,7 +113,7 @@ impl Counts {
         let tried = outcomes.iter().map(|(count, _)| *count).fold(0, u64::saturating_add);
         let outcomes = outcomes.iter().filter(|(count, _)| *count > 0).map(|(count, name)| format!("{count} {name}"));
         let outcomes = if tried == 0 { String::new() } else { format!(": {}", Vec::from_iter(outcomes).join(", ")) };
-        (all > 0).then(|| format!("{tried} of {all} targeted faults (items){outcomes}"))
+        (all > 0).then(|| format!("{tried} of {all} items (recordings, targeted faults){outcomes}"))
     }
 
     /// The counts that are not zero: `12 held, 40 not tried`.
