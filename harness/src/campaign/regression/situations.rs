@@ -96,6 +96,7 @@ impl FailedItems {
         let label = if self.is_new { "new trigger" } else { "trigger" };
         // These words are keys in stored files, and say too little by themselves.
         let items = items.join(" or ").replace("the last step", "the node's last disk call or log line");
+        let items = items.replace("record its steps", "no targeted fault");
         let occasion = situation_clause(&self.situation).replace(" serves", " is serving requests");
         format!("{label} (run {}): {items}, {occasion}{more}", self.run)
     }
