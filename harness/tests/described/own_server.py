@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A server for suites that start their own, and its client. FLAW names what is wrong with it.
 
-    serve PORT --data DIR [--peer PORT] [--daemonize] [--config FILE] [--pidfile FILE] [--ready-fd N] [--dumps]
+    serve PORT --data DIR [--daemonize] [--config FILE] [--pidfile FILE] [--ready-fd N] [--dumps]
     ask PORT WORD...
 """
 
@@ -12,10 +12,11 @@ import socket
 import subprocess
 import sys
 import threading
-import time
 from pathlib import Path
 
 FLAW = os.environ.get("FLAW", "")
+# What this process has been asked to log, so that a client can tell it from its successor.
+SAID = []
 
 
 def ask(port, words, timeout=5.0):
@@ -43,9 +44,13 @@ def answer(data, verb, words):
     elif verb == "get":
         return ",".join(lines(data / "log")) or "nothing"
     elif verb == "say":
-        print(*words, flush=True)
+        SAID.extend(words)
+        # One write, because the reader of a pipe may be gone, and then no second one would end the line.
+        os.write(1, " ".join(words).encode() + b"\n")
+    elif verb == "said":
+        return " ".join(SAID) or "nothing"
     elif verb == "call":
-        return ask(words[0], ["ping"], 0.5)
+        return call(words[0])
     elif verb == "spawn":
         return str(subprocess.Popen(["sleep", "600"]).pid)
     elif verb == "abort":
@@ -55,17 +60,13 @@ def answer(data, verb, words):
     return "ok"
 
 
-def watch(peer):
-    has_answered = False
-    while True:
-        try:
-            has_answered = bool(ask(peer, ["ping"], 0.3))
-        except TimeoutError:
-            if has_answered and FLAW == "aborts-alone":
-                os.abort()
-        except (OSError, SystemExit):
-            pass
-        time.sleep(0.02)
+def call(peer):
+    try:
+        return ask(peer, ["ping"], 0.5)
+    except TimeoutError:
+        if FLAW == "aborts-alone":
+            os.abort()
+        raise
 
 
 def handle(data, connection):
@@ -107,8 +108,6 @@ def serve(port, flags):
     signal.signal(signal.SIGTERM, lambda *_: ((data / "running").unlink(missing_ok=True), os._exit(0)))
     if "--daemonize" in flags and os.fork():
         os._exit(0)
-    if "--peer" in flags:
-        threading.Thread(target=watch, args=[flags[flags.index("--peer") + 1]], daemon=True).start()
 
     listener = socket.create_server(("127.0.0.1", int(port)))
     # Like a server in C, it leaves its socket to programs that it starts.

@@ -10,6 +10,7 @@ use crate::command::{Ended, Temblor, until};
 use crate::runner::{Need, Trial};
 
 /// What each suite can use. `check NAME COMMAND` prints a line of TAP, and `again` succeeds only in the execution after the control.
+/// `inject` starts the fault of [`under`]. `cut` then waits for a partition, and `killed` for the restart or the exit of server 1.
 const HELPERS: &str = r#"
 ask() { port=$1; shift; ./db.py ask 700$port "$@"; }
 await() { until ask $1 ping >/dev/null 2>&1; do kill -0 ${pids[$1]} 2>/dev/null || return 1; sleep 0.02; done; }
@@ -17,8 +18,9 @@ start() { id=$1; shift; ./db.py serve 700$id --data data$id "$@" & pids[id]=$!; 
 stop() { kill -${2:-TERM} ${pids[$1]}; wait ${pids[$1]}; return 0; } 2>/dev/null
 check() { if eval "$2"; then echo "ok $((++count)) - $1"; else echo "not ok $((++count)) - $1"; failed=1; fi; }
 again() { [[ $TEMBLOR_JUNIT == */junit-2.xml ]]; }
-faulty() { temblor ctl status --json | grep -q '"fault"'; }
-healed() { until faulty; do sleep 0.05; done; while faulty; do sleep 0.05; done; }
+inject() { ask 1 say inject >/dev/null 2>&1; return 0; }
+cut() { inject; until temblor ctl status --json | grep -q '"fault"'; do sleep 0.05; done; }
+killed() { inject; until ! kill -0 ${pids[1]} || [ "$(ask 1 said)" = nothing ]; do sleep 0.05; done; } 2>/dev/null
 "#;
 const QUIET: &str = "run store.toml --nemesis none";
 /// Writes, kills the server and reads again.
@@ -71,8 +73,8 @@ fn project(script: &str) -> Temblor {
 }
 
 fn process(temblor: &Temblor, keys: &str) {
-    let usual =
-        "name = 'db', started-as = 'db.py serve', data-folder = '--data <path>', leader = ['leads term <term>']";
+    let usual = "name = 'db', started-as = 'db.py serve', data-folder = '--data <path>', \
+                 leader = ['leads term <term>'], events.inject = ['inject']";
     describe(temblor, &format!("process = [{{ {usual}, forbidden = ['<crashes>', 'corrupt'] {keys} }}]"));
 }
 
@@ -87,11 +89,17 @@ fn flaw(temblor: &Temblor, name: &str) {
     process(temblor, &format!(", environment.FLAW = '{name}'"));
 }
 
-/// Runs a plan with one fault, which begins when a server listens.
+/// Runs a plan with one fault. The suite decides when it begins, and a partition lasts until the suite has ended, so that a slow
+/// suite can't miss it.
 fn under(temblor: &Temblor, fault: &Value, code: i32) -> Ended {
-    let faults = json!([{ "id": 1, "when": { "at_us": 1_000_000 }, "for_us": 1_000_000, "fault": fault }]);
-    let scenes = json!([{ "at_us": 0, "wait_us": 20_000_000 }]);
-    temblor.write_plan("store.toml", &json!({ "faults": faults, "scenes": scenes, "length_us": 2_500_000 }));
+    const WAIT_US: u64 = 60_000_000;
+    let when = json!({ "after": { "seen": { "next": { "event": "inject", "from_us": 0, "within_us": WAIT_US } } } });
+    let mut entry = json!({ "id": 1, "when": when, "fault": fault });
+    if fault.get("partition").is_none() {
+        entry["for_us"] = 500_000.into();
+    }
+    let scenes = json!([{ "at_us": 100_000, "wait_us": WAIT_US, "until": ["tested"] }]);
+    temblor.write_plan("store.toml", &json!({ "faults": [entry], "scenes": scenes, "length_us": 200_000 }));
     temblor.run_in_time("run store.toml --plan plan.json", code)
 }
 
@@ -135,7 +143,7 @@ fn expected_crash() {
 }
 
 fn crash() {
-    let temblor = project("start 1; start 2 --peer 7001; again && healed; check lives 'ask 2 ping'");
+    let temblor = project("start 1; start 2; again && cut && ask 2 call 7001; check lives 'ask 2 ping'");
     assert_says(&under(&temblor, &cut("n1", "n2"), 0), "OK, but untested");
     flaw(&temblor, "aborts-alone");
     assert_says(&under(&temblor, &cut("n1", "n2"), 1), "n2 crashed (db: signal 6, SIGABRT)");
@@ -159,7 +167,7 @@ fn plain_exit() {
 fn listed() {
     let temblor = project(
         "start 1; start 2; check pings 'ask 1 ping'
-         again && until faulty; do sleep 0.05; done; check calls '! again || ask 1 call 7002'",
+         again && cut; check calls '! again || ask 1 call 7002'",
     );
     let ended = under(&temblor, &cut("n1", "n2"), 0);
     assert_says(&ended, "suite: calls: failed");
@@ -187,11 +195,11 @@ fn own_faults() {
 }
 
 fn no_evidence() {
-    let temblor = project("start 1; again && sleep 3; check works 'ask 1 ping'");
+    let temblor = project("start 1; again && inject && sleep 1; check works 'ask 1 ping'");
     assert_says(&under(&temblor, &json!({ "kill": { "node": "n2" } }), 3), "n2 has no server");
     assert_says(&under(&temblor, &cut("n1", "n2"), 3), "INCONCLUSIVE");
 
-    let temblor = project("start 1; check works 'ask 1 ping'; again && sleep 600");
+    let temblor = project("start 1; check works 'ask 1 ping'; again && inject && sleep 600");
     describe(&temblor, "model.settle = '2s'");
     assert_says(&under(&temblor, &json!({ "pause": { "node": "n1" } }), 3), "no execution of the suite ended");
 }
@@ -215,7 +223,7 @@ fn clusters() {
 
 fn restarts() {
     let temblor = project(
-        "start 1 >output; child=$(ask 1 spawn); again || exit 0; healed; until ! kill -0 ${pids[1]} || ask 1 ping; do sleep 0.05; done
+        "start 1 >output; child=$(ask 1 spawn); again || exit 0; killed
          check 'same process, same output' '[ $(grep -c serving output) = 2 ] && ! kill -0 $child'
          check 'its port is taken' '! python3 -c \"import socket; socket.create_server((\\\"127.0.0.1\\\", 7001))\"'",
     );
@@ -231,12 +239,12 @@ fn leftovers() {
     let kill = json!({ "kill": { "node": "n1" } });
     let temblor = project(
         "./db.py serve 7001 --data data1 --pidfile pid --ready-fd 7 7>ready > >(head -1) & pids[1]=$!; await 1
-         again && healed; check restarts 'await 1'",
+         again && killed; check restarts 'await 1'",
     );
     test(&temblor, ", judges = true");
     under(&temblor, &kill, 0);
 
-    let temblor = project("touch conf; start 1 --config conf; rm conf; again && healed; await 1; check ends true");
+    let temblor = project("touch conf; start 1 --config conf; rm conf; again && killed; await 1; check ends true");
     assert_says(&under(&temblor, &kill, 0), "db exited by itself (code 1)");
 }
 
