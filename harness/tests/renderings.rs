@@ -193,10 +193,19 @@ fn what_a_sentence_names_is_drawn_and_every_property_has_its_pictures() {
 
 /// The second is from the beginning of a run of `temblor run etcd --variant serializable --seed 1`.
 #[apply(trial!)]
+fn a_request_that_took_no_time_has_a_visible_bar() {
+    let temblor = Temblor::new();
+    let settings = "--nemesis partition --nodes 3 --rate 10 --time-limit 2s --seed 2 -x sim";
+    temblor.run(&format!("run kv --bug reads-as-deposed-leader {settings}")).expect(1);
+    let page = temblor.read("results/latest/report.html");
+    assert!(page.contains(r#"<rect class="bar wrong" x="96" y="42" width="6""#), "{page}");
+}
+
+#[apply(trial!)]
 fn the_pictures_of_readme_are_what_a_page_draws() {
     let temblor = Temblor::new();
     let command = include_str!("../../README.md").lines().find(|line| line.contains("--bug quorum-of-half")).unwrap();
-    temblor.run(command.trim_start_matches("$ temblor ")).expect(1);
+    temblor.shell(command.trim_start_matches("$ ")).expect(1);
     compare_picture("readme-leaders.svg", "Raft", &temblor.file("results/latest"), "one-leader-per-term");
     compare_picture(
         "readme.svg",

@@ -13,6 +13,8 @@ const COLUMN_WIDTH: f64 = 46.0;
 const ROW_HEIGHT: f64 = 32.0;
 /// The thickness of a bar, in px.
 const BAR_HEIGHT: f64 = 12.0;
+/// The width of an operation that took no time, in px.
+const BAR_WIDTH_MIN: f64 = 6.0;
 
 /// A table with a row for each operation: the client, the operation, its beginning and its end; empty if there are
 /// none. `number` is the violation's position on the page.
@@ -52,7 +54,7 @@ pub fn bars(bars: &[Bar], times: Times, number: usize) -> Markup {
 fn bar(placed: &Placed<'_>, row: usize, columns: usize) -> Markup {
     let x = placed.from as f64 * COLUMN_WIDTH + 4.0;
     let y = row as f64 * ROW_HEIGHT + (ROW_HEIGHT - BAR_HEIGHT) / 2.0;
-    let width = (placed.to.unwrap_or(columns) as f64 - placed.from as f64) * COLUMN_WIDTH;
+    let width = ((placed.to.unwrap_or(columns) as f64 - placed.from as f64) * COLUMN_WIDTH).max(BAR_WIDTH_MIN);
     let class = match (placed.bar.is_wrong, placed.to) {
         (true, _) => "bar wrong",
         (false, None) => "bar open",
