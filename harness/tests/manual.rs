@@ -1,4 +1,6 @@
-//! Every complete description in the manual starts. `tutorial.rs` and `described/own.rs` run those of their own pages.
+//! Every complete description in the manual starts. Transcripts and `described/own.rs` run those of their own pages.
+
+pub mod transcripts;
 
 use std::fs;
 
@@ -17,21 +19,12 @@ fn block(page: &str, beginning: &str) -> String {
 
 #[apply(trial!)]
 fn no_page_has_a_description_without_a_test() {
-    for page in fs::read_dir(format!("{ROOT}/docs")).unwrap().flatten() {
+    for page in crate::readme::pages() {
         let tested =
             ["adapters.md", "images.md", "order-and-leaders.md", "own-workloads.md", "systems.md", "tutorial.md"];
-        let count = fs::read_to_string(page.path()).unwrap().matches("\nformat = 1").count();
-        assert_eq!(count, usize::from(tested.iter().any(|name| page.file_name() == *name)), "{page:?}");
+        let count = fs::read_to_string(&page).unwrap().matches("\nformat = 1").count();
+        assert_eq!(count, usize::from(tested.iter().any(|name| page.ends_with(name))), "{page:?}");
     }
-}
-
-#[apply(trial!)]
-#[needs(Need::Program("etcd"), Need::PYTHON, Need::Machines)]
-fn the_description_of_etcd_runs() {
-    let temblor = Temblor::new();
-    temblor.run("new system my --like etcd").expect(0);
-    temblor.write("my-test/my.toml", block("systems.md", "format = 1"));
-    temblor.run_in_time(&format!("run my-test/my.toml {QUIET}"), 0);
 }
 
 #[apply(trial!)]
@@ -84,25 +77,4 @@ fn the_description_with_images_runs() {
     temblor.shell("mkdir schema && echo 'create table t ();' >schema/t.sql").expect(0);
     temblor.write("db.toml", block("images.md", "format = 1").replace("postgres:18", "{here}/postgres.tar"));
     temblor.run_in_time(&format!("run db.toml {QUIET}"), 0);
-}
-
-/// Each `sh` block prints the `text` block that follows it. Those without one make the runs, which fail.
-#[apply(trial!)]
-#[needs(Need::Program("jq"))]
-fn the_recipes_for_jq_print_what_the_page_shows() {
-    let (temblor, path) = (Temblor::new(), format!("{ROOT}/docs/reading-a-failure.md"));
-    temblor.write("my.toml", block("reading-a-failure.md", "# my.toml"));
-    let mut parts = Vec::from_iter(fs::read_to_string(&path).unwrap().split("```").map(str::to_owned));
-    for at in (1..parts.len()).step_by(2) {
-        let Some(script) = parts[at].strip_prefix("sh\n") else { continue };
-        let ended = temblor.shell(&format!("set -e\n{script}"));
-        if parts.get(at + 2).is_some_and(|next| next.starts_with("text\n")) {
-            let out = ended.expect(0).out;
-            assert!(!out.is_empty(), "{script}");
-            parts[at + 2] = format!("text\n{out}");
-        } else {
-            ended.expect(1);
-        }
-    }
-    expect_test::expect_file![path].assert_eq(&parts.join("```"));
 }

@@ -1,7 +1,7 @@
-//! README and the pages of `harness/docs` are true: their tables are the tables of the code, their listings are what the commands
-//! print, and their commands run.
+//! README and the pages of `harness/docs` are true: their tables are the tables of the code, their links lead somewhere, and
+//! their commands run. `manual/transcripts.rs` checks the output that they show.
 //!
-//! `TEMBLOR_UPDATE=1 cargo test -p temblor --test suite readme` writes tables and listings anew.
+//! `TEMBLOR_UPDATE=1 cargo test -p temblor --test suite readme` rewrites the tables.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,14 +18,14 @@ use temblor_workloads::workloads::WORKLOADS;
 
 use crate::command::Temblor;
 
-fn root() -> PathBuf {
+pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the package stands in the workspace").to_owned()
 }
 
 /// README and the pages of `harness/docs`.
-fn pages() -> Vec<PathBuf> {
+pub fn pages() -> Vec<PathBuf> {
     let folder = fs::read_dir(root().join("harness/docs")).expect("the pages are there");
-    let pages = folder.map(|entry| entry.expect("the folder can be read").path());
+    let pages = folder.map(|entry| entry.expect("the folder can be read").path()).filter(|path| path.is_file());
     std::iter::once(root().join("README.md")).chain(pages).collect()
 }
 
@@ -51,12 +51,12 @@ fn temblor(arguments: &[&str]) -> Output {
 }
 
 #[apply(trial!)]
-fn tables_and_listings_are_what_the_code_says() {
+fn tables_are_what_the_code_says() {
     let mut tables = 0;
     for page in pages() {
         let (text, count) = with_tables(&read(&page));
         tables += count;
-        settle(&page, &listings(&text));
+        settle(&page, &text);
     }
     assert_eq!(tables, TABLES.len(), "every table has one place");
 }
@@ -88,32 +88,6 @@ fn with_tables(text: &str) -> (String, usize) {
         (rest, count) = (after, count + 1);
     }
     (result + rest, count)
-}
-
-/// Replaces the text below `$ temblor ...` in each `console` block by what the command prints: by as many lines as are there, if the
-/// last one is `...`.
-fn listings(text: &str) -> String {
-    let mut result = String::new();
-    let mut rest = text;
-    while let Some((before, block)) = rest.split_once("```console\n$ temblor ") {
-        let (command, block) = block.split_once('\n').expect("a command ends with its line");
-        let (listing, after) = block.split_once("```").expect("a block has an end");
-        let results = tempfile::tempdir().expect("a temporary directory");
-        let mut arguments: Vec<&str> = command.split_whitespace().collect();
-        if arguments[0] == "run" {
-            arguments.extend(["--out", results.path().to_str().expect("a path in UTF-8")]);
-        }
-        let output = temblor(&arguments);
-        let printed = String::from_utf8(output.stdout).expect("output is UTF-8");
-        assert!(printed.lines().all(|line| line.chars().count() <= 80), "{command} is wider than 80 columns");
-        let shown = match listing.strip_suffix("...\n") {
-            Some(part) => printed.lines().take(part.lines().count()).chain(["..."]).collect::<Vec<_>>().join("\n"),
-            None => printed.trim_end().to_owned(),
-        };
-        result.push_str(&format!("{before}```console\n$ temblor {command}\n{shown}\n```"));
-        rest = after;
-    }
-    result + rest
 }
 
 #[apply(trial!)]

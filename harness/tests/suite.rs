@@ -62,21 +62,19 @@ mod starved;
 mod storms;
 mod syncs;
 mod tidy;
-mod tutorial;
 mod virtual_time;
 
 use std::process::ExitCode;
 
 /// The tests that sleep for longest. They start first, and the computing ones fill the time that they leave.
 const FIRST: &[&str] = &[
-    "tutorial",
+    "manual",
     "described::screening",
     "interruption::sigkill_at_any_moment",
     "described::a drawn",
     "readme",
     "virtual_time",
     "real_systems",
-    "manual",
     "misbehaving",
     "described",
     "images",
@@ -96,7 +94,7 @@ fn main() -> ExitCode {
     }
     command::heed_interrupts();
     let modules = [
-        ("tutorial", tutorial::trials()),
+        ("manual", manual::transcripts::trials()),
         ("real_systems", real_systems::trials()),
         ("same_on_executors", same_on_executors::trials()),
         ("flags", flags::trials()),

@@ -1,4 +1,4 @@
-//! Turns the logs of programs into ops of a history (`harness/docs/order-and-leaders.md`).
+//! Turns the logs of programs into ops of a history (`harness/docs/log-formats.md`).
 //!
 //! What a line means can depend on later lines of any node: whether numbers began anew, or whether a broadcast was ever
 //! logged. So events are collected first, and become ops once all logs have ended.

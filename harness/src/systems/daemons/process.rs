@@ -1,7 +1,7 @@
 //! A daemon of a description, `[[process]]`: how it starts, and what the lines in its log mean.
 //!
 //! An unmodified daemon reports nothing to temblor. Instead, the description lists patterns of log lines that show an
-//! event, such as `leader = ["became leader at term <term>"]` (`harness/docs/order-and-leaders.md`). This file
+//! event, such as `leader = ["became leader at term <term>"]` (`harness/docs/log-formats.md`). This file
 //! validates the patterns, and sets up the [`EventLogs`] that collect the events of a run.
 
 use std::collections::BTreeMap;
