@@ -1,5 +1,6 @@
 # Builds temblor for a tag `v...`: static programs and wheels for Linux, and a container image, each for x86-64 and arm64.
 # `harness/ci/package.sh` has the steps, so that they can be run anywhere.
+# It also publishes the manual, for which the repository's Pages settings must allow GitHub Actions to deploy from these tags.
 name: release
 
 on:
@@ -84,9 +85,42 @@ jobs:
           echo "$TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
           docker buildx imagetools create --tag "$IMAGE" "$IMAGE-x86_64-linux" "$IMAGE-aarch64-linux"
 
+  manual:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v7
+      - run: cargo install --locked mdbook@^0.5
+      - run: harness/book/build.py temblor-manual --sources "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_SHA"
+      # The same site as a download, for reading offline.
+      - run: tar -czf temblor-manual.tar.gz temblor-manual
+      - uses: actions/upload-artifact@v7
+        with:
+          name: manual
+          path: temblor-manual.tar.gz
+          if-no-files-found: error
+      - uses: actions/upload-pages-artifact@v5
+        with:
+          path: temblor-manual
+
+  pages:
+    if: github.ref_type == 'tag'
+    needs: release
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      pages: write
+      id-token: write
+    environment:
+      name: github-pages
+      url: ${{ steps.deployment.outputs.page_url }}
+    steps:
+      - id: deployment
+        uses: actions/deploy-pages@v5
+
   release:
     if: github.ref_type == 'tag'
-    needs: [program, manifest]
+    needs: [program, manifest, manual]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
@@ -94,6 +128,8 @@ jobs:
     steps:
       - uses: actions/download-artifact@v8
         with:
+          # This leaves out the artifact for Pages.
+          pattern: "{*-linux,manual}"
           path: packages
           merge-multiple: true
       - env:

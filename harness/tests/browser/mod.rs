@@ -3,6 +3,7 @@
 //!
 //! What it needs: chromium, Node.js 26 or later, and `npm install --no-package-lock --prefix harness/tests/browser`.
 
+mod book;
 mod hostile;
 
 use std::path::{Path, PathBuf};

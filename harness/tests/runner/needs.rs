@@ -116,6 +116,7 @@ impl Need {
             Self::Module(name) | Self::Program(name @ ("check-jsonschema" | "kubernetes-validate")) => {
                 format!("pip install {name}")
             }
+            Self::Program("mdbook") => "cargo install --locked mdbook".to_owned(),
             Self::Program(name) => {
                 apt(PACKAGES.iter().find(|(program, _)| *program == name).map_or(name, |(_, package)| package))
             }
