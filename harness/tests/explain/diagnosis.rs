@@ -86,6 +86,31 @@ fn an_element_that_never_spread_points_to_the_fault_at_its_acknowledgement() {
 }
 
 #[apply(trial!)]
+fn a_power_failure_that_destroyed_bytes_comes_before_one_that_lost_an_empty_file() {
+    let power_failure = |id: u64, ms: u64, bytes: u64| {
+        let fault = json!({ "id": id, "class": "disk", "nodes": ["n1"], "node": "n1" });
+        let mut effect = fault.clone();
+        effect["files"] = json!([{ "file": "log", "bytes": [bytes, 0], "differ": bytes, "node": "n1" }]);
+        vec![
+            op(ms, "nemesis", "invoke", "power-failure", &fault),
+            op(ms + 10, "nemesis", "ok", "power-failure", &effect),
+        ]
+    };
+    let suspects = |later_bytes: u64| {
+        let during = [power_failure(1, 1_100, 0), power_failure(2, 9_000, later_bytes)];
+        let temblor = lost_element(&during, [&[], &[], &[]]);
+        // Only a served disk shows which bytes were lost.
+        temblor.write(
+            "history.jsonl",
+            temblor.read("history.jsonl").replacen(r#""format":1"#, r#""format":1,"disk":"ext4""#, 1),
+        );
+        diagnosis(&temblor)[1].clone()
+    };
+    assert_eq!(suspects(500), json!([2, 1]));
+    assert_eq!(suspects(0), json!([1, 2]));
+}
+
+#[apply(trial!)]
 fn a_loss_before_the_first_fault_blames_none() {
     let during = [read(2_000, "n2", &[7]), read(3_000, "n2", &[]), isolate(1, 4_000, "n2", "ok")];
     let temblor = lost_element(&during, [&[7], &[], &[7]]);

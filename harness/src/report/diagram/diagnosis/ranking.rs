@@ -196,7 +196,8 @@ impl Ranking<'_> {
 
             // The system survived the earlier faults of the same class and place, so it probably survives this one too.
             let class = faults::find(&fault.f).map_or(fault.f.as_str(), |entry| entry.class);
-            let earlier = counts.entry((class, &fault.action, place_factor.to_bits())).or_default();
+            let kind = (class, &fault.action, has_destroyed_bytes(fault));
+            let earlier = counts.entry((kind, place_factor.to_bits())).or_default();
             let repeat_factor = REPEAT_DISCOUNT.powi((*earlier).min(REPEATS_MAX) as i32);
             if self.timing.has_outputs() {
                 *earlier += 1;
@@ -213,6 +214,7 @@ impl Ranking<'_> {
     ///
     /// - a second leader appeared while the fault was in force;
     /// - a watcher went wrong, and the fault is a compaction;
+    /// - acknowledged data is gone, and the fault destroyed bytes on that node's disk after it was last seen;
     /// - a node crashed or failed an assertion before it had recovered from the fault.
     fn is_direct_cause(&self, suspect: &Suspect, fault: &FaultSpan) -> bool {
         if self.inputs.property == "one-leader-per-term" {
@@ -222,13 +224,18 @@ impl Ranking<'_> {
             return fault.action.contains("compact");
         }
 
-        let Window { node, first_bad, .. } = self.window;
+        let Window { node, last_good, first_bad, .. } = self.window;
+        let hits_node = node.is_some_and(|node| suspect.nodes.contains(&node));
+        if ["acknowledged-survives", "reads-complete"].contains(&self.inputs.property) {
+            let is_in_window = last_good.as_ref().is_none_or(|good| good.time < suspect.begin_ns);
+            return (hits_node || node.is_none()) && is_in_window && has_destroyed_bytes(fault);
+        }
+
         let is_ongoing = suspect.end_ns.is_none_or(|end_ns| end_ns.saturating_add(EXIT_LAG_NS) >= first_bad.time);
         // Damage stays suspect until the node has served again, since another crash may have cut its recovery short.
         let has_served =
             self.observations.outputs_of(*node).next_back().is_none_or(|last| Some(last.time) > suspect.end_ns);
         let is_unrecovered = is_ongoing || leaves_damage(fault) && !has_served;
-        let hits_node = node.is_some_and(|node| suspect.nodes.contains(&node));
         is_self_reported(self.inputs.property) && hits_node && is_unrecovered && fault.f != "stutter"
     }
 
@@ -304,6 +311,12 @@ fn is_cut_off(node: usize, fault: &FaultSpan, nodes: usize) -> bool {
     };
     let own_links = links_of(node);
     2 * own_links >= nodes || (0..nodes).all(|other| other == node || links_of(other) < own_links)
+}
+
+/// Whether a power failure has changed the contents of a file.
+fn has_destroyed_bytes(fault: &FaultSpan) -> bool {
+    let files = fault.completion_value.as_ref().and_then(|value| value["files"].as_array());
+    files.is_some_and(|files| files.iter().any(|file| file["differ"].as_u64() > Some(0)))
 }
 
 /// Whether the effect of a fault outlasts it: it changed files, hit a call, or left connections half open.
