@@ -248,7 +248,12 @@ impl RetryPolicy {
             let others = BTreeSet::from_iter(self.unrelated.iter().map(|cause| cause.property.as_str()));
             let but = if others.is_empty() { "" } else { ", but some runs violated " };
             let new = counted(self.new_plans.begun, "new plan", "new plans");
-            parts.push(format!("it did not appear in {new} either{but}{}", Vec::from_iter(others).join(", ")));
+            let untested = match self.new_plans.begun - self.new_plans.clean {
+                0 => String::new(),
+                count => format!(" ({count} of them could not have shown it)"),
+            };
+            parts
+                .push(format!("it did not appear in {new} either{untested}{but}{}", Vec::from_iter(others).join(", ")));
         } else if let Some(other) = self.unrelated.first() {
             parts.push(format!("it violated {} instead", other.property));
         }
