@@ -5,9 +5,12 @@
 //! - [`deafness`]: running subscribers that got no fresh message;
 //! - [`senders`]: senders that sent no fresh message, so that the run has not shown that messages arrive.
 //!
+//! [`durability`] finds another run that has shown too little: one whose queue was empty whenever its server crashed.
+//!
 //! During the demand, a run repeatedly checks its history so far, and [`owed`] decides whether it goes on waiting.
 
 mod deafness;
+mod durability;
 mod overdue;
 mod senders;
 
@@ -21,6 +24,7 @@ use crate::ledger::faults::Moment;
 use crate::ledger::logs::absence::{Absence, Absences};
 use crate::ledger::logs::events::EventKind;
 use crate::ledger::logs::monitor::LogMonitor;
+use crate::ledger::logs::queued::Queued;
 use crate::ledger::messages::Id;
 use crate::logs::Owed;
 use crate::messaging::{Messaging, Subscriptions};
@@ -54,6 +58,8 @@ struct Traffic<'a> {
     messaging: &'a Messaging,
     /// The messages that count as broadcast.
     sent: Vec<SentMessage<'a>>,
+    /// By message id: the first line that shows that the system has it.
+    owed_from: Vec<Option<Moment>>,
     /// By receiver and message id: the line of the first delivery.
     deliveries: BTreeMap<Node, Vec<Option<Moment>>>,
     /// By receiver: the time of its very first delivery, in ns.
@@ -103,7 +109,8 @@ pub(super) fn judge(evidence: &Evidence<'_>, recording: Option<&Recording>) -> B
                 overdue::add(&traffic, &period, property, &mut period_findings);
             }
         }
-        findings.insert(property, period_findings.into_finding(end));
+        let untested = if property == "validity" { durability::describe_untested(&traffic) } else { None };
+        findings.insert(property, period_findings.into_finding(end).unproven_if_held(untested));
     }
     findings
 }
@@ -184,8 +191,9 @@ impl<'a> Traffic<'a> {
         }
 
         let group_of = recording.map(Recording::groups_of_messages);
+        let owed_from = ledger.owed_from();
         let mut sent = Vec::new();
-        for (id, sender, time_ns) in ledger.timed_sends(&ledger.owed_from()) {
+        for (id, sender, time_ns) in ledger.timed_sends(&owed_from) {
             let later_crash = crashes.get(&sender).and_then(|times| times.iter().copied().find(|ns| *ns >= time_ns));
             // A message that may never have left its sender is owed only until that sender's next crash. If it was
             // first seen after the crash, it is never owed.
@@ -193,7 +201,7 @@ impl<'a> Traffic<'a> {
             let group = group_of.as_ref().and_then(|group_of| group_of(ledger.messages.get(id).number));
             sent.push(SentMessage { id, sender, group, time_ns, obligation_end_ns });
         }
-        Some(Self { end, monitor, messaging, sent, deliveries, first_deliveries_ns })
+        Some(Self { end, monitor, messaging, sent, owed_from, deliveries, first_deliveries_ns })
     }
 
     /// The periods that can be judged. If members change or deliveries are compared by index, only the final one can.
@@ -230,6 +238,16 @@ impl<'a> Traffic<'a> {
     /// Whether a message that is owed since this time had a full `settle` to arrive, after the period's first `settle`.
     fn is_overdue(&self, since_ns: u64, period: &Period) -> bool {
         since_ns.max(period.settled_ns).saturating_add(self.monitor.settle_ns) <= period.times.end
+    }
+
+    /// The messages that were waiting for their turn when a period before the heal ended. They are still owed later.
+    /// In the final period, such messages leave the result unknown instead, as [`Absence::Queued`].
+    fn postponed(&self, period: &Period) -> Queued {
+        if period.is_final() {
+            Queued::default()
+        } else {
+            Queued::at(period.times.end, self.end.ledger, &self.owed_from)
+        }
     }
 
     /// Whether a node has delivered anything by the end of a period. A first start may take longer than a recovery.

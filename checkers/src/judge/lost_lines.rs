@@ -97,6 +97,7 @@ impl Judge {
             return self.close_logs_of_group(full_ledger);
         }
         self.ledger.logs.due = self.ledger.due_messages(self.last);
+        self.ledger.logs.queued = self.ledger.queued_messages(self.last);
         self.find_backlogs();
 
         let mut promises = self.promises_of_each_node();

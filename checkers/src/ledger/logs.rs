@@ -19,6 +19,7 @@ pub mod gaps;
 pub mod lost_lines;
 pub mod monitor;
 pub mod neighbours;
+pub mod queued;
 pub mod sends;
 
 use std::collections::BTreeMap;
@@ -30,6 +31,7 @@ use self::gaps::Gaps;
 use self::lost_lines::LostLines;
 use self::monitor::LogMonitor;
 use self::neighbours::Neighbours;
+use self::queued::Queued;
 use self::sends::Sends;
 use super::bits::Bits;
 use super::faults::Moment;
@@ -63,6 +65,8 @@ pub struct Logs {
     pub lost: LostLines,
     /// The messages that were sent early enough to have arrived by the end; `None` if all were.
     pub due: Option<Bits>,
+    /// The messages that were still waiting for their turn at the end.
+    pub queued: Queued,
     /// The receivers that lack so many messages which are not due that these can't all be in flight.
     pub backlogs: Backlogs,
     /// When the messages were sent, if that was computed once for all groups.
@@ -186,11 +190,12 @@ impl Logs {
         Some(self.times.clone().unwrap_or_else(|| SendTimes::new(self, messages, &[])))
     }
 
-    /// Copies the send times and due messages of the whole history to a group. `ids` maps the group's message ids to
-    /// those of the whole history.
+    /// Copies the send times and the due and queued messages of the whole history to a group. `ids` maps the group's
+    /// message ids to those of the whole history.
     pub fn inherit_times(&mut self, full_history: &Logs, ids: &[Option<Id>]) {
         self.times = full_history.times.as_ref().map(|times| times.of_messages(ids));
         self.messages_at_heal = full_history.messages_at_heal;
+        self.queued = full_history.queued.of_messages(ids);
 
         let Some(due) = &full_history.due else { return };
         self.has_due_elsewhere = !due.is_empty();

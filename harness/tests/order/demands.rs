@@ -64,6 +64,7 @@ const ROWS: &[Row] = &[
     // The demand.
     Row { name: "a loss after the heal", publisher: ("drops-late", ""), kills: &[], ..LOST },
     Row { name: "a slow subscriber", promises: LIVE, subscriber: ("slow", FLUSHED), ..RIGHT },
+    Row { name: "a backlog", subscriber: ("crawls", FLUSHED), kills: &[], code: 3, text: "a backlog", ..RIGHT },
     Row { name: "a deaf subscriber", promises: LIVE, subscriber: ("deaf", FLUSHED), text: "sub1 got neither", ..LOST },
     Row { name: "a silent publisher", publisher: ("finishes", ""), text: "pub1 sent nothing", ..RIGHT },
     Row { name: "a probe arrives", publisher: ("finishes", PROBE), kills: &[], ..RIGHT },

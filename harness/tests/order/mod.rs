@@ -1,5 +1,6 @@
 //! Order and leaders by every way in: a flawed program is red, its twin is OK, and a silent one is not OK.
 
+mod backlogs;
 mod connections;
 mod consumers;
 mod crashes;

@@ -57,7 +57,7 @@ def subscribe():
                 return
             while is_in_hand:
                 pass
-            time.sleep(0 if story == "batches" else 0.02)
+            time.sleep({"batches": 0, "crawls": 0.2}.get(story, 0.02))
         # These two wait for the kill. One that polls may be running just then, which would excuse a loss.
         if life == 1 and story in ("batches", "waits") and acknowledged.stat().st_size > 3:
             return

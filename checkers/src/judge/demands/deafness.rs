@@ -39,6 +39,7 @@ pub(super) fn add(traffic: &Traffic<'_>, period: &Period, period_findings: &mut 
         }
     }
 
+    let postponed = traffic.postponed(period);
     for node in traffic.end.correct_receivers() {
         let received = Received::of(traffic, node, period);
         for (&channel, sent) in sent_by_channel.iter().filter(|(_, sent)| traffic.is_subscribed(node, sent[0])) {
@@ -50,6 +51,11 @@ pub(super) fn add(traffic: &Traffic<'_>, period: &Period, period_findings: &mut 
             // because the check of open sessions finds what is missing after it.
             let sent = &sent[last_fresh.map_or(0, |at| at + 1)..];
             if sent.is_empty() || last_fresh.is_some() && period.is_final() {
+                continue;
+            }
+
+            // A subscriber that is working through a backlog is not deaf.
+            if sent.last().is_some_and(|last| postponed.contains(node, last.id)) {
                 continue;
             }
 

@@ -16,12 +16,14 @@ pub(super) fn add(traffic: &Traffic<'_>, period: &Period, property: &str, period
     let end = traffic.end;
     let receivers = Vec::from_iter(end.processes.iter().copied().filter(|node| end.ledger.is_receiver(*node)));
     let idle = Vec::from_iter(receivers.iter().copied().filter(|node| is_idle(traffic, *node, period)));
+    let postponed = traffic.postponed(period);
 
     for message in traffic.sent.iter().filter(|message| message.time_ns < period.times.end) {
         for (nodes, since_ns) in obliged_nodes(traffic, message, property, &receivers, period) {
             let is_delivered =
                 |node: &Node| traffic.delivery(*node, message.id).is_some_and(|at| at.time <= period.times.end);
-            if nodes.is_empty() || nodes.iter().any(is_delivered) {
+            let is_postponed = |node: &Node| postponed.contains(*node, message.id);
+            if nodes.is_empty() || nodes.iter().any(is_delivered) || nodes.iter().any(is_postponed) {
                 continue;
             }
 

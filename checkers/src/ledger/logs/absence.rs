@@ -28,6 +28,8 @@ pub enum Absence {
     InGap,
     /// The line may be unflushed, or the message on its way. The user can decide that with `flushed` or `settled`.
     Undecided,
+    /// The receiver was still working through older messages, so this one may have come later.
+    Queued,
     /// Nothing explains the missing delivery.
     Proven,
 }
@@ -71,6 +73,8 @@ impl Ledger {
             Absence::Undecided
         } else if excuse.is_some() {
             Absence::Implausible
+        } else if logs.queued.contains(node, id) {
+            Absence::Queued
         } else {
             Absence::Proven
         }
@@ -138,6 +142,13 @@ impl Absences {
             let why = "lines may be unflushed, or messages still on their way; if your senders finish before the end, set `settled = true`";
             let key = if logs.monitor.is_some() { ", and if lines are written at once, `flushed = true`" } else { "" };
             return Some(format!("the logs lack deliveries ({undecided}), but {why}{key}"));
+        }
+        let queued = self.count(Absence::Queued);
+        if queued > 0 {
+            let advice = "send more slowly, or raise `model.settle`";
+            return Some(format!(
+                "the receivers were still working through a backlog, and lack {queued} of its messages; {advice}"
+            ));
         }
         gaps::unproven(self.count(Absence::InGap), "deliveries")
             .or_else(|| logs.implausible(self.count(Absence::Implausible)))

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use super::events::EventKind;
 use super::monitor::{Demand, LogMonitor};
+use super::queued::Queued;
 use crate::ledger::Ledger;
 use crate::ledger::bits::Bits;
 use crate::ledger::faults::Moment;
@@ -63,6 +64,14 @@ impl Ledger {
             }
         }
         Some(due)
+    }
+
+    /// The messages that were waiting for their turn when the demand ended, in a history that ends at `last`.
+    pub fn queued_messages(&self, last: Moment) -> Queued {
+        match self.logs.monitor.as_ref().and_then(|monitor| monitor.demand) {
+            Some(demand) => Queued::at(demand.ended.unwrap_or(last).time, self, &self.owed_from()),
+            None => Queued::default(),
+        }
     }
 
     /// By message: the first line that shows that the system has it. That is a delivery or a send. If the log shows the
