@@ -301,6 +301,11 @@ impl PeriodFindings {
         }
     }
 
+    /// Records that these receivers were excused in a period, because they were working through older messages.
+    fn add_backlog(&mut self, names: impl FnOnce() -> String, period: &Period) {
+        self.unproven.get_or_insert_with(|| format!("{} did not clear a backlog {}", names(), period.describe()));
+    }
+
     fn into_finding(self, end: &HistoryEnd<'_>) -> Finding {
         Finding::of_safety(self.tally, 0)
             .unknown_if_violated(end.excuse_for_unmet_obligations())

@@ -20,6 +20,8 @@ struct Queue {
     silence_ms: (u64, u64),
     /// A job that is acknowledged, but never handed out.
     lost: Option<u64>,
+    /// When job 5 is handled, if it needs a retry, in ms.
+    straggler_ms: Option<u64>,
     /// When the workers stop for good, in ms.
     stuck_ms: u64,
     /// When the server restarts, with all its jobs, in ms.
@@ -34,6 +36,7 @@ const KEEPS_UP: Queue = Queue {
     heal_ms: 1_000,
     silence_ms: (0, 0),
     lost: None,
+    straggler_ms: None,
     stuck_ms: u64::MAX,
     restart_ms: None,
     has_groups: false,
@@ -103,6 +106,10 @@ impl Queue {
             if self.lost == Some(job) {
                 continue;
             }
+            if let Some(retry_ms) = self.straggler_ms.filter(|_| job == 5) {
+                ops.push(op(retry_ms, WORKERS[0], "info", "deliver", &value));
+                continue;
+            }
 
             let worker = usize::from(free_from_ms[1] < free_from_ms[0]);
             free_from_ms[worker] = free_from_ms[worker].max(sent_ms + 2) + self.work_ms;
@@ -145,10 +152,19 @@ fn a_correct_queue_is_never_red_at_any_pace() {
 }
 
 #[apply(trial!)]
-fn a_backlog_that_clears_before_the_end_is_fine() {
+fn a_long_backlog_that_clears_before_the_end_passes_with_a_caveat() {
     // The last jobs before the silence wait for almost 4 s.
     let queue = Queue { work_ms: 200, heal_ms: 6_000, silence_ms: (3_900, 7_900), ..KEEPS_UP };
-    assert_says(&queue.check(0), "OK: every promised property held");
+    assert_says(&queue.check(0), "validity is not proven: w1 and w2 did not clear a backlog");
+}
+
+#[apply(trial!)]
+fn one_late_job_is_no_backlog() {
+    // Job 5 comes in the last second, and job 69 is the last one that is due.
+    let queue = Queue { straggler_ms: Some(5_000), ..KEEPS_UP };
+    queue.check(0);
+    Queue { lost: Some(69), ..queue }.check(1);
+    Queue { stuck_ms: 1_000, ..queue }.check(1);
 }
 
 #[apply(trial!)]
@@ -176,7 +192,7 @@ fn a_restart_proves_that_jobs_are_stored_only_if_more_wait_than_the_workers_hold
     let queue = Queue { heal_ms: 1_500, silence_ms: (1_000, 3_000), restart_ms: Some(960), ..KEEPS_UP };
     for work_ms in [20, 90] {
         let ended = Queue { work_ms, ..queue }.check(0);
-        assert_says(&ended, "validity is not proven: no jobs were waiting when server restarted");
+        assert_says(&ended, "validity is not proven: too few jobs were seen waiting when server restarted");
     }
     assert_says(&Queue { work_ms: 115, ..queue }.check(0), "OK: every promised property held");
     assert_says(&Queue { restart_ms: None, ..queue }.check(0), "OK: every promised property held");

@@ -55,7 +55,10 @@ pub(super) fn add(traffic: &Traffic<'_>, period: &Period, period_findings: &mut 
             }
 
             // A subscriber that is working through a backlog is not deaf.
-            if sent.last().is_some_and(|last| postponed.contains(node, last.id)) {
+            if let Some(fresh) = sent.iter().find(|message| message.time_ns >= period.settled_ns)
+                && ledger.consumers.peers(node).any(|peer| postponed.contains(peer, fresh.id))
+            {
+                period_findings.add_backlog(|| traffic.end.name(node).to_owned(), period);
                 continue;
             }
 

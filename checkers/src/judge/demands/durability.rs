@@ -8,7 +8,7 @@ use crate::ledger::logs::events::EventKind;
 use crate::op::Node;
 use crate::property::listed;
 
-/// Why validity is not proven, if servers restarted, but none of them had to bring back a job.
+/// Why validity is not proven, if a server restarted, but never had to bring back a job.
 pub(super) fn describe_untested(traffic: &Traffic<'_>) -> Option<String> {
     let end = traffic.end;
     let ledger = end.ledger;
@@ -18,31 +18,45 @@ pub(super) fn describe_untested(traffic: &Traffic<'_>) -> Option<String> {
     }
 
     let is_server = |node: &Node| !ledger.is_receiver(*node) && !ledger.logs.declares_at(BROADCAST, *node);
-    let mut restarted = Vec::new();
+    let mut untested = Vec::new();
     for server in end.processes.iter().copied().filter(is_server) {
-        let starts = ledger.logs.events.of_node(server).iter().filter(|event| event.kind == EventKind::Start);
-        for restart in starts.skip(1) {
-            // Each worker may have had one job in hand, which it finishes without the server.
-            if count_waiting(traffic, &workers, restart.at.time) > workers.len() {
-                return None;
-            }
-            restarted.push(server);
+        let restarts_ns = Vec::from_iter(starts_ns(traffic, server).skip(1));
+        let is_tested = |restart_ns: &u64| workers.iter().any(|worker| got_stored_job(traffic, *worker, *restart_ns));
+        if !restarts_ns.is_empty() && !restarts_ns.iter().any(is_tested) {
+            untested.push(end.name(server).to_owned());
         }
     }
-
-    restarted.dedup();
-    if restarted.is_empty() {
+    if untested.is_empty() {
         return None;
     }
-    let names = listed(restarted.into_iter().map(|server| end.name(server).to_owned()).collect());
-    Some(format!("no jobs were waiting when {names} restarted (to test that they are stored, enqueue them in bursts)"))
+    let advice = "to test that they are stored, enqueue them in bursts";
+    Some(format!("too few jobs were seen waiting when {} restarted ({advice})", listed(untested)))
 }
 
-/// How many messages were acknowledged before this time, and delivered by a worker only after it.
-fn count_waiting(traffic: &Traffic<'_>, workers: &[Node], time_ns: u64) -> usize {
-    let earlier = traffic.sent.iter().filter(|message| message.time_ns < time_ns);
-    let waiting = earlier.filter(|message| {
-        workers.iter().any(|worker| traffic.delivery(*worker, message.id).is_some_and(|at| at.time > time_ns))
-    });
-    waiting.count()
+/// Whether a worker handled a job after a server's restart that was acknowledged before it, and that it didn't have in
+/// hand then. It can have had one, unless it has started since. A buffered log doesn't show when jobs were handled.
+fn got_stored_job(traffic: &Traffic<'_>, worker: Node, restart_ns: u64) -> bool {
+    let ledger = traffic.end.ledger;
+    let Some(deliveries) = traffic.deliveries.get(&worker).filter(|_| !ledger.is_buffered(worker)) else {
+        return false;
+    };
+
+    let mut times_ns = Vec::new();
+    for message in traffic.sent.iter().filter(|message| message.time_ns < restart_ns) {
+        if ledger.logs.sends.acknowledgement(message.id).is_some()
+            && let Some(delivery) = deliveries[message.id.at()].filter(|at| at.time > restart_ns)
+        {
+            times_ns.push(delivery.time);
+        }
+    }
+    match times_ns[..] {
+        [] => false,
+        [only_ns] => starts_ns(traffic, worker).any(|start_ns| (restart_ns..only_ns).contains(&start_ns)),
+        _ => true,
+    }
+}
+
+fn starts_ns(traffic: &Traffic<'_>, node: Node) -> impl Iterator<Item = u64> {
+    let events = traffic.end.ledger.logs.events.of_node(node).iter();
+    events.filter(|event| event.kind == EventKind::Start).map(|event| event.at.time)
 }

@@ -22,13 +22,15 @@ pub(super) fn add(traffic: &Traffic<'_>, period: &Period, property: &str, period
         for (nodes, since_ns) in obliged_nodes(traffic, message, property, &receivers, period) {
             let is_delivered =
                 |node: &Node| traffic.delivery(*node, message.id).is_some_and(|at| at.time <= period.times.end);
-            let is_postponed = |node: &Node| postponed.contains(*node, message.id);
-            if nodes.is_empty() || nodes.iter().any(is_delivered) || nodes.iter().any(is_postponed) {
+            if nodes.is_empty() || nodes.iter().any(is_delivered) {
                 continue;
             }
 
             let has_started = nodes.iter().any(|node| traffic.has_started(*node, period));
-            if has_started && traffic.is_overdue(since_ns, period) {
+            let is_overdue = has_started && traffic.is_overdue(since_ns, period);
+            if is_overdue && nodes.iter().any(|node| postponed.contains(*node, message.id)) {
+                period_findings.add_backlog(|| names(traffic, &nodes), period);
+            } else if is_overdue {
                 let absences = nodes.iter().map(|node| absence(traffic, *node, message));
                 let best_excuse = absences.min().expect("there are nodes");
                 period_findings.add(best_excuse, traffic, period, || proof(traffic, &nodes, message, period));

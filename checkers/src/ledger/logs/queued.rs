@@ -1,11 +1,11 @@
 //! Finds the messages that are only waiting for their turn, because their receiver is slower than the senders.
 //!
-//! A message is queued at some time if, during the last half of `settle`, its receiver
-//! - still delivered an older message for the first time, and
-//! - had not already passed it, by delivering a later message of the same sender.
+//! Call the last half of `settle` recent. A receiver, which may be a consumer group, has a backlog if
+//! - it delivered new messages both recently and in the half before, so it is not stuck, and
+//! - most of the recent ones had waited for longer than that half, so they are no stragglers.
 //!
-//! Such a message may be due, but nothing shows that it is lost. A receiver that keeps up delivers no message that old,
-//! and a stuck one delivers none at all, so neither has any queued.
+//! A message is then queued at each node that recently delivered an older one, and had not passed it before, by
+//! delivering a later message of the same sender. Such a message may be due, but nothing shows that it is lost.
 
 use std::collections::BTreeMap;
 
@@ -16,45 +16,47 @@ use crate::ledger::faults::Moment;
 use crate::ledger::messages::Id;
 use crate::op::Node;
 
-/// By receiver: its queued messages. The members of a consumer group have the same.
+/// By node: its queued messages.
 #[derive(Default)]
 pub struct Queued(BTreeMap<Node, Bits>);
+
+/// The first delivery of a message by a receiver, or by any member of its consumer group.
+struct Delivery {
+    node: Node,
+    sender: Node,
+    sent_ns: u64,
+    time_ns: u64,
+}
 
 impl Queued {
     /// The messages that are queued at this time. `owed_from` says when each was sent. There are none unless the run
     /// monitored its logs.
     pub fn at(time_ns: u64, ledger: &Ledger, owed_from: &[Option<Moment>]) -> Self {
-        let mut by_receiver = BTreeMap::new();
-        let Some(monitor) = &ledger.logs.monitor else { return Self(by_receiver) };
-        let recent_from_ns = time_ns.saturating_sub(monitor.settle_ns / 2);
-        let sent_ns = |id: Id| owed_from[id.at()].map(|at| at.time);
+        let mut by_node = BTreeMap::new();
+        let Some(monitor) = &ledger.logs.monitor else { return Self(by_node) };
+        let half_ns = monitor.settle_ns / 2;
+        let recent_from_ns = time_ns.saturating_sub(half_ns);
 
-        for (node, _) in ledger.logs.events.iter() {
-            // Find the oldest message that the node delivered recently, and each sender's latest one before that.
-            let mut oldest_recent_ns = u64::MAX;
-            let mut passed_ns: BTreeMap<Node, u64> = BTreeMap::new();
-            for (delivered_ns, id) in first_deliveries(node, ledger).take_while(|(ns, _)| *ns <= time_ns) {
-                let Some(sent_ns) = sent_ns(id) else { continue };
-                if delivered_ns > recent_from_ns {
-                    oldest_recent_ns = oldest_recent_ns.min(sent_ns);
-                } else {
-                    let latest_ns = passed_ns.entry(ledger.messages.get(id).sender).or_default();
-                    *latest_ns = sent_ns.max(*latest_ns);
-                }
-            }
-            if oldest_recent_ns >= recent_from_ns {
+        // The first member of a consumer group stands for all.
+        let nodes = ledger.logs.events.iter().map(|(node, _)| node);
+        for receiver in nodes.filter(|node| ledger.consumers.peers(*node).next() == Some(*node)) {
+            let deliveries = first_deliveries(receiver, time_ns, ledger, owed_from);
+            let (earlier, recent) =
+                deliveries.split_at(deliveries.partition_point(|one| one.time_ns <= recent_from_ns));
+            let late = Vec::from_iter(recent.iter().filter(|one| one.time_ns.saturating_sub(one.sent_ns) > half_ns));
+            let is_steady = earlier.last().is_some_and(|last| recent_from_ns - last.time_ns <= half_ns);
+            if !is_steady || 2 * late.len() <= recent.len() {
                 continue;
             }
 
-            let queued: &mut Bits = by_receiver.entry(node).or_default();
-            for (id, message) in ledger.messages.iter() {
-                let passed_ns = passed_ns.get(&message.sender).copied().unwrap_or(0);
-                if sent_ns(id).is_some_and(|ns| ns > oldest_recent_ns && ns >= passed_ns) {
-                    queued.insert(id.at());
+            // Each worker has its own position, because it may have prefetched jobs.
+            for node in ledger.consumers.peers(receiver) {
+                if let Some(oldest_ns) = late.iter().filter(|one| one.node == node).map(|one| one.sent_ns).min() {
+                    by_node.insert(node, not_yet_passed(node, oldest_ns, earlier, ledger, owed_from));
                 }
             }
         }
-        Self(by_receiver)
+        Self(by_node)
     }
 
     pub fn contains(&self, node: Node, id: Id) -> bool {
@@ -76,17 +78,50 @@ impl Queued {
     }
 }
 
-/// When a node or its consumer group first delivered each message, in ns and in order.
-fn first_deliveries(node: Node, ledger: &Ledger) -> impl Iterator<Item = (u64, Id)> {
-    let mut deliveries = Vec::new();
-    for event in ledger.consumers.peers(node).flat_map(|peer| ledger.logs.events.of_node(peer)) {
-        if let EventKind::Deliver(id) = event.kind {
-            deliveries.push((event.at.time, id));
+/// The first deliveries of a node and its consumer group until a time, in order.
+fn first_deliveries(receiver: Node, until_ns: u64, ledger: &Ledger, owed_from: &[Option<Moment>]) -> Vec<Delivery> {
+    let mut all = Vec::new();
+    for node in ledger.consumers.peers(receiver) {
+        for event in ledger.logs.events.of_node(node).iter().filter(|event| event.at.time <= until_ns) {
+            if let EventKind::Deliver(id) = event.kind {
+                all.push((event.at.time, node, id));
+            }
         }
     }
-    deliveries.sort_by_key(|(time_ns, _)| *time_ns);
+    all.sort_by_key(|(time_ns, ..)| *time_ns);
 
     let mut seen = Bits::default();
-    deliveries.retain(|(_, id)| seen.insert(id.at()));
-    deliveries.into_iter()
+    let mut deliveries = Vec::new();
+    for (time_ns, node, id) in all {
+        if seen.insert(id.at())
+            && let Some(sent) = owed_from[id.at()]
+        {
+            deliveries.push(Delivery { node, sender: ledger.messages.get(id).sender, sent_ns: sent.time, time_ns });
+        }
+    }
+    deliveries
+}
+
+/// The messages from `oldest_ns` on that a node has not passed in these deliveries.
+fn not_yet_passed(
+    node: Node,
+    oldest_ns: u64,
+    deliveries: &[Delivery],
+    ledger: &Ledger,
+    owed_from: &[Option<Moment>],
+) -> Bits {
+    let mut latest_ns_by_sender: BTreeMap<Node, u64> = BTreeMap::new();
+    for delivery in deliveries.iter().filter(|delivery| delivery.node == node) {
+        let latest_ns = latest_ns_by_sender.entry(delivery.sender).or_default();
+        *latest_ns = delivery.sent_ns.max(*latest_ns);
+    }
+
+    let mut messages = Bits::default();
+    for (id, message) in ledger.messages.iter() {
+        let passed_ns = latest_ns_by_sender.get(&message.sender).copied().unwrap_or(0);
+        if owed_from[id.at()].is_some_and(|sent| sent.time >= oldest_ns.max(passed_ns)) {
+            messages.insert(id.at());
+        }
+    }
+    messages
 }
