@@ -214,7 +214,7 @@ impl Ranking<'_> {
     ///
     /// - a second leader appeared while the fault was in force;
     /// - a watcher went wrong, and the fault is a compaction;
-    /// - acknowledged data is gone, and the fault destroyed bytes on that node's disk after it was last seen;
+    /// - acknowledged data is gone, and the fault destroyed bytes on that node's disk;
     /// - a node crashed or failed an assertion before it had recovered from the fault.
     fn is_direct_cause(&self, suspect: &Suspect, fault: &FaultSpan) -> bool {
         if self.inputs.property == "one-leader-per-term" {
@@ -227,8 +227,10 @@ impl Ranking<'_> {
         let Window { node, last_good, first_bad, .. } = self.window;
         let hits_node = node.is_some_and(|node| suspect.nodes.contains(&node));
         if ["acknowledged-survives", "reads-complete"].contains(&self.inputs.property) {
-            let is_in_window = last_good.as_ref().is_none_or(|good| good.time < suspect.begin_ns);
-            return (hits_node || node.is_none()) && is_in_window && has_destroyed_bytes(fault);
+            // A running node still serves data that its disk has dropped, so a good read doesn't clear a failed sync.
+            let may_be_cause =
+                fault.f == "fsync-error" || last_good.as_ref().is_none_or(|good| good.time < suspect.begin_ns);
+            return (hits_node || node.is_none()) && may_be_cause && has_destroyed_bytes(fault);
         }
 
         let is_ongoing = suspect.end_ns.is_none_or(|end_ns| end_ns.saturating_add(EXIT_LAG_NS) >= first_bad.time);
@@ -313,10 +315,11 @@ fn is_cut_off(node: usize, fault: &FaultSpan, nodes: usize) -> bool {
     2 * own_links >= nodes || (0..nodes).all(|other| other == node || links_of(other) < own_links)
 }
 
-/// Whether a power failure has changed the contents of a file.
+/// Whether a fault has dropped or damaged the contents of a file. A power failure may lose only an empty one.
 fn has_destroyed_bytes(fault: &FaultSpan) -> bool {
     let files = fault.completion_value.as_ref().and_then(|value| value["files"].as_array());
-    files.is_some_and(|files| files.iter().any(|file| file["differ"].as_u64() > Some(0)))
+    let always_destroys = ["fsync-error", "torn-write", "truncate-tail", "bitflip", "wipe"].contains(&fault.f.as_str());
+    files.is_some_and(|files| files.iter().any(|file| always_destroys || file["differ"].as_u64() > Some(0)))
 }
 
 /// Whether the effect of a fault outlasts it: it changed files, hit a call, or left connections half open.
