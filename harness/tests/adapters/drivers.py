@@ -1,12 +1,15 @@
-"""Which errors of PyMongo, psycopg and pika are refusals. The libraries are replaced, so none has to be installed."""
+"""How adapters use PyMongo, psycopg, pika and paho. The libraries are replaced, so none has to be installed."""
 
 import importlib
 import socket
 import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest.mock import MagicMock, Mock, patch
 
-from adapter import Adopted, Pool
+from adapter import Adopted, Pool, observer
 from stage import Case
 
 
@@ -48,6 +51,34 @@ class Connections(Case):
             pass
         with patch("adapter.TIMEOUT", 0), pool.connection(), self.refused(), pool.connection():
             pass
+
+
+class Mosquitto(Case):
+    def test_a_waiting_broadcast_does_not_overtake_those_that_paho_repeats(self) -> None:
+        paho = MagicMock()
+        adapter = adapter_of("mosquitto", **{"paho": paho, "paho.mqtt": paho}).Client("broker", "n1")
+        paho.client.Client().on_subscribe()
+        events: list[str] = []
+        is_publishing = threading.Event()
+
+        def publish(*_: object) -> Mock:
+            is_publishing.set()
+            # Without the lock, this is enough time to reconnect.
+            time.sleep(0.1)
+            events.append("publishes")
+            return Mock(rc=paho.client.MQTT_ERR_SUCCESS)
+
+        paho.client.Client().publish = publish
+        with patch.object(observer, "_report"), ThreadPoolExecutor() as pool:
+            broadcast = pool.submit(adapter.broadcast, 1)
+            self.assertTrue(is_publishing.wait(60))
+            paho.client.Client().on_disconnect()
+            events.append("reconnects")
+            broadcast.result()
+
+        self.assertEqual(events, ["publishes", "reconnects"])
+        with self.refused():
+            adapter.broadcast(2)
 
 
 class MongoDB(Case):
