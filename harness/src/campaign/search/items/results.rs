@@ -48,7 +48,7 @@ impl Miss {
             Self::NoEnding => "the nodes that had to serve after the fault did not do so in time",
             Self::NoData => "no data was in flight when the connection broke",
             Self::NoReturn => "the client did not connect again in time",
-            Self::NotProven => "its run did not prove that the client works again",
+            Self::NotProven => "its run left a promise not proven",
             Self::HardlyTested => "its run was hardly tested",
             Self::NoVerdict => "its run had no verdict",
             Self::OtherCall => "its fault may have hit another call",
@@ -96,9 +96,9 @@ impl Worklist {
             if blamed.is_some() && outcome == Err(Miss::UnreadWrites) && has_own_reads {
                 outcome = Ok(Outcome::Held);
             }
-            // A client may connect again, and yet never get another message through.
+            // The run may have missed the harm: a client may be connected but stuck, or a queue empty at its crash.
             let is_unproven = line.reached.as_ref().is_some_and(|reached| reached.excused_losses.is_some());
-            if outcome == Ok(Outcome::Held) && is_unproven && item.is_of_connection() {
+            if outcome == Ok(Outcome::Held) && is_unproven && !item.is_recording() {
                 outcome = Err(Miss::NotProven);
             }
             self.adapt_chains(outcome);
@@ -124,7 +124,8 @@ impl Worklist {
             }
 
             if let Some(step) = item.step() {
-                knowledge.memory(cell).count_aim(&step.event, outcome.is_ok_and(|outcome| outcome >= Outcome::Held));
+                let has_hit = matches!(outcome, Err(Miss::NotProven)) || outcome.is_ok_and(|is| is >= Outcome::Held);
+                knowledge.memory(cell).count_aim(&step.event, has_hit);
             }
             let is_blocked = mark == RunMark::Violation && line.item().is_some_and(|item| item.is_blocked);
             match outcome {
