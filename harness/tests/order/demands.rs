@@ -297,6 +297,30 @@ fn visible_buffering_overrules_the_key_with_a_note() {
 }
 
 #[apply(trial!)]
+#[needs(Need::Machines)]
+fn a_failure_is_not_fixed_while_its_property_is_not_proven() {
+    let temblor = Temblor::new();
+    let rewrite = |count: u32, lost: u32| {
+        let body = format!("echo sent $n; [ $n = {lost} ] || echo got $n; sleep 0.05");
+        temblor.write("app.sh", format!("for n in $(seq {count}); do {body}; done; exec sleep 99"));
+    };
+    peer(&temblor, "'sh', '{here}/app.sh'", FLUSHED);
+    rewrite(999, 5);
+    temblor.violate_in_time("run my.toml --nemesis none --time-limit 0.5");
+    temblor.run("regressions add results/latest").expect(0);
+
+    // The program stops sending before the message that it loses.
+    let verify = "regressions verify --close --new-plans 1";
+    rewrite(4, 5);
+    let ended = temblor.run(verify).expect(0);
+    assert_says(&ended, "not seen again");
+    assert_says(&ended, "but validity is not proven");
+
+    rewrite(999, 0);
+    assert_says(&temblor.run(verify).expect(0), "fixed and closed");
+}
+
+#[apply(trial!)]
 fn keys_that_cannot_work_are_refused() {
     for (keys, text) in [
         ("acknowledged = ['confirmed']", "<id>"),

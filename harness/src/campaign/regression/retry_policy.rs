@@ -103,6 +103,8 @@ struct SavedPlan {
     clean: u32,
     /// Those that passed without testing anything.
     untested: u32,
+    /// Those that passed with the property not proven.
+    with_caveat: u32,
     /// Those in which the fault missed its step.
     step_gone: u32,
     /// Those that gave no verdict on this failure.
@@ -303,6 +305,7 @@ impl RetryPolicy {
             running: 0,
             clean: 0,
             untested: 0,
+            with_caveat: 0,
             step_gone: 0,
             no_verdict: 0,
             why_unproven: String::new(),
@@ -330,7 +333,7 @@ impl RetryPolicy {
 
         if priority == Priority::Optional {
             // Further evidence only helps once there is some, and while no other failure hides this one.
-            if !self.has_clean_try() || self.hidden_by.is_some() {
+            if !self.has_evidence() || self.hidden_by.is_some() {
                 return None;
             }
             let mut with_own_step = self.saved_plans.iter_mut().filter(|saved| saved.other_steps.is_none());
@@ -463,12 +466,12 @@ impl RetryPolicy {
 
 impl SavedPlan {
     fn begun(&self) -> u32 {
-        self.running + self.clean + self.untested + self.step_gone + self.no_verdict
+        self.running + self.clean + self.untested + self.with_caveat + self.step_gone + self.no_verdict
     }
 
     /// The tries that count as passes, provided that the substitutes are clean.
     fn passes(&self) -> u32 {
-        self.clean + self.untested + if self.other_steps.is_some() { self.step_gone } else { 0 }
+        self.clean + self.untested + self.with_caveat + if self.other_steps.is_some() { self.step_gone } else { 0 }
     }
 
     /// Counts a new try of this plan as running, and returns it.

@@ -47,6 +47,8 @@ pub(in crate::campaign) enum TryResult {
         unrelated: Option<Cause>,
         /// The plan's faults on remote calls, moved to similar calls, if the run has recorded those.
         similar: Vec<Fault>,
+        /// Why the property is not proven, if it isn't. Such a run may show the failure, but never that it is fixed.
+        caveat: Option<String>,
     },
     /// The run passed, but could not have shown the failure, for this reason.
     Untested(String),
@@ -131,7 +133,9 @@ impl TryJudge<'_> {
         let Some(other) = causes(&unexpected, record).into_iter().next() else { return result_if_absent };
         let may_be_hidden = unexpected.iter().any(|(judged, _)| self.may_be_hidden_by(&judged.property));
         match result_if_absent {
-            TryResult::Clean { similar, .. } if !may_be_hidden => TryResult::Clean { unrelated: Some(other), similar },
+            TryResult::Clean { similar, caveat, .. } if !may_be_hidden => {
+                TryResult::Clean { unrelated: Some(other), similar, caveat }
+            }
             _ => TryResult::Hidden(other),
         }
     }
@@ -199,7 +203,7 @@ impl TryJudge<'_> {
         let untested = why_not_served(run, &outcome)
             .or_else(|| missed.first().map(|fault| miss_in_words(fault)))
             .or_else(|| self.why_unexercised(judged, run));
-        Ok(untested.map_or_else(|| self.clean(run), TryResult::Untested))
+        Ok(untested.map_or_else(|| self.clean(judged, run), TryResult::Untested))
     }
 
     /// Why the test that failed can't show the failure any more. No other plan could make up for that.
@@ -244,7 +248,7 @@ impl TryJudge<'_> {
     }
 
     /// The result of a clean try. If remote calls were recorded, it names further calls to aim the faults at.
-    fn clean(&self, run: &ExecutedRun) -> TryResult {
+    fn clean(&self, judged: &PropertyVerdict, run: &ExecutedRun) -> TryResult {
         let mut similar = Vec::new();
         if self.plan.surroundings.proxy_calls {
             let observed = observed_in(run, &self.plan.nodes);
@@ -252,7 +256,8 @@ impl TryJudge<'_> {
                 similar.extend(fault.at_similar_calls(&steps(self.plan, fault, &observed)));
             }
         }
-        TryResult::Clean { unrelated: None, similar }
+        let caveat = judged.unproven().map(|why| format!("{} is not proven: {why}", judged.property));
+        TryResult::Clean { unrelated: None, similar, caveat }
     }
 
     /// Why a run did not exercise the property in the way that failed; `None` if it did.

@@ -31,17 +31,19 @@ impl RetryPolicy {
         self.earlier_passes(saved) + self.counted_passes(saved)
     }
 
-    /// The first saved plan that still needs a clean try. One that had no turn now may have had it in an earlier
-    /// search.
+    /// The first saved plan that still needs a try that could show the failure. One that had no turn now may have had
+    /// it in an earlier search.
     fn first_unproven_plan(&self) -> Option<&SavedPlan> {
         self.saved_plans
             .iter()
+            .filter(|saved| saved.with_caveat == 0)
             .find(|saved| self.total_passes(saved) == 0 || saved.begun() > 0 && self.counted_passes(saved) == 0)
     }
 
-    /// Whether every saved plan has some pass that counts, and at least one is from this search.
-    pub(super) fn has_clean_try(&self) -> bool {
-        self.first_unproven_plan().is_none() && self.saved_plans.iter().any(|saved| self.counted_passes(saved) > 0)
+    /// Whether every saved plan has some pass that counts or has only a caveat, and at least one is from this search.
+    pub(super) fn has_evidence(&self) -> bool {
+        let has_passed = |saved: &SavedPlan| self.counted_passes(saved) > 0 || saved.with_caveat > 0;
+        self.first_unproven_plan().is_none() && self.saved_plans.iter().any(has_passed)
     }
 
     /// Whether some passes were not clean, and too few new plans have made up for that.
@@ -102,7 +104,7 @@ impl RetryPolicy {
             return RetryOutcome::Unclear;
         }
         // Either the time ran out before the required tries, or they were made and proved nothing.
-        if !self.has_clean_try() {
+        if !self.has_evidence() {
             return if self.required_runs() > 0 { RetryOutcome::Untried } else { RetryOutcome::Unclear };
         }
         // The failure has not been seen again. It is fixed only if each saved plan has passed often enough, and all
@@ -207,6 +209,12 @@ impl RetryPolicy {
 
     /// Describes the passes so far and, unless the failure is fixed, what is still missing.
     fn passes_in_words(&self, result: RetryOutcome) -> String {
+        if result == RetryOutcome::NotSeen
+            && let Some(saved) = self.saved_plans.iter().find(|saved| saved.with_caveat > self.counted_passes(saved))
+        {
+            return format!("it passed in {}, but {}", counted(saved.passes(), "run", "runs"), saved.why_unproven);
+        }
+
         let regression = &self.regression;
         let passes = self.saved_plans.iter().map(|saved| self.total_passes(saved)).min().unwrap_or(0);
         let runs = counted(passes, "run", "runs");
@@ -220,7 +228,9 @@ impl RetryPolicy {
         }
 
         // What was tried besides the regression's own plan.
-        if let Some(saved) = self.saved_plans.iter().find(|saved| saved.clean == 0 && saved.untested > 0) {
+        if let Some(saved) =
+            self.saved_plans.iter().find(|saved| saved.clean == 0 && saved.untested + saved.with_caveat > 0)
+        {
             parts.push(format!(
                 "this rests on new plans, because the saved one proved nothing ({})",
                 saved.why_unproven

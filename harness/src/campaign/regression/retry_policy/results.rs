@@ -76,8 +76,11 @@ impl RetryPolicy {
 
         match result {
             TryResult::Returned(_) => {}
-            TryResult::Clean { similar, .. } => {
-                saved.clean += 1;
+            TryResult::Clean { similar, caveat, .. } => {
+                match caveat {
+                    None => saved.clean += 1,
+                    Some(_) => saved.with_caveat += 1,
+                }
                 if !has_neighbours {
                     saved.neighbours = saved.retargeted_tries(
                         saved_index,
@@ -103,7 +106,11 @@ impl RetryPolicy {
             }
         }
 
-        if let TryResult::Untested(why) | TryResult::NoVerdict(why) | TryResult::StepGone { why, .. } = result {
+        if let TryResult::Untested(why)
+        | TryResult::NoVerdict(why)
+        | TryResult::StepGone { why, .. }
+        | TryResult::Clean { caveat: Some(why), .. } = result
+        {
             saved.why_unproven.clone_from(why);
         }
     }
@@ -137,8 +144,11 @@ impl RetryPolicy {
     fn count_new(&mut self, result: &TryResult) {
         self.new_plans.running -= 1;
         match result {
-            TryResult::Clean { .. } => self.new_plans.clean += 1,
-            TryResult::Untested(why) | TryResult::NoVerdict(why) | TryResult::StepGone { why, .. } => {
+            TryResult::Clean { caveat: None, .. } => self.new_plans.clean += 1,
+            TryResult::Untested(why)
+            | TryResult::NoVerdict(why)
+            | TryResult::StepGone { why, .. }
+            | TryResult::Clean { caveat: Some(why), .. } => {
                 self.new_plans.why_unproven.clone_from(why);
             }
             TryResult::Hidden(other) => self.new_plans.why_unproven.clone_from(&other.sentence),
