@@ -107,6 +107,7 @@ pub fn trials() -> Vec<Trial> {
         Trial::needing(&needs("automerge"), "automerge can be chosen by its library", chosen_library),
         Trial::needing(&needs("mosquitto"), "mosquitto works with the paho of Ubuntu 22.04", old_paho),
         Trial::needing(&needs("mosquitto"), "mosquitto names its version if it fails to start", failed_start),
+        Trial::needing(&needs("mosquitto"), "mosquitto gets no broadcast before all have subscribed", subscribes_late),
         Trial::needing(&needs("corosync"), "corosync keeps its order under faults, without agreement", keeps_order),
         Trial::needing(
             &needs("mosquitto"),
@@ -173,6 +174,18 @@ fn overflows() {
         let variant = flags.trim_end_matches(" --settle 3s");
         assert_says(&ends(&temblor, &format!("run mosquitto {variant} --plan plan.json"), code), words);
     }
+}
+
+fn subscribes_late() {
+    let start =
+        json!({ "next": { "event": "process:start", "node": "client3", "from_us": 0, "within_us": 60_000_000 } });
+    let when = json!({ "after": { "seen": start, "delay_us": 0 } });
+    let kill = json!({ "id": 1, "when": when, "for_us": 3_000_000, "fault": { "kill": { "node": "client3" } } });
+    let surroundings = json!({ "from_first_start": true, "faulty_return": true });
+
+    let temblor = Temblor::new();
+    temblor.write_plan("mosquitto --time-limit 10s", &json!({ "faults": [kill], "surroundings": surroundings }));
+    assert_says(&ends(&temblor, "run mosquitto --plan plan.json", 0), "ok validity held");
 }
 
 fn cut_off() {

@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use temblor_checkers::faults::RecoveryStep;
-use temblor_workloads::plan::Operation;
+use temblor_workloads::plan::{Ask, Operation};
 use temblor_workloads::workloads::clients::{Outcome, Turn};
 use temblor_workloads::workloads::request::{Effect, Record};
 use temblor_workloads::workloads::{self, Evidence, Workload};
@@ -70,6 +70,8 @@ pub(super) struct Requests {
     workload_clients: Option<Box<dyn workloads::clients::Clients>>,
     /// Operations that are due and wait for a free client.
     waiting: Waiting,
+    /// Whether some operation of the plan is a broadcast.
+    has_broadcasts: bool,
     /// The progress of a plan whose operations follow each other without waiting for the clock.
     closed_loop: ClosedLoop,
     /// Which keys must be read after a fault before they may be overwritten; see `evidence.rs`.
@@ -109,6 +111,7 @@ impl Requests {
             clients: Clients::default(),
             workload_clients: Some(workload_clients),
             waiting: Waiting::default(),
+            has_broadcasts: task.plan.operations.iter().any(|operation| operation.ask == Ask::Broadcast),
             closed_loop: ClosedLoop::default(),
             evidence: evidence::of(task, workload),
             errors: BTreeMap::new(),

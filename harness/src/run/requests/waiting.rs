@@ -79,6 +79,10 @@ impl Conductor<'_> {
         if self.requests.waiting.is_empty() || !self.requests.clients.has_room(plan.clients_max) {
             return None;
         }
+        // A receiver may only subscribe as it gets ready, and is not owed the broadcasts from before that.
+        if self.phases.is_in_first_start() && self.requests.has_broadcasts {
+            return None;
+        }
 
         let serving = || (0..self.nodes.len()).filter(|node| self.cluster().serves(*node)).count().max(1);
         let clients_per_node = plan.clients_max.map(|limit| (limit as usize).div_ceil(serving()));
