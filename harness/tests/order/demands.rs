@@ -312,9 +312,7 @@ fn a_failure_is_not_fixed_while_its_property_is_not_proven() {
     // The program stops sending before the message that it loses.
     let verify = "regressions verify --close --new-plans 1";
     rewrite(4, 5);
-    let ended = temblor.run(verify).expect(0);
-    assert_says(&ended, "not seen again");
-    assert_says(&ended, "but validity is not proven");
+    assert_says(&temblor.run(verify).expect(3), "it passed in 8 runs, but validity is not proven");
 
     rewrite(999, 0);
     assert_says(&temblor.run(verify).expect(0), "fixed and closed");
