@@ -78,7 +78,10 @@ impl Diagnosis {
         let is_guess = self.suspects.first().is_some_and(|first| first.basis == Basis::Guess);
         match self.control {
             Control::Measured(Count { runs, returned: 0 }) => {
-                Some(format!("Without any fault, the plan passed {runs} of {}", counted(runs, "run", "runs")))
+                // Shrinking also changes the requests, so its plan may fail without faults where this one doesn't.
+                let is_shrunk_to_no_fault = self.shrunk.as_ref().is_some_and(|shrunk| shrunk.faults.is_empty());
+                let plan = if is_shrunk_to_no_fault { "the original plan" } else { "the plan" };
+                Some(format!("Without any fault, {plan} passed {runs} of {}", counted(runs, "run", "runs")))
             }
             Control::Measured(Count { runs, returned }) => Some(format!(
                 "The bug needs no fault: without any, the plan failed in {returned} of {}",
