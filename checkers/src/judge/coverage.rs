@@ -44,7 +44,8 @@ pub(super) fn shortfall(ledger: &Ledger, header: Option<&Header>) -> Option<Reas
     let planned = planned.without(is_unsupported);
     let during_faults = during_faults.without(is_unsupported);
     // The first rule that applies gives the reason. The last ones need a header with `settle_us`.
-    let why = never_succeeded(&planned, ledger)
+    let why = rarely_sent(&planned, service.held_back)
+        .or_else(|| never_succeeded(&planned, ledger))
         .or_else(|| nothing_polled(&planned.and(&service.of(Period::Healed).without(is_unsupported)), ledger))
         .or_else(|| nothing_watched(ledger))
         .or_else(|| rarely_answered(&planned, ""))
@@ -58,6 +59,14 @@ pub(super) fn shortfall(ledger: &Ledger, header: Option<&Header>) -> Option<Reas
                 .or_else(|| nothing_answered(&during_faults, MIN_TRIES, " after the first fault")),
         })?;
     Some(Reason::TooFewAnswers { why })
+}
+
+/// Describes a plan of which the first start held back nearly all requests.
+fn rarely_sent(requests: &ByKind, held_back: u64) -> Option<String> {
+    let sent = requests.all().asked;
+    let planned = sent.saturating_add(held_back);
+    (sent * MAX_REQUESTS_PER_ANSWER < planned)
+        .then(|| format!("the first start held back {held_back} of {planned} requests (try a longer --time-limit)"))
 }
 
 /// Describes a kind of request that was tried often enough, but never succeeded.

@@ -222,6 +222,9 @@ impl Judge {
         if let Some(count) = value["planned_faults"].as_u64() {
             self.ledger.service.planned_faults = count;
         }
+        if let Some(count) = value["held_back"].as_u64() {
+            self.ledger.service.held_back = count;
+        }
         for node in nodes_in(&value["faulty"], names) {
             self.ledger.nodes.get_mut(node).left_out_by_heal = true;
         }

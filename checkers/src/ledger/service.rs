@@ -105,6 +105,8 @@ pub struct Service {
     pub failed_checks: Vec<(Node, String)>,
     /// How many faults the plan had, if the history says that one had to have an effect.
     pub planned_faults: u64,
+    /// How many requests of the plan were never sent, because they had to wait for the first start.
+    pub held_back: u64,
     /// Why the system never started, if it did not.
     pub unstarted: Option<String>,
     /// The kinds of requests that the adapter of a real system does not offer.

@@ -114,6 +114,10 @@ impl Conductor<'_> {
         if self.needs_an_effect() && !self.recorder.has_any_fault_hit {
             value["planned_faults"] = json!(self.task.plan.faults.len());
         }
+        let held = self.requests.waiting().dropped_held_count;
+        if held > 0 {
+            value["held_back"] = held.into();
+        }
         // The user's own test commands are the only load, so temblor has sent no requests.
         if self.has_only_tests() {
             value["unasked"] = true.into();

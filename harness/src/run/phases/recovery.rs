@@ -290,7 +290,7 @@ impl Conductor<'_> {
     }
 
     fn send_probe_for_key(&mut self, node: usize, key: u64) {
-        if !self.cluster().takes_requests(node) {
+        if !self.cluster().takes_requests(node) || self.holds_requests_back() {
             return;
         }
 

@@ -19,6 +19,10 @@ pub(in crate::run) struct Waiting {
     last_sequence: u64,
     /// How many operations were not sent, because they had waited too long.
     pub dropped_count: usize,
+    /// When the first start last held the operations back, in ns.
+    held_until_ns: Option<u64>,
+    /// How many of the dropped operations it had held back.
+    pub dropped_held_count: usize,
 }
 
 impl Waiting {
@@ -42,12 +46,14 @@ impl Waiting {
         Some((since_ns, operation))
     }
 
-    pub(in crate::run) fn is_empty(&self) -> bool {
-        self.queues.is_empty()
+    /// Counts an operation that is not sent, and that became due at this time.
+    fn count_dropped(&mut self, since_ns: u64) {
+        self.dropped_count += 1;
+        self.dropped_held_count += usize::from(self.held_until_ns.is_some_and(|until_ns| since_ns <= until_ns));
     }
 
-    pub(in crate::run) fn len(&self) -> usize {
-        self.queues.values().map(VecDeque::len).sum()
+    pub(in crate::run) fn is_empty(&self) -> bool {
+        self.queues.is_empty()
     }
 
     pub(in crate::run) fn clear(&mut self) {
@@ -56,6 +62,12 @@ impl Waiting {
 }
 
 impl Conductor<'_> {
+    /// Whether requests have to wait for the end of the first start. A receiver may only subscribe as it gets ready,
+    /// and is not owed the broadcasts from before that.
+    pub(in crate::run) fn holds_requests_back(&self) -> bool {
+        self.phases.is_in_first_start() && self.requests.has_broadcasts
+    }
+
     /// Gives waiting operations to free clients.
     pub(in crate::run) fn dispatch_queued_operations(&mut self) {
         let plan = self.task.plan;
@@ -65,7 +77,7 @@ impl Conductor<'_> {
             // An operation that has no share (`parts`) in the workload's steady mix begins something, such as a
             // watcher, and is never dropped.
             match has_waited_too_long && plan.operations[at].ask.parts() > 0 {
-                true => self.requests.waiting.dropped_count += 1,
+                true => self.requests.waiting.count_dropped(since_ns),
                 false => self.send_operation(at),
             }
         }
@@ -79,8 +91,8 @@ impl Conductor<'_> {
         if self.requests.waiting.is_empty() || !self.requests.clients.has_room(plan.clients_max) {
             return None;
         }
-        // A receiver may only subscribe as it gets ready, and is not owed the broadcasts from before that.
-        if self.phases.is_in_first_start() && self.requests.has_broadcasts {
+        if self.holds_requests_back() {
+            self.requests.waiting.held_until_ns = Some(self.now_ns);
             return None;
         }
 
@@ -98,9 +110,12 @@ impl Conductor<'_> {
     /// Drops the operations that still wait for a client. Returns a note about them, with the nodes that kept the
     /// clients busy.
     pub(in crate::run) fn drop_queued_operations(&mut self) -> Option<String> {
-        let unsent = self.requests.waiting.dropped_count + self.requests.waiting.len();
-        self.requests.waiting.clear();
-        self.requests.waiting.dropped_count = unsent;
+        let waiting = &mut self.requests.waiting;
+        for (_, since_ns, _) in std::mem::take(&mut waiting.queues).into_values().flatten() {
+            waiting.count_dropped(since_ns);
+        }
+        let unsent = waiting.dropped_count;
+        let were_most_held = 2 * waiting.dropped_held_count > unsent;
 
         let open = (0..self.nodes.len()).map(|node| (self.requests.clients.open_count_at(node), self.name(node)));
         let open: Vec<String> =
@@ -110,7 +125,11 @@ impl Conductor<'_> {
             false => format!("; replies still missing at the end: {}", open.join(", ")),
         };
         let requests = counted(unsent, "request", "requests");
-        let why = "because each client waits for a reply (--concurrency adds clients)";
+        let why = if were_most_held {
+            "because broadcasts wait until the first start is over"
+        } else {
+            "because each client waits for a reply (--concurrency adds clients)"
+        };
 
         // A few requests are often still waiting when the time is up, so only more than a tenth earns a note. In plans
         // that drop late operations, whose scenes often keep the system from serving, it takes more than half.
@@ -128,7 +147,6 @@ mod tests {
     fn operations_leave_in_the_order_of_their_arrival() {
         let mut waiting = Waiting::default();
         [(1, 7), (0, 9), (1, 3)].into_iter().for_each(|(node, operation)| waiting.push(0, node, operation));
-        assert_eq!(waiting.len(), 3);
         let next = || waiting.oldest().min().and_then(|(_, node)| waiting.pop(node)).map(|(_, operation)| operation);
         assert_eq!(std::iter::from_fn(next).collect::<Vec<_>>(), [7, 9, 3]);
         assert!(waiting.is_empty());
