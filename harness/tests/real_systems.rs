@@ -108,6 +108,8 @@ pub fn trials() -> Vec<Trial> {
         Trial::needing(&needs("mosquitto"), "mosquitto works with the paho of Ubuntu 22.04", old_paho),
         Trial::needing(&needs("mosquitto"), "mosquitto names its version if it fails to start", failed_start),
         Trial::needing(&needs("mosquitto"), "mosquitto gets no broadcast before all have subscribed", subscribes_late),
+        Trial::needing(&needs("mosquitto"), "mosquitto is hardly tested without broadcasts", subscribes_after_the_heal),
+        Trial::needing(&needs("mosquitto"), "mosquitto is not fixed because its broadcasts wait", fixed_by_waiting),
         Trial::needing(&needs("corosync"), "corosync keeps its order under faults, without agreement", keeps_order),
         Trial::needing(
             &needs("mosquitto"),
@@ -176,16 +178,45 @@ fn overflows() {
     }
 }
 
-fn subscribes_late() {
+/// Writes a plan of Mosquitto that kills client3 as it first starts.
+fn kill_at_first_start(temblor: &Temblor, time_limit: &str, down_us: Option<u64>) {
     let start =
         json!({ "next": { "event": "process:start", "node": "client3", "from_us": 0, "within_us": 60_000_000 } });
     let when = json!({ "after": { "seen": start, "delay_us": 0 } });
-    let kill = json!({ "id": 1, "when": when, "for_us": 3_000_000, "fault": { "kill": { "node": "client3" } } });
+    let kill = json!({ "id": 1, "when": when, "for_us": down_us, "fault": { "kill": { "node": "client3" } } });
     let surroundings = json!({ "from_first_start": true, "faulty_return": true });
 
+    let plan = json!({ "faults": [kill], "surroundings": surroundings });
+    temblor.write_plan(&format!("mosquitto --time-limit {time_limit}"), &plan);
+}
+
+fn subscribes_late() {
     let temblor = Temblor::new();
-    temblor.write_plan("mosquitto --time-limit 10s", &json!({ "faults": [kill], "surroundings": surroundings }));
+    kill_at_first_start(&temblor, "10s", Some(3_000_000));
     assert_says(&ends(&temblor, "run mosquitto --plan plan.json", 0), "ok validity held");
+}
+
+fn subscribes_after_the_heal() {
+    let temblor = Temblor::new();
+    kill_at_first_start(&temblor, "2s", None);
+    let ended = temblor.run_in_time("run mosquitto --plan plan.json", 3);
+    assert_says(&ended, "hardly tested: the first start held back");
+    assert_says(&ended, "because broadcasts wait until the first start is over");
+}
+
+fn fixed_by_waiting() {
+    let temblor = Temblor::new();
+    kill_at_first_start(&temblor, "4s", Some(200_000));
+    let plan: Value = serde_json::from_str(&temblor.read("plan.json")).unwrap();
+    let regression = json!({
+        "format": 1, "property": "validity", "violation": "undelivered", "shape": "undelivered", "executor": "processes",
+        "sentence": "client1 broadcast m1 but never delivered it", "found": { "failed": 4, "of": 4 }, "plan": plan,
+    });
+    temblor.shell("mkdir regressions").expect(0);
+    temblor.write("regressions/mosquitto-validity.json", regression.to_string());
+
+    let ended = temblor.run("regressions verify --close --new-plans 0").expect(3);
+    assert_says(&ended, "unclear: it could not be checked: its broadcasts waited for the first start");
 }
 
 fn cut_off() {

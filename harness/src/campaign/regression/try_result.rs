@@ -99,6 +99,11 @@ fn has_dequeues(plan: &Plan) -> bool {
     plan.operations.iter().any(|operation| operation.ask == Ask::Dequeue)
 }
 
+/// Whether a plan's broadcasts wait for its first start, while the time of its faults goes on.
+fn holds_broadcasts_back(plan: &Plan) -> bool {
+    plan.surroundings.from_first_start && plan.operations.iter().any(|operation| operation.ask == Ask::Broadcast)
+}
+
 /// Decides what the runs of one plan show about a saved failure.
 pub(in crate::campaign) struct TryJudge<'a> {
     pub saved: &'a Cause,
@@ -265,6 +270,11 @@ impl TryJudge<'_> {
         let Cause { property, shape, signature, .. } = self.saved;
         if self.needed.lacks_requests(self.plan) {
             return Some("no client dequeued during the faults".to_owned());
+        }
+        let is_about_starting = property == "survives" || property == "recovers";
+        let is_saved_plan = matches!(self.needed, CleanTryCondition::AsBefore { .. });
+        if is_saved_plan && !is_about_starting && holds_broadcasts_back(self.plan) {
+            return Some("its broadcasts waited for the first start, so they may have missed its faults".to_owned());
         }
         // `down.properties` are violated only because some node was still down at the end.
         if run.record.judged.down.properties.contains(property) {
