@@ -1,7 +1,8 @@
 //! Finds the messages that a session lacks before its first delivery from a sender.
 //!
 //! Once the server has confirmed a subscription, the session owes what is provably sent afterwards. After a mere start
-//! or `session` op, the subscription may still be under way, so a long loss only leaves FIFO order unproven.
+//! or `session` op, the subscription may still be under way, so a long loss only leaves FIFO order unproven. So does any
+//! loss if a buffered log hides when the subscription was confirmed, or when the message was sent.
 //!
 //! This runs at the end of a group's replay, on the [`Sessions`] that were recorded during it.
 
@@ -50,6 +51,7 @@ impl Sessions {
                     let missing = missing_before(first, node, is_sent_during_session, ledger);
                     if session.is_confirmed {
                         add_violations(&missing, (node, session, first), &mut finding, &mut absences, end);
+                        finding = finding.unproven_if_held(describe_undated_loss(node, first, end));
                     } else if missing.len() >= MIN_SUSPICIOUS_LOSS && !has_confirmed_session {
                         finding = finding.unproven_if_held(Some(describe_late_start(missing.len(), node, first, end)));
                     }
@@ -133,6 +135,23 @@ fn add_violations(
         finding.tally.add(Some(first.position.sender), kind, first.at.index, || proof(id, node, session, first, end));
         kind = ViolationKind::Consequence;
     }
+}
+
+/// Describes the message just before a session's `first` delivery, if it is missing and a buffered log hides whether it
+/// was owed.
+fn describe_undated_loss(node: Node, first: OrderedDelivery, end: &HistoryEnd<'_>) -> Option<String> {
+    let ledger = end.ledger;
+    let sender = first.position.sender;
+    let buffered = [node, sender].into_iter().find(|one| ledger.is_buffered(*one))?;
+    let rank = first.position.messages_before().checked_sub(1)?;
+    (!ledger.has_received(node, ledger.stream(sender).at(rank))).then(|| {
+        format!(
+            "a session of {} lacks earlier messages of {}, and the buffered log of {} hides whether they were owed",
+            end.name(node),
+            end.name(sender),
+            end.name(buffered)
+        )
+    })
 }
 
 fn describe_late_start(count: usize, node: Node, first: OrderedDelivery, end: &HistoryEnd<'_>) -> String {
