@@ -70,7 +70,11 @@ fn screening(temblor: &Temblor) -> Value {
 fn suspect() {
     let temblor = peers("strict");
     assert_says(&search(&temblor, "crash-at-io", 16).expect(1), "head and tail differ");
-    assert!(items(&temblor, "screened state", "failed")[0].starts_with("crash after rename head"));
+
+    // Both crashes fall between the two renames, and the recording decides which one screening aims at.
+    let screened = &items(&temblor, "screened state", "failed")[0];
+    let aims = ["crash after rename head", "crash before rename tail"];
+    assert!(aims.iter().any(|aim| screened.starts_with(aim)), "{screened}");
     assert!(items(&temblor, "crash after", "failed").contains(&"crash after rename head".to_owned()));
     assert_eq!(screening(&temblor)["suspects"], json!([]));
 }
