@@ -8,7 +8,7 @@
     suites.py postgresql DIR         shows the bug of 15.18, and that 15.20 has none
     suites.py power DIR NAME PART... runs each file of PostgreSQL or unit of Redis with power failures
 
-Run all but the first as an ordinary user who owns DIR. TEMBLOR names the program, which should be a release build.
+Run all but the first as an ordinary user whose user and group own DIR. TEMBLOR names the program, which should be a release build.
 """
 
 from __future__ import annotations
@@ -119,8 +119,10 @@ def compare_times(folder: Path, names: list[str]) -> None:
             alone.append(middle - begun)
             traced.append(time.monotonic() - middle)
         control = re.search(r"and (\d+ cases? passed.*)", said)
+        if not control:
+            sys.exit(f"{name} did not pass under temblor, so its time means nothing:\n{said}")
         before, after = statistics.median(alone), statistics.median(traced)
-        print(f"| {name} | {before:.1f} s | {after:.1f} s | {after / before:.2f} | {control[1] if control else said} |", flush=True)
+        print(f"| {name} | {before:.1f} s | {after:.1f} s | {after / before:.2f} | {control[1]} |", flush=True)
 
 
 def under_faults(folder: Path, name: str, runs: str = "20") -> None:
