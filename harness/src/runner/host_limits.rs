@@ -24,6 +24,9 @@ use crate::systems::daemons::test_commands::TESTS_PASS;
 
 /// How often a run checks whether a limit on tasks was reached.
 const INTERVAL: Duration = Duration::from_millis(50);
+/// How long before the record of a crash others may notice it, in ns. The kernel closes the sockets of a process before
+/// it tells the parent, so a client's failure usually comes first.
+const CRASH_RECORD_DELAY_NS: u64 = 2_000_000_000;
 /// How the C library, shells, Python, Java and Go say that they got no thread or process.
 const REFUSALS: [&str; 6] = [
     "resource temporarily unavailable",
@@ -114,6 +117,7 @@ pub(crate) fn limit_behind(run: &RunRecord) -> Option<Limit> {
 fn follows_from_oom_kills(run: &RunRecord) -> bool {
     let all = violations(run.verdict());
     let first_kill_ns = all.iter().filter_map(|violation| time_of_kill(*violation, run)).min();
+    let first_kill_ns = first_kill_ns.map(|recorded_ns| recorded_ns.saturating_sub(CRASH_RECORD_DELAY_NS));
 
     // The kills may have hit other runs, so they excuse only what follows a kill in this one.
     all.into_iter().all(|violation @ (property, witness)| match property.property.as_str() {
@@ -131,6 +135,8 @@ fn follows_from_task_limit(run: &RunRecord, limit_ns: u64) -> bool {
     let all = violations(run.verdict());
     let crash_ns = |violation| crash_behind(violation, run.path(), || run.events().ok()).map(|crash| crash.time_ns);
     let first_crash_ns = all.iter().filter_map(|violation| crash_ns(*violation)).min();
+    let first_crash_ns =
+        first_crash_ns.map(|recorded_ns| recorded_ns.saturating_sub(CRASH_RECORD_DELAY_NS).max(limit_ns));
 
     all.into_iter().all(|violation @ (property, witness)| {
         let lasts_until = |time_ns| witness.steps.iter().any(|step| step.time >= time_ns);
