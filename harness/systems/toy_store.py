@@ -149,6 +149,8 @@ def run_store(address, addresses, log):
     class Handler(socketserver.StreamRequestHandler):
         def handle(self):
             for line in self.rfile:
+                if not line.endswith(b"\n"):  # a partition cut it short
+                    return
                 self.wfile.write(json.dumps(store.answer(json.loads(line))).encode() + b"\n")
 
     threading.Thread(target=store.watch, daemon=True).start()

@@ -83,10 +83,11 @@ pub fn trials() -> Vec<Trial> {
         }),
     ];
     let of_etcd = of_etcd.map(|(name, case)| Trial::needing(&needs("etcd"), name, case));
-    let more: [(&str, fn()); 6] = [
+    let more: [(&str, fn()); 7] = [
         ("no plan leaves a node behind if the system needs them all", needs_all_nodes),
         ("a description and an adapter are written to begin with", written),
         ("what exactly was tested is in run.json", identified),
+        ("toy survives a request that is cut short", half_a_request),
         ("a violation is repeated, and its plan made smaller", made_smaller),
         ("virtual time is refused in one sentence", refused_in_virtual_time),
         ("an ordinary test has a service on machines, and fails with the picture of what its seeds find", in_a_test),
@@ -408,6 +409,15 @@ fn made_smaller() {
 fn refused_in_virtual_time() {
     let ended = Temblor::new().run("run toy --executor sim").expect(2);
     assert!(ended.err_has("toy is a real system"), "{}", ended.err);
+}
+
+fn half_a_request() {
+    let temblor = Temblor::new();
+    // The server closes the connection once its handler has ended.
+    let script =
+        "link = socket.create_connection(('n1', 7000)); link.sendall(b'{\"do'); link.shutdown(1); link.recv(1)";
+    temblor.write("half.py", format!("import socket; {script}"));
+    temblor.run_in_time("up toy -- python3 half.py", 0);
 }
 
 fn in_a_test() {
