@@ -160,28 +160,36 @@ fn a_long_loss_after_an_unconfirmed_session_is_not_proven() {
 }
 
 #[test]
-fn a_loss_before_a_confirmed_session_is_not_proven_if_a_log_is_buffered() {
-    for (sender, receiver, first, is_unproven) in [
-        ("declared", "declared", 1, false),
-        ("buffered", "declared", 1, true),
-        ("declared", "buffered", 1, true),
-        ("buffered", "buffered", 0, false),
+fn a_loss_before_a_confirmed_session_is_not_proven_if_a_log_hides_its_time() {
+    for (sender, receiver, is_logged_later, first, is_unproven) in [
+        ("declared", "declared", false, 1, false),
+        ("buffered", "declared", false, 1, true),
+        ("declared", "buffered", false, 1, true),
+        ("buffered", "buffered", false, 0, false),
+        ("undeclared", "declared", false, 1, false),
+        ("undeclared", "declared", true, 1, true),
+        ("undeclared", "declared", true, 0, false),
     ] {
         let mut keys = messaging(json!({ "subscriptions": "from-now" }), "forbidden");
         keys["guarantees"]["logs"] = json!({ "broadcast": ["n0"], "deliver": ["n1"] });
         keys["guarantees"]["watches_logs"] = true.into();
         keys["settle_us"] = 1_000_000.into();
         let mut history = Timed::new("fifo-order", &keys);
-        history.node(0, "broadcast", json!(0));
-        history.now_ms = 500;
-        history.node(1, "session", json!({ "confirmed": true }));
+        let mut events = [(0, "broadcast", json!(0)), (1, "session", json!({ "confirmed": true }))];
+        if is_logged_later {
+            events.reverse();
+        }
+        for (node, f, value) in events {
+            history.node(node, f, value);
+            history.now_ms += 500;
+        }
         history.node(0, "broadcast", json!(1));
         (first..2).for_each(|message| history.node(1, "deliver", json!(message)));
         history.nemesis("info", "logs-read", json!({ "flushing": { "n0": sender, "n1": receiver } }));
 
         let property = history.judge();
-        let blames_a_buffer = property.unproven().is_some_and(|why| why.contains("hides whether they were owed"));
-        assert_eq!((property.judgement, blames_a_buffer), (Valid, is_unproven), "{property:?}");
+        let blames_a_log = property.unproven().is_some_and(|why| why.contains("hides whether they were owed"));
+        assert_eq!((property.judgement, blames_a_log), (Valid, is_unproven), "{property:?}");
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Once the server has confirmed a subscription, the session owes what is provably sent afterwards. After a mere start
 //! or `session` op, the subscription may still be under way, so a long loss only leaves FIFO order unproven. So does any
-//! loss if a buffered log hides when the subscription was confirmed, or when the message was sent.
+//! loss if a log hides when the subscription was confirmed, or when the message was sent.
 //!
 //! This runs at the end of a group's replay, on the [`Sessions`] that were recorded during it.
 
@@ -51,7 +51,7 @@ impl Sessions {
                     let missing = missing_before(first, node, is_sent_during_session, ledger);
                     if session.is_confirmed {
                         add_violations(&missing, (node, session, first), &mut finding, &mut absences, end);
-                        finding = finding.unproven_if_held(describe_undated_loss(node, first, end));
+                        finding = finding.unproven_if_held(self.describe_undated_loss(node, session, first, end));
                     } else if missing.len() >= MIN_SUSPICIOUS_LOSS && !has_confirmed_session {
                         finding = finding.unproven_if_held(Some(describe_late_start(missing.len(), node, first, end)));
                     }
@@ -59,6 +59,36 @@ impl Sessions {
             }
         }
         finding.with_absences(&absences, &ledger.logs)
+    }
+
+    /// Describes the message just before a session's `first` delivery, if it is missing and a log hides whether it was
+    /// owed.
+    fn describe_undated_loss(
+        &self,
+        node: Node,
+        session: &Session,
+        first: OrderedDelivery,
+        end: &HistoryEnd<'_>,
+    ) -> Option<String> {
+        let ledger = end.ledger;
+        let sender = first.position.sender;
+        let id = ledger.stream(sender).at(first.position.messages_before().checked_sub(1)?);
+        if ledger.has_received(node, id) {
+            return None;
+        }
+
+        let log = match [node, sender].into_iter().find(|one| ledger.is_buffered(*one)) {
+            Some(buffered) => format!("the buffered log of {}", end.name(buffered)),
+            // A sender that is not declared to flush may have logged the message only after it was sent.
+            None if ledger.flushing(sender) == Some(Flushing::Undeclared)
+                && self.is_reported_after(id, session.beginning(), ledger) =>
+            {
+                format!("the log of {}, which lacks `flushed = true`,", end.name(sender))
+            }
+            None => return None,
+        };
+        let [node, sender] = [node, sender].map(|one| end.name(one));
+        Some(format!("a session of {node} lacks earlier messages of {sender}, and {log} hides whether they were owed"))
     }
 
     /// Whether a message was requested after this moment, or reported after it by a sender that reports before it
@@ -69,11 +99,16 @@ impl Sessions {
             return moment.index < *request;
         }
 
-        // A line from a log precedes the send only if the log is flushed at once. Logs are polled, so allow a margin.
+        // A line from a log precedes the send only if the log is flushed at once.
         let reports_first = !ledger.logs.declares_at(BROADCAST, entry.sender)
             || ledger.flushing(entry.sender) == Some(Flushing::Declared);
-        let reported_ns = self.broadcasts_ns.get(&entry.number);
-        reports_first && reported_ns.is_some_and(|time_ns| moment.time.saturating_add(POLLING_NS) < *time_ns)
+        reports_first && self.is_reported_after(id, moment, ledger)
+    }
+
+    /// Whether a broadcast was reported after this moment. Logs are polled, so this allows a margin.
+    fn is_reported_after(&self, id: Id, moment: Moment, ledger: &Ledger) -> bool {
+        let reported_ns = self.broadcasts_ns.get(&ledger.messages.get(id).number);
+        reported_ns.is_some_and(|time_ns| moment.time.saturating_add(POLLING_NS) < *time_ns)
     }
 }
 
@@ -135,23 +170,6 @@ fn add_violations(
         finding.tally.add(Some(first.position.sender), kind, first.at.index, || proof(id, node, session, first, end));
         kind = ViolationKind::Consequence;
     }
-}
-
-/// Describes the message just before a session's `first` delivery, if it is missing and a buffered log hides whether it
-/// was owed.
-fn describe_undated_loss(node: Node, first: OrderedDelivery, end: &HistoryEnd<'_>) -> Option<String> {
-    let ledger = end.ledger;
-    let sender = first.position.sender;
-    let buffered = [node, sender].into_iter().find(|one| ledger.is_buffered(*one))?;
-    let rank = first.position.messages_before().checked_sub(1)?;
-    (!ledger.has_received(node, ledger.stream(sender).at(rank))).then(|| {
-        format!(
-            "a session of {} lacks earlier messages of {}, and the buffered log of {} hides whether they were owed",
-            end.name(node),
-            end.name(sender),
-            end.name(buffered)
-        )
-    })
 }
 
 fn describe_late_start(count: usize, node: Node, first: OrderedDelivery, end: &HistoryEnd<'_>) -> String {
