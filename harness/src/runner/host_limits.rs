@@ -17,6 +17,7 @@ use crate::host::info::oom_kills;
 use crate::host::limits::{Limit, TaskWatch};
 use crate::host::text::counted;
 use crate::store::crashes::crash_behind;
+use crate::store::failure_kinds::FailureKind;
 use crate::store::ranking::{Violation, is_outage, violations};
 use crate::store::record::RunRecord;
 use crate::store::record::facts::ReachedLimit;
@@ -24,8 +25,8 @@ use crate::systems::daemons::test_commands::TESTS_PASS;
 
 /// How often a run checks whether a limit on tasks was reached.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// How long before the record of a crash others may notice it, in ns. The kernel closes the sockets of a process before
-/// it tells the parent, so a client's failure usually comes first.
+/// How long before the record of a crash a test may lose its connection, in ns. The kernel closes the sockets of a
+/// process before it tells the parent, so the test's failure usually comes first.
 const CRASH_RECORD_DELAY_NS: u64 = 2_000_000_000;
 /// How the C library, shells, Python, Java and Go say that they got no thread or process.
 const REFUSALS: [&str; 6] = [
@@ -117,15 +118,14 @@ pub(crate) fn limit_behind(run: &RunRecord) -> Option<Limit> {
 fn follows_from_oom_kills(run: &RunRecord) -> bool {
     let all = violations(run.verdict());
     let first_kill_ns = all.iter().filter_map(|violation| time_of_kill(*violation, run)).min();
-    let first_kill_ns = first_kill_ns.map(|recorded_ns| recorded_ns.saturating_sub(CRASH_RECORD_DELAY_NS));
 
     // The kills may have hit other runs, so they excuse only what follows a kill in this one.
-    all.into_iter().all(|violation @ (property, witness)| match property.property.as_str() {
+    all.into_iter().all(|violation @ (property, _)| match property.property.as_str() {
         // Only a node that got SIGKILL is excused. Any other crash is the system's own bug.
         "survives" => time_of_kill(violation, run).is_some(),
         _ if is_killed_test(violation, run) => true,
         name if !may_follow_from_kill(name) => false,
-        _ => first_kill_ns.is_some_and(|kill_ns| witness.steps.iter().any(|step| step.time >= kill_ns)),
+        _ => first_kill_ns.is_some_and(|kill_ns| follows_crash(violation, kill_ns, run)),
     })
 }
 
@@ -135,8 +135,6 @@ fn follows_from_task_limit(run: &RunRecord, limit_ns: u64) -> bool {
     let all = violations(run.verdict());
     let crash_ns = |violation| crash_behind(violation, run.path(), || run.events().ok()).map(|crash| crash.time_ns);
     let first_crash_ns = all.iter().filter_map(|violation| crash_ns(*violation)).min();
-    let first_crash_ns =
-        first_crash_ns.map(|recorded_ns| recorded_ns.saturating_sub(CRASH_RECORD_DELAY_NS).max(limit_ns));
 
     all.into_iter().all(|violation @ (property, witness)| {
         let lasts_until = |time_ns| witness.steps.iter().any(|step| step.time >= time_ns);
@@ -145,12 +143,26 @@ fn follows_from_task_limit(run: &RunRecord, limit_ns: u64) -> bool {
             // A test may have failed because it found wrong data, so it must quote a refusal or follow a crash.
             (None, TESTS_PASS) => {
                 let was_refused = REFUSALS.iter().any(|text| witness.sentence.to_lowercase().contains(text));
-                lasts_until(limit_ns) && (was_refused || first_crash_ns.is_some_and(lasts_until))
+                let follows_a_crash = first_crash_ns.is_some_and(|crash_ns| follows_crash(violation, crash_ns, run));
+                lasts_until(limit_ns) && (was_refused || follows_a_crash)
             }
             (None, name) if is_outage(name) => lasts_until(limit_ns),
             (None, name) => may_follow_from_kill(name) && first_crash_ns.is_some_and(lasts_until),
         }
     })
+}
+
+/// Whether a violation lasts until a crash that was recorded at this time. A test may fail a little earlier, unless its
+/// message is about something else than its connection.
+fn follows_crash((property, witness): Violation<'_>, recorded_ns: u64, run: &RunRecord) -> bool {
+    let is_of_connection = |message: &str| FailureKind::of(message, "", false) == FailureKind::Connection;
+    let may_have_lost_connection = property.property == TESTS_PASS
+        && run
+            .judged
+            .steps_of(witness)
+            .is_some_and(|steps| steps.details().message.as_deref().is_none_or(is_of_connection));
+    let delay_ns = if may_have_lost_connection { CRASH_RECORD_DELAY_NS } else { 0 };
+    witness.steps.iter().any(|step| step.time.saturating_add(delay_ns) >= recorded_ns)
 }
 
 /// Whether a killed node can violate this property. It may keep something from happening, but can't make a wrong thing

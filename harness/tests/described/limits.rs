@@ -27,7 +27,7 @@ pub fn trials() -> Vec<Trial> {
         trial("limits: a refused thread excuses no earlier crash", refused_later),
         trial("limits: a refused thread excuses no wrong sum", wrong_sum),
         trial("limits: a refused thread excuses a test only if that says so", failed_tests),
-        trial("limits: a crash excuses a test that fails just before its record", failed_before_a_crash),
+        trial("limits: a crash excuses a lost connection just before its record", failed_before_a_crash),
         trial("limits: the youngest run is stopped near a limit, and repeated", near_the_limit),
     ];
     trials.into_iter().map(|trial| trial.and([Need::Namespaces])).collect()
@@ -104,9 +104,12 @@ fn failed_tests() {
 }
 
 fn failed_before_a_crash() {
-    for (gap_s, code) in [(0.1, 0), (3.0, 1)] {
-        let failure = format!("{REFUSE} && touch {{here}}/failed && exit 1");
-        let script = format!("sleep 0.3; mkdir {{data}}/passed && exit; mkdir {{here}}/once && {failure}; true");
+    let reset = "echo Connection reset by peer";
+    for (says, gap_s, code) in [(reset, 0.1, 0), (reset, 3.0, 1), ("true", 0.1, 0), ("echo a write is lost", 0.1, 1)] {
+        let failure = format!("{REFUSE} && touch {{here}}/failed && {says} && exit 1");
+        let script = format!(
+            "exec 2>/dev/null; sleep 0.3; mkdir {{data}}/passed && exit; mkdir {{here}}/once && {failure}; true"
+        );
         let test = format!("name = 'check', when = 'during', judges = true, command = ['sh', '-c', {script:?}]");
 
         // The nodes that are running when the test fails crash afterwards. Those of a repetition don't.
