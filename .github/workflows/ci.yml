@@ -58,17 +58,6 @@ jobs:
       - run: cargo run --locked -- run fifo --nemesis partition,kill,pause --seed 7
       - run: cargo check --locked --workspace --all-targets --all-features
 
-  public-api:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 45
-    steps:
-      - uses: actions/checkout@v7
-        with:
-          # The last release is an earlier commit.
-          fetch-depth: 0
-      - run: cargo install --locked cargo-semver-checks
-      - run: .ci/semver
-
   # .ci/lint checks licences and sources. Advisories are checked here, because their database needs the network.
   advisories:
     runs-on: ubuntu-24.04

@@ -52,6 +52,7 @@ use crate::ledger::messages::{Id, MessageFlag};
 use crate::ledger::nodes::MAX_NODES;
 use crate::ledger::transactions::micro_ops::TXN;
 use crate::op::{Event, Kind, Message, Names, Node, Op, Process};
+use crate::options::{FifoGaps, Options};
 use crate::orders::Orders;
 use crate::properties::availability::ALL_PPM;
 use crate::properties::durability;
@@ -63,9 +64,6 @@ use crate::verdict::Counts;
 use checker_set::CheckerSet;
 use custom_checker::CustomChecker;
 use hold_back::{HoldBack, WaitingLine};
-
-#[doc(hidden)]
-pub use crate::compat::{FifoGaps, Options};
 
 /// How the file ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

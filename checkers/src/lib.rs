@@ -32,7 +32,6 @@ pub mod applied;
 mod census;
 pub mod check;
 mod checksum;
-mod compat;
 pub mod copies;
 mod delivery;
 mod edn;

@@ -23,9 +23,6 @@ pub(crate) use canonical::transactions::TransactionLine;
 use messages::MessageIds;
 use names::NameTable;
 
-#[doc(hidden)]
-pub use crate::compat::What;
-
 /// The longest allowed line, in bytes. The reader never keeps much more than this in memory.
 pub const LINE_MAX: usize = 1 << 20;
 

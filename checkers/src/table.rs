@@ -12,9 +12,6 @@ pub(crate) use feed::Feed;
 use of_clients::OF_CLIENTS;
 use of_nodes::OF_NODES;
 
-#[doc(hidden)]
-pub use crate::compat::Kind;
-
 /// The property that only a history in virtual time can show.
 pub const COMMIT_ON_QUORUM: &str = "commit-on-quorum";
 

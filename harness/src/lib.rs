@@ -29,7 +29,6 @@
 
 pub mod campaign;
 pub mod cli;
-mod compat;
 pub mod config;
 pub mod executor;
 pub mod host;
@@ -41,7 +40,6 @@ pub mod systems;
 pub mod testbed;
 pub mod testing;
 
-pub use compat::*;
 /// The building blocks of a node's layers.
 pub use temblor_node as node;
 pub use testing::Check;

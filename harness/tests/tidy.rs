@@ -103,12 +103,11 @@ fn the_harness_has_twelve_modules_and_each_imports_only_from_those_before_it() {
     ];
     let mut needs = needs(&root().join("harness/src"));
     for (at, module) in order.iter().enumerate() {
-        // An old path is in no row, so it is refused too: it would hide where an import leads.
         for needed in needs.remove(*module).expect(module) {
             assert!(order[..at].contains(&&*needed) || needed == "node", "{module} imports crate::{needed}");
         }
     }
-    assert_eq!(Vec::from_iter(needs.keys()), ["compat", "lib", "main"]);
+    assert_eq!(Vec::from_iter(needs.keys()), ["lib", "main"]);
 }
 
 #[apply(trial!)]
@@ -146,8 +145,7 @@ fn needs(source: &Path) -> BTreeMap<String, BTreeSet<String>> {
             None => vec![path],
         });
         let names = names.map(|name| name.split(|c: char| c != '_' && !c.is_alphanumeric()).next().unwrap_or_default());
-        // Modules export the aliases of their old names.
-        let others = names.filter(|name| *name != module && *name != "compat").map(str::to_owned).collect::<Vec<_>>();
+        let others = names.filter(|name| *name != module).map(str::to_owned).collect::<Vec<_>>();
         needs.entry(module).or_default().extend(others);
     }
     needs

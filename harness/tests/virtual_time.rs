@@ -10,8 +10,9 @@ use temblor::runner::hunt;
 use temblor::runner::trial::Trials;
 use temblor::systems::launch::Launch;
 use temblor::systems::{Subject, System};
-use temblor_checkers::check::check;
+use temblor_checkers::check::{check, check_typed};
 use temblor_checkers::options::Options;
+use temblor_checkers::reason::Reason;
 use temblor_checkers::verdict::{Outcome, Verdict};
 use temblor_node::algorithms::ALGORITHMS;
 use temblor_node::bugs::BUGS;
@@ -71,6 +72,16 @@ impl Case {
     }
 }
 
+fn is_hardly_tested(reason: &Reason) -> bool {
+    matches!(
+        reason,
+        Reason::TooFewAnswers { .. }
+            | Reason::NoFaultHadEffect { .. }
+            | Reason::FaultsMissedTests { .. }
+            | Reason::HiddenByFaults { .. }
+    )
+}
+
 fn judge(history: &[u8]) -> Verdict {
     let options = Options::default();
     check(|| Ok(history), &options).unwrap()
@@ -94,10 +105,14 @@ fn correct_algorithms_raise_no_alarm() {
     for algorithm in ALGORITHMS {
         let case = Case::new(algorithm.name, algorithm.over, None);
         let proves = |seed| {
-            let verdict = judge(&case.simulate(&case.plan(5, seed)).history);
-            #[allow(deprecated, reason = "the released predicate has to keep working")]
-            let is_quiet =
-                matches!(verdict.outcome, Outcome::Clean | Outcome::Nothing(_)) || verdict.is_hardly_tested();
+            let history = case.simulate(&case.plan(5, seed)).history;
+            let judged = check_typed(|| Ok(&history[..]), &Options::default()).unwrap();
+            let verdict = &judged.verdict;
+            let is_quiet = match verdict.outcome {
+                Outcome::Clean | Outcome::Nothing(_) => true,
+                Outcome::Inconclusive(_) => judged.reasons().iter().all(is_hardly_tested),
+                Outcome::Violation => false,
+            };
             assert!(is_quiet, "{} seed {seed}: {verdict:#?}", algorithm.name);
             matches!(verdict.outcome, Outcome::Clean)
         };

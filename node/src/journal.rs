@@ -18,10 +18,6 @@ use crate::indication::Indication;
 use crate::records::{self, Damaged, Records};
 use crate::stack::Stored;
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "a released name")]
-pub use crate::compat::{Action, Journal};
-
 /// The position of no layer, for the first record of a generation, which has the number of those that follow.
 const COUNT: u32 = u32::MAX >> 1;
 

@@ -13,10 +13,6 @@ use crate::indication::Indication;
 use crate::packet::{Packet, Payload};
 use crate::reply::{Reply, TIMEOUT, UNAVAILABLE};
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "a released name")]
-pub use crate::compat::Identity;
-
 /// Nanoseconds since the node started.
 pub type Nanos = u64;
 

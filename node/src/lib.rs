@@ -41,7 +41,6 @@
 pub mod algorithms;
 pub mod bugs;
 pub mod choice;
-mod compat;
 pub mod consensus;
 pub mod crdts;
 pub mod exercises;

@@ -16,10 +16,6 @@ use traits::{
 pub use added::{Call, Delivery, Effect, Hold, Response, SilentDrop, View};
 pub use table::FAULTS;
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "a released name")]
-pub use crate::compat::Fault;
-
 /// One row of [`FAULTS`].
 #[derive(Debug)]
 pub struct FaultEntry {

@@ -3,8 +3,10 @@
 //! Its methods are never inlined. The planner draws in well over a hundred places, and a copy of ChaCha's buffer
 //! handling in each of them only makes the build slow.
 
+use std::convert::Infallible;
+
 use rand::distr::uniform::{SampleRange, SampleUniform};
-use rand::{Rng, RngCore, SeedableRng};
+use rand::{RngExt, SeedableRng, TryRng};
 use rand_chacha::ChaCha8Rng;
 
 /// A stream of random numbers.
@@ -20,22 +22,24 @@ impl Generator {
     /// A number in a range that is not empty.
     #[inline(never)]
     pub fn random_range<T: SampleUniform>(&mut self, range: impl SampleRange<T>) -> T {
-        Rng::random_range(self, range)
+        RngExt::random_range(self, range)
     }
 }
 
-impl RngCore for Generator {
+impl TryRng for Generator {
+    type Error = Infallible;
+
     #[inline(never)]
-    fn next_u32(&mut self) -> u32 {
-        self.0.next_u32()
+    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+        self.0.try_next_u32()
     }
 
     #[inline(never)]
-    fn next_u64(&mut self) -> u64 {
-        self.0.next_u64()
+    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
+        self.0.try_next_u64()
     }
 
-    fn fill_bytes(&mut self, bytes: &mut [u8]) {
-        self.0.fill_bytes(bytes);
+    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
+        self.0.try_fill_bytes(bytes)
     }
 }

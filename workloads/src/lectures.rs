@@ -3,10 +3,6 @@
 
 use crate::demonstrations;
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "a released name")]
-pub use crate::compat::{LECTURES, Lecture};
-
 pub mod topics;
 
 /// One example from the lectures. It is unrelated to the scenes within a plan.

@@ -30,7 +30,6 @@
 //! each message.
 
 pub mod chance;
-mod compat;
 pub mod demonstrations;
 pub mod draw;
 pub mod faults;

@@ -33,10 +33,6 @@ use crate::faults::View;
 use crate::occurrences::Occurrences;
 use crate::plan::{Kind, PartitionMode, PlannedFate};
 
-// The deprecated name of `FaultEffect`.
-#[doc(hidden)]
-pub use crate::compat::Effect;
-
 /// A fault in force on one link.
 #[derive(Clone, Debug)]
 pub struct ActiveFault {

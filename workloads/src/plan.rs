@@ -36,9 +36,6 @@ pub use selection::Selection;
 pub use surroundings::{CloseBy, Latency, Surroundings};
 pub use template::RequestTemplate;
 
-#[doc(hidden)]
-pub use crate::compat::{Fate, Mode};
-
 /// The format version of a plan file.
 pub const FORMAT: u32 = 1;
 

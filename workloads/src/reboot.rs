@@ -10,9 +10,6 @@ use std::collections::VecDeque;
 
 use crate::plan::Kind;
 
-#[doc(hidden)]
-pub use crate::compat::Step;
-
 /// One step. Each begins when the previous one is done.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RebootStep {

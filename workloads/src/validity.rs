@@ -18,9 +18,6 @@ use crate::plan::{Aim, Ask, Kind, LEADER, Plan, Selection, check_time};
 use crate::setting::Setting;
 use crate::workloads::LEASES_MS;
 
-#[doc(hidden)]
-pub use crate::compat::TIME_MAX_US;
-
 /// The largest message number, 2^53 - 1. Every JSON reader handles numbers up to this exactly.
 pub const MESSAGE_MAX: u64 = (1 << 53) - 1;
 /// The most nodes of a plan.

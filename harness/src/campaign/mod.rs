@@ -35,9 +35,5 @@ pub use reports::{junit, matrix, page, report, services, summary};
 pub use settings::{cells, definition, file, presets, schedule, shard};
 pub use triage::causes;
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "released names")]
-pub use crate::compat::nested::{crew, relapse, retrial};
-
 /// The JSON Schema (2020-12) of a campaign file, as JSON.
 pub const SCHEMA: &str = include_str!("../../campaign.schema.json");

@@ -260,11 +260,11 @@ where
 
 fn profile_named(text: &str) -> Option<Profile> {
     let as_in_plans = (text == Profile::USUAL.name()).then_some(Profile::USUAL);
-    Profile::KNOWN.iter().copied().find(|profile| profile.option_name() == text).or(as_in_plans)
+    Profile::ALL.iter().copied().find(|profile| profile.option_name() == text).or(as_in_plans)
 }
 
 fn profile_names() -> String {
-    let names = Vec::from_iter(Profile::KNOWN.iter().map(|profile| profile.option_name()));
+    let names = Vec::from_iter(Profile::ALL.iter().map(|profile| profile.option_name()));
     let (last, others) = names.split_last().expect("there are profiles");
     format!("{} or {last}", others.join(", "))
 }

@@ -18,7 +18,3 @@ pub(crate) mod verdict_json;
 pub mod violations;
 
 pub use html::*;
-
-#[doc(hidden)]
-#[allow(deprecated, reason = "a released name")]
-pub use crate::compat::nested::{Violation, campaign, told};

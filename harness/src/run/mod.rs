@@ -26,9 +26,5 @@ mod triggers;
 mod truncate;
 pub(crate) mod user_tests;
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "released names")]
-pub use crate::compat::nested::said;
-
 #[cfg(test)]
 mod tests;

@@ -66,10 +66,11 @@ pub struct Trial {
 
 /// The result of one plan with its typed verdict. [`Trial`] is its public form.
 #[derive(Debug)]
-pub(crate) struct TypedTrial {
-    pub report: VirtualReport,
+pub struct TypedTrial {
+    pub(crate) report: VirtualReport,
+    /// The verdict.
     pub judged: TypedVerdict,
-    pub facts: RunFacts,
+    pub(crate) facts: RunFacts,
 }
 
 impl From<TypedTrial> for Trial {
@@ -153,7 +154,7 @@ impl<'a> Trials<'a> {
     }
 
     /// Like [`Trials::run`], with typed reasons.
-    pub(crate) fn run_typed(&self, plan: &Plan) -> Result<TypedTrial> {
+    pub fn run_typed(&self, plan: &Plan) -> Result<TypedTrial> {
         match &self.executor {
             TrialExecutor::Processes { launch, folder } => self.run_on_processes(plan, launch, folder),
             TrialExecutor::Simulated | TrialExecutor::Lockstep { .. } => {

@@ -145,16 +145,10 @@ fn table(has_noise: bool) -> String {
 }
 
 #[test]
-fn each_example_has_its_reason_which_its_sentence_gives_too() {
+fn each_example_has_its_reason() {
     for kind in REASONS {
         let judged = Example::of_reason(kind).record.judged;
         assert_eq!(Vec::from_iter(judged.reasons().iter().map(|reason| json!(reason)["kind"].clone())), [kind]);
-        assert_eq!(judged.verdict.parse_reasons(), judged.reasons());
-
-        // A stored verdict has the wording of 0.6.
-        let stored = json!(judged.verdict).to_string().replace("was hardly tested", "tested almost nothing");
-        let stored: temblor_checkers::verdict::Verdict = serde_json::from_str(&stored).unwrap();
-        assert_eq!(stored.parse_reasons(), judged.reasons());
     }
 }
 

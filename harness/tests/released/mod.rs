@@ -3,11 +3,7 @@
 //! `expected.tsv` has commands with their exit codes; one changes only if the changelog lists the result as corrected. `flags.txt` has the flags of each verb, with `=` if they take a value,
 //! and after it the values that must parse, with `|` between them.
 
-mod api_621c35f;
 mod documented_api;
-mod paths_621c35f;
-mod paths_8419b5c;
-mod shapes_63564870;
 mod upgrades;
 
 use std::fs;

@@ -15,7 +15,3 @@ pub use command::{Command, CommandBody};
 pub use deliveries::{CommandResult, Deliveries, ReadyCommand};
 pub use requests::{OpenRequests, Request};
 pub use service::{MachineKind, ReplicatedService};
-
-#[doc(hidden)]
-#[allow(deprecated, reason = "a released name")]
-pub use crate::compat::{Delivery, Requests};

@@ -25,9 +25,6 @@ use crate::id::NodeId;
 use crate::layer::{Context, Layer, To};
 use crate::packet::{Packet, Payload};
 
-#[doc(hidden)]
-pub use crate::compat::Mode;
-
 /// The protection against repeated calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RpcMode {

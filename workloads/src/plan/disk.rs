@@ -117,11 +117,8 @@ impl Default for Disk {
 }
 
 impl Profile {
-    /// The two profiles of the first releases.
-    #[deprecated(since = "0.6.0", note = "use `Profile::KNOWN`")]
-    pub const ALL: [Self; 2] = [Self::Ext4, Self::Posix];
     /// All profiles.
-    pub const KNOWN: &[Self] = &[Self::Ext4DioreadNolock, Self::Ext4, Self::Posix];
+    pub const ALL: &[Self] = &[Self::Ext4DioreadNolock, Self::Ext4, Self::Posix];
     /// The profile of new plans, unless the user chooses another.
     pub const USUAL: Self = Self::Ext4DioreadNolock;
 

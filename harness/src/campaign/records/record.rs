@@ -1,13 +1,11 @@
 //! The lines of a campaign's journal, `runs.jsonl`. All reports are computed from them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::BufRead;
 
 use serde::{Deserialize, Serialize};
 use temblor_checkers::verdict::Verdict;
 use temblor_workloads::plan::Plan;
 
-use super::draft::Draft;
 use super::identity::{Identity, Symptom, Trouble, split_error};
 use super::migration;
 use super::reached::{Reached, RunItem};
@@ -15,8 +13,6 @@ use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
 pub use crate::campaign::settings::cells::in_scenario;
 use crate::runner::engine::cause::Cause;
-use crate::runner::engine::class::Class;
-use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::trial::Failure;
 use crate::store::ranking::violations;
 
@@ -226,12 +222,6 @@ impl RunLine {
     /// The number of the run, from 0.
     pub(crate) fn number(&self) -> u64 {
         self.k
-    }
-
-    /// The record of a judged run. The history is not needed for it.
-    pub fn judged(run_number: u64, cell: &Cell, plan: &Plan, verdict: &Verdict, _history: impl BufRead) -> Self {
-        let class = Class::of_outcome(RunOutcome::new(verdict, &verdict.parse_reasons()), verdict);
-        Self { reached: None, ..Draft::of_verdict(run_number, cell, plan, verdict, class).into_line() }
     }
 
     /// A key for each distinct exit of a process that a fault has excused.

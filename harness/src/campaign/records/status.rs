@@ -1,11 +1,7 @@
 //! The result of a run in one word, as the journal and the matrix show it.
 
 use serde::{Deserialize, Serialize};
-use temblor_checkers::verdict::{PropertyVerdict, Standing, Verdict};
-
-use crate::runner::engine::class::Class;
-use crate::runner::engine::outcome::RunOutcome;
-use crate::runner::engine::tally::Tolerance;
+use temblor_checkers::verdict::{PropertyVerdict, Standing};
 
 /// The result of a run in one word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -74,14 +70,6 @@ pub fn combine(one: RunMark, other: RunMark) -> RunMark {
         (RunMark::Idle, RunMark::Held) | (RunMark::Held, RunMark::Idle) => RunMark::Held,
         (one, other) => one.max(other),
     }
-}
-
-/// The mark of a run, and the reason. The run is OK only if these fault classes took effect and a promise could have
-/// been broken.
-pub fn of_run(classes: &[&str], verdict: &Verdict) -> (RunMark, String) {
-    let class = Class::of_outcome(RunOutcome::new(verdict, &verdict.parse_reasons()), verdict);
-    let Class { outcome, why, .. } = class.under_faults(classes, verdict);
-    (RunMark::of_outcome(&Tolerance::SEARCH.apply(outcome)), why)
 }
 
 /// Whether a property counts for a run.

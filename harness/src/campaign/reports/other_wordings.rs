@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::report::{code, plain};
 use super::summary::Summary;
@@ -57,7 +57,7 @@ fn explained(run: &Path, sentence: &str) -> Option<String> {
 }
 
 /// The other wordings of a failure, for the HTML page.
-pub(super) fn markup(summary: &Summary, failure: usize, folder: &Path) -> Markup {
+pub(super) fn markup(summary: &Summary, failure: usize, folder: &Path) -> Html {
     html! {
         @for wording in of(summary, failure) {
             @let page = format!("{}/{REPORT}", CampaignFolder::run(wording.run));

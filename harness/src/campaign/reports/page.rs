@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use super::coverage;
@@ -80,7 +80,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
 }
 
 /// The section on distinct failures. Those that appeared at the same step share an entry of the list.
-fn failures(summary: &Summary, folder: &Path) -> Markup {
+fn failures(summary: &Summary, folder: &Path) -> Html {
     let more = summary.failures.len().saturating_sub(FAILURES_MAX);
     let shown = 0..summary.failures.len() - more;
     html! {
@@ -104,7 +104,7 @@ fn failures(summary: &Summary, folder: &Path) -> Markup {
 }
 
 /// The failure at this position in the summary, with the commands that show and repeat it.
-fn failure(summary: &Summary, position: usize, folder: &Path) -> Markup {
+fn failure(summary: &Summary, position: usize, folder: &Path) -> Html {
     let failure = &summary.failures[position];
     html! {
         p { strong { (safe_text(&headline_at(summary, position))) } }
@@ -129,7 +129,7 @@ fn failure(summary: &Summary, position: usize, folder: &Path) -> Markup {
 }
 
 /// The section on the regressions that did not fail again.
-fn regressions_section(summary: &Summary) -> Markup {
+fn regressions_section(summary: &Summary) -> Html {
     let lines = crate::campaign::regression::earlier::lines(&summary.regressions, &summary.failures);
     html! {
         @if !lines.is_empty() {
@@ -139,7 +139,7 @@ fn regressions_section(summary: &Summary) -> Markup {
 }
 
 /// The matrix as a table.
-fn matrix(summary: &Summary) -> Markup {
+fn matrix(summary: &Summary) -> Html {
     let matrix = Matrix::new(&summary.matrix);
     let Matrix { rows, heads, is_turned: systems_are_columns, .. } = &matrix;
     html! {
@@ -171,7 +171,7 @@ fn matrix(summary: &Summary) -> Markup {
 }
 
 /// One cell of the matrix. Its tooltip has the runs by result, and the faults that had an effect.
-fn cell(summary: &Summary, cell: &CellSummary) -> Markup {
+fn cell(summary: &Summary, cell: &CellSummary) -> Html {
     let class = match cell.mark {
         RunMark::Ok | RunMark::Found => "",
         RunMark::Violation | RunMark::DidNotRun => "wrong",
@@ -192,7 +192,7 @@ fn cell(summary: &Summary, cell: &CellSummary) -> Markup {
 }
 
 /// What each cell reached, and what none did.
-fn coverage(summary: &Summary) -> Markup {
+fn coverage(summary: &Summary) -> Html {
     let cells = summary.matrix.iter().filter_map(|cell| Some((cell, cell.reached.as_ref()?)));
     html! {
         @if cells.clone().any(|(_, counts)| counts.is_notable()) {
@@ -229,7 +229,7 @@ fn coverage(summary: &Summary) -> Markup {
 }
 
 /// What qualifies the matrix: errors that decide no verdict, kept runs, untested promises, canaries and skipped cells.
-fn notes_on_matrix(summary: &Summary) -> Markup {
+fn notes_on_matrix(summary: &Summary) -> Html {
     html! {
         @if let Some(lines) = Some(coverage::unjudged_errors(summary)).filter(|lines| !lines.is_empty()) {
             pre tabindex="0" { (lines) }
@@ -291,7 +291,7 @@ fn count(list: &Value, key: &str, value: &Value) -> u64 {
 }
 
 /// The table that compares campaigns. The last of `all` is this one.
-fn trends(all: &[CampaignTotals]) -> Markup {
+fn trends(all: &[CampaignTotals]) -> Html {
     let max = all.iter().map(|campaign| campaign.finished).max().unwrap_or(1).max(1);
     let slowest = all.iter().filter_map(|campaign| campaign.recovery_ms).max().unwrap_or(1).max(1);
     html! {
@@ -342,13 +342,13 @@ fn trends(all: &[CampaignTotals]) -> Markup {
 }
 
 /// A bar of up to 80 pixels.
-fn bar(value: u64, max: u64) -> Markup {
+fn bar(value: u64, max: u64) -> Html {
     let width = u128::from(value) * 80 / u128::from(max.max(1));
     html! { svg width="80" height="10" aria-hidden="true" { rect class="bar" width=(width) height="10" {} } }
 }
 
 /// The section on the hosts and times of the campaign's invocations.
-fn where_and_when(summary: &Summary, folder: &Path) -> Markup {
+fn where_and_when(summary: &Summary, folder: &Path) -> Html {
     let here = &summary.here;
     html! {
         section {

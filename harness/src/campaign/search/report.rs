@@ -12,7 +12,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::{Deserialize, Serialize};
 
 use super::failed_recoveries::Screening;
@@ -480,7 +480,7 @@ impl SearchReport {
     }
 
     /// The report as a section of the campaign's HTML page.
-    pub(crate) fn section(&self) -> Markup {
+    pub(crate) fn section(&self) -> Html {
         let (width, height) = CHART;
         let all = self.new_until(u64::MAX);
         let points = self.chart_points(all);

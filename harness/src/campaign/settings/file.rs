@@ -9,12 +9,9 @@ use toml::de::{DeTable, DeValue};
 pub use crate::config::diagnostic::Mistake;
 use crate::config::durations::deserialize_some as duration;
 use crate::config::node_command::NodeCommand;
-use crate::config::options::Executor;
+use crate::config::options::{Executor, Keep};
 use crate::config::search::{ExpectedFailure, ExploreTable, SearchTable};
 use crate::host::size::parse_size;
-
-#[doc(hidden)]
-pub use crate::compat::nested::Keep;
 
 /// The default `disk` limit, in bytes.
 pub(crate) const DISK: u64 = 2_000_000_000;

@@ -30,9 +30,6 @@ pub(crate) use launchers::launchers;
 pub use limits::{NodesAllowed, nodes_allowed};
 pub use machines::machines;
 
-#[allow(deprecated, reason = "released names")]
-pub use crate::compat::nested::of_rehearsal;
-
 /// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]

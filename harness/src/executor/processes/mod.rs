@@ -105,9 +105,6 @@ use socket::Socket;
 use suite::Suite;
 use traps::Traps;
 
-#[allow(deprecated, reason = "released names")]
-pub use crate::compat::nested::{Rehearsal, rehearse};
-
 /// The most events that may wait for the event loop; the pipe slows down a node that writes faster.
 const EVENTS_MAX: usize = 64;
 /// The longest time until killed processes have ended, in ns.

@@ -1,6 +1,6 @@
 //! Draws clients' operations for the HTML report, each as a horizontal bar from its request to its reply.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use temblor_checkers::verdict::Bar;
 
 use super::safe_text;
@@ -18,7 +18,7 @@ const BAR_WIDTH_MIN: f64 = 6.0;
 
 /// A table with a row for each operation: the client, the operation, its beginning and its end; empty if there are
 /// none. `number` is the violation's position on the page.
-pub fn bars(bars: &[Bar], times: Times, number: usize) -> Markup {
+pub fn bars(bars: &[Bar], times: Times, number: usize) -> Html {
     let (placed, columns) = place(bars);
     let width = (columns as f64 + 0.5) * COLUMN_WIDTH;
     let height = placed.len() as f64 * ROW_HEIGHT;
@@ -51,7 +51,7 @@ pub fn bars(bars: &[Bar], times: Times, number: usize) -> Markup {
 }
 
 /// One operation's bar. Without a reply, it reaches the last of the `columns`.
-fn bar(placed: &Placed<'_>, row: usize, columns: usize) -> Markup {
+fn bar(placed: &Placed<'_>, row: usize, columns: usize) -> Html {
     let x = placed.from as f64 * COLUMN_WIDTH + 4.0;
     let y = row as f64 * ROW_HEIGHT + (ROW_HEIGHT - BAR_HEIGHT) / 2.0;
     let width = ((placed.to.unwrap_or(columns) as f64 - placed.from as f64) * COLUMN_WIDTH).max(BAR_WIDTH_MIN);

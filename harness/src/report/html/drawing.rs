@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::layout::{LANE_HEIGHT, LANES_TOP, Layout, NAME_MAX, SHORT_LABEL_MAX, fault_name, label};
 use super::safe_text;
@@ -30,7 +30,7 @@ const LABEL_AT: f64 = 0.4;
 
 /// The whole drawing. `number` distinguishes the names of its patterns from those of other drawings on the page, and
 /// `about` describes it for screen readers.
-pub fn drawing(diagram: &Diagram, number: usize, about: &str) -> Markup {
+pub fn drawing(diagram: &Diagram, number: usize, about: &str) -> Html {
     // The layout maps columns to x and lanes to y, in pixels. The lanes begin at `LANES_TOP`, and each is `LANE_HEIGHT`
     // high.
     let layout = Layout::of(diagram);
@@ -73,7 +73,7 @@ pub fn drawing(diagram: &Diagram, number: usize, about: &str) -> Markup {
 }
 
 /// The number of the step above, the time below, and a coloured background if the event is the violation (`wrong`).
-fn column(row: &Row, times: Times, at: usize, layout: &Layout) -> Markup {
+fn column(row: &Row, times: Times, at: usize, layout: &Layout) -> Html {
     let x = layout.x(at);
     let bottom = layout.bottom();
     let left = layout.left(at);
@@ -91,7 +91,7 @@ fn column(row: &Row, times: Times, at: usize, layout: &Layout) -> Markup {
 }
 
 /// A node's line with its name and role. A rule separates the lanes of different roles.
-fn lane(diagram: &Diagram, at: usize, layout: &Layout) -> Markup {
+fn lane(diagram: &Diagram, at: usize, layout: &Layout) -> Html {
     let y = layout.y(at);
     // The line is interrupted while the node is down or not a member.
     let absences = diagram.spans.iter().filter(|span| [SpanKind::Down(at), SpanKind::Out(at)].contains(&span.lasts));
@@ -119,7 +119,7 @@ fn lane(diagram: &Diagram, at: usize, layout: &Layout) -> Markup {
 }
 
 /// A link fault: a hatched background over all lanes, with its name below them.
-fn link_fault(diagram: &Diagram, span: &Span, layout: &Layout, hatch: &str) -> Markup {
+fn link_fault(diagram: &Diagram, span: &Span, layout: &Layout, hatch: &str) -> Html {
     let (from, to) = layout.span(span);
     // Names that would overlap go on separate lines of text.
     let line = layout.label_line(span);
@@ -134,7 +134,7 @@ fn link_fault(diagram: &Diagram, span: &Span, layout: &Layout, hatch: &str) -> M
 }
 
 /// A node that is paused, down, or not a member.
-fn node_state(span: &Span, layout: &Layout, hatch: &str) -> Markup {
+fn node_state(span: &Span, layout: &Layout, hatch: &str) -> Html {
     let (from, to) = layout.span(span);
     html! {
         @match span.lasts {
@@ -156,7 +156,7 @@ fn node_state(span: &Span, layout: &Layout, hatch: &str) -> Markup {
 }
 
 /// A gap in time: the lanes are interrupted, and the length is below.
-fn gap(diagram: &Diagram, at: usize, layout: &Layout) -> Markup {
+fn gap(diagram: &Diagram, at: usize, layout: &Layout) -> Html {
     let Some(gap_ns) = diagram.gap_before(at) else { return html! {} };
     let x = layout.gap_x(at);
     html! {
@@ -193,7 +193,7 @@ impl Segment {
     }
 }
 
-fn arrow(arrow: &Arrow, layout: &Layout, number: usize) -> Markup {
+fn arrow(arrow: &Arrow, layout: &Layout, number: usize) -> Html {
     // If nothing else happened while the frame travelled, both ends have the same
     // column, and the arrow is slanted to give it a width.
     let mut segment = Segment { from: layout.point(arrow.from), to: layout.point(arrow.to) };
@@ -241,7 +241,7 @@ fn label_offset(diagram: &Diagram, (lane, row): (usize, usize)) -> f64 {
     if crossed { 23.0 } else { -13.0 }
 }
 
-fn mark(mark: &Mark, wrong: bool, (x, y): (f64, f64)) -> Markup {
+fn mark(mark: &Mark, wrong: bool, (x, y): (f64, f64)) -> Html {
     // In the column of a missing message, the nodes that have it are not at fault.
     let wrong = wrong && mark.sort != MarkKind::Has;
     let class = format!("mark {}{}", css_class(mark.sort), if wrong { " wrong" } else { "" });
@@ -249,7 +249,7 @@ fn mark(mark: &Mark, wrong: bool, (x, y): (f64, f64)) -> Markup {
 }
 
 /// The words at a mark: in the middle if they are short, else from the mark to the right, where there is room.
-fn mark_label(label: &str, wrong: bool, (x, y): (f64, f64)) -> Markup {
+fn mark_label(label: &str, wrong: bool, (x, y): (f64, f64)) -> Html {
     // `columns` is the width of a text in characters, as is `SHORT_LABEL_MAX`.
     let class = match (columns(label) > SHORT_LABEL_MAX, wrong) {
         (false, false) => "label",
@@ -308,7 +308,7 @@ pub fn meaning(sort: MarkKind) -> &'static str {
 }
 
 /// The legend of a diagram.
-pub fn legend(diagram: &Diagram) -> Markup {
+pub fn legend(diagram: &Diagram) -> Html {
     let sorts: BTreeSet<MarkKind> =
         diagram.rows.iter().flat_map(|row| row.marks.iter().map(|mark| mark.sort)).collect();
     let outcomes: BTreeSet<Fate> = diagram.arrows.iter().map(|arrow| arrow.fate).collect();

@@ -8,7 +8,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 use sha2::{Digest, Sha256};
 
 use super::trace::Packed;
@@ -51,7 +51,7 @@ const KEYS: &[(&str, &str)] = &[
 ];
 
 /// The viewer's place in the page; its script shows it.
-pub fn explorer(packed: &Packed) -> Markup {
+pub fn explorer(packed: &Packed) -> Html {
     let (ops, frames) = packed.about.lines;
     let every = packed.about.every;
     html! {
@@ -86,7 +86,7 @@ pub fn explorer(packed: &Packed) -> Markup {
             }
         }
         noscript { p class="faint" { "The trace viewer needs JavaScript. Everything above works without it." } }
-        script id="trace" type="application/gzip" { (PreEscaped(&packed.text)) }
-        script { (PreEscaped(SCRIPT)) }
+        script id="trace" type="application/gzip" { (Html::from_already_escaped(packed.text.clone())) }
+        script { (Html::from_already_escaped_const(SCRIPT)) }
     }
 }

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::io::Read;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use temblor_checkers::faults::{FaultChange, FaultInterval, FaultTimeline};
 use temblor_checkers::op::{Kind, Process};
 use temblor_checkers::reader::{HistoryError, Reader};
@@ -110,7 +110,7 @@ impl LatencySeries {
     }
 
     /// Both charts; empty if there were hardly any replies.
-    pub fn charts(&self) -> Markup {
+    pub fn charts(&self) -> Html {
         if self.replies.len() < REPLIES_MIN || self.length_ns == 0 {
             return html! {};
         }
@@ -149,7 +149,7 @@ impl LatencySeries {
     }
 
     /// One chart. Each series has its class in the style sheet, and a value for each slice.
-    fn chart(&self, title: &str, scale: Scale, series: &[(&str, &[Option<f64>])]) -> Markup {
+    fn chart(&self, title: &str, scale: Scale, series: &[(&str, &[Option<f64>])]) -> Html {
         let values = series.iter().flat_map(|(_, values)| values.iter().flatten().copied());
         let (low, high) = values.fold((f64::MAX, 0.0), |(low, high), value| (value.min(low), value.max(high)));
         let (low, high) = match scale {

@@ -27,13 +27,9 @@ pub use facts::Facts;
 pub(crate) use facts::Invocation;
 pub use page::{DrawnViolation, Page, property_words, word};
 
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::host::text::{capitalised, clipped, harmless};
-
-#[doc(hidden)]
-#[allow(deprecated, reason = "released names")]
-pub use crate::compat::nested::pulse;
 
 const STYLE: &str = include_str!("style.css");
 
@@ -57,7 +53,7 @@ pub fn closing(line: &str) -> String {
 }
 
 /// A page without scripts.
-pub fn document(title: &str, body: &Markup) -> String {
+pub fn document(title: &str, body: &Html) -> String {
     let markup = html! {
         (DOCTYPE)
         html lang="en" {
@@ -67,7 +63,7 @@ pub fn document(title: &str, body: &Markup) -> String {
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta name="color-scheme" content="light dark";
                 title { (title) }
-                style { (PreEscaped(STYLE)) }
+                style { (Html::from_already_escaped_const(STYLE)) }
             }
             body { (body) }
         }

@@ -3,7 +3,7 @@
 //!
 //! Text from a run is untrusted, so it goes through [`safe_text`] or [`harmless`], which escape control characters.
 
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use temblor_checkers::outage::Outage;
 use temblor_checkers::table::CHECKERS;
 use temblor_checkers::verdict::{Judgement, Outcome, PropertyVerdict, Standing, Verdict, Witness};
@@ -81,7 +81,7 @@ impl Page<'_> {
                     meta name="viewport" content="width=device-width, initial-scale=1";
                     meta name="color-scheme" content="light dark";
                     title { (word) ": " (safe_text(&self.verdict.system)) }
-                    style { (PreEscaped(STYLE)) }
+                    style { (Html::from_already_escaped_const(STYLE)) }
                 }
                 body {
                     (self.header(conversion_notes, error))
@@ -101,7 +101,7 @@ impl Page<'_> {
     }
 
     /// The drawn violations, with the nodes' logs after the first.
-    fn violation_sections(&self) -> Markup {
+    fn violation_sections(&self) -> Html {
         html! {
             @for (at, violation) in self.violations.iter().enumerate() {
                 @if at == 1 { h2 { "Other violations after this one" } }
@@ -122,7 +122,7 @@ impl Page<'_> {
     }
 
     /// The top of the page: the verdict, its likely cause, and the commands that repeat or explain the run.
-    fn header(&self, conversion_notes: &[String], error: Option<&str>) -> Markup {
+    fn header(&self, conversion_notes: &[String], error: Option<&str>) -> Html {
         let (class, word, symbol) = self.word();
         html! {
             header class=(class) {
@@ -145,7 +145,7 @@ impl Page<'_> {
     }
 
     /// The likely cause of the first violation, if there is one.
-    fn cause(&self) -> Markup {
+    fn cause(&self) -> Html {
         let Some(first) = self.violations.first() else { return html! {} };
         let paragraphs = first.diagram.cause_paragraphs();
         let effective_faults = &self.verdict.counts.bites;
@@ -169,7 +169,7 @@ impl Page<'_> {
     }
 
     /// The violations that are not drawn. A verdict keeps only a few examples of each property.
-    fn omitted_violations(&self) -> Markup {
+    fn omitted_violations(&self) -> Html {
         let with_witness = violations(self.verdict).len().saturating_sub(self.violations.len()) as u64;
         html! {
             @if self.more > 0 {
@@ -185,7 +185,7 @@ impl Page<'_> {
         }
     }
 
-    fn logged(&self) -> Markup {
+    fn logged(&self) -> Html {
         html! {
             @if !self.logged.is_empty() {
                 section {
@@ -209,7 +209,7 @@ impl Page<'_> {
         }
     }
 
-    fn properties(&self, outages: Option<&[Outage]>) -> Markup {
+    fn properties(&self, outages: Option<&[Outage]>) -> Html {
         let shown =
             self.verdict.properties.iter().filter(|property| summary::is_worth_a_line(property, &self.verdict.counts));
         html! {
@@ -226,7 +226,7 @@ impl Page<'_> {
         }
     }
 
-    fn environment(&self) -> Markup {
+    fn environment(&self) -> Html {
         html! {
             section {
                 h2 { "Environment" }
@@ -236,7 +236,7 @@ impl Page<'_> {
     }
 }
 
-fn nodes_section(nodes: &Table) -> Markup {
+fn nodes_section(nodes: &Table) -> Html {
     html! {
         section {
             h2 { "Nodes" }
@@ -258,7 +258,7 @@ pub fn word(outcome: &str) -> (&'static str, &'static str, &'static str) {
 
 impl DrawnViolation<'_> {
     /// The section for the violation at position `at`. All but the first are collapsed.
-    pub fn section(&self, at: usize) -> Markup {
+    pub fn section(&self, at: usize) -> Html {
         let DrawnViolation { property, witness, .. } = self;
         html! {
             section class="violation" {
@@ -282,7 +282,7 @@ impl DrawnViolation<'_> {
     }
 
     /// The violation's drawing with all panels; `at` distinguishes it from others on the page.
-    pub fn drawn(&self, at: usize) -> Markup {
+    pub fn drawn(&self, at: usize) -> Html {
         let DrawnViolation { witness, diagram, .. } = self;
         html! {
             @if let Some(earlier) = &witness.consequence_of {
@@ -336,7 +336,7 @@ pub fn property_words(property: &PropertyVerdict) -> (&'static str, String) {
     }
 }
 
-fn property_row(property: &PropertyVerdict) -> Markup {
+fn property_row(property: &PropertyVerdict) -> Html {
     let (class, words) = property_words(property);
     // A count of 0 is left blank: a broken property was exercised, whatever the count says.
     let checks = if property.exercised == 0 { String::new() } else { property.exercised.to_string() };

@@ -4,7 +4,7 @@
 //! The first table has a line for each step of the witness, and for the other events in the [`Diagram`]. An order is an
 //! excerpt of what a node broadcast or delivered, in which [`Item::named`] marks the messages of the witness.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use temblor_checkers::verdict::{Step, Witness};
 
 use super::safe_text;
@@ -15,7 +15,7 @@ use crate::report::diagram::row_kind::RowKind;
 use crate::report::diagram::{Arrangement, Diagram, Holders, Item, NodeOrder, OrderOf, Row, Table};
 
 /// The numbered steps with their reasons, and between them, without numbers, the other events of the drawing.
-pub fn steps(witness: &Witness, diagram: &Diagram) -> Markup {
+pub fn steps(witness: &Witness, diagram: &Diagram) -> Html {
     let context_rows = diagram.rows.iter().enumerate().filter(|(_, row)| row.step.is_none() && !row.note.is_empty());
     let mut context_rows = context_rows.peekable();
 
@@ -44,7 +44,7 @@ pub fn steps(witness: &Witness, diagram: &Diagram) -> Markup {
 }
 
 /// The table row of the step at position `at`. Its line number links to the op in the trace viewer.
-fn step_row(at: usize, step: &Step, diagram: &Diagram) -> Markup {
+fn step_row(at: usize, step: &Step, diagram: &Diagram) -> Html {
     let number = at + 1;
     html! {
         tr class=(if is_wrong(diagram, number) { "wrong" } else { "" }) {
@@ -69,7 +69,7 @@ fn step_details(diagram: &Diagram, step: usize) -> String {
 }
 
 /// The table row of an event that is not a step.
-fn context_row(at: usize, row: &Row, diagram: &Diagram) -> Markup {
+fn context_row(at: usize, row: &Row, diagram: &Diagram) -> Html {
     let class = if row.wrong { "aside wrong" } else { "aside" };
     html! {
         tr class=(class) {
@@ -99,7 +99,7 @@ fn is_wrong(diagram: &Diagram, step: usize) -> bool {
 }
 
 /// The orders in which nodes broadcast and delivered; empty if the violation is not about an order.
-pub fn orders(diagram: &Diagram) -> Markup {
+pub fn orders(diagram: &Diagram) -> Html {
     let deliveries: Vec<&NodeOrder> = diagram.orders.iter().filter(|order| order.of == OrderOf::Deliveries).collect();
     let by_position = diagram.arrangement == Arrangement::Positions && deliveries.len() > 1;
     let lines: Vec<&NodeOrder> =
@@ -111,7 +111,7 @@ pub fn orders(diagram: &Diagram) -> Markup {
 }
 
 /// Each order as a line.
-fn sequences(orders: &[&NodeOrder], ids: &MessageIds) -> Markup {
+fn sequences(orders: &[&NodeOrder], ids: &MessageIds) -> Html {
     html! {
         table class="orders" tabindex="0" {
             caption { "The order of deliveries" }
@@ -128,7 +128,7 @@ fn sequences(orders: &[&NodeOrder], ids: &MessageIds) -> Markup {
 }
 
 /// The items of an order, with a count wherever the excerpt skips positions.
-fn items(items: &[Item], ids: &MessageIds) -> Markup {
+fn items(items: &[Item], ids: &MessageIds) -> Html {
     html! {
         @for (at, item) in items.iter().enumerate() {
             @let next = if at == 0 { 1 } else { items[at - 1].position + 1 };
@@ -139,7 +139,7 @@ fn items(items: &[Item], ids: &MessageIds) -> Markup {
 }
 
 /// The deliveries of several nodes, by position, with a mark at the first row that differs.
-fn positions(orders: &[&NodeOrder], ids: &MessageIds) -> Markup {
+fn positions(orders: &[&NodeOrder], ids: &MessageIds) -> Html {
     html! {
         table class="positions" tabindex="0" {
             caption { "Delivered as number …" }
@@ -167,12 +167,12 @@ fn positions(orders: &[&NodeOrder], ids: &MessageIds) -> Markup {
 }
 
 /// Which nodes have each message, and which don't.
-pub fn holders(diagram: &Diagram) -> Markup {
+pub fn holders(diagram: &Diagram) -> Html {
     html! { @for holders in &diagram.holders { (holders_of(holders, &diagram.cluster.ids)) } }
 }
 
 /// The table of one message: a row for each group of nodes, by whether they delivered it and whether they are down.
-fn holders_of(holders: &Holders, ids: &MessageIds) -> Markup {
+fn holders_of(holders: &Holders, ids: &MessageIds) -> Html {
     let rows = [
         ("delivered it", &holders.has, ""),
         ("delivered it, then went down", &holders.had, ""),
@@ -197,12 +197,12 @@ fn holders_of(holders: &Holders, ids: &MessageIds) -> Markup {
 }
 
 /// The diagram's further tables, such as election terms or logs, and its hint on how to get a better one.
-pub fn tables(diagram: &Diagram) -> Markup {
+pub fn tables(diagram: &Diagram) -> Html {
     html! { @for table in &diagram.tables { (self::table(table)) } @if let Some(advice) = &diagram.advice { p { (advice) } } }
 }
 
 /// Any table, with a column of notes if a row has one.
-pub fn table(table: &Table) -> Markup {
+pub fn table(table: &Table) -> Html {
     let has_notes = table.rows.iter().any(|row| !row.remark.is_empty());
     html! {
         table tabindex="0" {
@@ -226,7 +226,7 @@ pub fn table(table: &Table) -> Markup {
 }
 
 /// The log lines that the steps were made from.
-pub(super) fn quotes(diagram: &Diagram) -> Markup {
+pub(super) fn quotes(diagram: &Diagram) -> Html {
     html! {
         @if !diagram.cluster.quotes.is_empty() {
             table tabindex="0" {

@@ -24,9 +24,6 @@ use memchr::memmem::Finder;
 use serde::Serialize;
 use temblor_checkers::faults::{FaultChange, FaultTimeline};
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "a released name")]
-pub use crate::compat::nested::{About, Shown};
 use crate::store::export::moments::Op;
 use crate::store::trace::peek_sent_ns_saturating;
 

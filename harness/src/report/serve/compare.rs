@@ -6,7 +6,7 @@ use std::io::Read;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use maud::{Markup, html};
+use maud::{Html, html};
 use temblor_checkers::options::Options;
 use temblor_checkers::verdict::{PropertyVerdict, Verdict};
 
@@ -71,7 +71,7 @@ impl ComparedRun {
     }
 
     /// The run's side of the page, with its first violation drawn. `at` keeps the ids of the two drawings apart.
-    fn shown(&self, name: &str, at: usize) -> Markup {
+    fn shown(&self, name: &str, at: usize) -> Html {
         let all = violations(&self.verdict);
         html! {
             div {
@@ -88,7 +88,7 @@ impl ComparedRun {
     }
 }
 
-fn facts(a: &ComparedRun, b: &ComparedRun) -> Markup {
+fn facts(a: &ComparedRun, b: &ComparedRun) -> Html {
     let mut titles: Vec<&str> = Vec::new();
     for (title, _) in a.facts.rows.iter().chain(&b.facts.rows) {
         if !titles.contains(title) {
@@ -112,7 +112,7 @@ fn facts(a: &ComparedRun, b: &ComparedRun) -> Markup {
 }
 
 /// A row, with a mark if the values differ.
-fn row(title: &str, a: &str, b: &str) -> Markup {
+fn row(title: &str, a: &str, b: &str) -> Html {
     html! {
         tr {
             th scope="row" { (title) @if a != b { " " span class="faint" { "(differs)" } } }
@@ -122,7 +122,7 @@ fn row(title: &str, a: &str, b: &str) -> Markup {
     }
 }
 
-fn properties(a: &ComparedRun, b: &ComparedRun) -> Markup {
+fn properties(a: &ComparedRun, b: &ComparedRun) -> Html {
     let shown = |side: &ComparedRun| {
         let is_listed = |property: &&PropertyVerdict| is_worth_a_line(property, &side.verdict.counts);
         let names = side.verdict.properties.iter().filter(is_listed).map(|property| property.property.clone());
@@ -145,7 +145,7 @@ fn properties(a: &ComparedRun, b: &ComparedRun) -> Markup {
     }
 }
 
-fn first_difference(a: &ComparedRun, b: &ComparedRun) -> Markup {
+fn first_difference(a: &ComparedRun, b: &ComparedRun) -> Html {
     html! {
         section {
             h2 { "Where the histories diverge" }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use super::paths::{Query, encoded};
@@ -128,7 +128,7 @@ fn matches_query(run: &Run, query: &Query) -> bool {
 }
 
 /// The form with the filters, which offer the values that occur in any run.
-fn filters(runs: &[Run], query: &Query) -> Markup {
+fn filters(runs: &[Run], query: &Query) -> Html {
     let systems: BTreeSet<&str> = runs.iter().map(|run| run.system.as_str()).collect();
     let outcomes: BTreeSet<&str> = runs.iter().map(|run| run.outcome.as_str()).collect();
     let faults: BTreeSet<&str> = runs.iter().flat_map(|run| run.faults.iter().map(String::as_str)).collect();
@@ -144,7 +144,7 @@ fn filters(runs: &[Run], query: &Query) -> Markup {
     }
 }
 
-fn dropdown(name: &str, title: &str, values: &BTreeSet<&str>, query: &Query) -> Markup {
+fn dropdown(name: &str, title: &str, values: &BTreeSet<&str>, query: &Query) -> Html {
     html! {
         label { (title) " "
             select name=(name) {
@@ -156,7 +156,7 @@ fn dropdown(name: &str, title: &str, values: &BTreeSet<&str>, query: &Query) -> 
 }
 
 /// The table of runs; two of them can be selected for comparison.
-fn table(runs: &[&Run]) -> Markup {
+fn table(runs: &[&Run]) -> Html {
     let titles = ["a", "b", "Run", "System", "Verdict", "Faults that took effect", "On", "Seed", "Files"];
     html! {
         p class="faint" { (runs.len()) " runs" @if runs.len() > SHOWN_MAX { ", of which the newest " (SHOWN_MAX) " are shown" } ". Choose one in each column to compare two." }
@@ -173,7 +173,7 @@ fn table(runs: &[&Run]) -> Markup {
 }
 
 /// The row of a run. The first two are preselected for comparison.
-fn row(run: &Run, at: usize) -> Markup {
+fn row(run: &Run, at: usize) -> Html {
     let path = encoded(&run.path);
     let (_, verdict, _) = word(&run.outcome);
     let label = |which: &str| format!("{which}: {}", safe_text(&run.path));

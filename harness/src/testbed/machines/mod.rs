@@ -68,9 +68,6 @@ pub(crate) use provision::{seen_inside, user_inside};
 pub(crate) use supervisor::watch_children;
 pub(crate) use tap::NetworkServices;
 
-#[allow(deprecated, reason = "released names")]
-pub use crate::compat::nested::{Blueprint, SwitchboardSettings, UNFURNISHED};
-
 /// The name of the file beside the logs that exists until the preparations of this machine are complete.
 pub(crate) fn preparing(machine: &str) -> String {
     format!("{machine}.preparing")

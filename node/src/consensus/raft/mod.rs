@@ -78,9 +78,6 @@ use crate::layer::{Context, Layer, Nanos, To};
 use crate::packet::Packet;
 use crate::replication::{CommandBody, Deliveries, OpenRequests};
 
-#[doc(hidden)]
-pub use crate::compat::Elections;
-
 /// The shortest silence before a follower suspects its leader, in ns.
 pub const ELECTION_MIN_NS: Nanos = 150_000_000;
 /// The random part of this time, in ns.

@@ -1,14 +1,14 @@
 //! Draws a dependency cycle of transactions for the HTML report. It is a list, so that long sentences wrap; the style
 //! sheet draws its arrows.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Cycle, client_label};
 use crate::report::html::safe_text;
 
 impl Cycle<'_> {
     /// The cycle as HTML.
-    pub(crate) fn html(&self) -> Markup {
+    pub(crate) fn html(&self) -> Html {
         html! {
             figure {
                 ol class="cycle" {

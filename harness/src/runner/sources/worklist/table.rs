@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::{Deserialize, Serialize};
 use temblor_workloads::draw::items::RemoteCall;
 
@@ -246,7 +246,7 @@ impl Table {
     }
 
     /// An HTML table for each system, with a row for each situation and a column for each fault.
-    pub fn markup(&self) -> Markup {
+    pub fn markup(&self) -> Html {
         html! {
             @for (system, cells) in &self.systems {
                 @let faults = BTreeSet::from_iter(cells.values().flat_map(BTreeMap::keys));
@@ -274,7 +274,7 @@ impl Table {
 }
 
 /// The content of one cell of the HTML table.
-fn cell(counts: Counts) -> Markup {
+fn cell(counts: Counts) -> Html {
     html! {
         @for (name, count) in counts.named().into_iter().filter(|(_, count)| *count > 0) {
             @let text = format!("{count} {name}").replace(' ', "\u{a0}");

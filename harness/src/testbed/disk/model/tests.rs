@@ -87,7 +87,7 @@ fn a_sync_after_a_failed_one_writes_nothing() {
 
 #[test]
 fn a_power_failure_can_interrupt_a_synchronous_write_but_a_kill_cannot() {
-    for &profile in Profile::KNOWN {
+    for &profile in Profile::ALL {
         let (mut volume, ino) = with_file(profile, b"old");
         volume.sync_all();
         volume.write(ino, 0, b"new").unwrap();
@@ -108,7 +108,7 @@ fn a_power_failure_can_interrupt_a_synchronous_write_but_a_kill_cannot() {
 
 #[test]
 fn a_synchronous_write_makes_only_its_own_pages_durable() {
-    for &profile in Profile::KNOWN {
+    for &profile in Profile::ALL {
         let (mut volume, ino) = with_file(profile, &[b'o'; 4096]);
         volume.sync_all();
         volume.write(ino, 0, &[b'n'; 4096]).unwrap();
@@ -125,7 +125,7 @@ fn a_synchronous_write_makes_only_its_own_pages_durable() {
 
 #[test]
 fn a_synchronous_write_also_makes_an_earlier_truncation_and_hole_durable() {
-    for &profile in Profile::KNOWN {
+    for &profile in Profile::ALL {
         let (mut volume, ino) = with_file(profile, &[b'o'; 2 * 4096]);
         volume.sync_all();
         volume.punch(ino, 4096..2 * 4096).unwrap();
@@ -148,7 +148,7 @@ fn a_sync_writes_all_that_the_sync_of_a_range_has_left() {
 
 #[test]
 fn a_rename_does_not_write_the_pages_of_a_failed_sync() {
-    for &profile in Profile::KNOWN {
+    for &profile in Profile::ALL {
         let (mut volume, _) = with_file(profile, b"old");
         let new = volume.create(real((ROOT, "t")), S_IFREG).unwrap();
         volume.write(new, 0, b"newer").unwrap();

@@ -247,7 +247,7 @@ impl Program {
 
 #[test]
 fn a_power_failure_leaves_what_the_naive_model_allows() {
-    for &profile in Profile::KNOWN {
+    for &profile in Profile::ALL {
         let mut partial = 0;
         for seed in 0..quick_tier::cases(PROGRAMS) {
             let program = Program::run(profile, seed);
@@ -261,7 +261,7 @@ fn a_power_failure_leaves_what_the_naive_model_allows() {
 #[test]
 fn memory_is_freed_with_the_files() {
     for seed in 0..100 {
-        let Program { mut volume, .. } = Program::run(Profile::KNOWN[seed as usize % Profile::KNOWN.len()], seed);
+        let Program { mut volume, .. } = Program::run(Profile::ALL[seed as usize % Profile::ALL.len()], seed);
         for (path, _) in volume.walk().into_iter().rev() {
             let directory = volume.walk().get(path.parent().unwrap()).copied().unwrap_or(ROOT);
             volume.unlink((directory, path.file_name().unwrap())).unwrap();
