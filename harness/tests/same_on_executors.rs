@@ -45,7 +45,7 @@ fn fault(name: &str) -> Value {
 fn plan(name: &str) -> Value {
     let fault = fault(name);
     let kind: Kind = serde_json::from_value(fault.clone()).expect("a fault of the table can be read");
-    let takes_time = !kind.ends_lives() && name != "reset-connections" || kind.leaves_down();
+    let takes_time = !kind.is_crash() && name != "reset-connections" || kind.leaves_down();
     let entry = match takes_time {
         true => json!({ "id": 1, "when": { "at_us": 500_000 }, "for_us": 700_000, "fault": fault }),
         false => json!({ "id": 1, "when": { "at_us": 500_000 }, "fault": fault }),

@@ -1,8 +1,10 @@
 //! The faults by name and class, and whether a model allows them.
 
-mod added;
+mod call;
 mod effects;
 mod table;
+#[cfg(test)]
+mod tests;
 pub(crate) mod traits;
 
 use crate::plan::{Aim, Kind, PartitionMode, PlannedFate};
@@ -10,10 +12,10 @@ use crate::setting::Setting;
 use table::{fair_loss, recovers_from_disk};
 use traits::{
     AT_PROCESS, CRASHES, DAMAGES, NEEDS_DISK, NEEDS_PACKETS, ON_CLOCK, ON_LINKS, ON_MEMBERS, ON_POWER, ON_VERSION,
-    Traits,
+    ONLY_BY_NAME, Traits,
 };
 
-pub use added::{Call, Delivery, Effect, Hold, Response, SilentDrop, View};
+pub use call::{Call, Delivery, Hold, Response};
 pub use table::FAULTS;
 
 /// One row of [`FAULTS`].
@@ -31,26 +33,25 @@ pub struct FaultEntry {
     pub evidence: &'static str,
     /// Whether a system's model allows the fault.
     pub within: fn(&Setting) -> bool,
+    /// What the fault does, as far as the planner and the harness need to know.
+    pub(crate) traits: Traits,
+    /// The fault's weight as the main fault of a scene, among replicas and on a single node.
+    pub(crate) odds: [u32; 2],
 }
 
 impl FaultEntry {
     /// Whether the fault has any of these traits.
     pub(crate) fn has(&self, any: Traits) -> bool {
-        traits::of_name(self.name).is_some_and(|row| row.traits.has(any))
+        self.traits.has(any)
     }
 
     /// The fault's odds as the main fault of a scene, in a system with this many nodes.
     pub(crate) fn odds(&self, nodes: usize) -> u32 {
-        traits::of_name(self.name).map_or(0, |row| row.odds[usize::from(nodes == 1)])
+        self.odds[usize::from(nodes == 1)]
     }
 
     /// Whether the fault crashes nodes.
-    pub fn ends_lives(&self) -> bool {
-        self.is_crash()
-    }
-
-    /// The crate's own name for [`Self::ends_lives`].
-    pub(crate) fn is_crash(&self) -> bool {
+    pub fn is_crash(&self) -> bool {
         self.has(CRASHES)
     }
 
@@ -61,39 +62,23 @@ impl FaultEntry {
 
     /// Whether this is a fault of a disk or a clock. `all` includes those only if the description claims to survive
     /// them.
-    pub fn is_of_machines(&self) -> bool {
-        self.is_disk_or_clock_fault()
-    }
-
-    /// The crate's own name for [`Self::is_of_machines`].
-    pub(crate) fn is_disk_or_clock_fault(&self) -> bool {
+    pub fn is_disk_or_clock_fault(&self) -> bool {
         matches!(self.class, "disk" | "io" | "clock")
     }
 
     /// Whether a system gets the fault only by its name or by a claim in its description. Such a fault needs machines,
     /// repeats `lose-unsynced`, or changes the cluster itself.
     pub fn is_opt_in(&self) -> bool {
-        self.is_newer_than_class() || self.needs_machines() || self.has(ON_POWER.or(ON_MEMBERS).or(ON_VERSION))
+        self.needs_machines() || self.has(ONLY_BY_NAME.or(ON_POWER).or(ON_MEMBERS).or(ON_VERSION))
     }
 
-    /// Whether the fault was added after its class and `all` were released. They don't include it, so that their seeds
-    /// keep their plans.
-    pub fn is_added(&self) -> bool {
-        self.is_newer_than_class()
-    }
-
-    /// The crate's own name for [`Self::is_added`].
-    pub(crate) fn is_newer_than_class(&self) -> bool {
-        added::row(self.name).is_some()
+    /// Whether the fault's class and `all` leave it out.
+    pub fn is_only_by_name(&self) -> bool {
+        self.has(ONLY_BY_NAME)
     }
 
     /// Whether the fault acts on links.
-    pub fn is_of_links(&self) -> bool {
-        self.is_link_fault()
-    }
-
-    /// The crate's own name for [`Self::is_of_links`].
-    pub(crate) fn is_link_fault(&self) -> bool {
+    pub fn is_link_fault(&self) -> bool {
         self.has(ON_LINKS)
     }
 
@@ -110,9 +95,8 @@ impl FaultEntry {
 
 impl Kind {
     /// Whether the fault has any of these traits.
-    #[inline]
     pub(crate) fn has(&self, any: Traits) -> bool {
-        traits::of_kind(self).traits.has(any)
+        self.entry().has(any)
     }
 }
 
@@ -135,7 +119,7 @@ impl Setting {
     /// Whether the system's description claims that it survives the fault with this name.
     pub fn claims(&self, name: &str) -> bool {
         let class = find(name).map(|fault| fault.class);
-        self.features.survives.iter().any(|claim| claim == name || Some(claim.as_str()) == class)
+        self.survives.iter().any(|claim| claim == name || Some(claim.as_str()) == class)
     }
 }
 
@@ -157,20 +141,18 @@ pub fn find(name: &str) -> Option<&'static FaultEntry> {
 
 /// The fault's name, as in the table.
 pub fn name_of(kind: &Kind) -> &'static str {
-    traits::of_kind(kind).name
+    kind.entry().name
 }
 
 /// The fault's class, as in the table.
 pub fn class_of(kind: &Kind) -> &'static str {
-    find(name_of(kind)).expect("every kind of fault stands in the table").class
+    kind.entry().class
 }
 
 /// Whether the model allows this particular fault. Reliable links allow partitions that only hold frames.
 pub fn is_within(kind: &Kind, setting: &Setting) -> bool {
     match kind {
-        Kind::Partition { mode, .. } if !kind.is_newer_than_class() => {
-            *mode == PartitionMode::Hold || fair_loss(setting)
-        }
+        Kind::Partition { mode, .. } => *mode == PartitionMode::Hold || fair_loss(setting),
         // This fault lists the fate of single frames. Reliable links may delay frames, but not lose or duplicate them.
         Kind::Bites { frames, .. } => {
             let only_late =
@@ -182,32 +164,17 @@ pub fn is_within(kind: &Kind, setting: &Setting) -> bool {
             recovers_from_disk(setting) && setting.faulty_max as usize >= setting.nodes.len()
         }
         Kind::StallAtIo { crash: Some(_), .. } => recovers_from_disk(setting),
-        kind => find(name_of(kind)).is_some_and(|fault| (fault.within)(setting)),
+        kind => (kind.entry().within)(setting),
     }
 }
 
 /// Whether the fault can disturb anything: if nodes do not communicate, links do not matter.
 pub fn matters(fault: &FaultEntry, setting: &Setting) -> bool {
     match fault.class {
-        ADMIN if fault.name == ACTION => !setting.features.actions.is_empty(),
+        ADMIN if fault.name == ACTION => !setting.actions.is_empty(),
         ADMIN => setting.is_real(),
         MEMBERSHIP => setting.min_members().is_some(),
         // `silent` nodes send nothing to each other.
         class => !setting.silent || matches!(class, "kill" | "pause" | "clock" | VERSION),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::FAULTS;
-
-    #[test]
-    fn names_are_unique_and_everything_is_said() {
-        let names: BTreeSet<&str> = FAULTS.iter().map(|fault| fault.name).collect();
-        assert_eq!(names.len(), FAULTS.len());
-        assert!(FAULTS.iter().all(|fault| super::traits::of_name(fault.name).is_some()));
-        assert!(FAULTS.iter().all(|fault| !fault.what.is_empty() && !fault.evidence.is_empty()));
     }
 }

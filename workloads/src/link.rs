@@ -29,7 +29,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::chance::{happens, mix, of_bytes};
-use crate::faults::View;
 use crate::occurrences::Occurrences;
 use crate::plan::{Kind, PartitionMode, PlannedFate};
 
@@ -132,14 +131,9 @@ impl ActiveFault {
 
     /// The effect of `kind` on any link. Unlike `on_link`, this leaves out the planned outcomes of single frames.
     pub fn new(id: u32, kind: &Kind) -> Option<Self> {
-        // A fault without its own variant of `Kind` either cuts the link or does nothing here.
-        let effect = match kind.view() {
-            View::Added { effect, .. } => FaultEffect::Cut(effect.blocks()?),
-            View::Released(kind) => Self::effect_of(kind)?,
-        };
         Some(Self {
             id,
-            effect,
+            effect: Self::effect_of(kind)?,
             seen: Occurrences::default(),
             busy_until_ns: 0,
             listed_outcomes: Arc::default(),
@@ -147,11 +141,11 @@ impl ActiveFault {
         })
     }
 
-    fn effect_of(released: &Kind) -> Option<FaultEffect> {
+    fn effect_of(kind: &Kind) -> Option<FaultEffect> {
         let ns = |us: &u64| us.saturating_mul(1_000);
-        Some(match released {
+        Some(match kind {
             Kind::Partition { mode, .. } => FaultEffect::Cut(*mode),
-            Kind::Flap { .. } => FaultEffect::Cut(PartitionMode::Drop),
+            Kind::Flap { .. } | Kind::SilentDrop { .. } => FaultEffect::Cut(PartitionMode::Drop),
             Kind::HalfOpen { .. } => FaultEffect::HalfOpen,
             Kind::Loss { chance_ppm, .. } => FaultEffect::Loss(*chance_ppm),
             Kind::Duplicate { chance_ppm, .. } => FaultEffect::Duplicate(*chance_ppm),

@@ -11,27 +11,29 @@ pub use roles::RoleSetting;
 pub use traffic::ConnectionKind;
 
 /// What links do to frames in the system's model.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Links {
     /// Links may lose, duplicate, delay and reorder frames. A frame that is sent again and again gets through.
+    #[default]
     FairLoss,
     /// Links may only delay frames.
     Reliable,
 }
 
 /// What a crash means in the system's model.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Crashes {
     /// Nodes never crash.
     None,
     /// A crashed node stays down.
+    #[default]
     Stop,
     /// A crashed node may restart with its stored data. Otherwise it counts as faulty.
     Recover,
 }
 
 /// A system and its model, as far as a plan depends on it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Setting {
     /// The algorithm.
     pub algorithm: String,
@@ -67,14 +69,8 @@ pub struct Setting {
     pub patience_us: Option<u64>,
     /// The model's bound for deliveries after the heal, ms.
     pub bound_ms: u64,
-    /// What a description declares beyond that.
-    pub features: Features,
-}
 
-/// The optional abilities of a real system. Plans use only those that it has.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Features {
+    // A description declares the rest. Plans use only the abilities that a system has.
     /// Whether clients can delete registers.
     pub deletes: bool,
     /// Whether values, or the messages of broadcasts, may be long strings.
@@ -111,7 +107,6 @@ pub struct Features {
 
 /// The shape of drawn transactions. Each plan chooses the values that are absent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Transactions {
     /// How many keys are in use at a time.
     pub keys: Option<u32>,
@@ -127,7 +122,6 @@ pub struct Transactions {
 
 /// A command that an operator runs on one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Action {
     /// The action's name in plans and on the command line.
     pub name: String,
@@ -138,7 +132,6 @@ pub struct Action {
 /// The nodes that an action is for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Role {
     /// Every node.
     #[default]
@@ -156,14 +149,12 @@ impl Action {
     }
 }
 
-impl Features {
+impl Setting {
     /// The action with this name.
     pub(crate) fn action(&self, name: &str) -> Option<&Action> {
         self.actions.iter().find(|action| action.name == name)
     }
-}
 
-impl Setting {
     /// The main request of the workload. This is the crate's own name for the released field `asks`.
     pub(crate) fn main_request(&self) -> Ask {
         self.asks

@@ -172,8 +172,8 @@ fn check_requests(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
         }
         // Optional requests need support from the adapter.
         let ability = if operation.ask == Ask::Broadcast { "large-payloads" } else { "large-values" };
-        let lacks_sizes = (is_large && !setting.features.large_values).then_some(ability);
-        if let Some(missing) = operation.ask.unsupported_by(&setting.features).or(lacks_sizes) {
+        let lacks_sizes = (is_large && !setting.large_values).then_some(ability);
+        if let Some(missing) = operation.ask.unsupported_by(setting).or(lacks_sizes) {
             return Err(place.flaw(format!(
                 "this request needs an adapter that supports \"{missing}\", which {system} does not have"
             )));

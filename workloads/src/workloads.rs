@@ -27,7 +27,7 @@ use serde_json::Value;
 
 use crate::generator::Generator;
 use crate::plan::{Ask, Operation, Plan};
-use crate::setting::{Features, Setting};
+use crate::setting::Setting;
 use clients::{Clients, Stateless};
 use request::RequestType;
 use storage::Storage;
@@ -193,11 +193,11 @@ impl Workload {
 
 impl Ask {
     /// The entry of an adapter's `supports` that this request needs, if the system lacks it.
-    pub(crate) fn unsupported_by(self, features: &Features) -> Option<&'static str> {
+    pub(crate) fn unsupported_by(self, setting: &Setting) -> Option<&'static str> {
         match self {
-            Ask::Delete if !features.deletes => Some("delete"),
-            Ask::Renew if !features.renewals => Some("renew"),
-            Ask::Update if !features.updates => Some("update"),
+            Ask::Delete if !setting.deletes => Some("delete"),
+            Ask::Renew if !setting.renewals => Some("renew"),
+            Ask::Update if !setting.updates => Some("update"),
             _ => None,
         }
     }

@@ -57,21 +57,13 @@ fn the_schema_accepts_every_drawn_plan() {
             asks,
             algorithm: "fifo".to_owned(),
             over: leader.then(|| "retransmit".to_owned()),
-            fanout: None,
-            http: false,
             nodes: (1..=5).map(|n| format!("n{n}")).collect(),
             links: Links::FairLoss,
             crashes: Crashes::Stop,
-            durable: false,
-            consensus: false,
-            reads: false,
-            patience_us: None,
-            silent: false,
-            foreign: false,
             leader,
             faulty_max: 4,
             bound_ms: 2_000,
-            features: Default::default(),
+            ..Setting::default()
         };
         let nemesis = vec!["all".to_owned(), "link".to_owned()];
         for workload in workloads::of(asks) {

@@ -269,7 +269,7 @@ pub(crate) fn with_named_faults(verdict: &Verdict, effects: &BTreeMap<(String, S
 /// Whether a fault is shown under its own name: `--nemesis CLASS` leaves it out because it was added later, or its
 /// class says little about what happened.
 fn has_own_count(fault: &FaultEntry) -> bool {
-    fault.name != fault.class && (fault.is_added() || ["disk", "kill", "io", "clock"].contains(&fault.class))
+    fault.name != fault.class && (fault.is_only_by_name() || ["disk", "kill", "io", "clock"].contains(&fault.class))
 }
 
 fn effective_faults_line(counts: &Counts) -> String {

@@ -171,7 +171,7 @@ pub(crate) async fn execute_capturing(
     }
     launch.in_machines |= plan.surroundings.machines && executor == Executor::Processes;
     let init_timeout_us = choose_init_timeout_us(spec.init_timeout_us, &plan, system);
-    let lease_ms = system.real().and_then(|real| real.description.features().lease_ms);
+    let lease_ms = system.real().and_then(|real| real.description.lease_ms());
     if lease_ms.is_some() && plan.surroundings.lease_ms.is_none() {
         plan.to_mut().surroundings.lease_ms = lease_ms;
     }

@@ -132,7 +132,7 @@ pub fn bitten(plan: &Plan, trace: impl Read, usual_ns: u64) -> std::io::Result<O
 }
 
 fn kills_or_pauses(kind: &Kind) -> bool {
-    kind.ends_lives() || matches!(kind, Kind::Pause { .. } | Kind::Stutter { .. })
+    kind.is_crash() || matches!(kind, Kind::Pause { .. } | Kind::Stutter { .. })
 }
 
 /// A fault that applies `rules` throughout the run. The `silent` nodes lose every frame that has no rule.
@@ -172,7 +172,7 @@ fn pin_process_fault(fault: &mut Fault, moments: &Moments, frames: &[Frame], us:
             fault.for_us = ended_ns.map(|ended_ns| ended_ns.saturating_sub(*began_ns) / 1_000);
         }
         // Any other fault that kills nodes has a fixed course; only its beginning depends on the run.
-        kind if kind.ends_lives() => {
+        kind if kind.is_crash() => {
             if !fault.when.needs_virtual_time() {
                 fault.when = When::AtUs(us(*began_ns));
             }

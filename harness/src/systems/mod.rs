@@ -209,27 +209,24 @@ impl System {
     /// The system's setting, for a cluster with these nodes.
     pub fn setting(&self, nodes: Vec<String>) -> Setting {
         let model = &self.model;
-        let mut features = self.real().map(|real| real.description.features()).unwrap_or_default();
-        features.transactions = self.transactions;
+        let mut described = self.real().map(|real| real.description.setting(&nodes)).unwrap_or_default();
         if self.asks() == Ask::Broadcast {
-            features.large_values = self.real().is_some_and(|real| real.description.has_large_payloads());
+            described.large_values = self.real().is_some_and(|real| real.description.has_large_payloads());
         }
-        features.requests = self.request_templates();
-        features.roles = self.real().map(|real| real.description.role_settings(&nodes)).unwrap_or_default();
 
         let faulty_max = match self.real() {
-            Some(_) => features.roles.iter().map(|role| role.faulty_max).sum(),
+            Some(_) => described.roles.iter().map(|role| role.faulty_max).sum(),
             // `faulty` is a rule such as "a minority", and `max` applies it to this number of nodes.
             None => u32::try_from(model.faulty.max(nodes.len())).expect("there are at most 1000 nodes"),
         };
-        let leader = self.stack().map_or_else(|| features.roles[0].leader, |stack| stack.algorithm.leader);
+        let leader = self.stack().map_or_else(|| described.roles[0].leader, |stack| stack.algorithm.leader);
 
         // `consensus` tells the planner that a majority can go on without the other nodes. A user's test may ask any
         // node, so a system with tests needs them all.
         let needs_all_nodes =
             self.real().is_some_and(|real| real.description.needs_all_nodes || real.description.has_tests());
         let consensus =
-            model.timing == model::Timing::PartiallySynchronous && !features.fixed_primary && !needs_all_nodes;
+            model.timing == model::Timing::PartiallySynchronous && !described.fixed_primary && !needs_all_nodes;
 
         Setting {
             algorithm: self.name.to_owned(),
@@ -256,9 +253,10 @@ impl System {
             asks: self.asks(),
             faulty_max,
             bound_ms: model.bound_ms,
-            patience_us: self.real().map(|real| real.description.model.patience),
-            features,
+            transactions: self.transactions,
+            requests: self.request_templates(),
             nodes,
+            ..described
         }
     }
 
@@ -377,7 +375,7 @@ impl System {
         let victims: BTreeSet<&str> = faults.iter().flat_map(|kind| kind.victims()).collect();
 
         // A crash that names no victim counts for all nodes.
-        let crashes_all = faults.iter().any(|kind| kind.ends_lives() && kind.victims().is_empty());
+        let crashes_all = faults.iter().any(|kind| kind.is_crash() && kind.victims().is_empty());
         let crashed = if crashes_all { role.nodes.len() } else { victims.len() };
         // With `RecoverAfresh`, a node restarts without its state. `beyond_model` allows faults outside the model.
         let may_forget =

@@ -115,7 +115,7 @@ pub(crate) fn leave_out_impossible(setting: &mut Setting) {
         if !claimed.is_empty()
             && let Some(why) = why_unavailable(classes[0])
         {
-            setting.features.unavailable.extend(classes.iter().map(|class| (*class).to_owned()));
+            setting.unavailable.extend(classes.iter().map(|class| (*class).to_owned()));
             notes.push(format!("`all` skips {}: {why}", and_listed(claimed.into_iter())));
         }
     }

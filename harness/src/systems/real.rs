@@ -167,7 +167,7 @@ impl System {
         let Some(real) = self.real().filter(|real| real.description.has_roles()) else { return Vec::new() };
 
         let mut roles = Vec::new();
-        for role in &setting.features.roles {
+        for role in &setting.roles {
             // A role counts as a replica if it gets requests (`serves`), or has a log pattern for broadcasts or
             // deliveries.
             let is_replica = role.serves

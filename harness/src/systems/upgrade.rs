@@ -83,9 +83,7 @@ impl System {
         };
         self.check_restarts()?;
         // Actions are named like faults. `setting` lists them even for an empty list of nodes.
-        if let Some(action) =
-            self.setting(Vec::new()).features.actions.iter().find(|action| names_upgrade(&action.name))
-        {
+        if let Some(action) = self.setting(Vec::new()).actions.iter().find(|action| names_upgrade(&action.name)) {
             return Err(usage(format!("the action {} shadows the fault that upgrades need; rename it", action.name)));
         }
 

@@ -169,7 +169,7 @@ fn effects(folder: &Path, text: &str) -> anyhow::Result<String> {
     let mut effects =
         format!("{:?}", (&plan, system.header(&plan)?, system.ready_us(), &identity["version"], &identity["programs"]));
     let commands: Vec<_> = real.commands().collect();
-    effects += &format!("{:?}", (system.setting(plan.nodes.clone()).features, &identity["notable"], commands));
+    effects += &format!("{:?}", (system.setting(plan.nodes.clone()), &identity["notable"], commands));
     for node in 0..2 {
         let machine =
             real.machine_spec(Membership { names: &plan.nodes, node, is_new: true }, data.clone(), folder.into())?;

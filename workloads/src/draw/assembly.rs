@@ -106,9 +106,12 @@ impl PlanBuilder<'_> {
             self.plan.faulty.clear();
         }
         // With two nodes, some templates leave no link to cut.
-        self.plan.faults.retain(
-            |fault| !matches!(&fault.fault, Kind::Partition { cut, around_leader: None, .. } if cut.is_empty()),
-        );
+        self.plan.faults.retain(|fault| match &fault.fault {
+            Kind::Partition { around_leader: None, .. } | Kind::SilentDrop { .. } | Kind::Call(_) => {
+                !fault.fault.links().is_empty()
+            }
+            _ => true,
+        });
         self.remove_prevented_faults();
 
         // Add clients that keep their locks until the end, drop the requests in periods that scenes want quiet, and
@@ -135,8 +138,7 @@ impl PlanBuilder<'_> {
     pub(super) fn add_details(&mut self) {
         let setting = self.setting;
         self.draw_surroundings();
-        self.plan.surroundings.lease_ms =
-            if setting.main_request() == Ask::Acquire { setting.features.lease_ms } else { None };
+        self.plan.surroundings.lease_ms = if setting.main_request() == Ask::Acquire { setting.lease_ms } else { None };
         let may_extend = setting.is_real() && !self.plan.requested.is_empty() && !self.imitates_maelstrom();
         self.plan.surroundings.overtime_us =
             may_extend.then(|| EXTENSION_MAX.saturating_mul(self.setting.assumed_patience_us()));
@@ -150,8 +152,7 @@ impl PlanBuilder<'_> {
         self.maybe_postpone_dequeues();
 
         // Clients may add an element to a set twice, if the system allows that.
-        self.plan.surroundings.repeats_elements =
-            setting.features.repeats_elements && setting.main_request() == Ask::Add;
+        self.plan.surroundings.repeats_elements = setting.repeats_elements && setting.main_request() == Ask::Add;
         // In a real system, nodes that stay faulty return once the others are checked, and are then checked too.
         self.plan.surroundings.faulty_return = setting.is_real();
         self.add_torn_writes();

@@ -195,7 +195,7 @@ pub fn draw_guided(
     guide: &Guide,
 ) -> Result<(Plan, Vec<DrawnScene>), DrawError> {
     let mut setting = setting.clone();
-    setting.features.connections.extend(guide.connections.iter().cloned());
+    setting.connections.extend(guide.connections.iter().cloned());
     draw_with(&setting, options, seed, Some(guide))
 }
 
@@ -308,8 +308,8 @@ fn clients_max(pattern: Pattern, setting: &Setting, options: &Wishes) -> Option<
 
 /// Whether no adapter gets requests, so that only the user's own tests and programs make the load.
 fn has_no_requests(workload: &Workload, setting: &Setting) -> bool {
-    // With `Ask::Own`, clients send the requests that the description defines, which are in `features.requests`.
-    workload.requests.is_empty() && setting.main_request() == Ask::Own && setting.features.requests.is_empty()
+    // With `Ask::Own`, clients send the requests that the description defines, which are in `setting.requests`.
+    workload.requests.is_empty() && setting.main_request() == Ask::Own && setting.requests.is_empty()
 }
 
 fn check_size(setting: &Setting, options: &Wishes) -> Result<(), DrawError> {

@@ -130,9 +130,9 @@ impl<'a> Storm<'a> {
         let setting = builder.setting;
         let mut link_peers = Vec::new();
         if let Some(storm_role) =
-            setting.features.roles.get(role).filter(|storm_role| !setting.roles_communicate(storm_role, storm_role))
+            setting.roles.get(role).filter(|storm_role| !setting.roles_communicate(storm_role, storm_role))
         {
-            let talking = setting.features.roles.iter().filter(|other| setting.roles_communicate(storm_role, other));
+            let talking = setting.roles.iter().filter(|other| setting.roles_communicate(storm_role, other));
             link_peers.extend(talking.flat_map(|other| other.nodes.clone()));
         }
         Self { builder, link_peers, patience_us, victims }

@@ -27,23 +27,13 @@ mod traffic;
 pub(crate) fn setting(nodes: usize) -> Setting {
     Setting {
         algorithm: "fifo".to_owned(),
-        over: None,
-        fanout: None,
-        http: false,
         nodes: (1..=nodes).map(|n| format!("n{n}")).collect(),
         links: Links::FairLoss,
         crashes: Crashes::Stop,
-        durable: false,
-        leader: false,
-        consensus: false,
-        reads: false,
-        patience_us: None,
-        silent: false,
-        foreign: false,
         asks: Ask::Broadcast,
         faulty_max: nodes as u32 - 1,
         bound_ms: 2_000,
-        features: Default::default(),
+        ..Setting::default()
     }
 }
 

@@ -1,7 +1,7 @@
 //! What each kind of fault does: which nodes it hits, and what becomes of their processes and files.
 
+use super::name_of;
 use super::traits::{CRASHES, DAMAGES, LASTS, NEEDS_DISK, NEEDS_PACKETS, ON_CLOCK, ON_MEMBERS, ON_VERSION};
-use super::{class_of, name_of};
 use crate::plan::{Aim, Crash, Fault, Kind};
 
 impl Fault {
@@ -17,13 +17,16 @@ impl Fault {
             })
         };
 
-        // A class excludes the faults that are newer than it, so that old seeds keep their plans.
-        let is_in_class = name == class_of(kind) && !kind.is_newer_than_class();
-        (name == name_of(kind) || is_in_class || is_action) && aim.is_none_or(has_aim)
+        (name == name_of(kind) || kind.is_in_class(name) || is_action) && aim.is_none_or(has_aim)
     }
 }
 
 impl Kind {
+    /// Whether choosing this class includes the fault.
+    pub(crate) fn is_in_class(&self, class: &str) -> bool {
+        self.entry().class == class && !self.entry().is_only_by_name()
+    }
+
     /// Whether the fault ends by itself, so that there is nothing to heal. This includes a kill if nodes never restart.
     pub fn is_instant(&self) -> bool {
         self.is_crash() || !self.has(LASTS)
@@ -40,12 +43,7 @@ impl Kind {
     }
 
     /// Whether the fault crashes nodes.
-    pub fn ends_lives(&self) -> bool {
-        self.is_crash()
-    }
-
-    /// The crate's own name for [`Self::ends_lives`].
-    pub(crate) fn is_crash(&self) -> bool {
+    pub fn is_crash(&self) -> bool {
         self.has(CRASHES) || matches!(self, Kind::StallAtIo { crash: Some(_), .. })
     }
 

@@ -1,196 +1,264 @@
-//! The table of faults: what each does, the evidence that it had an effect, and the models that allow it.
+//! The table of faults: what each does, the evidence that it had an effect, the models that allow it, and how the planner
+//! uses it.
 
-use super::added::{Call, Definition as _, SilentDrop};
-use super::{ACTION, ADMIN, BITES, FaultEntry, MEMBERSHIP, VERSION};
+use super::traits::{
+    AT_CALL, AT_FILE, AT_PROCESS, CRASHES, DAMAGES, IS_ACTION, ISOLATES, LASTS, LOSES_UNSYNCED, NEEDS_DISK,
+    NEEDS_PACKETS, ON_ALL, ON_CLOCK, ON_LINKS, ON_MEMBERS, ON_POWER, ON_VERSION, ONLY_BY_NAME, SLOWS, STALLS,
+};
+use super::{ACTION, ADMIN, BITES, Call, FaultEntry, MEMBERSHIP, VERSION};
+use crate::plan::Kind;
 use crate::setting::{Crashes, Links, Setting};
 
-/// Every fault, class by class.
-pub const FAULTS: &[FaultEntry] = &[
-    FaultEntry {
+/// Defines [`FAULTS`] and [`Kind::entry`] from rows of the form `Variant => FaultEntry { .. }`. The compiler asks for a
+/// row for each variant of [`Kind`].
+macro_rules! faults {
+    ($($variant:ident => $entry:expr,)*) => {
+        /// Every fault, class by class.
+        pub const FAULTS: &[FaultEntry] = &[$($entry),*];
+
+        impl Kind {
+            /// The fault's row in [`FAULTS`].
+            pub(crate) fn entry(&self) -> &'static FaultEntry {
+                match self {
+                    $(Kind::$variant { .. } => const { &$entry },)*
+                }
+            }
+        }
+    };
+}
+
+faults! {
+    PowerFailure => FaultEntry {
         name: "power-failure",
         class: "disk",
         what: "one or more nodes lose power at the same moment, and unsynced data is lost",
         parameters: "nodes, keep_ppm, wait_us",
         evidence: "each file that lost data or its directory entry",
         within: recovers_from_disk,
+        traits: CRASHES.or(LOSES_UNSYNCED).or(ISOLATES).or(LASTS).or(ON_POWER),
+        odds: [10, 24],
     },
-    FaultEntry {
+    LoseUnsynced => FaultEntry {
         name: "lose-unsynced",
         class: "disk",
         what: "SIGKILL; only part of the node's unsynced data survives",
         parameters: "node, keep_ppm, wait_us",
         evidence: "each file's length before and after",
         within: recovers_from_disk,
+        traits: CRASHES.or(LOSES_UNSYNCED).or(ISOLATES).or(LASTS),
+        odds: [10, 12],
     },
-    FaultEntry {
+    TornWrite => FaultEntry {
         name: "torn-write",
         class: "disk",
         what: "SIGKILL; the last bytes that the node synced are overwritten with zeros",
         parameters: "node, bytes",
         evidence: "each file, the position, and the hash before and after",
         within: |setting| setting.claims("torn-write"),
+        traits: CRASHES.or(DAMAGES).or(AT_FILE).or(LASTS),
+        odds: [6, 8],
     },
-    FaultEntry {
+    TruncateTail => FaultEntry {
         name: "truncate-tail",
         class: "disk",
         what: "SIGKILL; the last bytes that the node synced are lost",
         parameters: "node, bytes",
         evidence: "each file's length before and after",
         within: |setting| setting.claims("truncate-tail"),
+        traits: CRASHES.or(DAMAGES).or(AT_FILE).or(LASTS),
+        odds: [6, 8],
     },
-    FaultEntry {
+    Bitflip => FaultEntry {
         name: "bitflip",
         class: "disk",
         what: "SIGKILL; one bit of the node's synced data is flipped",
         parameters: "node, at_ppm",
         evidence: "each file, the position, and the hash before and after",
         within: |setting| setting.claims("bitflip"),
+        traits: CRASHES.or(DAMAGES).or(AT_FILE).or(LASTS),
+        odds: [6, 8],
     },
-    FaultEntry {
+    Wipe => FaultEntry {
         name: "wipe",
         class: "disk",
         what: "SIGKILL; all of the node's files are deleted",
         parameters: "node",
         evidence: "each file's previous length",
         within: |setting| setting.claims("wipe"),
+        traits: CRASHES.or(DAMAGES).or(LASTS),
+        odds: [6, 2],
     },
-    FaultEntry {
+    DiskFull => FaultEntry {
         name: "disk-full",
         class: "disk",
         what: "writes that need more space fail with ENOSPC",
         parameters: "node, free_bytes",
         evidence: "the calls that failed, by file",
         within: Setting::stores,
+        traits: NEEDS_DISK.or(LASTS),
+        odds: [2, 10],
     },
-    FaultEntry {
+    DiskSlow => FaultEntry {
         name: "disk-slow",
         class: "disk",
         what: "every sync is delayed, and optionally every write",
         parameters: "node, delay_us, writes",
         evidence: "the calls that were delayed, by file",
         within: Setting::stores,
+        traits: NEEDS_DISK.or(STALLS).or(SLOWS).or(LASTS),
+        odds: [2, 3],
     },
-    FaultEntry {
+    FsyncError => FaultEntry {
         name: "fsync-error",
         class: "disk",
         what: "syncs fail with EIO, and their data is dropped",
         parameters: "node, count, file",
         evidence: "the calls that failed, by file",
         within: Setting::stores,
+        traits: NEEDS_DISK.or(AT_FILE).or(LASTS),
+        odds: [2, 10],
     },
-    FaultEntry {
+    ReadError => FaultEntry {
         name: "read-error",
         class: "disk",
         what: "reads fail with EIO",
         parameters: "node, count, file",
         evidence: "the calls that failed, by file",
         within: Setting::stores,
+        traits: NEEDS_DISK.or(AT_FILE).or(LASTS),
+        odds: [2, 6],
     },
-    FaultEntry {
+    CrashAtIo => FaultEntry {
         name: "crash-at-io",
         class: "io",
         what: "SIGKILL or a power failure, just before or after a write, sync, rename or unlink",
         parameters: "node, at (call, file, nth_file, nth, after), crash",
         evidence: "the call and its file",
         within: recovers_from_disk,
+        traits: NEEDS_DISK.or(CRASHES).or(AT_CALL).or(AT_FILE).or(LASTS),
+        odds: [5, 24],
     },
-    FaultEntry {
+    StallAtIo => FaultEntry {
         name: "stall-at-io",
         class: "io",
         what: "a write, sync, rename or unlink blocks while the node keeps running, optionally followed by a crash",
         parameters: "node, at, stall_us, crash",
         evidence: "the call, its file, and how long it was blocked",
         within: Setting::stores,
+        traits: NEEDS_DISK.or(STALLS).or(AT_CALL).or(AT_FILE).or(LASTS),
+        odds: [5, 16],
     },
-    FaultEntry {
+    ClockJump => FaultEntry {
         name: "clock-jump",
         class: "clock",
         what: "the wall clock is ahead or behind",
         parameters: "node, offset_us",
         evidence: "how often the machine read its clock during the fault",
         within: |_| true,
+        traits: ON_CLOCK.or(LASTS),
+        odds: [2, 4],
     },
-    FaultEntry {
+    ClockDrift => FaultEntry {
         name: "clock-drift",
         class: "clock",
         what: "the wall clock runs too fast or too slowly",
         parameters: "node, rate_ppm",
         evidence: "how often the machine read its clock during the fault",
         within: |_| true,
+        traits: ON_CLOCK.or(LASTS),
+        odds: [2, 2],
     },
-    FaultEntry {
+    ClockStrobe => FaultEntry {
         name: "clock-strobe",
         class: "clock",
         what: "the wall clock alternates between an offset and the real time",
         parameters: "node, offset_us, period_us",
         evidence: "how often the machine read its clock during the fault",
         within: |_| true,
+        traits: ON_CLOCK.or(LASTS),
+        odds: [2, 2],
     },
-    FaultEntry {
+    Kill => FaultEntry {
         name: "kill",
         class: "kill",
         what: "SIGKILL to all of the node's processes; it restarts if the model allows it",
         parameters: "node",
         evidence: "the wait status of the process; the node is ready again",
         within: |setting| setting.crashes != Crashes::None && setting.faulty_max > 0,
+        traits: CRASHES.or(ISOLATES).or(AT_PROCESS).or(LASTS),
+        odds: [10, 10],
     },
-    FaultEntry {
+    KillAll => FaultEntry {
         name: "kill-all",
         class: "kill",
         what: "SIGKILL to every running node, then all of them restart",
         parameters: "",
         evidence: "same as kill, for each node",
         within: |setting| setting.crashes == Crashes::Recover && setting.faulty_max as usize >= setting.nodes.len(),
+        traits: CRASHES.or(ON_ALL).or(LASTS),
+        odds: [2, 1],
     },
-    FaultEntry {
+    Restart => FaultEntry {
         name: "restart",
         class: "kill",
         what: "SIGKILL, then an immediate restart",
         parameters: "node",
         evidence: "the wait status; the node is ready again",
         within: may_restart,
+        traits: CRASHES.or(AT_PROCESS),
+        odds: [2, 4],
     },
-    FaultEntry {
+    RollingRestart => FaultEntry {
         name: "rolling-restart",
         class: "kill",
         what: "nodes are killed and restarted one at a time",
         parameters: "down_us, up_us",
         evidence: "same as kill, for each node",
         within: |setting| setting.crashes == Crashes::Recover && setting.faulty_max as usize >= setting.nodes.len(),
+        traits: CRASHES.or(ON_ALL),
+        odds: [2, 1],
     },
-    FaultEntry {
+    CrashLoop => FaultEntry {
         name: "crash-loop",
         class: "kill",
         what: "the node is killed several times, each time soon after its restart",
         parameters: "node, kills, down_us, up_us",
         evidence: "each wait status, and how often the node died before it was ready",
         within: may_restart,
+        traits: CRASHES,
+        odds: [2, 4],
     },
-    FaultEntry {
+    CrashDuringRecovery => FaultEntry {
         name: "crash-during-recovery",
         class: "kill",
         what: "the node is killed, restarted, and killed again before it can recover",
         parameters: "node, down_us, up_us",
         evidence: "each wait status, and how often the node died before it was ready",
         within: may_restart,
+        traits: CRASHES,
+        odds: [2, 4],
     },
-    FaultEntry {
+    Pause => FaultEntry {
         name: "pause",
         class: "pause",
         what: "SIGSTOP, and SIGCONT after a while",
         parameters: "node",
         evidence: "the kernel reports that all threads stopped and continued",
         within: |_| true,
+        traits: STALLS.or(ISOLATES).or(AT_PROCESS).or(LASTS),
+        odds: [32, 3],
     },
-    FaultEntry {
+    Stutter => FaultEntry {
         name: "stutter",
         class: "pause",
         what: "alternating SIGSTOP and SIGCONT",
         parameters: "node, stopped_us, running_us",
         evidence: "how often and how long the process was stopped, as reported by the kernel",
         within: |_| true,
+        traits: STALLS.or(SLOWS).or(LASTS),
+        odds: [1, 1],
     },
-    FaultEntry {
+    Partition => FaultEntry {
         name: "partition",
         class: "partition",
         what: "directed links are cut: messages are dropped or held, or connections are reset",
@@ -198,26 +266,51 @@ pub const FAULTS: &[FaultEntry] = &[
         evidence: "messages blocked on each link",
         // Held frames are only late; [`is_within`] checks the other modes.
         within: |_| true,
+        traits: ON_LINKS.or(ISOLATES).or(LASTS),
+        odds: [28, 28],
     },
-    FaultEntry {
+    HalfOpen => FaultEntry {
         name: "half-open",
         class: "connection",
         what: "the receiver's end of a connection closes; the sender's end stays open, but its data is lost",
         parameters: "links",
         evidence: "closed connections and lost messages on each link",
         within: fair_loss,
+        traits: ON_LINKS.or(ISOLATES).or(LASTS),
+        odds: [1, 1],
     },
-    FaultEntry {
+    ResetConnections => FaultEntry {
         name: "reset-connections",
         class: "connection",
         what: "all open connections are reset, once",
         parameters: "links",
         evidence: "connections closed on each link",
         within: fair_loss,
+        traits: ON_LINKS,
+        odds: [1, 1],
     },
-    SilentDrop::ENTRY,
-    Call::ENTRY,
-    FaultEntry {
+    SilentDrop => FaultEntry {
+        name: "silent-drop",
+        class: "connection",
+        what: "like half-open, but afterwards the open end is reset only when it next sends; used only if you select \
+            it by name",
+        parameters: "links",
+        evidence: "closed connections and lost packets on each link",
+        within: fair_loss,
+        traits: ON_LINKS.or(ISOLATES).or(LASTS).or(NEEDS_PACKETS).or(ONLY_BY_NAME),
+        odds: [1, 1],
+    },
+    Call => FaultEntry {
+        name: Call::NAME,
+        class: "connection",
+        what: "one remote call is lost, delayed, or gets a wrong reply; used only if you select it by name",
+        parameters: "links, name, exact, payload, port, during, nth, server, caller, hold",
+        evidence: "the call, the server's reply, what the caller received, and the retry",
+        within: fair_loss,
+        traits: ON_LINKS.or(LASTS).or(NEEDS_PACKETS).or(ONLY_BY_NAME),
+        odds: [8, 8],
+    },
+    Bites => FaultEntry {
         name: BITES,
         class: "link",
         what: "individual messages, selected by key, are lost, duplicated or delayed",
@@ -225,96 +318,120 @@ pub const FAULTS: &[FaultEntry] = &[
         evidence: "affected messages on each link",
         // Every model allows a late frame; [`is_within`] checks the other fates.
         within: |_| true,
+        traits: ON_LINKS.or(LASTS),
+        odds: [0, 0],
     },
-    FaultEntry {
+    Delay => FaultEntry {
         name: "delay",
         class: "link",
         what: "every message is delayed by a fixed time; order is preserved",
         parameters: "delay_us, links",
         evidence: "delayed messages on each link, and for how long",
         within: |_| true,
+        traits: ON_LINKS.or(SLOWS).or(LASTS),
+        odds: [1, 1],
     },
-    FaultEntry {
+    Duplicate => FaultEntry {
         name: "duplicate",
         class: "link",
         what: "a message is sent twice with some probability",
         parameters: "chance_ppm, links",
         evidence: "duplicated messages on each link",
         within: fair_loss,
+        traits: ON_LINKS.or(LASTS),
+        odds: [1, 1],
     },
-    FaultEntry {
+    Flap => FaultEntry {
         name: "flap",
         class: "link",
         what: "links are repeatedly cut and restored",
         parameters: "up_us, down_us, links",
         evidence: "each transition, and dropped messages on each link",
         within: fair_loss,
+        traits: ON_LINKS.or(SLOWS).or(LASTS),
+        odds: [1, 1],
     },
-    FaultEntry {
+    Jitter => FaultEntry {
         name: "jitter",
         class: "link",
         what: "every message is delayed by a random time; order is preserved",
         parameters: "delay_max_us, links",
         evidence: "delayed messages on each link, and for how long",
         within: |_| true,
+        traits: ON_LINKS.or(SLOWS).or(LASTS),
+        odds: [1, 1],
     },
-    FaultEntry {
+    Loss => FaultEntry {
         name: "loss",
         class: "link",
         what: "a message is lost with some probability",
         parameters: "chance_ppm, links",
         evidence: "lost messages on each link",
         within: fair_loss,
+        traits: ON_LINKS.or(SLOWS).or(LASTS),
+        odds: [1, 1],
     },
-    FaultEntry {
+    Rate => FaultEntry {
         name: "rate",
         class: "link",
         what: "a link's bandwidth is limited, and excess messages are queued",
         parameters: "bytes_per_second, links",
         evidence: "delayed messages on each link, and for how long",
         within: |_| true,
+        traits: ON_LINKS.or(SLOWS).or(LASTS),
+        odds: [1, 1],
     },
-    FaultEntry {
+    Reorder => FaultEntry {
         name: "reorder",
         class: "link",
         what: "a message is delayed with some probability, and later messages overtake it",
         parameters: "chance_ppm, delay_us, links",
         evidence: "overtaken messages on each link, and how long they were delayed",
         within: |_| true,
+        traits: ON_LINKS.or(SLOWS).or(LASTS),
+        odds: [1, 1],
     },
-    FaultEntry {
+    Action => FaultEntry {
         name: ACTION,
         class: ADMIN,
         what: "a command from the description runs on a node, such as a compaction or a leadership transfer",
         parameters: "name, node, peer",
         evidence: "its exit code and its output",
-        within: |setting| !setting.features.actions.is_empty(),
+        within: |setting| !setting.actions.is_empty(),
+        traits: IS_ACTION,
+        odds: [4, 6],
     },
-    FaultEntry {
+    Shutdown => FaultEntry {
         name: "shutdown",
         class: ADMIN,
         what: "SIGTERM to the daemons of a real system; the node restarts once they have exited",
         parameters: "node",
         evidence: "how the daemons exited, and how long that took; the node is ready again",
         within: |setting| setting.is_real() && may_restart(setting),
+        traits: CRASHES.or(ISOLATES).or(LASTS),
+        odds: [4, 6],
     },
-    FaultEntry {
+    Leave => FaultEntry {
         name: "leave",
         class: MEMBERSHIP,
         what: "a member is removed and its disk is erased; it may rejoin later",
         parameters: "node",
         evidence: "the description's commands succeeded; the members afterwards",
         within: |setting| setting.can_spare_member(),
+        traits: ON_MEMBERS.or(LASTS),
+        odds: [14, 14],
     },
-    FaultEntry {
+    Join => FaultEntry {
         name: "join",
         class: MEMBERSHIP,
         what: "a spare node starts and joins the cluster",
         parameters: "node",
         evidence: "the commands succeeded, and the node is ready; the members afterwards",
         within: |setting| setting.can_spare_member(),
+        traits: ON_MEMBERS,
+        odds: [20, 20],
     },
-    FaultEntry {
+    Replace => FaultEntry {
         name: "replace",
         class: MEMBERSHIP,
         what: "a member and its disk are lost, and an empty node replaces it",
@@ -322,24 +439,30 @@ pub const FAULTS: &[FaultEntry] = &[
         evidence: "same as leave and join",
         // The other nodes have to be a majority, or they can't remove the lost one.
         within: |setting| setting.min_members().is_some() && setting.nodes.len() > 2,
+        traits: ON_MEMBERS,
+        odds: [14, 14],
     },
-    FaultEntry {
+    Upgrade => FaultEntry {
         name: "upgrade",
         class: VERSION,
         what: "a node is stopped, then restarted with the --upgrade-to program",
         parameters: "node",
         evidence: "the old version exited, and the new one started",
         within: |setting| setting.crashes == Crashes::Recover,
+        traits: ON_VERSION,
+        odds: [0, 0],
     },
-    FaultEntry {
+    Downgrade => FaultEntry {
         name: "downgrade",
         class: VERSION,
         what: "an upgraded node is stopped, then restarted with the old version",
         parameters: "node",
         evidence: "the new version exited, and the old one started",
-        within: |setting| setting.crashes == Crashes::Recover && (setting.features.downgrades || !setting.is_real()),
+        within: |setting| setting.crashes == Crashes::Recover && (setting.downgrades || !setting.is_real()),
+        traits: ON_VERSION,
+        odds: [0, 0],
     },
-];
+}
 
 fn may_restart(setting: &Setting) -> bool {
     setting.crashes == Crashes::Recover && setting.faulty_max > 0

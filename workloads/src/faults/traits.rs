@@ -1,12 +1,6 @@
-//! The table of [`Traits`]: flags that describe what each kind of fault does, such as crashing a node or acting on
-//! links.
+//! Flags that describe what a fault does, such as crashing a node or acting on links.
 //!
-//! The planner and the harness ask for traits instead of names, so a new fault is used wherever its traits fit. The
-//! table also has each fault's weight as the main fault of a scene. Faults that were added after [`Kind`] was released
-//! have their rows in [`added`].
-
-use super::added::{self, View};
-use crate::plan::Kind;
+//! The planner and the harness ask for traits instead of names, so a new fault is used wherever its traits fit.
 
 /// A set of traits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +51,8 @@ pub(crate) const IS_ACTION: Traits = Traits(1 << 16);
 pub(crate) const ON_POWER: Traits = Traits(1 << 17);
 /// The fault needs the router between machines: a proxy sees no packets.
 pub(crate) const NEEDS_PACKETS: Traits = Traits(1 << 18);
+/// Neither the fault's class nor `all` includes it. A new fault needs this, or existing seeds would give other plans.
+pub(crate) const ONLY_BY_NAME: Traits = Traits(1 << 19);
 /// All traits, which matches every fault.
 pub(crate) const ANY: Traits = Traits(u32::MAX);
 
@@ -75,81 +71,4 @@ impl Traits {
     pub(crate) fn has(self, any: Self) -> bool {
         self.0 & any.0 != 0
     }
-}
-
-/// The table's entry for one kind of fault.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Row {
-    pub name: &'static str,
-    /// The fault's weight as the main fault of a scene, among replicas and on a single node.
-    pub odds: [u32; 2],
-    pub traits: Traits,
-}
-
-/// Defines the two lookups from rows of the form `Variant "name" [odds] TRAITS;`.
-macro_rules! table {
-    ($($kind:ident $name:literal $odds:tt $($traits:ident)*;)*) => {
-        /// The row of a kind of fault.
-        #[inline]
-        pub(super) fn of_kind(kind: &Kind) -> Row {
-            if let View::Added { effect, .. } = kind.view() {
-                return added::row(effect.name()).expect("each effect has a row");
-            }
-            match kind {
-                $(Kind::$kind { .. } => Row { name: $name, odds: $odds, traits: Traits(0)$(.or($traits))* },)*
-            }
-        }
-
-        /// The row with this name.
-        pub(super) fn of_name(name: &str) -> Option<Row> {
-            match name {
-                $($name => Some(Row { name: $name, odds: $odds, traits: Traits(0)$(.or($traits))* }),)*
-                _ => added::row(name),
-            }
-        }
-    };
-}
-
-table! {
-    PowerFailure        "power-failure"         [10, 24] CRASHES LOSES_UNSYNCED ISOLATES LASTS ON_POWER;
-    LoseUnsynced        "lose-unsynced"         [10, 12] CRASHES LOSES_UNSYNCED ISOLATES LASTS;
-    TornWrite           "torn-write"            [6, 8]   CRASHES DAMAGES AT_FILE LASTS;
-    TruncateTail        "truncate-tail"         [6, 8]   CRASHES DAMAGES AT_FILE LASTS;
-    Bitflip             "bitflip"               [6, 8]   CRASHES DAMAGES AT_FILE LASTS;
-    Wipe                "wipe"                  [6, 2]   CRASHES DAMAGES LASTS;
-    DiskFull            "disk-full"             [2, 10]  NEEDS_DISK LASTS;
-    DiskSlow            "disk-slow"             [2, 3]   NEEDS_DISK STALLS SLOWS LASTS;
-    FsyncError          "fsync-error"           [2, 10]  NEEDS_DISK AT_FILE LASTS;
-    ReadError           "read-error"            [2, 6]   NEEDS_DISK AT_FILE LASTS;
-    CrashAtIo           "crash-at-io"           [5, 24]  NEEDS_DISK CRASHES AT_CALL AT_FILE LASTS;
-    StallAtIo           "stall-at-io"           [5, 16]  NEEDS_DISK STALLS AT_CALL AT_FILE LASTS;
-    ClockJump           "clock-jump"            [2, 4]   ON_CLOCK LASTS;
-    ClockDrift          "clock-drift"           [2, 2]   ON_CLOCK LASTS;
-    ClockStrobe         "clock-strobe"          [2, 2]   ON_CLOCK LASTS;
-    Kill                "kill"                  [10, 10] CRASHES ISOLATES AT_PROCESS LASTS;
-    KillAll             "kill-all"              [2, 1]   CRASHES ON_ALL LASTS;
-    Restart             "restart"               [2, 4]   CRASHES AT_PROCESS;
-    RollingRestart      "rolling-restart"       [2, 1]   CRASHES ON_ALL;
-    CrashLoop           "crash-loop"            [2, 4]   CRASHES;
-    CrashDuringRecovery "crash-during-recovery" [2, 4]   CRASHES;
-    Pause               "pause"                 [32, 3]  STALLS ISOLATES AT_PROCESS LASTS;
-    Stutter             "stutter"               [1, 1]   STALLS SLOWS LASTS;
-    Partition           "partition"             [28, 28] ON_LINKS ISOLATES LASTS;
-    ResetConnections    "reset-connections"     [1, 1]   ON_LINKS;
-    HalfOpen            "half-open"             [1, 1]   ON_LINKS ISOLATES LASTS;
-    Bites               "bites"                 [0, 0]   ON_LINKS LASTS;
-    Delay               "delay"                 [1, 1]   ON_LINKS SLOWS LASTS;
-    Duplicate           "duplicate"             [1, 1]   ON_LINKS LASTS;
-    Flap                "flap"                  [1, 1]   ON_LINKS SLOWS LASTS;
-    Jitter              "jitter"                [1, 1]   ON_LINKS SLOWS LASTS;
-    Loss                "loss"                  [1, 1]   ON_LINKS SLOWS LASTS;
-    Rate                "rate"                  [1, 1]   ON_LINKS SLOWS LASTS;
-    Reorder             "reorder"               [1, 1]   ON_LINKS SLOWS LASTS;
-    Action              "action"                [4, 6]   IS_ACTION;
-    Shutdown            "shutdown"              [4, 6]   CRASHES ISOLATES LASTS;
-    Leave               "leave"                 [14, 14] ON_MEMBERS LASTS;
-    Join                "join"                  [20, 20] ON_MEMBERS;
-    Replace             "replace"               [14, 14] ON_MEMBERS;
-    Upgrade             "upgrade"               [0, 0]   ON_VERSION;
-    Downgrade           "downgrade"             [0, 0]   ON_VERSION;
 }

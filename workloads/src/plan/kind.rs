@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::{AroundLeader, Bite, Crash, IoPoint, Link, PartitionMode, PlannedFate};
+use crate::faults::Call;
 
 /// The longest time in a plan, us: a year.
 pub const TIME_MAX_US: u64 = 366 * 24 * 3_600 * 1_000_000;
 
-/// A kind of fault. Newer faults are stored in these variants too: [`Kind::view`] tells them apart.
+/// A kind of fault. Each has a row in [`FAULTS`](crate::faults::FAULTS).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(remote = "Self", rename_all = "kebab-case", deny_unknown_fields)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Kind {
     /// SIGKILL: `{"kill":{"node":"n2"}}`. If the model allows it, the node restarts after `for_us` or at the heal.
     Kill {
@@ -181,6 +182,14 @@ pub enum Kind {
         /// The links.
         links: Vec<Link>,
     },
+    /// Like `half-open`, but healing it resets nothing: `{"silent-drop":{"links":[["n1","n2"]]}}`. The end that opened a
+    /// connection is reset when it next sends anything, even a keepalive.
+    SilentDrop {
+        /// The links.
+        links: Vec<Link>,
+    },
+    /// One remote call is lost, delayed, or gets a wrong reply.
+    Call(Call),
     /// Single frames are lost, duplicated or delayed. This describes the effects of faults frame by frame.
     Bites {
         /// The frames and their outcomes.
@@ -371,15 +380,20 @@ macro_rules! links_of {
             | Kind::Rate { links, .. }
             | Kind::Flap { links, .. }
             | Kind::ResetConnections { links }
-            | Kind::HalfOpen { links } => Some(links),
+            | Kind::HalfOpen { links }
+            | Kind::SilentDrop { links }
+            | Kind::Call(Call { links, .. }) => Some(links),
             _ => None,
         }
     };
 }
 
 impl Kind {
-    /// [`Kind::disturbance`] for the faults that have a variant.
-    pub(crate) fn released_disturbance(name: &str, links: Vec<Link>, mut choose: impl FnMut(Number) -> u64) -> Kind {
+    /// Builds the link fault with this name, with parameters from `choose`.
+    ///
+    /// # Panics
+    /// If `name` is not a link fault.
+    pub fn disturbance(name: &str, links: Vec<Link>, mut choose: impl FnMut(Number) -> u64) -> Kind {
         match name {
             "loss" => Kind::Loss { chance_ppm: choose(CHANCE) as u32, links },
             "duplicate" => Kind::Duplicate { chance_ppm: choose(CHANCE) as u32, links },
@@ -393,8 +407,15 @@ impl Kind {
             "flap" => Kind::Flap { up_us: choose(Number::Turn(16)), down_us: choose(Number::Turn(4)), links },
             "half-open" => Kind::HalfOpen { links },
             "reset-connections" => Kind::ResetConnections { links },
+            "silent-drop" => Kind::SilentDrop { links },
+            Call::NAME => Kind::Call(Call::generate(links, choose)),
             _ => unreachable!("{name} is not a link fault"),
         }
+    }
+
+    /// The fault's parameters, if it is the fault of a remote call.
+    pub fn remote_call(&self) -> Option<&Call> {
+        if let Kind::Call(call) = self { Some(call) } else { None }
     }
 
     /// The affected links. Empty for a fault of processes, if the links are only known when the fault is due, and for a

@@ -9,8 +9,11 @@ use super::{Kind, PartitionMode, TIME_MAX_US};
 const DRIFT_PPM: RangeInclusive<i64> = -1_000_000..=1_000_000_000;
 
 impl Kind {
-    /// [`Kind::check_numbers`] for the faults that have a variant.
-    pub(crate) fn check_released(&self) -> Result<(), String> {
+    /// Checks the numeric parameters of a fault of links, disks or clocks, or of a stutter.
+    ///
+    /// # Errors
+    /// A sentence about the invalid parameter.
+    pub fn check_numbers(&self) -> Result<(), String> {
         match self {
             Kind::Loss { chance_ppm, .. } | Kind::Duplicate { chance_ppm, .. } => check_chance(*chance_ppm),
             Kind::Reorder { chance_ppm, delay_us, .. } => {
@@ -45,12 +48,14 @@ impl Kind {
             Kind::ClockStrobe { offset_us, period_us, .. } => {
                 check_offset(*offset_us).and(check_phases([("period_us", *period_us)]))
             }
+            Kind::Call(call) => call.check(),
             _ => Ok(()),
         }
     }
 
-    /// [`Kind::simplify`] for the faults that have a variant.
-    pub(crate) fn simplify_released(&mut self) {
+    /// Gives the fault its simplest form: drop instead of hold, always instead of sometimes, round numbers, and no
+    /// shape.
+    pub fn simplify(&mut self) {
         match self {
             Kind::Partition { mode, shape, .. } => {
                 *mode = PartitionMode::Drop;
@@ -90,6 +95,7 @@ impl Kind {
             | Kind::ClockStrobe { offset_us: number, .. } => {
                 *number = number.signum() * round(number.unsigned_abs()).cast_signed();
             }
+            Kind::Call(call) => call.simplify(),
             _ => {}
         }
     }

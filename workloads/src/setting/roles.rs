@@ -43,24 +43,24 @@ pub struct RoleSetting {
 impl Setting {
     /// The setting of each role, the main one first. If all nodes are alike, that is just this setting.
     pub fn by_role(&self) -> Vec<Setting> {
-        match self.features.roles.len() {
+        match self.roles.len() {
             0 | 1 => vec![self.clone()],
-            _ => self.features.roles.iter().map(|role| self.of_role(role)).collect(),
+            _ => self.roles.iter().map(|role| self.of_role(role)).collect(),
         }
     }
 
     /// The setting in which `role` is the whole system.
     fn of_role(&self, role: &RoleSetting) -> Setting {
-        let mut features = self.features.clone();
-        features.actions.retain(|action| role.actions.contains(&action.name));
-        features.actions.retain(|action| role.own_actions.is_empty() || role.own_actions.contains(action));
-        features.events = role.events.clone();
-        features.roles = vec![role.clone()];
+        let mut actions = self.actions.clone();
+        actions.retain(|action| role.actions.contains(&action.name));
+        actions.retain(|action| role.own_actions.is_empty() || role.own_actions.contains(action));
         Setting {
             nodes: role.nodes.clone(),
             leader: role.leader,
             faulty_max: role.faulty_max,
-            features,
+            actions,
+            events: role.events.clone(),
+            roles: vec![role.clone()],
             ..self.clone()
         }
     }
@@ -71,7 +71,7 @@ impl Setting {
         nodes.extend(fault.fault.target());
 
         // The fault's aim decides, or else its nodes. Without an aim, `leader` means the leader of the first role.
-        match (fault.on.as_ref().filter(|aim| !aim.role.is_empty()), self.features.roles.first()) {
+        match (fault.on.as_ref().filter(|aim| !aim.role.is_empty()), self.roles.first()) {
             (Some(aim), Some(role)) => aim.role == role.name,
             (_, None) => true,
             _ => nodes.is_empty() || nodes.iter().any(|node| self.has_node(node) || *node == LEADER && position == 0),
@@ -84,19 +84,18 @@ impl Setting {
 
     /// Whether the system has more than one role.
     pub(crate) fn has_roles(&self) -> bool {
-        self.features.roles.len() > 1
+        self.roles.len() > 1
     }
 
     /// The nodes that take requests.
     pub(crate) fn serving_nodes(&self) -> Vec<String> {
-        let takes_no_requests =
-            |node: &String| self.features.roles.iter().any(|role| !role.serves && role.nodes.contains(node));
+        let takes_no_requests = |node: &String| self.roles.iter().any(|role| !role.serves && role.nodes.contains(node));
         self.nodes.iter().filter(|node| !takes_no_requests(node)).cloned().collect()
     }
 
     /// The role with this name, or an error that lists the others.
     pub(crate) fn role(&self, name: &str) -> Result<&RoleSetting, String> {
-        let roles = &self.features.roles;
+        let roles = &self.roles;
         let missing = || unknown(&self.algorithm, "role", name, roles.iter().map(|role| &*role.name).collect());
         roles.iter().find(|role| role.name == name).ok_or_else(missing)
     }
@@ -115,7 +114,7 @@ impl Setting {
 
     /// The fewest members that the system needs, if its members can change.
     pub(crate) fn min_members(&self) -> Option<usize> {
-        self.features.roles.iter().find_map(|role| role.min_members)
+        self.roles.iter().find_map(|role| role.min_members)
     }
 
     /// Whether the system can do without one of its members.

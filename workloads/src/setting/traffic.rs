@@ -51,12 +51,12 @@ impl RoleSetting {
 impl Setting {
     /// Whether the system under test has clients of its own.
     pub(crate) fn has_tested_clients(&self) -> bool {
-        self.has_roles() && self.features.roles.iter().any(|role| !role.is_server() && role.is_under_test())
+        self.has_roles() && self.roles.iter().any(|role| !role.is_server() && role.is_under_test())
     }
 
     /// Whether the nodes of two roles are known to talk. The peers of a cluster count, however rarely they do.
     pub(crate) fn roles_communicate(&self, one: &RoleSetting, other: &RoleSetting) -> bool {
-        let observed = &self.features.connections;
+        let observed = &self.connections;
         if one.name == other.name {
             let are_peers = one.is_server() || one.calls.contains(&one.name) || !self.has_roles();
             return one.nodes.len() > 1 && (are_peers || observed.iter().any(|kind| kind.joins(&one.name, &one.name)));
@@ -64,7 +64,7 @@ impl Setting {
 
         // Trust the connections of earlier runs, or else the description's `calls`. Without either, assume that servers
         // talk to everybody.
-        if observed.is_empty() && self.features.roles.iter().all(|role| role.calls.is_empty()) {
+        if observed.is_empty() && self.roles.iter().all(|role| role.calls.is_empty()) {
             return one.is_server() || other.is_server();
         }
         if observed.is_empty() {
@@ -78,14 +78,14 @@ impl Setting {
         let may_talk = |other: &&RoleSetting| {
             self.roles_communicate(role, other) || other.name != role.name && (role.is_server() || other.is_server())
         };
-        self.features.roles.iter().filter(may_talk).collect()
+        self.roles.iter().filter(may_talk).collect()
     }
 
     /// The kinds of TCP connection that earlier runs had. If a server seems to pick its ports at random, they count as
     /// one kind without a port.
     pub(crate) fn observed_connections(&self) -> Vec<ConnectionKind> {
         let is_known = |kind: &&ConnectionKind| self.role(&kind.client).is_ok() && self.role(&kind.server).is_ok();
-        let mut observed = Vec::from_iter(self.features.connections.iter().filter(is_known).cloned());
+        let mut observed = Vec::from_iter(self.connections.iter().filter(is_known).cloned());
         observed.retain(|kind| kind.port.is_some());
         observed.sort();
 
@@ -102,15 +102,15 @@ impl Setting {
 
     /// The observed kinds of connection, or else those that the description suggests.
     pub(crate) fn likely_connections(&self) -> Vec<ConnectionKind> {
-        if !self.features.connections.is_empty() {
+        if !self.connections.is_empty() {
             return self.observed_connections();
         }
-        let roles = self.features.roles.iter();
+        let roles = self.roles.iter();
         roles.flat_map(|role| role.calls.iter().map(|server| ConnectionKind::new(&role.name, server, None))).collect()
     }
 
     /// Whether the two roles of a kind of connection also have another kind.
     pub(crate) fn has_other_connection_kind(&self, kind: &ConnectionKind) -> bool {
-        self.features.connections.iter().any(|other| other.joins(&kind.client, &kind.server) && other != kind)
+        self.connections.iter().any(|other| other.joins(&kind.client, &kind.server) && other != kind)
     }
 }

@@ -255,23 +255,13 @@ fn check_against(fault: &str, change: impl Fn(&mut Setting), expected: Expect) {
     let plan = Plan::parse(&text).unwrap();
     let mut setting = Setting {
         algorithm: "fifo".to_owned(),
-        over: None,
-        fanout: None,
-        http: false,
         nodes: plan.nodes.clone(),
         links: Links::FairLoss,
         crashes: Crashes::Stop,
-        durable: false,
-        consensus: false,
-        reads: false,
-        patience_us: None,
-        silent: false,
-        foreign: false,
-        leader: false,
         asks: Ask::Broadcast,
         faulty_max: 1,
         bound_ms: 2_000,
-        features: Default::default(),
+        ..Setting::default()
     };
     change(&mut setting);
     let shown = plan.validate(&text, &setting).map_or_else(|error| error.to_string(), |()| "no error".to_owned());

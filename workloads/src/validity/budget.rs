@@ -19,7 +19,7 @@ enum NameMeaning {
 /// Checks the faults that hit one role. `setting` is that of the role, and `role_index` its index in
 /// [`Setting::by_role`].
 pub(super) fn check(plan: &Plan, setting: &Setting, role_index: usize) -> Result<(), Flaw> {
-    let role = setting.features.roles.first();
+    let role = setting.roles.first();
     let is_in_role = |node: &str| role.is_none() || setting.has_node(node);
     let nodes: Vec<String> = plan.nodes.iter().filter(|node| is_in_role(node)).cloned().collect();
     let role_suffix = role

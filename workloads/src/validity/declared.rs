@@ -47,7 +47,7 @@ fn check_event(when: &When, plan: &Plan, setting: &Setting) -> Result<(), String
         };
     }
 
-    let known = || EVENTS.into_iter().chain(setting.features.events.iter().map(String::as_str));
+    let known = || EVENTS.into_iter().chain(setting.events.iter().map(String::as_str));
     match known().any(|known| known == event) {
         true => Ok(()),
         false => Err(unknown("event", event, known(), setting)),
@@ -56,7 +56,7 @@ fn check_event(when: &When, plan: &Plan, setting: &Setting) -> Result<(), String
 
 fn check_fault(kind: &Kind, setting: &Setting) -> Result<(), String> {
     // A fault of a remote call may hold its reply until an action has run, and that action must exist too.
-    match kind.remote_call().map(|call| call.hold) {
+    match kind.remote_call().map(|call| call.hold.clone()) {
         Some(_) if !setting.is_real() => {
             return Err(format!("call needs a real system, and {} is not one", setting.algorithm));
         }
@@ -66,8 +66,8 @@ fn check_fault(kind: &Kind, setting: &Setting) -> Result<(), String> {
         _ => {}
     }
     match kind {
-        Kind::Action { name, .. } if setting.features.action(name).is_none() => {
-            Err(unknown("action", name, setting.features.actions.iter().map(|action| action.name.as_str()), setting))
+        Kind::Action { name, .. } if setting.action(name).is_none() => {
+            Err(unknown("action", name, setting.actions.iter().map(|action| action.name.as_str()), setting))
         }
         Kind::Shutdown { .. } if !setting.is_real() => {
             Err(format!("shutdown stops the daemons of a real system, and {} has none; use kill", setting.algorithm))

@@ -135,11 +135,7 @@ impl<'a> DefinedNames<'a> {
                 self.check_target(node, place)
             }
             Kind::Bites { frames, silent } => self.check_listed_frames(frames, silent, place),
-
-            // A fault without a variant of its own is encoded as a `Partition`, but belongs to the last arm.
-            Kind::Partition { cut, around_leader, .. } if !fault.fault.is_newer_than_class() => {
-                self.check_partition(cut, around_leader.as_ref(), place)
-            }
+            Kind::Partition { cut, around_leader, .. } => self.check_partition(cut, around_leader.as_ref(), place),
             kind => {
                 // `check_numbers` checks the ranges of the fault's numeric parameters.
                 kind.check_numbers().map_err(|what| place.flaw(what))?;

@@ -41,7 +41,7 @@ fn check_fault(plan: &Plan, fault: &Fault, setting: &Setting) -> Result<(), Stri
 fn check_nodes(plan: &Plan, setting: &Setting) -> Result<(), String> {
     // `algorithm` holds the name of the system, even of a real one.
     let system = &setting.algorithm;
-    let roles = &setting.features.roles;
+    let roles = &setting.roles;
     if let Some(node) = plan.nodes.iter().find(|node| roles.iter().all(|role| !role.nodes.contains(node))) {
         let names: Vec<&str> = roles.iter().map(|role| &*role.name).collect();
         return Err(format!("{node} has none of the roles of {system} ({})", names.join(", ")));
@@ -141,7 +141,7 @@ fn check_killed_callers(kind: &Kind, setting: &Setting) -> Result<(), String> {
 
     for (caller, _) in kind.links() {
         // `faulty_max` is how many of the role's nodes may fail.
-        let never_crashes = setting.features.roles.iter().any(|role| has_node(role, caller) && role.faulty_max == 0);
+        let never_crashes = setting.roles.iter().any(|role| has_node(role, caller) && role.faulty_max == 0);
         if setting.crashes != Crashes::Recover || never_crashes {
             return Err(format!(
                 "the model does not allow {caller} to crash and restart; change `faulty`, or set beyond_model"
@@ -154,7 +154,7 @@ fn check_killed_callers(kind: &Kind, setting: &Setting) -> Result<(), String> {
 /// Checks that the role of a fault's node supports its action or membership change.
 fn check_role(plan: &Plan, fault: &Fault, setting: &Setting) -> Result<(), String> {
     let kind = &fault.fault;
-    let roles = &setting.features.roles;
+    let roles = &setting.roles;
     // The node may be `leader`. Then the aim decides, or else the first role, which is the main one.
     let by_node = roles.iter().find(|role| kind.target().is_some_and(|node| has_node(role, node)));
     let by_aim = roles.iter().find(|role| fault.on.as_ref().is_some_and(|aim| aim.role == role.name));

@@ -40,7 +40,7 @@ pub(super) const OWN: Workload = Workload {
     ..BASE
 };
 
-/// The workload of a description, under this name. [`crate::setting::Features::requests`] has its requests.
+/// The workload of a description, under this name. [`crate::setting::Setting::requests`] has its requests.
 pub fn own(name: &str) -> &'static Workload {
     static INTERNED: Mutex<BTreeMap<String, &Workload>> = Mutex::new(BTreeMap::new());
     interned(&INTERNED, name.to_owned(), || Workload { name: name.to_owned().leak(), ..OWN })
@@ -139,7 +139,7 @@ fn finals(plan: &Plan) -> Vec<(usize, Asked)> {
 
 /// Copies the description's templates into the plan, and draws a body for each operation.
 fn draw(plan: &mut Plan, setting: &Setting, rng: &mut Generator) {
-    plan.requests.clone_from(&setting.features.requests);
+    plan.requests.clone_from(&setting.requests);
     for operation in &plan.operations {
         if let Some(at) = choose(&plan.requests, |_| true, rng.random_range(0..u64::MAX)) {
             let body = plan.requests[at].instance(operation.number, rng.random_range(0..u64::MAX));

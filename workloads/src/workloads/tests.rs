@@ -8,7 +8,7 @@ use super::{Asked, Finals, Transactions, of_plan, own, queue};
 use crate::draw::tests::setting;
 use crate::draw::{Wishes, draw};
 use crate::plan::{Ask, Plan, RequestTemplate};
-use crate::setting::{Features, Setting};
+use crate::setting::Setting;
 use crate::shrink::{Oracle, shrink};
 use crate::validity::check;
 
@@ -25,16 +25,16 @@ pub(super) fn complete(clients: &mut dyn Clients, client: u32, asked: Asked, out
 }
 
 /// A valid plan of 500 requests, which reads as it was written.
-fn drawn(asks: Ask, workload: &str, features: Features) -> Plan {
+fn drawn(asks: Ask, workload: &str, system: Setting) -> Plan {
     let nemesis = vec!["none".to_owned()];
     let wishes = Wishes { workload: workload.to_owned(), rate: 100, nemesis, ..Wishes::default() };
-    let plan = draw(&Setting { asks, features, ..setting(3) }, &wishes, 7).unwrap();
+    let plan = draw(&Setting { asks, ..system }, &wishes, 7).unwrap();
     assert_eq!(Plan::parse(&plan.to_json()).as_ref(), Ok(&plan));
     plan
 }
 
 fn transactions(workload: &str, transactions: Transactions) -> Vec<Vec<Value>> {
-    let plan = drawn(Ask::Txn, workload, Features { transactions, ..Features::default() });
+    let plan = drawn(Ask::Txn, workload, Setting { transactions, ..setting(3) });
     plan.bodies.values().map(|body| items(&body["txn"]).to_vec()).collect()
 }
 
@@ -85,15 +85,14 @@ fn shrinking_drops_single_operations_of_a_transaction() {
         }
     }
     let transactions = Transactions { length_min: Some(4), ..Transactions::default() };
-    let small =
-        shrink(drawn(Ask::Txn, "txn-list-append", Features { transactions, ..Features::default() }), &mut Appends);
+    let small = shrink(drawn(Ask::Txn, "txn-list-append", Setting { transactions, ..setting(3) }), &mut Appends);
     assert!(small.bodies.into_values().eq([json!({ "txn": [["append", 1, 2]] })]));
 }
 
 #[test]
 fn a_wrong_body_is_refused_with_its_request() {
     let why = |asks: Ask, workload: &str, body: Option<Value>| {
-        let mut plan = drawn(asks, workload, Features::default());
+        let mut plan = drawn(asks, workload, setting(3));
         plan.bodies.remove(&1);
         plan.bodies.extend(body.map(|body| (1, body)));
         check(&plan).unwrap_err().what
@@ -107,7 +106,7 @@ fn a_wrong_body_is_refused_with_its_request() {
 
 #[test]
 fn a_queue_is_drained_until_it_is_empty_and_nothing_is_missing() {
-    let plan = Plan { operations: drawn(Ask::Enqueue, "queue", Features::default()).operations, ..one_node() };
+    let plan = Plan { operations: drawn(Ask::Enqueue, "queue", setting(3)).operations, ..one_node() };
     let (mut clients, run) = ((queue::QUEUE.clients)(&plan), RunState::new(&plan, true, &|_| true));
     complete(&mut *clients, 1, queue::ENQUEUE.with(17, 0), Outcome::Done(&Value::Null));
     assert_eq!(clients.healed(&run), [0]);
@@ -127,7 +126,7 @@ fn a_queue_is_drained_until_it_is_empty_and_nothing_is_missing() {
 
 #[test]
 fn consumers_keep_a_backlog_that_lost_replies_cannot_explain() {
-    let mut plan = drawn(Ask::Enqueue, "queue", Features::default());
+    let mut plan = drawn(Ask::Enqueue, "queue", setting(3));
     let mut clients = (queue::QUEUE.clients)(&plan);
     let turn = Turn::planned(1, 0, plan.operations.iter().find(|operation| operation.ask == Ask::Dequeue).unwrap());
     assert!(clients.request(&plan, turn).is_read());
@@ -144,7 +143,7 @@ fn consumers_keep_a_backlog_that_lost_replies_cannot_explain() {
 
 #[test]
 fn the_drain_does_not_wait_for_followers_that_refuse() {
-    let plan = drawn(Ask::Enqueue, "queue", Features::default());
+    let plan = drawn(Ask::Enqueue, "queue", setting(3));
     let (mut clients, run) = ((queue::QUEUE.clients)(&plan), RunState::new(&plan, true, &|_| true));
     let refusals = [0, 1, 2].map(|node| (node, Outcome::Refused));
     for (node, outcome) in refusals.into_iter().chain([(1, Outcome::Done(&Value::Null))]) {
@@ -163,7 +162,7 @@ fn own_requests_follow_their_templates_and_weights() {
         { "type": "audit", "final": true },
     ]))
     .unwrap();
-    let plan = drawn(Ask::Own, own("shop").name, Features { requests, ..Features::default() });
+    let plan = drawn(Ask::Own, own("shop").name, Setting { requests, ..setting(3) });
     let paid: Vec<_> = plan.bodies.iter().filter(|(_, body)| body["type"] == "pay").collect();
     assert!((360..440).contains(&paid.len()) && plan.bodies.values().all(|body| body["type"] != "audit"));
     assert!(paid.iter().all(|(number, body)| body["id"] == **number && body["card"][0] == format!("c{number}")));

@@ -69,10 +69,7 @@ pub(super) const LIST_APPEND: Workload = Workload {
     // Several requests go to different nodes at once.
     pattern: Pattern::Contended,
     read: Some(Ask::Query),
-    bodies: Some(Bodies {
-        draw: |plan, setting, rng| draw(plan, APPEND, setting.features.transactions, rng),
-        ..BODIES
-    }),
+    bodies: Some(Bodies { draw: |plan, setting, rng| draw(plan, APPEND, setting.transactions, rng), ..BODIES }),
     storage: Some(STORAGE),
     ..BASE
 };
@@ -89,7 +86,7 @@ pub(super) const RW_REGISTER: Workload = Workload {
 const STORAGE: Storage = Storage { accesses, ..Storage::cumulative(|key| FINAL.with(0, key)) };
 
 const BODIES: Bodies = Bodies {
-    draw: |plan, setting, rng| draw(plan, WRITE, setting.features.transactions, rng),
+    draw: |plan, setting, rng| draw(plan, WRITE, setting.transactions, rng),
     check,
     keys: |body| items(&body["txn"]).iter().filter_map(|op| op[1].as_u64()).collect(),
     smaller,

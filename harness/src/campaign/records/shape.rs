@@ -28,7 +28,7 @@ pub fn shape(failure: &Failure, plan: &Plan) -> String {
 
 /// The broad kinds of fault in a plan.
 pub fn needs(plan: &Plan) -> BTreeSet<Trouble> {
-    let trouble_of = |kind: &Kind| if kind.ends_lives() { Trouble::Crashes } else { trouble(class_of(kind)) };
+    let trouble_of = |kind: &Kind| if kind.is_crash() { Trouble::Crashes } else { trouble(class_of(kind)) };
     plan.faults.iter().map(|fault| trouble_of(&fault.fault)).collect()
 }
 

@@ -27,7 +27,7 @@ pub(super) fn of(cell: &Cell, allowed: &[&str], has_worklist: bool) -> Vec<Strin
 
 /// The situations that the worklist of a cluster lacks, with what adds them.
 pub(super) fn situations(cell: &Cell) -> Option<&'static str> {
-    let roles = cell.system.setting(cell.nodes_of(0)).features.roles;
+    let roles = cell.system.setting(cell.nodes_of(0)).roles;
     let is_cluster = roles.first().is_some_and(|role| role.nodes.len() > 1);
     (is_cluster && roles.iter().all(|role| !role.leader)).then_some(
         "\"leads\", \"is elected\", \"votes\" and \"was deposed\" (if there is a leader, add a `leader` pattern, or report it \
@@ -37,7 +37,7 @@ pub(super) fn situations(cell: &Cell) -> Option<&'static str> {
 
 /// What the user can do to add a fault to the search; `None` if the fault makes no sense here.
 fn remedy(fault: &FaultEntry, setting: &Setting, cell: &Cell) -> Option<&'static str> {
-    let has_membership = setting.features.roles.iter().any(|role| role.min_members.is_some());
+    let has_membership = setting.roles.iter().any(|role| role.min_members.is_some());
     Some(match (fault.class, fault.name) {
         (_, "bites" | "downgrade") => return None,
         ("version", _) if cell.has_upgrade() => return None,
@@ -46,13 +46,13 @@ fn remedy(fault: &FaultEntry, setting: &Setting, cell: &Cell) -> Option<&'static
         ("membership", _) if cell.faults.iter().any(|name| name == "membership") => "use more --nodes",
         ("membership", _) => "use --nemesis all,membership",
         (_, "action") => "add an [[action]] to the description",
-        _ if fault.is_of_links() && setting.nodes.len() == 1 => return None,
-        _ if fault.is_added() => "add it to --nemesis",
-        _ if fault.is_of_links() => "set `model.links`",
-        _ if fault.is_of_machines() && !setting.claims(fault.name) => {
+        _ if fault.is_link_fault() && setting.nodes.len() == 1 => return None,
+        _ if fault.is_only_by_name() => "add it to --nemesis",
+        _ if fault.is_link_fault() => "set `model.links`",
+        _ if fault.is_disk_or_clock_fault() && !setting.claims(fault.name) => {
             "list the ones that the system should tolerate in `survives`"
         }
-        _ if fault.is_of_machines() && (fault.within)(setting) => {
+        _ if fault.is_disk_or_clock_fault() && (fault.within)(setting) => {
             "not available on this host, or not with membership changes; see `temblor doctor`"
         }
         _ if setting.crashes != Crashes::Recover => "set `model.crashes` to \"recover\"",

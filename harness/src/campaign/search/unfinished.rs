@@ -63,7 +63,7 @@ impl Unfinished {
 
         let is_allowed = |name| {
             self.allowed.as_ref().is_none_or(|allowed| allowed.contains(&name))
-                || find(name).is_some_and(|fault| !fault.is_of_machines())
+                || find(name).is_some_and(|fault| !fault.is_disk_or_clock_fault())
         };
         let is_valid = plan.nodes == setting.nodes
             && upgrades(&plan) == cell.has_upgrade()

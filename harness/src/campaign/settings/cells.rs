@@ -260,7 +260,7 @@ impl Cell {
         // A fault may have a target: `kill:db.patroni`.
         let name = entry.split(':').next()?;
         // Listing the system's actions needs no nodes, hence the empty list.
-        let is_action = self.system.setting(Vec::new()).features.actions.iter().any(|action| action.name == name);
+        let is_action = self.system.setting(Vec::new()).actions.iter().any(|action| action.name == name);
         let fault = faults::find(if is_action { "action" } else { name });
         fault.or_else(|| faults::FAULTS.iter().find(|fault| fault.class == name)).map(|fault| fault.class)
     }

@@ -95,7 +95,7 @@ fn describe_role(description: &Description, role: &Role) -> String {
 /// The faults that a system supports only because its description provides for them.
 fn changes(description: &Description) -> String {
     let members = description.roles.iter().any(|role| role.membership.is_some()).then_some("membership");
-    Vec::from_iter(members.into_iter().chain(description.features().downgrades.then_some("downgrade"))).join(", ")
+    Vec::from_iter(members.into_iter().chain(description.can_downgrade().then_some("downgrade"))).join(", ")
 }
 
 fn fault_row(fault: &FaultEntry) -> Value {
@@ -116,7 +116,7 @@ fn aims(fault: &FaultEntry) -> String {
         return String::new();
     }
     let aims =
-        [Some("ROLE"), fault.can_hit_process().then_some("ROLE.PROCESS"), fault.is_of_links().then_some("ROLE/ROLE")];
+        [Some("ROLE"), fault.can_hit_process().then_some("ROLE.PROCESS"), fault.is_link_fault().then_some("ROLE/ROLE")];
     Vec::from_iter(aims.into_iter().flatten().map(|aim| format!("{}:{aim}", fault.name))).join(", ")
 }
 

@@ -25,7 +25,7 @@ impl ProcessExecutor<'_> {
         // A user's script can request a call fault on any link, over the control `socket`. For that, the description
         // must list the fault (`Aim::split` drops its target), and no operator command may have its name.
         let scripts_may_request = self.socket.is_some()
-            && real.description.features().actions.iter().all(|action| action.name != Call::NAME)
+            && real.description.actions().iter().all(|action| action.name != Call::NAME)
             && real.description.nemesis.iter().any(|name| Aim::split(name).0 == Call::NAME);
         // The plan can ask for all calls to be proxied and recorded, even without a fault.
         let records = self.setup.plan.surroundings.proxy_calls;

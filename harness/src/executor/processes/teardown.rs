@@ -123,8 +123,6 @@ impl ProcessExecutor<'_> {
             nodes.insert(name.clone(), NodeFacts { pid: handle.pid, listen, nonsense });
         }
 
-        // Features are the system's optional abilities that plans may use.
-        let features = launch.real.as_ref().map(|real| real.description.features()).unwrap_or_default();
         RunFacts {
             nodes: Some(nodes),
             network: Some(self.network.facts()),
@@ -134,7 +132,7 @@ impl ProcessExecutor<'_> {
             wrong_clocks: self.clocks.disturbed_nodes(plan),
             // The faults that the system's tests requested over `socket`.
             scripted: self.socket.is_some().then(|| self.conductor.scripted_facts()),
-            ..self.conductor.facts(&features)
+            ..self.conductor.facts(launch.real.as_ref().map(|real| &real.description))
         }
     }
 }

@@ -22,7 +22,6 @@ use std::path::Path;
 use anyhow::{Context, Result, anyhow};
 use temblor_checkers::header::Header;
 use temblor_workloads::plan::Plan;
-use temblor_workloads::setting::Features;
 
 pub use cluster::{Cluster, Emitted, Input, NodeExit, PeerFrame, Reaction};
 pub use lockstep::Lockstep;
@@ -159,7 +158,7 @@ pub(crate) fn run_with_facts<C: Cluster>(
     let frames = world.network.frames_sent;
     let bytes = world.network.bytes_sent;
     let untraced = world.network.close_trace();
-    let facts = world.conductor.facts(&Features::default());
+    let facts = world.conductor.facts(None);
     let (recorder, Report { notes, aborted, failure, .. }) = world.conductor.into_parts();
     if let Some(failure) = failure {
         return Err(anyhow!(failure));

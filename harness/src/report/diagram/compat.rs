@@ -30,7 +30,7 @@ pub(super) fn message_ids(witness: &Witness) -> BTreeMap<u64, String> {
 /// The kind of a row with this note.
 pub(super) fn row_kind(note: &str) -> RowKind {
     if note.starts_with("killed") || note.starts_with("stopped by ") {
-        let is_of_disk = note.split(' ').filter_map(faults::find).any(FaultEntry::is_of_machines);
+        let is_of_disk = note.split(' ').filter_map(faults::find).any(FaultEntry::is_disk_or_clock_fault);
         return RowKind::Kill { has_separate_sentence: is_of_disk && !note.contains(", which ") };
     }
     if let Some(rest) = note.strip_prefix("action ") {

@@ -40,7 +40,7 @@ impl Hits {
         let Some(id) = op.id.or(op.of) else { return };
 
         let hit = self.0.entry(id).or_default();
-        hit.is_crash |= has_killed || faults::find(&op.f).is_some_and(|fault| fault.ends_lives());
+        hit.is_crash |= has_killed || faults::find(&op.f).is_some_and(|fault| fault.is_crash());
         match &op.node {
             Some(node) => hit.nodes.extend([node.clone()]),
             None => hit.nodes.extend(op.nodes.iter().cloned().chain(ends_of_links(op, evidence))),

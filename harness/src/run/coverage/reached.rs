@@ -4,11 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use temblor_workloads::setting::Features;
-
 use crate::host::text::clipped;
 use crate::run::conductor::Conductor;
 use crate::store::record::facts::{ReachedFacts, RunFacts};
+use crate::systems::daemons::Description;
 
 /// The most names of events to count; a user's node may report any.
 const EVENTS_MAX: usize = 100;
@@ -75,13 +74,15 @@ impl Reached {
 
 impl Conductor<'_> {
     /// The facts of `run.json` that the conductor knows. What the system declares is listed even if it never happened.
-    pub(crate) fn facts(&self, declared: &Features) -> RunFacts {
+    pub(crate) fn facts(&self, description: Option<&Description>) -> RunFacts {
+        let declared_actions = description.map(Description::actions).unwrap_or_default();
+        let declared_events = description.map(Description::event_names).unwrap_or_default();
         let Reached { elections, restarts, actions, events } = &self.reached;
         let succeeded = |name: &String| actions.get(name).map_or(0, |attempts| attempts.succeeded);
         let mut reached = ReachedFacts {
             restarts: *restarts,
-            actions: declared.actions.iter().map(|action| (action.name.clone(), succeeded(&action.name))).collect(),
-            events: declared.events.iter().map(|name| (name.clone(), 0)).chain(events.clone()).collect(),
+            actions: declared_actions.iter().map(|action| (action.name.clone(), succeeded(&action.name))).collect(),
+            events: declared_events.iter().map(|name| (name.clone(), 0)).chain(events.clone()).collect(),
             exits: Some(self.exit_count()).filter(|exits| *exits > 0),
             elections: (!self.leaders.is_empty()).then_some(*elections),
             background: self.user_tests.background.success_counts(&self.layout),

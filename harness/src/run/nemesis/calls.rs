@@ -95,7 +95,7 @@ impl Nemesis {
 
 impl CallFault {
     pub fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
-        let call = fault.fault.remote_call().expect("it is the fault of a call");
+        let call = fault.fault.remote_call().expect("it is the fault of a call").clone();
         let (op, links) = links::invoke(fault, cx)?;
 
         let ports = op.fields.ports.clone();

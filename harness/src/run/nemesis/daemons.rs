@@ -84,7 +84,7 @@ impl DaemonFault {
         let node = cx.running_target(fault)?;
 
         // A pause leaves the wait for readiness to an earlier fault; a kill takes it over.
-        if fault.fault.ends_lives() {
+        if fault.fault.is_crash() {
             stop_awaiting(daemon, node, others, cx);
         }
         if others.daemon_faults(node).any(|other| other.daemon == daemon && other.state != State::Restarted) {

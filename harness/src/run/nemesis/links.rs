@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 
 use temblor_checkers::faults::evidence::{Delays, LinkEvidence, PerLink};
-use temblor_workloads::faults::{View, class_of};
+use temblor_workloads::faults::class_of;
 use temblor_workloads::plan::{Fault, Kind, LEADER, Link};
 use temblor_workloads::shapes::around;
 
@@ -114,13 +114,11 @@ impl LinkFault {
 
 impl LinkEffect {
     fn of(kind: &Kind) -> Self {
-        match kind.view() {
-            View::Released(Kind::ResetConnections { .. }) => Self::Resets,
-            View::Released(Kind::HalfOpen { .. }) => Self::HalfOpens,
-            View::Released(Kind::Partition { .. }) => Self::Cuts,
-            View::Released(Kind::Delay { .. } | Kind::Jitter { .. } | Kind::Rate { .. } | Kind::Reorder { .. }) => {
-                Self::Delays
-            }
+        match kind {
+            Kind::ResetConnections { .. } => Self::Resets,
+            Kind::HalfOpen { .. } => Self::HalfOpens,
+            Kind::Partition { .. } => Self::Cuts,
+            Kind::Delay { .. } | Kind::Jitter { .. } | Kind::Rate { .. } | Kind::Reorder { .. } => Self::Delays,
             _ if class_of(kind) == "connection" => Self::DropsConnections,
             _ => Self::AffectsFrames,
         }

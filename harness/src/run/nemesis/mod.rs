@@ -136,17 +136,17 @@ impl Nemesis {
             kind if kind.changes_members() => {
                 MembershipChange::begin(fault, others, cx).map(RunningFault::MembershipChange)
             }
-            kind if kind.ends_lives() => Reboot::begin(fault, others, cx).map(RunningFault::Reboot),
+            kind if kind.is_crash() => Reboot::begin(fault, others, cx).map(RunningFault::Reboot),
             Kind::Pause { .. } => Pause::begin(fault, cx).map(RunningFault::Pause),
             Kind::Stutter { .. } => Stutter::begin(fault, cx).map(RunningFault::Stutter),
             Kind::Action { .. } => Action::begin(fault, cx).map(RunningFault::Action),
             kind if kind.needs_disk() || kind.is_of_clock() => {
                 MachineFault::begin(fault, cx).map(RunningFault::Machine)
             }
-            kind if kind.remote_call().is_some() => CallFault::begin(fault, cx).map(RunningFault::Call),
+            Kind::Call(_) => CallFault::begin(fault, cx).map(RunningFault::Call),
             Kind::Flap { .. } => Flap::begin(fault, cx).map(RunningFault::Flap),
             kind => {
-                assert!(find(name_of(kind)).is_some_and(FaultEntry::is_of_links), "every other fault acts on links");
+                assert!(find(name_of(kind)).is_some_and(FaultEntry::is_link_fault), "every other fault acts on links");
                 LinkFault::begin(fault, cx).map(RunningFault::Links)
             }
         }

@@ -48,7 +48,7 @@ impl Conductor<'_> {
     /// Whether a fault of the plan or of a script may lead to the restart of a node.
     pub(super) fn has_restarting_faults(&self) -> bool {
         let mut faults = self.task.plan.faults.iter().chain(self.scripts.faults.values().map(|fault| &**fault));
-        faults.any(|Fault { fault, .. }| fault.ends_lives() || fault.needs_disk() || fault.changes_version())
+        faults.any(|Fault { fault, .. }| fault.is_crash() || fault.needs_disk() || fault.changes_version())
     }
 
     /// Gives a restarted node more time, once, if lag explains why it is not ready. Otherwise begins the drain.

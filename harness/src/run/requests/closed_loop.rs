@@ -88,7 +88,7 @@ impl Conductor<'_> {
         self.requests.closed_loop.faults_begun += 1;
 
         // In a plan without operations, a plain crash starts the time in which later faults may wait for their calls.
-        if kind.ends_lives() && !kind.needs_disk() && self.task.plan.operations.is_empty() {
+        if kind.is_crash() && !kind.needs_disk() && self.task.plan.operations.is_empty() {
             self.requests.closed_loop.done_ns = Some(self.now_ns);
         }
     }

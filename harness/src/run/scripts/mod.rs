@@ -280,8 +280,7 @@ impl Conductor<'_> {
 
             // Record how long the fault lasted. An instant fault has no duration, unless it keeps a node down.
             let faults = self.scripts.validation.iter_mut().flat_map(|(_, plan)| &mut plan.faults);
-            for fault in
-                faults.filter(|fault| fault.id == *id && (!fault.fault.is_instant() || fault.fault.ends_lives()))
+            for fault in faults.filter(|fault| fault.id == *id && (!fault.fault.is_instant() || fault.fault.is_crash()))
             {
                 let begun_us = fault.when.earliest_us_mut().map_or(0, |at_us| *at_us);
                 fault.for_us = Some(now_us.saturating_sub(begun_us).max(1));

@@ -49,7 +49,7 @@ impl Conductor<'_> {
         })?;
 
         // A fault without victims would otherwise kill the script's machine too.
-        let hits_all_nodes = fault.ends_lives() && fault.victims().is_empty() && self.layout.roles.len() > 1;
+        let hits_all_nodes = fault.is_crash() && fault.victims().is_empty() && self.layout.roles.len() > 1;
         let on = injection.on.or_else(|| hits_all_nodes.then(|| self.layout.roles[0].name.clone().into()));
         Ok(Fault { id, when, for_us: injection.for_us, on, fault })
     }
@@ -69,13 +69,13 @@ impl Conductor<'_> {
 
         let servers = (0..self.nodes.len()).filter(|node| self.layout.role(*node).has_daemons);
         let servers = Vec::from_iter(servers.map(|node| self.name(node)));
-        let actions = Vec::from_iter(self.scripts.validation.iter().flat_map(|(setting, _)| &setting.features.actions));
+        let actions = Vec::from_iter(self.scripts.validation.iter().flat_map(|(setting, _)| &setting.actions));
 
         let mut fault_value = match (find(name), nodes.as_slice()) {
             (_, [node]) if actions.iter().any(|action| action.name == name) => {
                 json!({ "action": { "name": name, "node": node } })
             }
-            (Some(entry), nodes) if entry.is_of_links() => link_fault_json(entry, nodes, &to.unwrap_or(servers))?,
+            (Some(entry), nodes) if entry.is_link_fault() => link_fault_json(entry, nodes, &to.unwrap_or(servers))?,
             (Some(_), _) if to.is_some() => {
                 return Err(format!("`--to` applies only to network faults, not to {name}"));
             }

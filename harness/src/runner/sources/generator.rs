@@ -261,7 +261,7 @@ pub(crate) fn is_beyond_maelstrom(requested: &str) -> bool {
     // The exception is `disk`, which also has ordinary faults. A class never selects a fault that was added in a later
     // release (`is_added`), so that old seeds keep their plans.
     FAULTS.iter().any(|fault| {
-        fault.is_opt_in() && (fault.name == name || fault.class == name && name != "disk" && !fault.is_added())
+        fault.is_opt_in() && (fault.name == name || fault.class == name && name != "disk" && !fault.is_only_by_name())
     })
 }
 

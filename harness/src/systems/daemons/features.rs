@@ -1,5 +1,5 @@
 //! The optional keys of a description that shape its plans: the request rate, the adapter's abilities, actions, events
-//! and disks. This file checks these keys, and sums them up for the planner as [`Features`].
+//! and disks. This file checks these keys, and sums them up for the planner as a [`Setting`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer};
 use temblor_checkers::applied::INSTALLED;
 use temblor_workloads::faults::{FAULTS, find};
 use temblor_workloads::plan::{EVENTS, Profile};
-use temblor_workloads::setting::{Action, Features, Role};
+use temblor_workloads::setting::{Action, Role, Setting};
 use temblor_workloads::workloads;
 use toml::{Spanned, Value};
 
@@ -86,36 +86,61 @@ impl Description {
         stated
     }
 
-    /// The optional abilities of the system that plans may use. An adapter's ability counts only if all adapters have
-    /// it.
-    pub(crate) fn features(&self) -> Features {
+    /// The part of a cluster's setting that only a description declares. An adapter's ability counts only if all
+    /// adapters have it.
+    pub(crate) fn setting(&self, nodes: &[String]) -> Setting {
         let supports = |ability| self.adapters().all(|adapter| adapter.supports.contains(&ability));
-        let events: BTreeSet<String> = self.roles.iter().flat_map(|role| self.events_of(role)).collect();
-
-        let mut features = Features::default();
-        features.deletes = supports(Support::Delete);
-        features.large_values = supports(Support::LargeValues);
-        features.renewals = supports(Support::Renew);
-        features.repeats_elements = supports(Support::RepeatedElements);
-        features.updates = supports(Support::Update);
-        for action in &self.action {
-            let action = Action::new(action.name.get_ref(), action.on);
-            // Several roles may have the same action.
-            if !features.actions.contains(&action) {
-                features.actions.push(action);
-            }
-        }
-
-        features.events = events.into_iter().collect();
-        features.survives = self.survives.iter().map(|name| name.get_ref().clone()).collect();
-        features.downgrades = self.upgrade.downgrade != Downgrade::Never;
+        let mut unavailable = Vec::new();
         // temblor can't shut down the server of a suite without the suite's knowledge.
         if self.has_suite() {
-            features.unavailable.extend(find("shutdown").map(|fault| fault.class.to_owned()));
+            unavailable.extend(find("shutdown").map(|fault| fault.class.to_owned()));
         }
-        features.fixed_primary = self.fixed_primary;
-        features.lease_ms = self.lock.map(|lock| lock.lease);
-        features
+
+        Setting {
+            deletes: supports(Support::Delete),
+            large_values: supports(Support::LargeValues),
+            renewals: supports(Support::Renew),
+            repeats_elements: supports(Support::RepeatedElements),
+            updates: supports(Support::Update),
+            actions: self.actions(),
+            events: self.event_names(),
+            survives: self.survives.iter().map(|name| name.get_ref().clone()).collect(),
+            unavailable,
+            roles: self.role_settings(nodes),
+            downgrades: self.can_downgrade(),
+            fixed_primary: self.fixed_primary,
+            lease_ms: self.lease_ms(),
+            patience_us: Some(self.model.patience),
+            ..Setting::default()
+        }
+    }
+
+    /// The system's actions, each once. Several roles may have the same one.
+    pub(crate) fn actions(&self) -> Vec<Action> {
+        let mut actions = Vec::new();
+        for action in &self.action {
+            let action = Action::new(action.name.get_ref(), action.on);
+            if !actions.contains(&action) {
+                actions.push(action);
+            }
+        }
+        actions
+    }
+
+    /// The names of the events that the system's logs show, sorted.
+    pub(crate) fn event_names(&self) -> Vec<String> {
+        let events: BTreeSet<String> = self.roles.iter().flat_map(|role| self.events_of(role)).collect();
+        events.into_iter().collect()
+    }
+
+    /// Whether an upgraded node can go back to the old version.
+    pub(crate) fn can_downgrade(&self) -> bool {
+        self.upgrade.downgrade != Downgrade::Never
+    }
+
+    /// The lease of the system's locks, if the description names one.
+    pub(crate) fn lease_ms(&self) -> Option<u64> {
+        self.lock.map(|lock| lock.lease)
     }
 
     /// Whether all adapters can broadcast and deliver long texts.
@@ -148,7 +173,7 @@ impl Description {
 
     /// Checks that each entry of `survives` is a disk or clock fault, or a class of them.
     fn check_survives(&self) -> Result<(), Mistake> {
-        let faults = FAULTS.iter().filter(|fault| fault.is_of_machines());
+        let faults = FAULTS.iter().filter(|fault| fault.is_disk_or_clock_fault());
         let known: BTreeSet<&str> = faults.flat_map(|fault| [fault.name, fault.class]).collect();
         let Some(claim) = self.survives.iter().find(|claim| !known.contains(claim.get_ref().as_str())) else {
             return Ok(());

@@ -63,8 +63,9 @@ impl Description {
     /// The guarantees that the judge holds the system to, in any run.
     pub(crate) fn guarantees(&self) -> Guarantees {
         let is_claimed = |name: &str| self.survives.iter().any(|claim| claim.get_ref() == name);
-        let survived =
-            FAULTS.iter().filter(|fault| fault.is_of_machines() && (is_claimed(fault.name) || is_claimed(fault.class)));
+        let survived = FAULTS
+            .iter()
+            .filter(|fault| fault.is_disk_or_clock_fault() && (is_claimed(fault.name) || is_claimed(fault.class)));
         let mut guarantees = Guarantees::default();
         guarantees.survives = survived.map(|fault| fault.name.to_owned()).collect();
 

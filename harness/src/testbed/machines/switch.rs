@@ -14,7 +14,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::sync::Arc;
 
-use temblor_workloads::faults::{Effect, View};
 use temblor_workloads::link::{ActiveFault, FaultEffect, Frame};
 use temblor_workloads::plan::{Kind, PartitionMode};
 
@@ -364,8 +363,8 @@ impl Switch {
 
     /// Begins a fault on these links.
     pub fn apply(&mut self, id: u32, kind: &Kind, links: &[(usize, usize)]) {
-        // A silent drop is like half-open, but the opener is reset only when it next sends. Only `view` identifies it.
-        let is_silently_dropped = matches!(kind.view(), View::Added { effect: Effect::SilentDrop(_), .. });
+        // A silent drop is like half-open, but the opener is reset only when it next sends.
+        let is_silently_dropped = matches!(kind, Kind::SilentDrop { .. });
         for (from, to) in links {
             let fault = ActiveFault::on_link(id, kind, (&self.names[*from], &self.names[*to]));
             let fault = fault.expect("a fault of processes is none of the network's");

@@ -19,7 +19,7 @@ const CONTENDERS: u64 = 8;
 impl PlanBuilder<'_> {
     /// In most runs of a real system, some clients keep their locks until the end.
     pub(in crate::draw) fn maybe_add_long_holders(&mut self) {
-        let can_renew = self.setting.main_request() == Ask::Acquire && self.setting.features.renewals;
+        let can_renew = self.setting.main_request() == Ask::Acquire && self.setting.renewals;
         if can_renew && !self.plan.operations.is_empty() && !self.rng.one_in(4) {
             let begin_us = self.rng.random_range(0..=self.plan.length_us / 8);
             self.add_long_holders(begin_us..self.plan.length_us);
@@ -30,7 +30,7 @@ impl PlanBuilder<'_> {
     pub(in crate::draw) fn add_long_holders(&mut self, time: Range<u64>) {
         let nodes = self.setting.serving_nodes();
         let lasts_us = time.end.min(self.plan.length_us).saturating_sub(time.start);
-        let lease_us = self.setting.features.lease_ms.unwrap_or(LEASE_MS) * 1_000;
+        let lease_us = self.setting.lease_ms.unwrap_or(LEASE_MS) * 1_000;
         let unused_key = self.plan.operations.iter().map(|operation| operation.key + 1).max();
         let Some(first_key) = unused_key.filter(|_| !nodes.is_empty() && lasts_us > 0) else { return };
 

@@ -7,7 +7,7 @@
 
 use crate::draw::{PlanBuilder, steady_request_count};
 use crate::plan::{Ask, Operation, When};
-use crate::setting::Features;
+use crate::setting::Setting;
 
 /// The number of consecutive requests that use the same keys.
 const REQUESTS_PER_KEY_SET: u64 = 200;
@@ -70,7 +70,7 @@ impl PlanBuilder<'_> {
 
     /// How many requests use the same keys.
     fn requests_per_key_set(&self) -> u64 {
-        let Features { renewals, updates, .. } = self.setting.features;
+        let Setting { renewals, updates, .. } = *self.setting;
         match self.setting.main_request() {
             _ if !self.setting.is_real() => REQUESTS_PER_KEY_SET,
             Ask::Acquire if renewals || updates => {
@@ -86,7 +86,7 @@ impl PlanBuilder<'_> {
     /// The factor by which the lease exceeds the default one. Holders of long leases keep their locks for longer, so
     /// both the number of locks and the time that each is in use grow by this factor.
     fn lease_factor(&self) -> u64 {
-        let lease_ms = self.setting.features.lease_ms.filter(|_| self.setting.main_request() == Ask::Acquire);
+        let lease_ms = self.setting.lease_ms.filter(|_| self.setting.main_request() == Ask::Acquire);
         lease_ms.map_or(1, |ms| (ms / crate::workloads::LEASE_MS).max(1))
     }
 
@@ -98,8 +98,8 @@ impl PlanBuilder<'_> {
         // `temblor test` compares the cost of a request with that in Maelstrom, where half of them are reads.
         let has_equal_weights = self.imitates_maelstrom() && Ask::Look.belongs_to(main_request);
         let weight = |ask: Ask| if has_equal_weights { 1 } else { ask.weight() };
-        let features = &self.setting.features;
-        let is_offered = |ask: &Ask| is_mixed && ask.belongs_to(main_request) && ask.unsupported_by(features).is_none();
+        let is_offered =
+            |ask: &Ask| is_mixed && ask.belongs_to(main_request) && ask.unsupported_by(self.setting).is_none();
         let offered = || Ask::ALL.iter().copied().filter(is_offered);
 
         // Draw the type by weight.
@@ -133,7 +133,7 @@ mod tests {
     use crate::draw::tests::setting;
     use crate::draw::{Wishes, draw, due_us};
     use crate::plan::{Ask, Plan};
-    use crate::setting::{Features, Setting};
+    use crate::setting::Setting;
     use crate::validity::{check, check_against};
 
     fn of(asks: Ask, workload: &str) -> Plan {
@@ -160,9 +160,15 @@ mod tests {
 
     /// Valid plans of 6,000 requests for a real system that supports everything.
     fn of_real(asks: Ask, workload: &str) -> Vec<Plan> {
-        let features =
-            Features { deletes: true, large_values: true, renewals: true, updates: true, ..Features::default() };
-        let system = Setting { asks, features, patience_us: Some(1_000_000), ..setting(3) };
+        let system = Setting {
+            asks,
+            deletes: true,
+            large_values: true,
+            renewals: true,
+            updates: true,
+            patience_us: Some(1_000_000),
+            ..setting(3)
+        };
         let (workload, nemesis) = (workload.to_owned(), vec!["pause".to_owned()]);
         let options = Wishes { workload, nemesis, length_us: 20_000_000, rate: 300, ..Wishes::default() };
         let plans: Vec<Plan> = (0..20).map(|seed| draw(&system, &options, seed).expect("it can be drawn")).collect();

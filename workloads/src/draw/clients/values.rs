@@ -23,7 +23,7 @@ impl PlanBuilder<'_> {
                 self.spread_cold_keys();
             }
         }
-        if self.setting.features.large_values && !self.rng.one_in(3) {
+        if self.setting.large_values && !self.rng.one_in(3) {
             self.draw_sizes();
         }
         self.enlarge_scene_values();
@@ -70,8 +70,7 @@ impl PlanBuilder<'_> {
         let steady_count = self.steady_count;
         let operation_count = self.plan.operations.len();
         for nth in 0..count {
-            let second_change =
-                if self.setting.features.deletes && self.rng.one_in(3) { Ask::Delete } else { Ask::Write };
+            let second_change = if self.setting.deletes && self.rng.one_in(3) { Ask::Delete } else { Ask::Write };
             let asks = [Ask::Write].into_iter().chain(self.rng.one_in(2).then_some(second_change)).chain([Ask::Read]);
             let begin_us = self.time_in_interval(nth, count);
             let mut index = self.plan.operations.partition_point(|operation| due_us(&operation.when) < begin_us);

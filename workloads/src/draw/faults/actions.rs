@@ -14,7 +14,7 @@ const RUNS_MAX: usize = 500;
 impl PlanBuilder<'_> {
     /// Draws the action with this name, or else a random one. It runs on `node` if its role allows that.
     pub(in crate::draw) fn draw_action(&mut self, name: Option<&str>, node: Option<&str>) -> Kind {
-        let named = name.and_then(|name| self.setting.features.action(name));
+        let named = name.and_then(|name| self.setting.action(name));
         let Action { name, on, .. } = named.cloned().unwrap_or_else(|| self.rng.any_of(&self.actions));
 
         let nodes = self.plan.nodes.clone();

@@ -27,7 +27,7 @@ impl PlanBuilder<'_> {
         }
 
         let is_downgrade_requested = allowed_faults.iter().any(|allowed| allowed.fault.name == "downgrade");
-        let downgrades_too = is_downgrade_requested || self.setting.features.downgrades && self.rng.one_in(3);
+        let downgrades_too = is_downgrade_requested || self.setting.downgrades && self.rng.one_in(3);
         // Sometimes turn back half-way. Not with several roles, since each that was named has to get the new version.
         if downgrades_too
             && allowed_faults.iter().all(|allowed| allowed.role == allowed_faults[0].role)

@@ -1,7 +1,7 @@
 //! Aims a fault of a saved plan at other steps, because the program no longer takes the step that it waited for.
 
 use super::{Access, RemoteCall, Step};
-use crate::faults::{Call, Effect, View};
+use crate::faults::Call;
 use crate::plan::{Anchor, Behaviour, Fault, IoPoint, Kind, Seen, When};
 
 /// The occurrences of a step up to this one are all tried. So are the last one, and the one that the fault had.
@@ -16,8 +16,8 @@ impl Fault {
             let event = Behaviour::Calls(*call, file.as_deref().unwrap_or("*")).to_string();
             return Some(event.trim_start_matches("disk:").to_owned());
         }
-        match self.fault.view() {
-            View::Added { effect: Effect::Call(call), .. } => Some(call.name.unwrap_or_else(|| "a call".to_owned())),
+        match &self.fault {
+            Kind::Call(call) => Some(call.name.clone().unwrap_or_else(|| "a call".to_owned())),
             _ => self.clone().awaited_event().cloned(),
         }
     }
@@ -43,11 +43,11 @@ impl Fault {
                 point.nth = moved(point.nth)?;
                 return Some(fault);
             }
-            let View::Added { effect: Effect::Call(original), links } = self.fault.view() else { return None };
+            let Kind::Call(original) = &self.fault else { return None };
             if original.payload.is_some() {
                 return None;
             }
-            fault.fault = Kind::added(&Effect::Call(Call { nth: moved(original.nth)?, ..original }), links.to_vec());
+            fault.fault = Kind::Call(Call { nth: moved(original.nth)?, ..original.clone() });
             Some(fault)
         };
         [1, -1, 2].into_iter().filter_map(shifted).collect()
@@ -56,7 +56,7 @@ impl Fault {
     /// Copies of this fault at similar remote calls, if it counts the calls with one payload. Once the payload of its
     /// call has changed, the fault hits a sibling, and the intended call is among the first of another kind.
     pub fn at_similar_calls(&self, steps: &[Step]) -> Vec<Self> {
-        let View::Added { effect: Effect::Call(original), links } = self.fault.view() else { return Vec::new() };
+        let Kind::Call(original) = &self.fault else { return Vec::new() };
         let Some(name) = original.name.as_ref().filter(|_| original.payload.is_some()) else { return Vec::new() };
         let mut variants = Vec::new();
         for (step, kind) in steps.iter().filter_map(|step| Some((step, RemoteCall::of(step)?))) {
@@ -64,15 +64,15 @@ impl Fault {
             if kind.name.split(" (").next() == name.split(" (").next() && Some(kind.port) == original.port {
                 // Among calls of the original kind, prefer those near the original one. Among the others, prefer the
                 // first.
-                let closest_nth = if kind.aim(&original, original.nth) == original { original.nth } else { 0 };
+                let closest_nth = if kind.aim(original, original.nth) == *original { original.nth } else { 0 };
                 variants.extend(
-                    step.calls.iter().map(|call| (call.nth.abs_diff(closest_nth), kind.aim(&original, call.nth))),
+                    step.calls.iter().map(|call| (call.nth.abs_diff(closest_nth), kind.aim(original, call.nth))),
                 );
             }
         }
         variants.sort_by_key(|(distance, _)| *distance);
-        let others = variants.into_iter().map(|(_, call)| call).filter(|call| *call != original).take(SIMILAR_MAX);
-        others.map(|call| Self { fault: Kind::added(&Effect::Call(call), links.to_vec()), ..self.clone() }).collect()
+        let others = variants.into_iter().map(|(_, call)| call).filter(|call| call != original).take(SIMILAR_MAX);
+        others.map(|call| Self { fault: Kind::Call(call), ..self.clone() }).collect()
     }
 
     /// Copies of this fault that wait for `step` instead: a disk call, a remote call or an event. None if the fault
@@ -91,15 +91,15 @@ impl Fault {
                     variants.push(fault.clone());
                 }
             }
-        } else if let View::Added { effect: Effect::Call(original), links } = self.fault.view() {
+        } else if let Kind::Call(original) = &self.fault {
             let Some(kind) = RemoteCall::of(step) else { return variants };
             // The call that the fault was for may now be any of those that can write.
             let writes = step.calls.iter().filter(|call| call.access != Access::Reads && original.payload.is_some());
             let mut to_try = occurrences(original.nth, step.times);
             to_try.extend(Vec::from_iter(writes.map(|call| call.nth).filter(|nth| !to_try.contains(nth))));
             for nth in to_try {
-                let call = kind.aim(&original, nth);
-                variants.push(Self { fault: Kind::added(&Effect::Call(call), links.to_vec()), ..self.clone() });
+                let call = kind.aim(original, nth);
+                variants.push(Self { fault: Kind::Call(call), ..self.clone() });
             }
         } else if let Some(event) = fault.awaited_event()
             && event_prefix(event) == event_prefix(&step.event)

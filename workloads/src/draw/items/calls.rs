@@ -15,7 +15,7 @@ use super::script::Script;
 use super::situations::{Situation, State};
 use super::{Access, Item, ItemPlanner, Occurrence, Recordings, RemoteCall, Step, Task};
 use crate::chance::mix;
-use crate::faults::{Call, Delivery, Effect, Hold, Response};
+use crate::faults::{Call, Delivery, Hold, Response};
 use crate::plan::{Condition, Kind, Link, Plan};
 use crate::setting::Crashes;
 
@@ -71,13 +71,13 @@ pub(super) enum Requests {
 #[derive(Clone, Debug)]
 pub(super) struct CallFault {
     fault: Call,
-    links: Vec<Link>,
     /// The fault for round [`BY_POSITION`], which ignores the call's payload and the parts of its path.
     by_position: Call,
 }
 
 impl CallFault {
     fn new(fault: Call, links: Vec<Link>, call: &RemoteCall, occurrence: &Occurrence) -> Self {
+        let fault = Call { links, ..fault };
         let mut by_position = Call { payload: None, nth: occurrence.position, ..fault.clone() };
         if let Some(name) = call.loose_name()
             && occurrence.loose_position > 0
@@ -86,13 +86,13 @@ impl CallFault {
             by_position.exact = false;
             by_position.nth = occurrence.loose_position;
         }
-        Self { fault, links, by_position }
+        Self { fault, by_position }
     }
 
     pub fn kind(&self, by_position: bool) -> Kind {
         let fault = if by_position { &self.by_position } else { &self.fault };
         // `Kind` is a fault as a plan stores it, not a kind of call.
-        Kind::added(&Effect::Call(fault.clone()), self.links.clone())
+        Kind::Call(fault.clone())
     }
 }
 
@@ -203,7 +203,7 @@ impl ItemPlanner {
             held("closed after a write", Response::Close, &Hold::Write),
             held("reply after a write", Response::Reply, &Hold::Write),
         ];
-        for hold in self.setting.features.actions.iter().map(|action| Hold::Action(action.name.clone())) {
+        for hold in self.setting.actions.iter().map(|action| Hold::Action(action.name.clone())) {
             faults.extend([
                 held("500 after an action", Response::Status(500), &hold),
                 held("closed after an action", Response::Close, &hold),
@@ -343,7 +343,7 @@ impl Script<'_> {
     fn send_one_at_a_time(&mut self, nodes: &[String], requests: Requests) {
         let count = match requests {
             Requests::First => 1,
-            Requests::Later => REQUESTS.max(2 * self.planner.setting.features.requests.len() as u64),
+            Requests::Later => REQUESTS.max(2 * self.planner.setting.requests.len() as u64),
         };
         for (nth, node) in (0..count).zip(nodes.iter().cycle()) {
             // The first two requests are writes. The others get a random type.

@@ -36,19 +36,19 @@ impl Item {
 impl ItemPlanner {
     /// Sets the connections that the system's nodes have opened in earlier runs.
     pub fn set_connections(&mut self, connections: Vec<ConnectionKind>) {
-        self.setting.features.connections = connections;
+        self.setting.connections = connections;
     }
 
     pub(super) fn connection_items(&self) -> Vec<Item> {
         // Until a run has shown the connections, they are guessed from the description.
-        let is_guess = !self.has_first_start && self.setting.features.connections.is_empty();
+        let is_guess = !self.has_first_start && self.setting.connections.is_empty();
         let kinds = if is_guess { self.setting.likely_connections() } else { self.setting.observed_connections() };
         let items = kinds.iter().filter_map(|kind| self.items_of_connection(kind)).flatten();
         items.filter(|item| !is_guess || item.is_early()).collect()
     }
 
     fn items_of_connection(&self, kind: &ConnectionKind) -> Option<Vec<Item>> {
-        let roles = &self.setting.features.roles;
+        let roles = &self.setting.roles;
         let role_index = roles.iter().position(|role| role.name == kind.client)?;
         let role = &roles[role_index];
         let penalty = match role.is_server() {
@@ -116,7 +116,7 @@ impl Script<'_> {
         self.send(&serving, count.max(1), Some(lasts_us), RequestMix::Usual);
         // Small and large messages often take different paths through a client.
         let has_large_values = matches!(pattern, BreakPattern::TwiceOnSlowLink(_)) != (self.round % 2 == 1);
-        if has_large_values && self.builder.setting.features.large_values {
+        if has_large_values && self.builder.setting.large_values {
             self.builder.deferred.large_value_times.push(begin_us..self.now_us);
         }
 

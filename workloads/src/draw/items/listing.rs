@@ -107,18 +107,18 @@ impl ItemPlanner {
 
     /// Whether the role at this position is neither the main one, nor a checked client, nor a server of main clients.
     fn is_dependency(&self, role: usize) -> bool {
-        let roles = &self.setting.features.roles;
+        let roles = &self.setting.roles;
         role > 0 && if roles[role].is_server() { roles[0].is_server() } else { !roles[role].is_checked }
     }
 
     /// The situations that a role can have. Those of one state are ordered from short to long.
     fn candidates<'a>(&'a self, role: usize, recordings: &'a Recordings) -> Vec<Candidate<'a>> {
-        let are_clients = self.setting.has_roles() && self.setting.features.roles[role].processes.is_empty();
+        let are_clients = self.setting.has_roles() && self.setting.roles[role].processes.is_empty();
         if are_clients {
             return Vec::new();
         }
 
-        let actions = self.roles[role].features.actions.iter().cloned().map(State::Acts);
+        let actions = self.roles[role].actions.iter().cloned().map(State::Acts);
         let writes_max = WRITING_MAX * u64::from(self.options.rate);
         let mut candidates = Vec::new();
         for state in STATES.into_iter().chain(actions) {
@@ -174,7 +174,7 @@ impl Listing<'_> {
 
     /// A recording of each situation, and the injections for those that have been recorded.
     fn recordings_and_injections(&self) -> Vec<Item> {
-        let declared = &self.planner.roles[self.role].features.events;
+        let declared = &self.planner.roles[self.role].events;
         let lacks_event = declared.iter().any(|event| !self.is_recorded(event));
         let mut items = Vec::new();
         for (at, candidate) in self.candidates.iter().enumerate() {
@@ -342,7 +342,7 @@ impl Listing<'_> {
 
     /// Whether an event is declared, and does not occur in ordinary service.
     fn is_specific_event(&self, event: &str) -> bool {
-        let is_declared = self.planner.roles[self.role].features.events.iter().any(|declared| declared == event);
+        let is_declared = self.planner.roles[self.role].events.iter().any(|declared| declared == event);
         is_declared && !self.situations_with(event).any(|other| matches!(other.state, State::Follows | State::Leads))
     }
 

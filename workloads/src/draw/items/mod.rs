@@ -255,7 +255,7 @@ impl ItemPlanner {
 
     /// Whether the role at this position consists of clients.
     fn is_client_role(&self, role: usize) -> bool {
-        self.setting.has_roles() && !self.setting.features.roles[role].is_server()
+        self.setting.has_roles() && !self.setting.roles[role].is_server()
     }
 
     /// Whether neither requests nor tests make any load, so that the programs have to make their own.

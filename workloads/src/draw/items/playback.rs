@@ -74,14 +74,14 @@ impl Script<'_> {
     /// Whether the nodes of the victim's role may depend on each other, unlike the clients of a server.
     pub fn has_peers(&self) -> bool {
         let setting = &self.planner.setting;
-        let role = &setting.features.roles[self.situation.role];
+        let role = &setting.roles[self.situation.role];
         !self.planner.is_client_role(self.situation.role) || setting.roles_communicate(role, role)
     }
 
     /// Whether the other nodes have to serve while the first one is isolated. Only the main role (0) can have a fixed
     /// primary, without which nothing is served.
     pub fn has_failover(&self) -> bool {
-        self.situation.role > 0 || !self.planner.setting.features.fixed_primary
+        self.situation.role > 0 || !self.planner.setting.fixed_primary
     }
 
     /// The largest minority that has neither the first node nor the last one.
@@ -236,7 +236,7 @@ impl Script<'_> {
         let Prelude { writes, is_long, .. } = self.situation.prelude;
         let begin_us = self.now_us;
         self.send(nodes, writes.max(FEW_WRITES), None, RequestMix::WritesOnly);
-        if is_long && self.builder.setting.features.large_values {
+        if is_long && self.builder.setting.large_values {
             // The writes in this time get large values when the plan is finished.
             self.builder.deferred.large_value_times.push(begin_us..self.now_us);
         }

@@ -174,7 +174,7 @@ impl<'a> Script<'a> {
     /// servers. Clients keep their links to a server if possible, so that they see what it does alone.
     pub fn far_ends(&self, allowed: &AllowedFault, near: &[String]) -> Vec<String> {
         let system = &self.planner.setting;
-        let own_role = &system.features.roles[self.situation.role];
+        let own_role = &system.roles[self.situation.role];
         let nodes_of = |roles: &[&RoleSetting]| {
             Vec::from_iter(roles.iter().flat_map(|role| &role.nodes).filter(|node| !near.contains(node)).cloned())
         };
@@ -212,7 +212,7 @@ impl<'a> Script<'a> {
     pub fn add_fault(&mut self, when: When, aim: Option<Aim>, kind: Kind) -> u32 {
         let id = self.builder.add_fault(when, None, kind);
         // The default aim is the victim's role, the only one in the builder's setting.
-        let role = if self.planner.setting.has_roles() { self.builder.setting.features.roles.first() } else { None };
+        let role = if self.planner.setting.has_roles() { self.builder.setting.roles.first() } else { None };
         self.builder.plan.faults.last_mut().expect("it was just added").on =
             aim.or(role.map(|role| Aim::at(&role.name)));
         id

@@ -120,7 +120,7 @@ impl Situation {
             State::FirstStart => "starts for the first time",
         };
 
-        let prefix = match role.features.roles.first() {
+        let prefix = match role.roles.first() {
             Some(role) if planner.setting.has_roles() => format!("{}: ", role.name),
             _ => String::new(),
         };

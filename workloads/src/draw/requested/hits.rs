@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use crate::draw::timeline::{Timeline, is_blocking};
 use crate::draw::{due_us, overlaps};
-use crate::faults::{class_of, name_of};
+use crate::faults::{Call, name_of};
 use crate::plan::{Anchor, Fault, Kind, LEADER, Link, Seen, When};
 
 /// A pause of a node that is killed later needs this long to show, us.
@@ -43,7 +43,10 @@ impl Timeline<'_> {
                 let finds_node = finds_node && !self.is_paused(LEADER, begin_us..begin_us + 1);
                 finds_node && begin_us < end_us && self.victims.death_us(node) > visible_until
             }
-            Kind::Partition { cut: links, .. } | Kind::HalfOpen { links } => {
+            Kind::Partition { cut: links, .. }
+            | Kind::HalfOpen { links }
+            | Kind::SilentDrop { links }
+            | Kind::Call(Call { links, .. }) => {
                 links.iter().any(|link| self.is_link_active(link, begin_us..end_us))
                     && self.has_requests_in(begin_us, end_us)
             }
@@ -115,7 +118,5 @@ impl Timeline<'_> {
 /// Whether `wanted` names this fault, its class or its action. A class excludes the faults that are newer than it, so
 /// that old seeds keep their plans.
 pub(in crate::draw) fn matches_request(wanted: &str, kind: &Kind) -> bool {
-    wanted == name_of(kind)
-        || wanted == class_of(kind) && !kind.is_newer_than_class()
-        || matches!(kind, Kind::Action { name, .. } if name == wanted)
+    wanted == name_of(kind) || kind.is_in_class(wanted) || matches!(kind, Kind::Action { name, .. } if name == wanted)
 }

@@ -13,7 +13,6 @@ use rand::seq::SliceRandom;
 
 use crate::draw::links::labelled_partition;
 use crate::draw::{PlanBuilder, due_us, overlaps};
-use crate::faults::View;
 use crate::faults::class_of;
 use crate::plan::{AroundLeader, Direction, Fault, Kind, LEADER, Link, PartitionMode, When};
 use crate::shapes::SPLIT;
@@ -183,12 +182,7 @@ impl PlanBuilder<'_> {
             return 0;
         }
 
-        // `Released` excludes newer kinds of fault that are only stored as partitions.
-        let cuts = self
-            .plan
-            .faults
-            .iter()
-            .filter(|fault| matches!(fault.fault.view(), View::Released(Kind::Partition { .. })));
+        let cuts = self.plan.faults.iter().filter(|fault| matches!(fault.fault, Kind::Partition { .. }));
         let cuts: Vec<u64> = cuts.map(|fault| due_us(&fault.when)).filter(|begin_us| *begin_us <= latest_us).collect();
         match cuts.len() {
             count if count > 0 && self.plan.requested.len() > 1 => cuts[self.rng.random_range(0..count)],

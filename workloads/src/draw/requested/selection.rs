@@ -15,7 +15,7 @@ use crate::workloads::{self, WORKLOADS, Workload};
 
 /// The actions to draw from: those that were named, or all if `ACTION` (the fault that runs them) or its class was.
 pub(in crate::draw) fn actions(setting: &Setting, options: &Wishes) -> Vec<Action> {
-    let mut actions = setting.features.actions.clone();
+    let mut actions = setting.actions.clone();
     actions.retain(|action| options.nemesis.iter().any(|name| selects_action(name.trim(), action, setting)));
     actions
 }
@@ -33,7 +33,7 @@ pub(in crate::draw) fn workload(name: &str, setting: &Setting) -> Result<&'stati
         // `Own` requests have free-form bodies. Some bundled workloads use them, but if the description defines its own
         // `requests`, its workload takes precedence over a bundled one of the same name.
         let bundled = workloads::find(name)
-            .filter(|workload_entry| workload_entry.asks == Ask::Own && setting.features.requests.is_empty());
+            .filter(|workload_entry| workload_entry.asks == Ask::Own && setting.requests.is_empty());
         return Ok(bundled.unwrap_or_else(|| workloads::own(name)));
     }
 
@@ -54,7 +54,7 @@ pub(in crate::draw) fn resolve_faults(
     setting: &Setting,
     options: &Wishes,
 ) -> Result<Vec<&'static FaultEntry>, DrawError> {
-    let name = if setting.features.action(name).is_some() { ACTION } else { name };
+    let name = if setting.action(name).is_some() { ACTION } else { name };
     let drawn = FAULTS.iter().filter(|fault| fault.name != BITES);
     let matching = drawn.filter(|fault| fault.name == name || is_included_in(fault, name, setting));
     let matching: Vec<&'static FaultEntry> = matching.collect();
@@ -128,9 +128,8 @@ fn none_allowed_error(name: &str, faults: &[&FaultEntry], setting: &Setting) -> 
 fn is_included_in(fault: &FaultEntry, name: &str, setting: &Setting) -> bool {
     let is_basic = !fault.is_opt_in();
     match (name, setting.is_real()) {
-        // Faults that were added after a release are left out, so that old seeds keep their plans.
-        _ if fault.is_newer_than_class() => false,
-        ("all", true) if setting.features.unavailable.iter().any(|class| class == fault.class) => false,
+        _ if fault.is_only_by_name() => false,
+        ("all", true) if setting.unavailable.iter().any(|class| class == fault.class) => false,
         ("all", true) if fault.is_disk_or_clock_fault() => setting.claims(fault.name),
         ("all", _) => is_basic,
         // The opt-in disk faults need a real system's machines, or only repeat the basic `lose-unsynced`.
@@ -166,7 +165,7 @@ fn valid_names(setting: &Setting) -> Vec<&str> {
         .iter()
         .filter(|fault| fault.name != BITES && (![ADMIN, MEMBERSHIP].contains(&fault.class) || matters(fault, setting)))
         .flat_map(|fault| [fault.name, fault.class])
-        .chain(setting.features.actions.iter().map(|action| action.name.as_str()))
+        .chain(setting.actions.iter().map(|action| action.name.as_str()))
         .chain(["none", "all"]);
     names.collect::<BTreeSet<_>>().into_iter().collect()
 }

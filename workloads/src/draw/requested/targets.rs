@@ -81,9 +81,8 @@ fn resolve(text: &str, setting: &Setting, options: &Wishes) -> Result<Vec<Allowe
     let full_name = aim.as_ref().map_or(name.to_owned(), |aim| format!("{name}:{aim}"));
 
     // An action needs an aim only if several roles have it.
-    let roles_with_action =
-        setting.features.roles.iter().filter(|role| role.actions.iter().any(|action| action == name));
-    if aim.is_some() && setting.features.action(name).is_some() && roles_with_action.count() < 2 {
+    let roles_with_action = setting.roles.iter().filter(|role| role.actions.iter().any(|action| action == name));
+    if aim.is_some() && setting.action(name).is_some() && roles_with_action.count() < 2 {
         return Err(DrawError(format!("{text}: the description already sets where {name} runs; write {name}")));
     }
 
@@ -91,7 +90,7 @@ fn resolve(text: &str, setting: &Setting, options: &Wishes) -> Result<Vec<Allowe
     let mut allowed_faults = Vec::new();
     let mut error = None;
     for (role_index, role_setting) in setting.by_role().iter().enumerate() {
-        let role = role_setting.features.roles.first();
+        let role = role_setting.roles.first();
         if aim.as_ref().zip(role).is_some_and(|(aim, role)| aim.role != role.name) {
             continue;
         }
@@ -150,7 +149,7 @@ fn resolve(text: &str, setting: &Setting, options: &Wishes) -> Result<Vec<Allowe
 fn corrected_name(text: &str, setting: &Setting) -> Option<String> {
     let is_role = |name: &str| setting.role(name).is_ok();
     let is_fault = |name: &str| {
-        FAULTS.iter().any(|fault| fault.name == name || fault.class == name) || setting.features.action(name).is_some()
+        FAULTS.iter().any(|fault| fault.name == name || fault.class == name) || setting.action(name).is_some()
     };
     let Some((first, rest)) = text.split_once([':', '=', '@']) else {
         return (is_role(text) && !is_fault(text))
@@ -167,7 +166,7 @@ fn corrected_name(text: &str, setting: &Setting) -> Option<String> {
 
 /// Checks an aim, and adds the role if it names only a process: `patroni` becomes `db.patroni`.
 fn complete_aim(aim: Aim, setting: &Setting) -> Result<Aim, String> {
-    let mut owners = setting.features.roles.iter().filter(|role| role.processes.contains(&aim.role));
+    let mut owners = setting.roles.iter().filter(|role| role.processes.contains(&aim.role));
     let aim = match (owners.next(), owners.next()) {
         (Some(role), None) if aim == Aim::at(&aim.role) && setting.role(&aim.role).is_err() => {
             Aim { process: Some(aim.role), ..Aim::at(&role.name) }

@@ -72,7 +72,7 @@ impl PlanBuilder<'_> {
 
         let begin_us = self.begin_connection_scene(window);
         let added = self.add_break_pattern(&connection, pattern, begin_us, loss_time);
-        if self.setting.features.large_values && self.rng.one_in(2) {
+        if self.setting.large_values && self.rng.one_in(2) {
             self.deferred.large_value_times.push(window.time.start..added.time.end);
         }
         Some(added.time.end + self.percent_of_patience(AFTER))
@@ -90,7 +90,7 @@ impl PlanBuilder<'_> {
             true => (&kind.client, connection.client.clone()),
             false => (&kind.server, self.rng.any_of(&connection.servers)),
         };
-        let role = self.setting.features.roles.iter().position(|other| other.name == *role)?;
+        let role = self.setting.roles.iter().position(|other| other.name == *role)?;
         let is_allowed = |name: &&str| {
             self.allowed_faults
                 .iter()

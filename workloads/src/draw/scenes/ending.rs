@@ -50,7 +50,7 @@ impl PlanBuilder<'_> {
         let due_us = time.end - (time.end - time.start) / 4;
         for role in 0..self.roles.len() {
             // Clients store little, and a restart would cure one that has stopped receiving.
-            let roles = &self.setting.features.roles;
+            let roles = &self.setting.roles;
             if self.setting.has_tested_clients() && !roles[role].is_server() {
                 continue;
             }

@@ -88,7 +88,7 @@ impl PlanBuilder<'_> {
         let Some(kind) = self.draw_with_traits(scene, wanted.but_not(ON_ALL), node, lasts_us) else { return time.end };
 
         // Choose the event to wait for. An election may happen at any node; the other events must be at the focus.
-        let mut events: Vec<&str> = self.setting.features.events.iter().map(String::as_str).collect();
+        let mut events: Vec<&str> = self.setting.events.iter().map(String::as_str).collect();
         events.push(WRITE);
         if scene.spec.fault.is_crash() {
             events.push(READY);

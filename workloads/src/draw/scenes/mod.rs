@@ -314,7 +314,7 @@ impl<'a> PlanBuilder<'a> {
     /// Draws the length of the main fault.
     fn draw_main_fault_length_us(&mut self, spec: &SceneSpec) -> u64 {
         // The lease is that of the lock workload.
-        let lease_us = self.setting.features.lease_ms.unwrap_or(crate::workloads::LEASE_MS) * 1_000;
+        let lease_us = self.setting.lease_ms.unwrap_or(crate::workloads::LEASE_MS) * 1_000;
         match spec.length() {
             SceneChoice::NearLease => self.rng.random_range(lease_us / 2..=lease_us * 3 / 2),
             SceneChoice::BeyondLease => self.rng.random_range(lease_us * 2..=lease_us * 4),

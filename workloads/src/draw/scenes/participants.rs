@@ -132,7 +132,7 @@ impl PlanBuilder<'_> {
 
     /// The faults that a requested name stands for.
     pub(in crate::draw) fn faults_named(&self, name: &str) -> Vec<&'static FaultEntry> {
-        let name = if self.setting.features.action(name).is_some() { ACTION } else { name };
+        let name = if self.setting.action(name).is_some() { ACTION } else { name };
         self.fault_kinds.iter().copied().filter(|fault| fault.name == name || fault.class == name).collect()
     }
 

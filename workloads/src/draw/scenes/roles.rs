@@ -91,7 +91,7 @@ impl<'a> PlanBuilder<'a> {
 
     /// The name of the role for which a scene is being drawn.
     pub(super) fn role_name(&self) -> String {
-        self.setting.features.roles.first().map(|role| role.name.clone()).unwrap_or_default()
+        self.setting.roles.first().map(|role| role.name.clone()).unwrap_or_default()
     }
 
     /// Chooses a role other than `excluded_role`, and runs `draw` with only that role's nodes and faults. In the window
@@ -150,7 +150,7 @@ impl<'a> PlanBuilder<'a> {
         self.role_victims[role_index] = role_scope.victims;
         self.victims = Victims::of_all(&self.role_victims);
 
-        let role = if self.setting.has_roles() { setting.features.roles.first() } else { None };
+        let role = if self.setting.has_roles() { setting.roles.first() } else { None };
         for fault in &mut self.plan.faults[first_new_fault..] {
             fault.on = role.map(|role| Aim::at(&role.name));
         }
@@ -179,7 +179,7 @@ impl<'a> PlanBuilder<'a> {
         }
 
         // Leave out the excluded role. If a search wants to return to a role, leave out all others.
-        let roles = &self.setting.features.roles;
+        let roles = &self.setting.roles;
         let mut candidates = self.allowed_faults.clone();
         candidates.retain(|allowed| Some(&*roles[allowed.role].name) != excluded_role);
         if candidates.iter().any(|allowed| window.revisits(&roles[allowed.role])) {
@@ -203,7 +203,7 @@ impl<'a> PlanBuilder<'a> {
 
     /// Chooses the role for the fault that the user requested in this window. `None` if there is no such fault.
     fn choose_requested_fault(&mut self, window: &SceneWindow<'_>) -> Option<AllowedFault> {
-        let roles = &self.setting.features.roles;
+        let roles = &self.setting.roles;
         let mut candidates = self.allowed_faults.clone();
         candidates.retain(|allowed| Some(&*allowed.name) == window.requested);
         self.keep_servers_or_clients(&mut candidates);
@@ -233,7 +233,7 @@ impl<'a> PlanBuilder<'a> {
         let (link_aim, link_peers) = self.draw_link_peers(chosen.role, users_link_aim, is_requested);
 
         // If crashed nodes restart, some scenes hit only one process of their nodes.
-        let role = &self.roles[chosen.role].features.roles[0];
+        let role = &self.roles[chosen.role].roles[0];
         let has_own_processes = !role.processes.is_empty() && !role.is_of_suite;
         let hits_process =
             self.setting.has_roles() && has_own_processes && self.setting.nodes_restart() && self.rng.one_in(3);
@@ -262,7 +262,7 @@ impl<'a> PlanBuilder<'a> {
         aim: Option<Aim>,
         is_requested: bool,
     ) -> (Option<Aim>, Vec<String>) {
-        let roles = &self.setting.features.roles;
+        let roles = &self.setting.roles;
         if let Some(peer) = aim.as_ref().and_then(|aim| roles.iter().find(|role| Some(&role.name) == aim.peer.as_ref()))
         {
             return (aim, peer.nodes.clone());

@@ -14,7 +14,7 @@ const SERVERS_SHARE_BESIDE_UNCHECKED: u64 = 80;
 impl PlanBuilder<'_> {
     /// Keeps only the servers' faults in the list, or only the clients' faults, if it has both.
     pub(in crate::draw) fn keep_servers_or_clients(&mut self, allowed_faults: &mut Vec<AllowedFault>) {
-        let roles = &self.setting.features.roles;
+        let roles = &self.setting.roles;
         let is_server = |allowed: &AllowedFault| roles[allowed.role].is_server();
         if !self.setting.has_tested_clients()
             || allowed_faults.iter().all(is_server)
@@ -37,7 +37,7 @@ impl PlanBuilder<'_> {
 
     /// Whether the servers have had less than `share` percent of the faults that hit nodes, as opposed to links.
     fn are_servers_next(&mut self, share: u64) -> bool {
-        let roles = &self.setting.features.roles;
+        let roles = &self.setting.roles;
         let mut server_faults = 0;
         let mut all_faults = 0;
         for fault in self.plan.faults.iter().filter(|fault| fault.fault.links().is_empty()) {

@@ -161,7 +161,6 @@ impl PlanBuilder<'_> {
 
     /// Whether the system, with the faults that the user allows, supports a choice in this window.
     fn supports(&self, choice: SceneChoice, swarm: &Swarm, window: &SceneWindow<'_>, fault: &FaultEntry) -> bool {
-        let features = &self.setting.features;
         let is_real = self.setting.is_real();
         let nodes = self.plan.nodes.len();
         let has_secondary =
@@ -218,7 +217,7 @@ impl PlanBuilder<'_> {
             // The leader is cut off, so a majority must be able to go on without it (`consensus`).
             NoLeader | FormerLeader => knows_leader && nodes > 2 && self.setting.consensus && has_secondary(ISOLATES),
             AtWrite => !needs_fixed_times,
-            AtEvent => !needs_fixed_times && (!features.events.is_empty() || knows_leader),
+            AtEvent => !needs_fixed_times && (!self.setting.events.is_empty() || knows_leader),
             AtLogLine => is_real,
             // Disk calls are visible only on served disks.
             AtCall => is_real && self.serves_disks(swarm),
@@ -228,8 +227,8 @@ impl PlanBuilder<'_> {
             OneLink | OneWay => has_links,
             OthersRestart => nodes > 1 && has_secondary(CRASHES),
             ManyClients => is_real,
-            LargeValues => features.large_values && self.setting.main_request().has_value(),
-            LongHolders => self.setting.main_request() == Ask::Acquire && features.renewals,
+            LargeValues => self.setting.large_values && self.setting.main_request().has_value(),
+            LongHolders => self.setting.main_request() == Ask::Acquire && self.setting.renewals,
         }
     }
 }

@@ -95,7 +95,7 @@ impl PlanBuilder<'_> {
         if spec.is(Recovering) && self.rng.one_in(2) {
             return next_event(READY, Some(&participants.focus), wait);
         }
-        if self.setting.features.events.is_empty() || spec.is(NoLeader) {
+        if self.setting.events.is_empty() || spec.is(NoLeader) {
             return next_event(LEADER, None, wait);
         }
 
@@ -103,7 +103,7 @@ impl PlanBuilder<'_> {
         if !self.actions.is_empty() && !window.is_first_start && self.rng.one_in(2) {
             self.add_action_at(&participants.focus, time.start + 1);
         }
-        next_event(&self.rng.any_of(&self.setting.features.events), Some(&participants.focus), wait)
+        next_event(&self.rng.any_of(&self.setting.events), Some(&participants.focus), wait)
     }
 
     /// Limits the fault with this id to a kind of file that earlier runs had.

@@ -13,9 +13,8 @@ const SECOND: u64 = 1_000_000;
 /// Two replicated roles that can do and survive everything.
 fn fully_featured(asks: Ask) -> Setting {
     let mut setting = Setting { asks, ..operated(6, 6) };
-    let features = &mut setting.features;
-    (features.large_values, features.renewals) = (true, true);
-    features.survives = ["disk", "io", "clock"].map(str::to_owned).into();
+    (setting.large_values, setting.renewals) = (true, true);
+    setting.survives = ["disk", "io", "clock"].map(str::to_owned).into();
     let role = |name: &str, nodes: &[String]| RoleSetting {
         name: name.to_owned(),
         nodes: nodes.to_vec(),
@@ -24,15 +23,15 @@ fn fully_featured(asks: Ask) -> Setting {
         leader: true,
         is_of_suite: false,
         faulty_max: 3,
-        actions: features.actions.iter().map(|action| action.name.clone()).collect(),
+        actions: setting.actions.iter().map(|action| action.name.clone()).collect(),
         own_actions: Vec::new(),
-        events: features.events.clone(),
+        events: setting.events.clone(),
         min_members: Some(2),
         is_client: false,
         is_checked: false,
         calls: vec!["left".to_owned()],
     };
-    features.roles = vec![role("left", &setting.nodes[..3]), role("right", &setting.nodes[3..])];
+    setting.roles = vec![role("left", &setting.nodes[..3]), role("right", &setting.nodes[3..])];
     setting
 }
 
@@ -113,7 +112,7 @@ fn named_classes_get_similar_shares_and_a_stall_lasts_as_long_as_a_pause() {
 #[test]
 fn a_single_node_mostly_gets_faults_of_its_disk() {
     let mut setting = operated(1, 1);
-    setting.features.survives = ["power-failure", "io", "disk-full"].map(str::to_owned).into();
+    setting.survives = ["power-failure", "io", "disk-full"].map(str::to_owned).into();
     let plans = (0..100).map(|seed| drawn(&setting, &["all"], 50 * SECOND, seed));
     let with_disks = plans.filter(|plan| plan.faults.iter().any(|fault| fault.fault.is_of_disk())).count();
     assert!(with_disks >= 90, "{with_disks} of 100");
@@ -154,7 +153,7 @@ fn every_plan_of_a_search_is_within_any_model() {
     for seed in 0..quick_tier::cases(3_000_u64) {
         let nodes = 1 + seed as usize % 5;
         let mut setting = operated(nodes, if seed % 7 < 3 || nodes < 3 { nodes } else { (nodes - 1) / 2 });
-        setting.features.survives = ["disk", "io", "clock"].map(str::to_owned).into();
+        setting.survives = ["disk", "io", "clock"].map(str::to_owned).into();
         let options = Wishes { length_us: (2 + seed % 41) * SECOND, rate: 3, ..options(&["all"]) };
         let (plan, scenes) = draw_guided(&setting, &options, seed, &guide).unwrap();
         assert_eq!((check(&plan), check_against(&plan, &setting)), (Ok(()), Ok(())), "seed {seed}");

@@ -34,8 +34,8 @@ fn plans(planner: &ItemPlanner) -> Vec<Plan> {
 #[test]
 fn every_item_has_a_plan_within_the_model() {
     let mut minority = Setting { faulty_max: 1, ..one_role(3) };
-    minority.features.actions = vec![Action::new("compact", Role::Any)];
-    minority.features.roles[0].actions = vec!["compact".to_owned()];
+    minority.actions = vec![Action::new("compact", Role::Any)];
+    minority.roles[0].actions = vec!["compact".to_owned()];
     let sized = [1, 2, 4, 5].map(|nodes| (one_role(nodes), "all"));
     let others = [
         (minority, "all,membership"),

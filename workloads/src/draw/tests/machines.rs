@@ -9,7 +9,7 @@ const LENGTH_US: u64 = 30_000_000;
 
 fn claiming(nodes: usize, faulty_max: usize) -> Setting {
     let mut setting = operated(nodes, faulty_max);
-    setting.features.survives = ["disk", "io", "clock"].map(str::to_owned).into();
+    setting.survives = ["disk", "io", "clock"].map(str::to_owned).into();
     setting
 }
 
@@ -26,7 +26,7 @@ fn all_has_what_is_claimed_and_possible_and_many_runs_have_none_of_it() {
     assert_eq!(Vec::from_iter(names().filter(|name| !claimed.iter().any(|plan| has(plan, name)))), [""; 0]);
     let without = claimed.iter().filter(|plan| !names().any(|name| has(plan, name))).count();
     assert!((40..240).contains(&without), "{without} of 300");
-    setting.features.unavailable = setting.features.survives.clone();
+    setting.unavailable = setting.survives.clone();
     assert_eq!(plans(&setting), plans(&operated(3, 3)));
 }
 

@@ -26,9 +26,8 @@ pub(super) fn cluster(roles: Vec<RoleSetting>) -> Setting {
     let (faulty_max, patience_us) = (roles.iter().map(|role| role.faulty_max).sum(), Some(1_000_000));
     let real = Setting { crashes: Crashes::Recover, leader: true, consensus: true, patience_us, ..setting(1) };
     let mut setting = Setting { nodes, faulty_max, asks: Ask::Add, ..real };
-    setting.features.actions =
-        roles.iter().flat_map(|role| &role.actions).map(|name| Action::new(name, Role::Leader)).collect();
-    (setting.features.roles, setting.features.survives) = (roles, ["disk", "io", "clock"].map(str::to_owned).into());
+    setting.actions = roles.iter().flat_map(|role| &role.actions).map(|name| Action::new(name, Role::Leader)).collect();
+    (setting.roles, setting.survives) = (roles, ["disk", "io", "clock"].map(str::to_owned).into());
     setting
 }
 
@@ -144,7 +143,7 @@ fn an_upgrade_comes_to_every_node_and_goes_back_only_if_it_may() {
         plans.map(|plan| (count(&plan, "upgrade"), count(&plan, "downgrade"))).collect()
     };
     assert_eq!(counts(&setting), [(3, 0)].into());
-    setting.features.downgrades = true;
+    setting.downgrades = true;
     assert_eq!(counts(&setting), [(1, 1), (2, 2), (3, 0), (3, 3)].into());
 }
 

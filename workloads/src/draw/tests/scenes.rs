@@ -3,7 +3,7 @@
 use super::*;
 use crate::draw::requested::hits;
 use crate::plan::{Anchor, Seen};
-use crate::setting::{Action, Features, Role};
+use crate::setting::{Action, Role};
 
 /// A part of the grammar, and whether a plan has it.
 type Part<'a> = (&'a str, &'a dyn Fn(&Plan) -> bool);
@@ -14,9 +14,9 @@ const PATIENCE_US: u64 = 1_000_000;
 pub(super) fn operated(nodes: usize, faulty_max: usize) -> Setting {
     let actions = [("compact", Role::Any), ("transfer", Role::Leader), ("resync", Role::Follower)];
     let actions = actions.map(|(name, on)| Action::new(name, on)).to_vec();
-    let features = Features { actions, events: vec!["snapshot".to_owned()], ..Features::default() };
+    let events = vec!["snapshot".to_owned()];
     let (nodes, faulty_max) = (setting(nodes).nodes, faulty_max as u32);
-    Setting { patience_us: Some(PATIENCE_US), durable: false, faulty_max, nodes, features, ..durable() }
+    Setting { patience_us: Some(PATIENCE_US), durable: false, faulty_max, nodes, actions, events, ..durable() }
 }
 
 pub(super) fn drawn(setting: &Setting, nemesis: &[&str], length_us: u64, seed: u64) -> Plan {
@@ -53,7 +53,7 @@ fn each_part_of_the_grammar_occurs_in_some_plans_and_not_in_others() {
         ("a pause within a delay", &|plan| within(plan, is("delay"), is("pause"))),
         ("a pause within a cut", &|plan| within(plan, is("partition"), is("pause"))),
         ("a paused majority", &|plan| within(plan, is("pause"), is("pause"))),
-        ("a restart while another node is paused", &|plan| within(plan, is("pause"), Kind::ends_lives)),
+        ("a restart while another node is paused", &|plan| within(plan, is("pause"), Kind::is_crash)),
         ("an action during a cut", &|plan| within(plan, is("partition"), is("action"))),
         ("a shutdown", &|plan| plan.faults.iter().any(|fault| name_of(&fault.fault) == "shutdown")),
         ("a very long fault", &|plan| plan.faults.iter().any(|fault| fault.for_us > Some(6 * PATIENCE_US))),

@@ -73,7 +73,7 @@ fn every_link_fault_has_the_broker_at_one_end() {
 #[test]
 fn an_observed_connection_between_clients_gets_faults_too() {
     let mut setting = messaging();
-    setting.features.connections =
+    setting.connections =
         vec![ConnectionKind::new("pub", "broker", Some(1883)), ConnectionKind::new("sub", "pub", Some(80))];
     assert!(linked_roles(&faults(&setting, "partition,link")).contains("pub/sub"));
 }

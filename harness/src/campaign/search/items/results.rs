@@ -392,8 +392,8 @@ mod tests {
         let system = System::find(&args, None).unwrap();
         for is_fixed in [false, true] {
             let mut setting = system.setting(system.node_names(3));
-            setting.features.fixed_primary = is_fixed;
-            setting.features.roles[0].leader = false;
+            setting.fixed_primary = is_fixed;
+            setting.roles[0].leader = false;
             setting.leader = false;
             let nemesis = vec!["partition".to_owned()];
             let wishes = Wishes { workload: "lin-kv".to_owned(), nemesis, ..Wishes::default() };

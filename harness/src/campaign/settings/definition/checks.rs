@@ -24,11 +24,11 @@ pub(super) struct KnownFaults {
 impl KnownFaults {
     pub fn of(systems: &[System]) -> Self {
         let mut known = Self::default();
-        for features in systems.iter().map(|system| system.setting(Vec::new()).features) {
-            known.actions.extend(features.actions.into_iter().map(|action| action.name));
-            for role in &features.roles {
+        for setting in systems.iter().map(|system| system.setting(Vec::new())) {
+            known.actions.extend(setting.actions.into_iter().map(|action| action.name));
+            for role in &setting.roles {
                 let processes = role.processes.iter().flat_map(|name| [format!("{}.{name}", role.name), name.clone()]);
-                let links = features.roles.iter().map(|peer| format!("{}/{}", role.name, peer.name));
+                let links = setting.roles.iter().map(|peer| format!("{}/{}", role.name, peer.name));
                 known.aims.extend([role.name.clone()].into_iter().chain(processes).chain(links));
             }
         }

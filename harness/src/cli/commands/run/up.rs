@@ -205,7 +205,7 @@ fn adapt_fault(Fault { fault, on, .. }: &mut Fault, system: &System, nodes: &[St
     // `on` narrows a fault to a role or a file. A fault that kills and names no victim hits all nodes, so it was
     // narrowed to the servers' role to spare the script's machine. Undo that if the system has no roles of its own.
     let has_roles = system.real().is_some_and(|real| real.description.has_roles());
-    let kills_all = fault.ends_lives() && fault.victims().is_empty();
+    let kills_all = fault.is_crash() && fault.victims().is_empty();
     if kills_all && !has_roles {
         on.take_if(|aim| aim.file.is_none());
     }

@@ -59,6 +59,6 @@ fn kind_of_exit(fault: &FaultSpan) -> RowKind {
         return RowKind::Other;
     }
     // Of the faults that need machines, only those of disks kill a node.
-    let is_disk_fault = faults::find(&fault.f).is_some_and(FaultEntry::is_of_machines);
+    let is_disk_fault = faults::find(&fault.f).is_some_and(FaultEntry::is_disk_or_clock_fault);
     RowKind::Kill { has_separate_sentence: is_disk_fault && fault.damage.is_empty() }
 }

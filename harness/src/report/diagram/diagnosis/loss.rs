@@ -221,5 +221,5 @@ pub(super) fn brokers(roster: &Roster, messages: &Messages) -> BTreeSet<usize> {
 }
 
 fn is_crash(fault: &FaultSpan) -> bool {
-    faults::find(fault.f.trim_end_matches("-process")).is_some_and(|entry| entry.ends_lives())
+    faults::find(fault.f.trim_end_matches("-process")).is_some_and(|entry| entry.is_crash())
 }

@@ -158,7 +158,7 @@ impl Store<'_> {
 
     /// Whether the store runs inside its adapter, without a daemon.
     fn is_library(&self) -> bool {
-        self.system.setting(self.system.node_names(1)).features.roles[0].processes.is_empty()
+        self.system.setting(self.system.node_names(1)).roles[0].processes.is_empty()
     }
 
     /// Checks that the store can be explored.
@@ -178,14 +178,14 @@ impl Store<'_> {
             .check_nodes(&system.node_names(1))
             .map_err(|why| usage(format!("only one node can be explored, but {why}")))?;
         let setting = system.setting(system.node_names(1));
-        if let Some(role) = setting.features.roles[1..].iter().find(|role| !role.processes.is_empty()) {
+        if let Some(role) = setting.roles[1..].iter().find(|role| !role.processes.is_empty()) {
             return Err(usage(format!(
                 "only one node can be explored, but {name} also has daemons in the role {}",
                 role.name
             )));
         }
 
-        if setting.crashes != Crashes::Recover || setting.features.roles[0].faulty_max == 0 {
+        if setting.crashes != Crashes::Recover || setting.roles[0].faulty_max == 0 {
             return Err(usage(format!(
                 "{name} can't be explored, because its model does not let a single node crash and restart"
             )));

@@ -105,7 +105,7 @@ impl Lineage {
         set_surroundings(&mut plan, system, profile, seed);
 
         // The store runs on the first node of the main role.
-        let main = system.setting(plan.nodes.clone()).features.roles[0].nodes[0].clone();
+        let main = system.setting(plan.nodes.clone()).roles[0].nodes[0].clone();
         let node = plan.nodes.iter().position(|name| *name == main).expect("the main role has a node");
         Ok(Self { base: Arc::new(plan), full_read, node, faults: Vec::new(), ordinals: Vec::new(), close_by: None })
     }
@@ -123,7 +123,7 @@ impl Lineage {
             for (write, number) in writes.filter(|write| !write[1].is_null()).zip(0..) {
                 write[1] = bytes(number).into();
             }
-        } else if system.setting(plan.nodes.clone()).features.large_values {
+        } else if system.setting(plan.nodes.clone()).large_values {
             for operation in &plan.operations {
                 if operation.ask == Ask::Write {
                     plan.sizes.insert(operation.number, bytes(operation.number));

@@ -86,7 +86,7 @@ impl Script<'_> {
 
         for ask in Ask::ALL.iter().filter(|ask| **ask != setting.main_request()) {
             let is_in_mix = ask.belongs_to(setting.main_request()) && ask.weight() > 0;
-            if !is_in_mix || ask.unsupported_by(&setting.features).is_some() {
+            if !is_in_mix || ask.unsupported_by(setting).is_some() {
                 continue;
             }
             for node in self.serving_among(self.nodes()).into_iter().take(2) {
@@ -115,7 +115,7 @@ impl Script<'_> {
     }
 
     fn has_leases(&self) -> bool {
-        self.builder.setting.main_request() == Ask::Acquire && self.builder.setting.features.renewals
+        self.builder.setting.main_request() == Ask::Acquire && self.builder.setting.renewals
     }
 
     /// Makes clients of all nodes but the victim take locks, and renew them until all faults end.
@@ -153,14 +153,14 @@ impl Script<'_> {
     }
 
     fn lease_us(&self) -> u64 {
-        1_000 * self.builder.setting.features.lease_ms.unwrap_or(LEASE_MS)
+        1_000 * self.builder.setting.lease_ms.unwrap_or(LEASE_MS)
     }
 
     /// Deletes a key, if the workload can. Maintenance, such as a compaction, often mishandles a key whose latest
     /// change is a delete.
     pub fn delete(&mut self) {
         let ask = match self.builder.setting.main_request() {
-            Ask::Write if self.builder.setting.features.deletes => Ask::Delete,
+            Ask::Write if self.builder.setting.deletes => Ask::Delete,
             Ask::Put => Ask::Remove,
             _ => return,
         };

@@ -2,11 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Definition;
-use crate::faults::FaultEntry;
-use crate::faults::table::fair_loss;
-use crate::faults::traits::{LASTS, NEEDS_PACKETS, ON_LINKS, Traits};
-use crate::plan::{Number, PartitionMode};
+use crate::plan::{Link, Number};
 
 /// The longest pattern, in bytes.
 const NAME_MAX: usize = 1_000;
@@ -14,14 +10,13 @@ const NAME_MAX: usize = 1_000;
 /// A fault that waits for one call on its links: `{"call":{"links":[["app1","db1"]],"name":"POST
 /// /orders","caller":{"status":500}}}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
+#[serde(deny_unknown_fields, expecting = "an object with `links`")]
 pub struct Call {
     /// The name of the call, in which `*` is any text. Absent: any call.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// Whether `name` is the call's full name, and no pattern.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exact: bool,
     /// The hash of the shape of the call's payload, as a search has recorded it. Absent: any.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -33,22 +28,27 @@ pub struct Call {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub during: Option<String>,
     /// Which of the matching calls is hit, from 1.
+    #[serde(default = "first")]
     pub nth: u32,
     /// When the server gets the call.
+    #[serde(default)]
     pub server: Delivery,
     /// What the caller gets.
+    #[serde(default)]
     pub caller: Response,
     /// What has to happen before the caller gets its response.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold: Option<Hold>,
+    /// The links, each from the caller to the node that is called.
+    pub links: Vec<Link>,
 }
 
 /// When the server gets a call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Delivery {
     /// As usual.
+    #[default]
     Now,
     /// Not at all.
     Never,
@@ -57,13 +57,13 @@ pub enum Delivery {
 }
 
 /// What a caller gets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Response {
     /// This HTTP status.
     Status(u16),
     /// The end of the connection.
+    #[default]
     Close,
     /// A reset.
     Reset,
@@ -82,7 +82,6 @@ pub enum Response {
 /// What a caller has to wait for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Hold {
     /// A write of another client.
     Write,
@@ -100,10 +99,11 @@ impl Default for Call {
             payload: None,
             port: None,
             during: None,
-            nth: 1,
-            server: Delivery::Now,
-            caller: Response::Close,
+            nth: first(),
+            server: Delivery::default(),
+            caller: Response::default(),
             hold: None,
+            links: Vec::new(),
         }
     }
 }
@@ -138,32 +138,17 @@ impl Call {
         let reads = "GET HEAD OPTIONS SELECT SHOW BEGIN FIND PING INFO HELLO CLIENT MGET HGET HGETALL LRANGE SMEMBERS EXISTS SCAN";
         reads.split(' ').any(|read| name.split(' ').next() == Some(read))
     }
-}
 
-impl Definition for Call {
-    const ENTRY: FaultEntry = FaultEntry {
-        name: Self::NAME,
-        class: "connection",
-        what: "one remote call is lost, delayed, or gets a wrong reply; used only if you select it by name",
-        parameters: "links, name, exact, payload, port, during, nth, server, caller, hold",
-        evidence: "the call, the server's reply, what the caller received, and the retry",
-        within: fair_loss,
-    };
-    const TRAITS: Traits = ON_LINKS.or(LASTS).or(NEEDS_PACKETS);
-    const ODDS: [u32; 2] = [8, 8];
-
-    fn generate(choose: &mut dyn FnMut(Number) -> u64) -> Self {
+    /// Builds a fault on these links, with parameters from `choose`.
+    pub(crate) fn generate(links: Vec<Link>, mut choose: impl FnMut(Number) -> u64) -> Self {
         // `Between` has the minimum, the maximum, and the value for a fault that must hit.
         let variant = choose(Number::Between(1, Self::VARIANTS.len() as u64, 2)) as usize;
         let (_, server, caller) = Self::VARIANTS[variant.saturating_sub(1) % Self::VARIANTS.len()];
-        Self { server, caller, nth: choose(Number::Between(1, 12, 1)) as u32, ..Self::default() }
+        Self { server, caller, nth: choose(Number::Between(1, 12, 1)) as u32, links, ..Self::default() }
     }
 
-    fn blocks(&self) -> Option<PartitionMode> {
-        None
-    }
-
-    fn check(&self) -> Result<(), String> {
+    /// Validates the fault's parameters.
+    pub(crate) fn check(&self) -> Result<(), String> {
         let is_hexadecimal = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
         let mistake = match self.caller {
             _ if self.nth == 0 => "nth must be at least 1",
@@ -186,8 +171,12 @@ impl Definition for Call {
         Err(mistake.to_owned())
     }
 
-    fn simplify(&mut self) {
-        // Drop the hold, unless it is all that the fault does.
+    /// Drops the hold, unless it is all that the fault does.
+    pub(crate) fn simplify(&mut self) {
         self.hold.take_if(|_| self.caller != Response::Reply);
     }
+}
+
+fn first() -> u32 {
+    1
 }
