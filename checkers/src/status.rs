@@ -1,5 +1,7 @@
 //! The status of a process that has ended, in the words of a history: `code 101`, `signal 9`.
 
+use std::fmt;
+
 /// The signals of a crash, by their numbers on Linux.
 const CRASH_SIGNALS: [(i32, &str); 7] =
     [(4, "SIGILL"), (5, "SIGTRAP"), (6, "SIGABRT"), (7, "SIGBUS"), (8, "SIGFPE"), (11, "SIGSEGV"), (31, "SIGSYS")];
@@ -48,6 +50,21 @@ impl ProcessStatus {
         let signal = self.signal()?;
         CRASH_SIGNALS.iter().find(|(number, _)| *number == signal).map(|(_, name)| *name)
     }
+
+    /// Whether this status shows that the program has accessed invalid memory.
+    pub fn is_segmentation_fault(self) -> bool {
+        self.crash_signal() == Some("SIGSEGV")
+    }
+}
+
+impl fmt::Display for ProcessStatus {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Code(code) => write!(out, "code {code}"),
+            Self::Signal(number) => write!(out, "signal {number}"),
+            Self::Other => out.write_str("an unknown status"),
+        }
+    }
 }
 
 /// The name of the signal, if the status in this text shows a crash.
@@ -57,5 +74,5 @@ pub fn crash_signal(status: &str) -> Option<&'static str> {
 
 /// Whether the status in this text shows that the program has accessed invalid memory.
 pub fn is_segmentation_fault(status: &str) -> bool {
-    crash_signal(status) == Some("SIGSEGV")
+    ProcessStatus::parse(status).is_segmentation_fault()
 }

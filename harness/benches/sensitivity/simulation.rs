@@ -6,14 +6,17 @@ use anyhow::Result;
 use serde_json::{Value, json};
 use temblor::config::options::{Executor, SystemArgs, WishArgs};
 use temblor::host::exit::Exit;
+use temblor::run::commands::{Command, OutgoingRequest};
 use temblor::run::conductor::{Conductor, Task};
+use temblor::run::inputs::Input;
+use temblor::run::lateness::Lateness;
 use temblor::run::node_output::{Answer, NodeOutput, Reply};
-use temblor::run::order::{Event, Lateness, Order, OutgoingRequest};
 use temblor::run::recorder::Recorder;
 use temblor::runner::generator::drawn;
 use temblor::systems::System;
 use temblor_checkers::check::check;
 use temblor_checkers::options::Options;
+use temblor_checkers::status::ProcessStatus;
 use temblor_workloads::chance::mix;
 use temblor_workloads::plan::Plan;
 
@@ -46,7 +49,7 @@ pub struct Trial {
 
 /// What happens at some time.
 enum Due {
-    Event(Event),
+    Event(Input),
     Ready(usize),
     Request(usize, OutgoingRequest),
     Reply(usize, Answer),
@@ -97,15 +100,17 @@ impl Subject {
         let cluster = Cluster::new(&self.workload, placement, damage, mix(plan.seed, &[1]));
         let ready_ns = vec![0; plan.nodes.len()];
         let mut world = World { plan, cluster, now_ns: 0, due: BTreeMap::new(), count: 0, ready_ns };
-        conductor.begin(0);
+        conductor.apply(0, Input::Begin);
         while !conductor.is_over() {
             while conductor.wake(world.now_ns) {}
-            conductor.orders().into_iter().for_each(|order| world.obey(order));
+            conductor.commands().into_iter().for_each(|command| world.obey(command));
             let next_ns = conductor.next_ns().unwrap_or(u64::MAX).min(conductor.look_ns()).max(world.now_ns);
             if let Some(first) = world.due.first_entry().filter(|first| first.key().0 <= next_ns) {
                 let ((at_ns, _), due) = first.remove_entry();
                 world.now_ns = at_ns;
-                world.happen(due).into_iter().for_each(|event| conductor.react(at_ns, event));
+                if let Some(input) = world.happen(due) {
+                    conductor.apply(at_ns, input);
+                }
             } else {
                 world.now_ns = next_ns;
                 conductor.look(next_ns);
@@ -136,35 +141,37 @@ impl World<'_> {
         self.due.insert((from_ns + within(LATENCY_NS, mix(self.plan.seed, &[self.count])), self.count), due);
     }
 
-    fn obey(&mut self, order: Order) {
+    fn obey(&mut self, command: Command) {
         let now_ns = self.now_ns;
-        match order {
-            Order::Start { node, .. } => {
+        match command {
+            Command::Start { node, .. } => {
                 self.ready_ns[node] = now_ns + START_NS;
-                self.schedule(now_ns, Due::Event(Event::Started(node)));
+                self.schedule(now_ns, Due::Event(Input::Started(node)));
                 self.schedule(now_ns + START_NS - LATENCY_NS.end, Due::Ready(node));
             }
-            Order::Kill(node) => {
+            Command::Kill(node) => {
                 self.due.retain(
                     |_, due| !matches!(due, Due::Ready(at) | Due::Request(at, _) | Due::Reply(at, _) if *at == node),
                 );
                 self.cluster.crash(node, now_ns);
-                self.schedule(now_ns, Due::Event(Event::Exited { node, status: "signal 9".to_owned(), why: None }));
+                self.schedule(now_ns, Due::Event(Input::Exited { node, status: ProcessStatus::KILLED, why: None }));
             }
-            Order::Ask { node, request } => self.schedule(now_ns.max(self.ready_ns[node]), Due::Request(node, request)),
-            Order::Weigh => self.schedule(now_ns, Due::Event(Event::Weighed(Lateness::default()))),
-            Order::Watch | Order::Explain { .. } => {}
+            Command::SendRequest { node, request } => {
+                self.schedule(now_ns.max(self.ready_ns[node]), Due::Request(node, request))
+            }
+            Command::MeasureLag => self.schedule(now_ns, Due::Event(Input::LagMeasured(Lateness::default()))),
+            Command::ResetLag | Command::ExplainMisbehaviour { .. } => {}
             other => panic!("these plans never lead to {other:?}"),
         }
     }
 
     /// The event for the conductor, if there is one.
-    fn happen(&mut self, due: Due) -> Option<Event> {
+    fn happen(&mut self, due: Due) -> Option<Input> {
         match due {
             Due::Event(event) => Some(event),
             Due::Ready(node) => {
                 self.cluster.recover(node, self.now_ns);
-                Some(Event::Ready { node, reports_syncs: false })
+                Some(Input::Ready { node, reports_syncs: false })
             }
             Due::Request(node, OutgoingRequest { client, msg_id, asked }) => {
                 let mut body = Value::Object(asked.message_in(self.plan, msg_id));
@@ -179,7 +186,7 @@ impl World<'_> {
             }
             Due::Reply(node, answer) => {
                 self.cluster.acknowledge(answer.in_reply_to);
-                Some(Event::Said { node, said: NodeOutput::Answer(answer) })
+                Some(Input::Output { node, output: NodeOutput::Answer(answer) })
             }
         }
     }

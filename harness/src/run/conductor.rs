@@ -1,13 +1,11 @@
-//! The state of the conductor, and the dispatch of events and timers to the handlers in the sibling modules.
+//! The state of the conductor, and its timers.
 //!
 //! A run starts the nodes, plays the main phase, heals all faults, drains, and makes its final reads. The executor
-//! gives the conductor events and the time, and carries out its orders.
+//! gives the conductor inputs and the time (`routing.rs`), and carries out its commands.
 //!
-//! Each event is handled completely: it is recorded, and its consequences (a request, a signal) become orders, which
+//! Each input is handled completely: it is recorded, and its consequences (a request, a signal) become commands, which
 //! the executor gets once the record is written. So an `invoke` is always in the history before its request leaves.
 //!
-//! The executor's inputs arrive through `inputs.rs`. That calls `begin_run` once, and then `handle_event` for each
-//! event, `handle_due` when the time of `next_ns` has come, and `advance_phase` to move between the phases.
 //! `into_parts` ends the run. Nodes are identified by their positions in the plan.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,15 +20,15 @@ use super::commands::Outbox;
 use super::connections::Connections;
 use super::coverage::behaviours::Coverage;
 use super::coverage::reached::Reached;
-use super::inputs::InputLog;
+use super::inputs::TimedInput;
+use super::lateness::Lateness;
 use super::machine_commands::CommandTimers;
 use super::nemesis::Nemesis;
 use super::nodes::offers::Offers;
-use super::nodes::state::{ClusterNode, Stage};
-use super::order::{Event, Lateness, Signalled};
+use super::nodes::state::ClusterNode;
 use super::phases::obligations::Obligations;
 use super::phases::state::Phases;
-use super::recorder::{Recorder, Type};
+use super::recorder::Recorder;
 use super::requests::Requests;
 use super::schedule::{Schedule, ScheduleEntry, position};
 use super::scripts::Scripts;
@@ -39,7 +37,6 @@ use super::user_tests::UserTests;
 use crate::run::client_op::Asked;
 use crate::store::excused_exits::ObservedExit;
 use crate::store::logged_errors::LoggedErrors;
-use crate::store::record::facts::Blame;
 use crate::systems::daemons::{Layout, MemberView};
 
 /// The settings of a run.
@@ -101,8 +98,8 @@ pub struct Conductor<'a> {
     pub(super) offers: Offers,
     /// The timers of the commands on machines, such as set-up steps and readiness checks.
     pub(super) command_timers: CommandTimers,
-    /// The record of the executor's inputs to the conductor.
-    pub(super) input_log: InputLog,
+    /// The executor's inputs so far, if the run records them.
+    pub(super) input_log: Option<Vec<TimedInput>>,
     /// The roles, set-up steps and tests of the system.
     pub(super) layout: Layout,
     /// The cluster's membership as it is shown to the system's commands.
@@ -167,7 +164,7 @@ impl<'a> Conductor<'a> {
             scripts: Scripts::default(),
             offers: Offers::default(),
             command_timers: CommandTimers::default(),
-            input_log: InputLog::default(),
+            input_log: None,
             layout: Layout::uniform(nodes),
             member_view: MemberView::default(),
             leaders: BTreeMap::new(),
@@ -176,60 +173,8 @@ impl<'a> Conductor<'a> {
         }
     }
 
-    /// Records an event from the executor and queues the orders that follow from it.
-    pub(super) fn handle_event(&mut self, now_ns: u64, event: Event) {
-        self.set_time(now_ns);
-
-        match event {
-            Event::Started(node) => self.record_node_start(node),
-            Event::NotStarted { node, why } => self.handle_failed_start(node, &why),
-            // The node has answered `init`. If it reports its disk syncs, only the synced data counts as durable.
-            Event::Ready { node, reports_syncs } => {
-                self.nodes[node].stage = Stage::Ready;
-                self.nodes[node].reports_syncs = reports_syncs;
-                // A node may have lost data in a restart, so earlier reads no longer show what it has.
-                self.note_possible_data_loss();
-                self.with_nemesis(|nemesis, cx| nemesis.on_node_ready(node, cx));
-            }
-            // The node has refused `init`.
-            Event::Refused { node, why } => self.nodes[node].refusal = Some(why),
-            Event::Said { node, said } => self.handle_output(node, said),
-            Event::Misbehaved { node, misdeed } => self.handle_misbehaviour(node, misdeed),
-            Event::Exited { node, status, why } => self.handle_exit(node, &status, why),
-            // This client's request could not be sent.
-            Event::Unsent { client, why } => self.fail_unsent(client, why),
-            // These events report the progress of a fault, which the nemesis tracks by its id.
-            Event::Stopped(Signalled { fault, .. })
-            | Event::Inspected { fault, .. }
-            | Event::Continued(Signalled { fault, .. })
-            | Event::Bitten { fault, .. }
-            | Event::Damaged { fault, .. }
-            | Event::Wrote(fault)
-            | Event::Caught { fault, .. }
-            | Event::Forgotten(fault)
-            | Event::Restored { fault, .. }
-            | Event::Impaired { fault, .. }
-            | Event::Administered { fault, .. } => self.with_nemesis(|nemesis, cx| nemesis.on_event(fault, &event, cx)),
-            // A served disk takes too much memory. The run ends, and the system is not blamed.
-            Event::Overflowed { node, what } => self.end_by_harness(&format!("the disk of {} {what}", self.name(node))),
-            // A frame that an entry of the plan waits for has been seen.
-            Event::Seen(anchor) => self.schedule.frame_seen(now_ns, anchor),
-            // The executor has measured how long the harness and the nodes waited for a CPU.
-            Event::Weighed(lateness) => self.handle_lag_report(lateness),
-            // The nodes ran on while the harness was halted, so due entries came late: the run proves nothing.
-            Event::Halted(reason) => {
-                self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));
-                self.recorder.blame.get_or_insert(Blame::Host);
-            }
-        }
-
-        // The event may have unblocked the next step of the start, or freed a client for a queued operation.
-        self.advance_start();
-        self.dispatch_queued_operations();
-    }
-
     /// Records the start of a node in the history, with its version if the run has several.
-    fn record_node_start(&mut self, node: usize) {
+    pub(super) fn record_node_start(&mut self, node: usize) {
         let mut value = json!({ "incarnation": self.nodes[node].incarnation });
         if !self.task.header.versions.is_empty() {
             value["version"] = json!(if self.is_upgraded(node) { "new" } else { "old" });
@@ -237,10 +182,8 @@ impl<'a> Conductor<'a> {
         self.recorder.node(self.name(node), "start", &value);
     }
 
-    /// Advances the clock and handles one schedule entry or command timer that is due. Returns whether there was one.
-    pub(super) fn handle_due(&mut self, now_ns: u64) -> bool {
-        self.set_time(now_ns);
-
+    /// Handles one schedule entry or command timer that is due. Returns whether there was one.
+    pub(super) fn handle_due(&mut self) -> bool {
         // Triggers, lag samples, tests and background load have their own deadlines, outside the schedule.
         self.end_overdue_waits();
         self.sample_lag();
@@ -252,7 +195,7 @@ impl<'a> Conductor<'a> {
             self.advance_background();
         }
 
-        let Some(due) = self.schedule.pop(now_ns) else { return self.fire_command_timer() };
+        let Some(due) = self.schedule.pop(self.now_ns) else { return self.fire_command_timer() };
         self.run_schedule_entry(due);
         self.dispatch_queued_operations();
         true
@@ -285,11 +228,10 @@ impl<'a> Conductor<'a> {
 
     /// Schedules an entry that waited for a node to take its n-th input, in a run in virtual time. A fault without a
     /// delay begins at once.
-    pub(super) fn follow_input(&mut self, now_ns: u64, delay_ns: u64, due: ScheduleEntry) {
-        self.set_time(now_ns);
+    pub(super) fn follow_input(&mut self, delay_ns: u64, due: ScheduleEntry) {
         match due {
             ScheduleEntry::Fault(at) if delay_ns == 0 => self.begin_fault(at),
-            due => self.schedule.push(now_ns + delay_ns, due),
+            due => self.schedule.push(self.now_ns + delay_ns, due),
         }
     }
 

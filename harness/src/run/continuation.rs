@@ -4,10 +4,11 @@
 //! These methods shorten or restore the conductor's time limits in `task`, and restart the nodes on the new executor.
 
 use serde_json::Value;
+use temblor_checkers::status::ProcessStatus;
 
+use super::commands::{Command, Incarnation};
 use super::conductor::Conductor;
 use super::inputs::{Input, TimedInput};
-use super::order::{Event, Life, Order};
 
 /// The time to settle in a run with short timeouts, in ms.
 const SHORT_SETTLE_MS: u64 = 250;
@@ -30,14 +31,14 @@ impl CrashReport {
     /// The inputs that the crash causes at this time. The order to start the node again is left for the executor.
     pub fn inputs(self, now_ns: u64) -> Vec<TimedInput> {
         let Self { fault, node, call, files } = self;
-        let status = "signal 9".to_owned();
+        let status = ProcessStatus::KILLED;
 
         // The fault begins and catches its call, the node is killed, and its files are damaged. Each `Dispatch` stands
         // for the executor fetching the order in between.
-        let mut inputs = vec![Input::HandleAllDue, Input::Event(Event::Caught { fault, evidence: call })];
-        inputs.extend([Input::Dispatch, Input::Event(Event::Exited { node, status, why: None })]);
+        let mut inputs = vec![Input::HandleAllDue, Input::DiskCallCaught { fault, evidence: call }];
+        inputs.extend([Input::Dispatch, Input::Exited { node, status, why: None }]);
         if let Some(files) = files {
-            inputs.extend([Input::Dispatch, Input::Event(Event::Damaged { fault, node, files, synced: [].into() })]);
+            inputs.extend([Input::Dispatch, Input::FilesDamaged { fault, node, files, synced: [].into() }]);
         }
         inputs.push(Input::NewExecutor);
         inputs.into_iter().map(|input| TimedInput { now_ns, input }).collect()
@@ -73,16 +74,14 @@ impl Conductor<'_> {
     /// Starts the nodes that did not crash, since a new executor has no processes. These are the machines of clients,
     /// which keep no state, so they get no new incarnation.
     pub(super) fn restart_other_nodes(&mut self) {
-        let is_starting = |node| {
-            self.outbox.orders().any(|order| matches!(order, Order::Start { node: started, .. } if *started == node))
-        };
+        let is_starting = |node| self.outbox.iter().any(|command| command.starts_node(node));
         let others = (0..self.nodes.len()).filter(|node| self.nodes[*node].is_up() && !is_starting(*node));
 
         for node in Vec::from_iter(others) {
             self.abandon_requests(Some(node), ("crashed", "the store crashed before it answered"));
             self.end_executions(Some(node), "the store crashed");
-            let life = Life { incarnation: self.nodes[node].incarnation, seed: self.task.plan.seed };
-            self.outbox.push(Order::Start { node, life });
+            let incarnation = Incarnation { number: self.nodes[node].incarnation, seed: self.task.plan.seed };
+            self.outbox.push(Command::Start { node, incarnation });
         }
         self.advance_closed_loop();
     }

@@ -1,14 +1,17 @@
 //! The inputs that an executor gives the conductor. Nothing else changes its state, so a new conductor that gets the
 //! same inputs writes the same history.
-//!
-//! Each public method here wraps one [`Input`]. `apply` records it, if the run keeps an input log, and calls its
-//! handler.
 
+use std::collections::BTreeMap;
+
+use serde_json::Value;
 use temblor_checkers::logs::Owed;
+use temblor_checkers::status::ProcessStatus;
 use temblor_workloads::plan::Call;
 
-use super::conductor::Conductor;
-use super::order::{Event, Order, Outcome};
+use super::lateness::Lateness;
+use super::node_output::NodeOutput;
+use super::nodes::restarts::DaemonExit;
+use super::outcome::Outcome;
 use super::schedule::ScheduleEntry;
 use super::user_tests::suite::SuiteEvent;
 use crate::store::logged_errors::LoggedError;
@@ -17,23 +20,27 @@ use crate::systems::daemons::ForbiddenMatch;
 use crate::testbed::machines::calls::CallNotice;
 use crate::testbed::machines::control::CommandId;
 use crate::testbed::machines::traffic::{ConnectionReport, Exchange};
+use crate::testbed::proxy::FaultImpact;
 
-/// Everything that can change the state of a run.
+/// Everything that can change the state of a run. Nodes are identified by their positions in the plan, and faults by
+/// their ids.
 #[derive(Clone, Debug)]
-pub(crate) enum Input {
+#[expect(missing_docs, reason = "each variant explains its fields")]
+#[expect(private_interfaces, reason = "benchmarks need only the inputs of nodes")]
+pub enum Input {
     /// Begin the run by starting the first nodes.
     Begin,
     /// In place of `Begin`: the launcher has not started the servers, for this reason.
     LaunchFailed(String),
-    /// An event of the public interface, such as a node's output or exit.
-    Event(Event),
+
     /// Handle one entry that is due.
     HandleNextDue,
     /// Handle all entries that are due.
     HandleAllDue,
     /// End the phase if it is over.
     AdvancePhase,
-    /// The user has sent this signal to stop the run.
+    /// The user has sent this signal to stop the run. The first one heals the run, so that the history can be judged,
+    /// and the next one ends it at once.
     Interrupt(String),
     /// End the run at once.
     Abort,
@@ -41,6 +48,54 @@ pub(crate) enum Input {
     HostFailed(String),
     /// The harness or a node waited this long for a core, in ns.
     Delayed(u64),
+    /// The lag since the measurement began.
+    LagMeasured(Lateness),
+    /// Something suspended the harness itself for a moment; the text says how temblor noticed.
+    HarnessSuspended(&'static str),
+
+    /// A node has started.
+    Started(usize),
+    /// A node failed to start.
+    NotStarted { node: usize, why: String },
+    /// A node has answered `init`, its first request. If it reports its syncs, only the synced data counts as durable.
+    Ready { node: usize, reports_syncs: bool },
+    /// A node has refused `init`.
+    InitRefused { node: usize, why: String },
+    /// A node has sent a message to the harness or to a client.
+    Output { node: usize, output: NodeOutput },
+    /// A node misbehaves and must be ended.
+    Misbehaved { node: usize, misdeed: Misdeed },
+    /// A node has ended, and all its output has been read. `why` has further details.
+    Exited { node: usize, status: ProcessStatus, why: Option<String> },
+    /// The request of this client could not be sent.
+    Unsent { client: u32, why: &'static str },
+    /// The frame at this position in the list of awaited frames has been seen.
+    FrameSeen(usize),
+
+    /// The result of pausing a node.
+    Paused(Signalled),
+    /// A paused node has written `restless` bytes. Any output shows that it really runs somewhere else.
+    PauseInspected { fault: u32, restless: u64 },
+    /// The result of resuming a node.
+    Resumed(Signalled),
+    /// What a link fault or a reset has hit on each of its links.
+    LinkHits { fault: u32, impacts: Vec<FaultImpact> },
+    /// The changes of each damaged file of a node, and its durable bytes afterwards.
+    FilesDamaged { fault: u32, node: usize, files: Vec<Value>, synced: BTreeMap<String, u64> },
+    /// The node that this fault waits for has written, and is being killed.
+    WriteCaught(u32),
+    /// The call that this fault waits for has come, and the node's disk stands still until the node is killed.
+    /// `evidence` names the call.
+    DiskCallCaught { fault: u32, evidence: Value },
+    /// The wait of this fault ended before its write or its disk call came.
+    WaitCancelled(u32),
+    /// A fault has made a disk call of a node fail, for the first time.
+    DiskCallFailed { fault: u32, node: usize },
+    /// A lasting fault of a disk or clock has ended. `evidence` has its effects.
+    MachineRestored { fault: u32, evidence: Value, has_hit: bool },
+    /// The disk of a node takes too much memory, and serves no more. `what` follows the disk's name in the reason.
+    DiskOverflowed { node: usize, what: String },
+
     /// A node has answered `init` with these reports under `observe`.
     Offered { node: usize, reports: Vec<String> },
     /// The adapter of a node has read its log again, or can't.
@@ -88,13 +143,13 @@ pub(crate) enum Input {
     /// The daemon that caused the node's next exit, if one did.
     ExitCause { node: usize, daemon: Option<String> },
     /// A daemon has exited, and its restart policy will restart it.
-    DaemonExited { node: usize, exit: super::nodes::restarts::DaemonExit },
+    DaemonExited { node: usize, exit: DaemonExit },
     /// A daemon runs again after such an exit.
     DaemonRestarted { node: usize, daemon: String },
     /// The `ready` command of a node that is starting has failed, perhaps after all its retries.
     CheckFailed { node: usize, how: String, is_unhealthy: bool },
     /// A daemon has ended after SIGTERM.
-    DaemonTerminated { node: usize, daemon: String, status: String },
+    DaemonTerminated { node: usize, daemon: String, status: ProcessStatus },
     /// A line from a script on the control socket.
     Request { connection: u64, line: Vec<u8> },
     /// A script has closed its connection to the control socket.
@@ -110,156 +165,99 @@ pub(crate) struct TimedInput {
 
 /// The immediate result of an input.
 #[derive(Debug, Default)]
-pub(crate) struct Applied {
+pub struct Applied {
     /// Whether an entry was due, or a phase was over.
-    has_advanced: bool,
+    pub(super) has_advanced: bool,
     /// The plan's entries that interrupt a node's step, as `(outputs before the interruption, delay_ns, entry)`.
-    interruptions: Vec<(u32, u64, ScheduleEntry)>,
+    pub(crate) interruptions: Vec<(u32, u64, ScheduleEntry)>,
 }
 
-/// The inputs so far, if the run records them.
-#[derive(Debug, Default)]
-pub(super) struct InputLog(Option<Vec<TimedInput>>);
+/// The kinds of misbehaviour for which a node is ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Misdeed {
+    /// The node does not answer, with the details.
+    Silent(String),
+    /// The node wrote too much, in bytes.
+    Flood(u64),
+    /// The node broke the rules of the virtual clock; the text follows its name.
+    Breach(String),
+}
 
-impl Conductor<'_> {
-    /// Begins the run by starting the first nodes.
-    pub fn begin(&mut self, now_ns: u64) {
-        self.apply(now_ns, Input::Begin);
+/// The evidence of a stop or a continuation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Signalled {
+    /// The fault.
+    pub fault: u32,
+    /// Whether the node was seen to stop or continue.
+    pub seen: bool,
+    /// How long it took, in ns.
+    pub after_ns: u64,
+    /// The node's output while it was stopped, in bytes.
+    pub restless: u64,
+    /// A program among its processes that passes its input on to a service somewhere else, such as `docker`.
+    pub relay: Option<&'static str>,
+}
+
+impl Input {
+    /// Whether this is news of a node, a fault or a command that the start or a queued operation may be waiting for.
+    pub(crate) fn is_news(&self) -> bool {
+        self.fault().is_some()
+            || matches!(
+                self,
+                Self::Started(_)
+                    | Self::NotStarted { .. }
+                    | Self::Ready { .. }
+                    | Self::InitRefused { .. }
+                    | Self::Output { .. }
+                    | Self::Misbehaved { .. }
+                    | Self::Exited { .. }
+                    | Self::Unsent { .. }
+                    | Self::FrameSeen(_)
+                    | Self::DiskOverflowed { .. }
+                    | Self::LagMeasured(_)
+                    | Self::HarnessSuspended(_)
+                    | Self::CommandEnded { .. }
+            )
     }
 
-    /// Handles an event completely.
-    pub fn react(&mut self, now_ns: u64, event: Event) {
-        self.apply(now_ns, Input::Event(event));
-    }
-
-    /// Handles one entry that is due. Returns whether there was one.
-    pub fn wake(&mut self, now_ns: u64) -> bool {
-        self.apply(now_ns, Input::HandleNextDue).has_advanced
-    }
-
-    /// Continues with the next phase if this one is over. Returns whether anything has changed.
-    pub fn look(&mut self, now_ns: u64) -> bool {
-        self.apply(now_ns, Input::AdvancePhase).has_advanced
-    }
-
-    /// Handles an interrupt. The first one heals the run, so that the history can be judged; the next one ends it at
-    /// once.
-    pub fn interrupt(&mut self, now_ns: u64, reason: &str) {
-        self.apply(now_ns, Input::Interrupt(reason.to_owned()));
-    }
-
-    /// Ends the run at once.
-    pub fn abort(&mut self) {
-        self.apply(self.now_ns, Input::Abort);
-    }
-
-    /// Counts the `count`-th input of a node in virtual time. Returns the plan's entries that interrupt it, each with
-    /// the number of outputs that precede it, and its delay in ns.
-    pub fn within_input(&mut self, now_ns: u64, node: usize, count: u64) -> Vec<(u32, u64, ScheduleEntry)> {
-        self.apply(now_ns, Input::NodeStep { node, count }).interruptions
-    }
-
-    /// Schedules an entry that [`Self::within_input`] has returned, after its delay in ns.
-    pub fn follow(&mut self, now_ns: u64, delay_ns: u64, due: ScheduleEntry) {
-        self.apply(now_ns, Input::ScheduleInterruption { delay_ns, due });
-    }
-
-    /// Records an input, and handles it.
-    pub(crate) fn apply(&mut self, now_ns: u64, input: Input) -> Applied {
-        if let Some(log) = &mut self.input_log.0 {
-            log.push(TimedInput { now_ns, input: input.clone() });
+    /// The id of the fault whose progress this input reports, if it does.
+    pub(super) fn fault(&self) -> Option<u32> {
+        match self {
+            Self::Paused(Signalled { fault, .. })
+            | Self::PauseInspected { fault, .. }
+            | Self::Resumed(Signalled { fault, .. })
+            | Self::LinkHits { fault, .. }
+            | Self::FilesDamaged { fault, .. }
+            | Self::WriteCaught(fault)
+            | Self::DiskCallCaught { fault, .. }
+            | Self::WaitCancelled(fault)
+            | Self::DiskCallFailed { fault, .. }
+            | Self::MachineRestored { fault, .. } => Some(*fault),
+            _ => None,
         }
-        let inputs_before = self.input_count();
-
-        let mut applied = Applied::default();
-        match input {
-            Input::Begin => self.begin_run(now_ns),
-            Input::LaunchFailed(reason) => self.handle_failed_launch(now_ns, &reason),
-            Input::Event(event) => self.handle_event(now_ns, event),
-            Input::HandleNextDue => applied.has_advanced = self.handle_due(now_ns),
-            Input::HandleAllDue => while self.handle_due(now_ns) {},
-            Input::AdvancePhase => applied.has_advanced = self.advance_phase(now_ns),
-            Input::Interrupt(reason) => self.handle_interrupt(now_ns, &reason),
-            Input::Abort => self.end_at_once(),
-            Input::HostFailed(reason) => {
-                self.set_time(now_ns);
-                self.end_by_harness(&reason);
-            }
-            Input::Delayed(delay_ns) => self.phases.note_delay(delay_ns),
-            Input::Reread(node) => self.phases.note_reread(node),
-            Input::Owed(owed) => self.handle_owed(now_ns, owed),
-            Input::Offered { node, reports } => self.offers.add(node, reports),
-            Input::Dispatch => self.with_user_tests(|tests, cx| tests.excuse_executions(cx)),
-            Input::NewExecutor => self.restart_other_nodes(),
-            Input::NodeStep { node, count } => {
-                let leads = self.cluster().leader_of(0) == Some(node);
-                applied.interruptions = self.schedule.within_input(now_ns, node, count, leads);
-            }
-            Input::ScheduleInterruption { delay_ns, due } => self.follow_input(now_ns, delay_ns, due),
-            Input::CommandEnded { job, outcome } => self.handle_command_outcome(now_ns, job, outcome),
-            Input::TestFiles { execution, junit, has_torn_assertion } => {
-                self.user_tests.add_files(execution, junit, has_torn_assertion)
-            }
-            Input::Suite(event) => self.handle_suite_event(now_ns, event),
-            Input::Traffic(exchanges) => self.handle_traffic(&exchanges),
-            Input::Connections(report) => self.connections.add(report),
-            Input::Call(notice) => self.handle_call_notice(now_ns, notice),
-            Input::SharedSocket => self.user_tests.note_bypass(),
-            Input::LogLine { node, line } => self.handle_log_line(now_ns, node, &line),
-            Input::ForbiddenLine { node, hit } if self.layout.has_suite => {
-                self.handle_server_log_line(now_ns, node, hit)
-            }
-            Input::ForbiddenLine { node, hit } => self.handle_forbidden_line(now_ns, node, hit),
-            Input::LoggedError { node, error } => self.handle_logged_error(now_ns, node, error),
-            Input::LastError { node, error } => self.set_last_error(node, error),
-            Input::SdkLine { node, process, line } => self.handle_sdk_line(now_ns, node, &process, &line),
-            Input::DiskCalls { node, call, path, times } => self.handle_disk_calls(now_ns, node, (call, &path), times),
-            Input::FilesIntact(node) => self.record_files_intact(now_ns, node),
-            Input::Unread { node, requests } => self.nodes[node].unread_requests = requests,
-            Input::ExitCause { node, daemon } => self.set_exit_cause(node, daemon),
-            Input::DaemonExited { node, exit } => self.handle_daemon_exit(now_ns, node, exit),
-            Input::DaemonRestarted { node, daemon } => self.handle_daemon_restart(now_ns, node, daemon),
-            Input::CheckFailed { node, how, is_unhealthy: false } => self.handle_failed_check(now_ns, node, how),
-            Input::CheckFailed { node, how, .. } => self.handle_unhealthy_node(now_ns, node, how),
-            Input::DaemonTerminated { node, daemon, status } => {
-                self.nemesis.on_daemon_terminated(node, &daemon, &status);
-                self.note_termination(node, &daemon, &status);
-            }
-            Input::Request { connection, line } => self.handle_script_line(now_ns, connection, &line),
-            Input::Disconnected { connection } => self.handle_disconnect(now_ns, connection),
-        }
-
-        self.track_fault_free_period();
-        assert_eq!(self.input_count(), inputs_before, "an input within another would be replayed twice");
-        applied
     }
 
-    /// Records all inputs from now on.
-    pub(crate) fn record_inputs(&mut self) {
-        self.input_log.0.get_or_insert_default();
-    }
-
-    /// The number of inputs recorded so far.
-    pub(super) fn input_count(&self) -> usize {
-        self.input_log.0.as_ref().map_or(0, Vec::len)
-    }
-
-    /// Ends the recording, if there is one.
-    pub(crate) fn take_inputs(&mut self) -> Option<Vec<TimedInput>> {
-        self.input_log.0.take()
-    }
-
-    /// Replays the inputs of an earlier run. The resulting commands are discarded, because that run has carried them
-    /// out. Returns the number of power cuts among them.
-    pub(crate) fn replay(&mut self, inputs: &[TimedInput]) -> u64 {
-        let mut power_cuts = 0;
-        for TimedInput { now_ns, input } in inputs {
-            self.apply(*now_ns, input.clone());
-            if let Input::Dispatch = input {
-                let discarded = std::mem::take(&mut self.outbox);
-                power_cuts += discarded.orders().filter(|order| matches!(order, Order::CutPower(_))).count() as u64;
-            }
-        }
-        power_cuts
+    /// Whether the input sets the conductor's clock. The others only add to what it knows, or belong to the moment of
+    /// the input before them. `AdvancePhase` sets the clock only if the phase is over.
+    pub(super) fn sets_clock(&self) -> bool {
+        !matches!(
+            self,
+            Self::AdvancePhase
+                | Self::Abort
+                | Self::Dispatch
+                | Self::NewExecutor
+                | Self::NodeStep { .. }
+                | Self::Delayed(_)
+                | Self::Offered { .. }
+                | Self::Reread(_)
+                | Self::Unread { .. }
+                | Self::ExitCause { .. }
+                | Self::LastError { .. }
+                | Self::DaemonTerminated { .. }
+                | Self::TestFiles { .. }
+                | Self::Traffic(_)
+                | Self::Connections(_)
+                | Self::SharedSocket
+        )
     }
 }

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use super::commands::Command;
+use super::commands::{Admin, Command};
 use super::conductor::Conductor;
 use super::nemesis::Nemesis;
-use super::order::{Admin, Outcome};
+use super::outcome::Outcome;
 use crate::testbed::machines::control::CommandId;
 
 /// When each command next needs attention, in ns. Unlike the schedule, these timers outlive the main phase.
@@ -39,8 +39,7 @@ impl Conductor<'_> {
     }
 
     /// Passes the outcome of a command to the code that started it.
-    pub(super) fn handle_command_outcome(&mut self, now_ns: u64, job: CommandId, outcome: Outcome) {
-        self.set_time(now_ns);
+    pub(super) fn handle_command_outcome(&mut self, job: CommandId, outcome: Outcome) {
         match job {
             CommandId::Fault(id) => self.with_nemesis(|nemesis, cx| nemesis.on_outcome(id, &outcome, cx)),
             CommandId::SetUp(step) => self.handle_step_outcome(step, &outcome),
@@ -51,10 +50,6 @@ impl Conductor<'_> {
             CommandId::Background(id) => self.handle_background_outcome(id, &outcome),
             CommandId::Probe(_) => unreachable!("the executor records probes with the logs"),
         }
-
-        // The outcome may have unblocked the next step of the start, or freed a client for a queued operation.
-        self.advance_start();
-        self.dispatch_queued_operations();
     }
 
     /// Handles one timer that is due. Returns whether there was one.

@@ -1,24 +1,26 @@
 //! The logic of a run, independent of how its nodes run: requests, faults, the history, and the end.
 //!
-//! The [`conductor`] decides, and sends [`order`]s to its executor ([`crate::executor`]) for everything that it can't
+//! The [`conductor`] decides, and sends [`commands`] to its executor ([`crate::executor`]) for everything that it can't
 //! do itself. Nothing here does I/O or reads a clock, so tests need no real run.
 
 pub mod client_op;
-pub(crate) mod commands;
+pub mod commands;
 pub mod conductor;
 mod connections;
 pub(crate) mod continuation;
 pub(crate) mod coverage;
 pub mod envelope;
-pub(crate) mod inputs;
+pub mod inputs;
+pub mod lateness;
 mod machine_commands;
 pub(crate) mod nemesis;
 pub mod node_output;
 pub(crate) mod nodes;
-pub mod order;
+pub(crate) mod outcome;
 pub(crate) mod phases;
 pub mod recorder;
 pub(crate) mod requests;
+mod routing;
 pub mod schedule;
 mod scripts;
 pub mod services;

@@ -4,9 +4,11 @@ use serde_json::json;
 use temblor_checkers::header::Header;
 use temblor_workloads::plan::Plan;
 
+use super::commands::{Command, OutgoingRequest};
 use super::conductor::{Conductor, Task};
+use super::inputs::Input;
+use super::lateness::Lateness;
 use super::node_output::{Answer, Indication, NodeOutput, Reply};
-use super::order::{Event, Lateness, Order, OutgoingRequest};
 use super::phases::EXTRA_TIMES_MAX;
 use super::recorder::Recorder;
 use crate::run::client_op::Asked;
@@ -33,17 +35,17 @@ fn history_with(is_real: bool, fields: &str, play: impl FnOnce(&mut Conductor<'_
     let recorder = Recorder::begin(None, 0, &header).unwrap();
     let task = Task { plan: &plan, header: &header, bound_ms: 1_000, init_timeout_us: 1_000_000, is_real };
     let mut conductor = Conductor::new(task, recorder);
-    conductor.begin(0);
+    conductor.apply(0, Input::Begin);
     play(&mut conductor);
     String::from_utf8(conductor.into_parts().0.finish().unwrap()).unwrap()
 }
 
 /// Makes all nodes ready, and begins the main phase.
 fn introduce(conductor: &mut Conductor<'_>) {
-    conductor.orders();
+    conductor.commands();
     for node in [0, 1] {
-        conductor.react(0, Event::Started(node));
-        conductor.react(0, Event::Ready { node, reports_syncs: false });
+        conductor.apply(0, Input::Started(node));
+        conductor.apply(0, Input::Ready { node, reports_syncs: false });
     }
     assert!(conductor.look(0));
 }
@@ -55,18 +57,18 @@ fn a_flap_whose_turn_comes_with_its_end_leaves_its_links_whole() {
     let history = history(flap, |conductor| {
         introduce(conductor);
         while conductor.wake(0) {}
-        assert!(matches!(conductor.orders()[..], [Order::Disturb { .. }]));
+        assert!(matches!(conductor.commands()[..], [Command::DisturbLinks { .. }]));
         // The harness is so late that the fault's end and its next turn are due at the same time.
         while conductor.wake(60 * MS) {}
-        let orders = conductor.orders();
-        assert!(matches!(orders.last(), Some(Order::Calm { fault: 1, .. })), "{orders:?}");
+        let orders = conductor.commands();
+        assert!(matches!(orders.last(), Some(Command::HealLinks { fault: 1, .. })), "{orders:?}");
         for order in orders {
-            if let Order::Calm { fault, .. } = order {
-                conductor.react(60 * MS, Event::Bitten { fault, bites: Vec::new() });
+            if let Command::HealLinks { fault, .. } = order {
+                conductor.apply(60 * MS, Input::LinkHits { fault, impacts: Vec::new() });
             }
         }
         while conductor.wake(400 * MS) {}
-        assert!(conductor.orders().is_empty());
+        assert!(conductor.commands().is_empty());
     });
     assert_eq!(history.matches(r#""f":"flap""#).count(), 2, "{history}");
 }
@@ -75,14 +77,14 @@ fn a_flap_whose_turn_comes_with_its_end_leaves_its_links_whole() {
 fn a_node_is_blamed_for_its_silence_only_where_it_had_a_processor() {
     let silent = |lateness: Lateness, is_real: bool| {
         history_of(is_real, "", |conductor| {
-            conductor.orders();
-            conductor.react(0, Event::Started(0));
-            conductor.react(0, Event::Ready { node: 0, reports_syncs: false });
-            conductor.react(0, Event::Started(1));
+            conductor.commands();
+            conductor.apply(0, Input::Started(0));
+            conductor.apply(0, Input::Ready { node: 0, reports_syncs: false });
+            conductor.apply(0, Input::Started(1));
             assert!(!conductor.look(999 * MS) && conductor.look(1_000 * MS));
             let mut now_ns = 1_000 * MS;
-            while matches!(conductor.orders()[..], [.., Order::Weigh]) {
-                conductor.react(now_ns, Event::Weighed(lateness));
+            while matches!(conductor.commands()[..], [.., Command::MeasureLag]) {
+                conductor.apply(now_ns, Input::LagMeasured(lateness));
                 now_ns += 1_000 * MS;
                 conductor.look(now_ns);
             }
@@ -105,14 +107,14 @@ fn a_node_is_blamed_for_its_silence_only_where_it_had_a_processor() {
 fn what_is_owed_is_waited_for_again_where_the_machine_was_busy() {
     let history = history("", |conductor| {
         introduce(conductor);
-        conductor.react(0, Event::Said { node: 0, said: NodeOutput::Indication(Indication::Deliver(1, None)) });
+        conductor.apply(0, Input::Output { node: 0, output: NodeOutput::Indication(Indication::Deliver(1, None)) });
         let mut windows = 0;
         for now_ns in (0..1_000).map(|tenth| tenth * 10 * MS) {
             while conductor.wake(now_ns) || conductor.look(now_ns) {}
-            if conductor.orders().iter().any(|order| matches!(order, Order::Weigh)) {
+            if conductor.commands().iter().any(|order| matches!(order, Command::MeasureLag)) {
                 windows += 1;
                 let node_ns = if windows <= 2 { 400 * MS } else { 0 };
-                conductor.react(now_ns, Event::Weighed(Lateness { node_ns, ..Lateness::default() }));
+                conductor.apply(now_ns, Input::LagMeasured(Lateness { node_ns, ..Lateness::default() }));
             }
         }
         // The last one is that of the last reads.
@@ -126,15 +128,15 @@ fn a_replica_that_catches_up_only_in_extra_time_is_recorded() {
     for (delivered_ms, is_behind) in [(1_000, false), (8_000, true)] {
         let history = history_with(true, r#""settle_us":1000000"#, |conductor| {
             introduce(conductor);
-            let deliver = |node| Event::Said { node, said: NodeOutput::Indication(Indication::Deliver(1, None)) };
-            conductor.react(0, deliver(0));
+            let deliver = |node| Input::Output { node, output: NodeOutput::Indication(Indication::Deliver(1, None)) };
+            conductor.apply(0, deliver(0));
             for now_ns in (0..2_000).map(|tenth| tenth * 10 * MS) {
                 while conductor.wake(now_ns) || conductor.look(now_ns) {}
-                if conductor.orders().iter().any(|order| matches!(order, Order::Weigh)) {
-                    conductor.react(now_ns, Event::Weighed(Lateness { node_ns: 400 * MS, ..Lateness::default() }));
+                if conductor.commands().iter().any(|order| matches!(order, Command::MeasureLag)) {
+                    conductor.apply(now_ns, Input::LagMeasured(Lateness { node_ns: 400 * MS, ..Lateness::default() }));
                 }
                 if now_ns == delivered_ms * MS {
-                    conductor.react(now_ns, deliver(1));
+                    conductor.apply(now_ns, deliver(1));
                 }
             }
             assert!(conductor.is_over());
@@ -150,20 +152,22 @@ fn a_broadcast_of_the_last_moment_is_waited_for() {
         let mut said = false;
         for now_ns in (0..1_000).map(|tenth| tenth * 10 * MS) {
             while conductor.wake(now_ns) || conductor.look(now_ns) {}
-            if conductor.orders().iter().any(|order| matches!(order, Order::Weigh)) {
+            if conductor.commands().iter().any(|order| matches!(order, Command::MeasureLag)) {
                 // The run is nearly over, and a node takes up a request that its client has given up.
                 if !said {
                     said = true;
-                    conductor
-                        .react(now_ns, Event::Said { node: 0, said: NodeOutput::Indication(Indication::Broadcast(1)) });
+                    conductor.apply(
+                        now_ns,
+                        Input::Output { node: 0, output: NodeOutput::Indication(Indication::Broadcast(1)) },
+                    );
                 }
-                conductor.react(now_ns, Event::Weighed(Lateness::default()));
+                conductor.apply(now_ns, Input::LagMeasured(Lateness::default()));
             }
             if said && now_ns == 3_000 * MS {
                 for node in [0, 1] {
-                    conductor.react(
+                    conductor.apply(
                         now_ns,
-                        Event::Said { node, said: NodeOutput::Indication(Indication::Deliver(1, None)) },
+                        Input::Output { node, output: NodeOutput::Indication(Indication::Deliver(1, None)) },
                     );
                 }
             }
@@ -177,13 +181,13 @@ fn a_broadcast_of_the_last_moment_is_waited_for() {
 fn a_crowd_excuses_nodes_only_while_their_processes_come_and_go() {
     let history = history("", |conductor| {
         introduce(conductor);
-        conductor.react(0, Event::Said { node: 0, said: NodeOutput::Indication(Indication::Deliver(1, None)) });
+        conductor.apply(0, Input::Output { node: 0, output: NodeOutput::Indication(Indication::Deliver(1, None)) });
         let mut windows = 0;
         for now_ns in (0..1_000).map(|tenth| tenth * 10 * MS) {
             while conductor.wake(now_ns) || conductor.look(now_ns) {}
-            if conductor.orders().iter().any(|order| matches!(order, Order::Weigh)) {
+            if conductor.commands().iter().any(|order| matches!(order, Command::MeasureLag)) {
                 windows += 1;
-                conductor.react(now_ns, Event::Weighed(Lateness { crowd_ns: 2_000 * MS, ..Lateness::default() }));
+                conductor.apply(now_ns, Input::LagMeasured(Lateness { crowd_ns: 2_000 * MS, ..Lateness::default() }));
             }
         }
         // The drain, one more, and the last reads.
@@ -195,15 +199,17 @@ fn a_crowd_excuses_nodes_only_while_their_processes_come_and_go() {
 #[test]
 fn who_had_no_processor_for_its_introduction_is_not_blamed_for_the_last_reads() {
     let history = history("", |conductor| {
-        conductor.orders();
-        [0, 1].into_iter().for_each(|node| conductor.react(0, Event::Started(node)));
+        conductor.commands();
+        for node in [0, 1] {
+            conductor.apply(0, Input::Started(node));
+        }
         // Busy for as long as there is patience, and then no more.
         let mut lateness =
             std::iter::repeat_n(Lateness { node_ns: 400 * MS, ..Lateness::default() }, EXTRA_TIMES_MAX as usize + 1);
         for now_ns in (100..2_000).map(|tenth| tenth * 10 * MS) {
             while conductor.wake(now_ns) || conductor.look(now_ns) {}
-            if conductor.orders().iter().any(|order| matches!(order, Order::Weigh)) {
-                conductor.react(now_ns, Event::Weighed(lateness.next().unwrap_or_default()));
+            if conductor.commands().iter().any(|order| matches!(order, Command::MeasureLag)) {
+                conductor.apply(now_ns, Input::LagMeasured(lateness.next().unwrap_or_default()));
             }
         }
         assert!(conductor.is_over());
@@ -219,8 +225,8 @@ fn who_had_no_processor_for_the_last_reads_is_not_blamed() {
             let mut lateness = vec![of_reads, Lateness::default()];
             for now_ns in (0..1_000).map(|tenth| tenth * 10 * MS) {
                 while conductor.wake(now_ns) || conductor.look(now_ns) {}
-                if conductor.orders().iter().any(|order| matches!(order, Order::Weigh)) {
-                    conductor.react(now_ns, Event::Weighed(lateness.pop().unwrap()));
+                if conductor.commands().iter().any(|order| matches!(order, Command::MeasureLag)) {
+                    conductor.apply(now_ns, Input::LagMeasured(lateness.pop().unwrap()));
                 }
             }
             assert!(conductor.is_over() && lateness.is_empty());
@@ -237,8 +243,8 @@ fn a_request_that_nodes_never_support_is_named_with_their_error() {
         let refusals = [(Asked::Generate(1), 10), (Asked::Echo(1), 10), (Asked::Echo(2), 11)];
         for (asked, code) in refusals {
             conductor.send_request(0, asked);
-            let sent = conductor.orders().into_iter().find_map(|order| match order {
-                Order::Ask { request, .. } => Some(request),
+            let sent = conductor.commands().into_iter().find_map(|order| match order {
+                Command::SendRequest { request, .. } => Some(request),
                 _ => None,
             });
             let OutgoingRequest { client, msg_id, .. } = sent.unwrap();

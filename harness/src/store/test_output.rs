@@ -170,8 +170,8 @@ fn ends_message(line: &str) -> bool {
 
 /// The signal that ended a test. A shell or a container reports it as an exit code; Mocha's code is its number of
 /// failures.
-pub(crate) fn signal(status: &str, output: &str) -> Option<u32> {
-    match ProcessStatus::parse(status) {
+pub(crate) fn signal(status: ProcessStatus, output: &str) -> Option<u32> {
+    match status {
         ProcessStatus::Code(code) if output.contains(&format!("{code} fail")) => None,
         status => status.signal()?.try_into().ok(),
     }
@@ -211,6 +211,8 @@ fn is_trailer(line: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use temblor_checkers::status::ProcessStatus;
+
     use super::{DIRECT_CAUSE, cause, crash, kind_with_causes, messages, signal};
     use crate::store::failure_kinds::FailureKind::{self, Assertion, Connection, Error};
 
@@ -267,7 +269,7 @@ mod tests {
 
     #[test]
     fn only_four_signals_are_crashes() {
-        let of = |status, output| crash(signal(status, output), output);
+        let of = |status, output| crash(signal(ProcessStatus::parse(status), output), output);
         assert_eq!(
             [of("signal 11", ""), of("code 135", ""), of("code 101", "(signal: 4, SIGILL: illegal")],
             ["SIGSEGV", "SIGBUS", "SIGILL"].map(Some)

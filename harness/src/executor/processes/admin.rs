@@ -8,12 +8,14 @@
 
 use std::io;
 
+use temblor_checkers::status::ProcessStatus;
 use temblor_workloads::plan::CloseBy;
 
 use super::{ProcessExecutor, Setup};
 use crate::host::relay::flush_logs;
+use crate::run::commands::Admin;
 use crate::run::inputs::Input;
-use crate::run::order::{Admin, Outcome};
+use crate::run::outcome::{CommandStatus, Outcome};
 use crate::store::logs::last_lines;
 use crate::store::test_cases::Junit;
 use crate::systems::daemons::test_commands::{Execution, Test, When, junit};
@@ -156,7 +158,9 @@ impl ProcessExecutor<'_> {
 
         let (job, outcome) = match response {
             // Unlike `Ended`, this exit is covered by the daemon's restart policy.
-            Response::Exited { daemon, status } => return self.daemon_exited(node, daemon, status),
+            Response::Exited { daemon, status } => {
+                return self.daemon_exited(node, daemon, ProcessStatus::parse(&status));
+            }
             // After `Request::Close`: the library's process may now exit without ending the machine.
             Response::Closing => {
                 if self.setup.plan.surroundings.close_by == Some(CloseBy::Stdin)
@@ -173,16 +177,20 @@ impl ProcessExecutor<'_> {
             Response::Restarted { daemon } => return self.report(Input::DaemonRestarted { node, daemon }),
             // `is_terminated`: the daemon ended after SIGTERM, not by itself.
             Response::Ended { daemon, status, is_terminated: true } => {
-                return self.report(Input::DaemonTerminated { node, daemon, status });
+                return self.report(Input::DaemonTerminated { node, daemon, status: ProcessStatus::parse(&status) });
             }
             Response::Ended { daemon, status, .. } => {
                 // The machine exits next, and this daemon is then reported as the cause.
                 self.node_handles[node].ended_daemon = Some((daemon, status));
                 return;
             }
-            Response::Ran { job, status: Some(status), output } => {
-                (job, Outcome::Ran { status, output: self.collect_test_results(job, node, output) })
-            }
+            Response::Ran { job, status: Some(status), output } => (
+                job,
+                Outcome::Ran {
+                    status: CommandStatus::parse(&status),
+                    output: self.collect_test_results(job, node, output),
+                },
+            ),
             // Without a status, the command never started, and `output` says why.
             Response::Ran { job, status: None, output } => (job, Outcome::Refused(output)),
             Response::Done { fault, effect } => {

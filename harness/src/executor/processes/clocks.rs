@@ -6,7 +6,7 @@ use std::io;
 use serde_json::json;
 use temblor_workloads::plan::{Kind, Plan};
 
-use crate::run::order::Event;
+use crate::run::inputs::Input;
 use crate::testbed::clock::{Skew, WallClock};
 
 /// The simulated wall clocks of all nodes; empty if the run can have no clock fault.
@@ -47,7 +47,7 @@ impl Clocks {
     /// Ends a clock fault, and returns the event with its evidence; `None` if this is not an active clock fault.
     ///
     /// The fault only counts as a hit if the node has read its clock meanwhile.
-    pub fn end(&mut self, fault: u32, node: usize) -> Option<Event> {
+    pub fn end(&mut self, fault: u32, node: usize) -> Option<Input> {
         let applied = self.faults.remove(&fault)?;
         let (evidence, has_hit) = match applied.and_then(|()| self.clocks[node].end(fault)) {
             Ok(effect) => {
@@ -60,7 +60,7 @@ impl Clocks {
             }
             Err(error) => (json!({ "reads": 0, "error": error.to_string() }), false),
         };
-        Some(Event::Restored { fault, evidence, has_bitten: has_hit })
+        Some(Input::MachineRestored { fault, evidence, has_hit })
     }
 
     /// The names of the nodes whose logs may have wrong times, for `run.json`.

@@ -13,7 +13,6 @@ use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
 use crate::run::continuation::CrashReport;
 use crate::run::inputs::{Input, TimedInput};
-use crate::run::order::Order;
 use crate::testbed::disk::served::{CrashPoints, DiskState, RecordedCall};
 use crate::testbed::machines::preparing;
 
@@ -154,9 +153,7 @@ impl ProcessExecutor<'_> {
 
         // Take no points while a `WriteBack`, which makes all writes durable, is pending: the history would be ahead of
         // the disk.
-        if progress.period.is_some()
-            && commands.iter().any(|command| matches!(command, Command::Order(Order::WriteBack, _)))
-        {
+        if progress.period.is_some() && commands.iter().any(|command| matches!(command, Command::WriteBack)) {
             progress.period = None;
         }
         if let Some(disk) = self.disks.of(*node) {

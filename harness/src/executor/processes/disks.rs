@@ -19,7 +19,6 @@ use super::ProcessExecutor;
 use super::events::ControllerEvent;
 use crate::host::containment::Family;
 use crate::run::inputs::Input;
-use crate::run::order::Event;
 use crate::store::record::facts::DiskFacts;
 use crate::testbed::disk::served::{DiskSettings, LIMIT, Notice, ServedDisk, seed_of};
 
@@ -125,11 +124,11 @@ impl ProcessExecutor<'_> {
                     // The disk has frozen at the call that the fault was waiting for.
                     Notice::Stopped(fault) => _ = self.end_wait_on_disk(fault),
                     // The fault has made its first call fail.
-                    Notice::Failed(fault) => self.report_event(Event::Impaired { fault, node }),
+                    Notice::Failed(fault) => self.report(Input::DiskCallFailed { fault, node }),
                     // The failed calls have left no file incomplete.
                     Notice::Intact => self.report_unless_short_timeouts(Input::FilesIntact(node)),
                     // The disk would take too much memory, and serves no more.
-                    Notice::Overflowed(what) => self.report_event(Event::Overflowed { node, what }),
+                    Notice::Overflowed(what) => self.report(Input::DiskOverflowed { node, what }),
                 }
             }
         }
@@ -150,9 +149,9 @@ impl ProcessExecutor<'_> {
             Some(evidence) => {
                 // Copy the disk, if the run's caller asked for its state after this fault.
                 self.capture_after(fault, node);
-                self.report_event(Event::Caught { fault, evidence });
+                self.report(Input::DiskCallCaught { fault, evidence });
             }
-            None => self.report_event(Event::Forgotten(fault)),
+            None => self.report(Input::WaitCancelled(fault)),
         }
         true
     }

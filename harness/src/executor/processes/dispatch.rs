@@ -13,15 +13,16 @@ use std::net::SocketAddr;
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use temblor_checkers::status::ProcessStatus;
+
 use super::ProcessExecutor;
 use super::events::ControllerEvent;
 use super::shim::Shim;
 use super::wakes::SUSPENDED;
-use crate::host::containment::status_text;
+use crate::executor::process_status;
 use crate::run::envelope::{self, Body, CONTROLLER};
-use crate::run::inputs::Input;
+use crate::run::inputs::{Input, Misdeed};
 use crate::run::node_output::{self, NodeOutput};
-use crate::run::order::{self, Misdeed};
 use crate::run::requests::large_values;
 use crate::run::services::{self, Call};
 use crate::systems::daemons::Extent;
@@ -55,7 +56,7 @@ impl ProcessExecutor<'_> {
             ControllerEvent::Torn { line, .. } if is_truncated_message(&line) => {}
             ControllerEvent::Torn { node, line } => self.handle_line(node, &line),
             ControllerEvent::Flood { node, bytes } => {
-                self.report_event(order::Event::Misbehaved { node, misdeed: Misdeed::Flood(bytes) });
+                self.report(Input::Misbehaved { node, misdeed: Misdeed::Flood(bytes) });
             }
             ControllerEvent::Exited { node, status } => self.handle_exit(node, status),
             ControllerEvent::TopologyTimeout { node } => {
@@ -71,13 +72,13 @@ impl ProcessExecutor<'_> {
                 if let Some(paused) = paused {
                     self.paused_nodes.insert(signalled.fault, paused);
                 }
-                self.report_event(order::Event::Stopped(signalled));
+                self.report(Input::Paused(signalled));
             }
-            ControllerEvent::Continued(signalled) => self.report_event(order::Event::Continued(signalled)),
+            ControllerEvent::Continued(signalled) => self.report(Input::Resumed(signalled)),
             ControllerEvent::Wrote { fault } => {
                 // A trap kills its node at a write. The exit may have come first, and reported that already.
                 if self.traps.disarm(fault) {
-                    self.report_event(order::Event::Wrote(fault));
+                    self.report(Input::WriteCaught(fault));
                 }
             }
             ControllerEvent::Responded { node, response } => self.handle_response(node, response),
@@ -92,9 +93,9 @@ impl ProcessExecutor<'_> {
             ControllerEvent::Suite { execution, report } => self.handle_suite_report(execution, *report),
             ControllerEvent::Disk => self.report_disk_notices(),
             // temblor itself was suspended, and runs again. `SUSPENDED` is the text for the history.
-            ControllerEvent::Resumed => self.report_event(order::Event::Halted(SUSPENDED)),
+            ControllerEvent::Resumed => self.report(Input::HarnessSuspended(SUSPENDED)),
             // The network has carried a frame that an entry of the plan was waiting for.
-            ControllerEvent::Frame(anchor) => self.report_event(order::Event::Seen(anchor)),
+            ControllerEvent::Frame(anchor) => self.report(Input::FrameSeen(anchor)),
         }
     }
 
@@ -102,7 +103,7 @@ impl ProcessExecutor<'_> {
     fn handle_exit(&mut self, node: usize, status: ExitStatus) {
         // A fault may have killed the node at a write, and the exit may have overtaken the event about that.
         for fault in self.traps.disarm_all(node) {
-            self.report_event(order::Event::Wrote(fault));
+            self.report(Input::WriteCaught(fault));
         }
         // The only machine in a run with a suite is the suite's own.
         self.end_suite(None);
@@ -123,11 +124,13 @@ impl ProcessExecutor<'_> {
         // The supervisor of a real system's node exits when a daemon does. Its exit code only approximates the daemon's
         // status, so the latter is reported.
         let (daemon, status) = match self.node_handles[node].ended_daemon.clone() {
-            Some((daemon, daemon_status)) if status.code().is_some() => (Some(daemon), daemon_status),
-            _ => (None, status_text(status)),
+            Some((daemon, daemon_status)) if status.code().is_some() => {
+                (Some(daemon), ProcessStatus::parse(&daemon_status))
+            }
+            _ => (None, process_status(status)),
         };
         self.report(Input::ExitCause { node, daemon });
-        self.report_event(order::Event::Exited { node, status, why: None });
+        self.report(Input::Exited { node, status, why: None });
     }
 
     /// Handles one line of a node's stdout. An invalid line is recorded too.
@@ -143,7 +146,7 @@ impl ProcessExecutor<'_> {
         };
         let is_reply = matches!(output, NodeOutput::Answer(_));
         if is_reply || self.charge_report_quota(node, large_values::recorded_bytes(line, &output, self.setup.plan)) {
-            self.report_event(order::Event::Said { node, said: output });
+            self.report(Input::Output { node, output });
         }
     }
 
@@ -194,7 +197,7 @@ impl ProcessExecutor<'_> {
         if body.kind == "error" {
             let code = body.code.unwrap_or(0);
             let text = body.text.as_deref().unwrap_or("no text");
-            self.report_event(order::Event::Refused { node, why: format!("refused init (code {code}: {text})") });
+            self.report(Input::InitRefused { node, why: format!("refused init (code {code}: {text})") });
         }
         if [NOT_READY, UNHEALTHY].contains(&&*body.kind) {
             let how = body.text.as_deref().unwrap_or_default().to_owned();
@@ -206,7 +209,7 @@ impl ProcessExecutor<'_> {
         // A `strict` plan demands as much as Maelstrom does. `init` always has the `msg_id` 1.
         if self.setup.plan.surroundings.strict && body.in_reply_to != Some(1) {
             let why = "sent init_ok without the msg_id of init in in_reply_to".to_owned();
-            return self.report_event(order::Event::Refused { node, why });
+            return self.report(Input::InitRefused { node, why });
         }
 
         // What the node has logged until now belongs to its start. `Piece` makes a single read of each log.
@@ -225,9 +228,9 @@ impl ProcessExecutor<'_> {
         self.report(Input::Offered { node, reports: body.observe.clone().unwrap_or_default() });
         let reports_syncs = body.observe.iter().flatten().any(|f| f == "synced");
         if listen.is_none() && self.send_topology(node) {
-            self.node_handles[node].pending_ready = Some(order::Event::Ready { node, reports_syncs });
+            self.node_handles[node].pending_ready = Some(Input::Ready { node, reports_syncs });
         } else {
-            self.report_event(order::Event::Ready { node, reports_syncs });
+            self.report(Input::Ready { node, reports_syncs });
         }
     }
 
@@ -258,7 +261,7 @@ impl ProcessExecutor<'_> {
     /// Reports a node as ready once it has answered `topology`, or its time for that is over.
     fn end_topology_wait(&mut self, node: usize) {
         if let Some(ready) = self.node_handles[node].pending_ready.take() {
-            self.report_event(ready);
+            self.report(ready);
         }
     }
 

@@ -22,8 +22,8 @@ use temblor_checkers::applied::INSTALLED;
 
 use super::ProcessExecutor;
 use super::demand::Probes;
+use crate::run::inputs::Input;
 use crate::run::node_output::{Indication, NodeOutput};
-use crate::run::order::Event;
 use crate::store::event_logs::flushes::{Batch, Flushes};
 use crate::store::event_logs::matches::Matches;
 use crate::store::event_logs::quotes::Quotes;
@@ -215,7 +215,7 @@ impl ProcessExecutor<'_> {
             _ => return,
         };
         self.log_collector.quote_by_op.insert(self.conductor.ops(), quote);
-        self.report_event(Event::Said { node, said: NodeOutput::Indication(indication) });
+        self.report(Input::Output { node, output: NodeOutput::Indication(indication) });
     }
 
     /// The daemons of a node that have patterns.

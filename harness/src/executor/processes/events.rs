@@ -4,7 +4,7 @@
 use std::process::ExitStatus;
 
 use super::output::PausedNode;
-use crate::run::order::Signalled;
+use crate::run::inputs::Signalled;
 
 /// An event for the controller.
 #[derive(Debug)]

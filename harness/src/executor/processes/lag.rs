@@ -11,7 +11,7 @@ use super::lag_monitor::LagMonitor;
 use super::processor::{Waits, cpu_pressure_ns};
 use crate::host::clock::RunClock;
 use crate::run::inputs::Input;
-use crate::run::order::{Event, Lateness};
+use crate::run::lateness::Lateness;
 use crate::systems::daemons::Extent;
 
 /// The shortest delay that a history records, in ns.
@@ -77,12 +77,12 @@ impl ProcessExecutor<'_> {
         self.report_latest_errors();
         if self.continuation.has_short_timeouts {
             // If a run with short timeouts times out, it is repeated with the ordinary ones.
-            return self.report_event(Event::Weighed(Lateness::default()));
+            return self.report(Input::LagMeasured(Lateness::default()));
         }
 
         let lag = self.lag.lag_so_far();
         self.report_delay(lag);
-        self.report_event(Event::Weighed(Lateness { crowd_ns: self.lag.host_wait_ns(), ..lag }));
+        self.report(Input::LagMeasured(Lateness { crowd_ns: self.lag.host_wait_ns(), ..lag }));
     }
 
     /// Reports a noticeable delay, which explains to the user why the plan's timing was missed.

@@ -17,7 +17,6 @@ use super::ProcessExecutor;
 use crate::host::containment::Family;
 use crate::run::inputs::Input;
 use crate::run::node_output::{Indication, NodeOutput};
-use crate::run::order::Event;
 use crate::store::logs::last_error;
 use crate::systems::daemons::{Extent, LogEvent, LogReader, Membership};
 
@@ -96,7 +95,7 @@ impl ProcessExecutor<'_> {
                 _ if self.log_collector.is_run_over => {}
                 LogEvent::Event(event) => {
                     let indication = Indication::Other("event".to_owned(), serde_json::json!({ "name": event }));
-                    self.report_event(Event::Said { node, said: NodeOutput::Indication(indication) });
+                    self.report(Input::Output { node, output: NodeOutput::Indication(indication) });
                 }
                 LogEvent::Line(line) => self.report_unless_short_timeouts(Input::LogLine { node, line }),
                 // A forbidden line, or one that looks like a crash, is ignored during a kill, because a process may

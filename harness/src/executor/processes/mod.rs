@@ -1,7 +1,7 @@
 //! Executes a plan on real processes, in real time.
 //!
 //! One loop on one thread turns events (output of nodes, exits, timers) into inputs for the conductor, and carries out
-//! the commands that the conductor returns. This file sets a run up and has that loop. Continue with `orders.rs` for
+//! the commands that the conductor returns. This file sets a run up and has that loop. Continue with `commands.rs` for
 //! the commands, and `dispatch.rs` for the events.
 //!
 //! A node is either a program that exchanges JSON lines on stdin and stdout, or a machine of a real system
@@ -13,6 +13,7 @@ mod calls;
 mod capture;
 mod child;
 mod clocks;
+mod commands;
 mod contact;
 mod continuation;
 mod demand;
@@ -32,7 +33,6 @@ mod logs;
 mod misbehaviours;
 mod network;
 mod node_handle;
-mod orders;
 mod output;
 mod processor;
 mod replay_check;
@@ -62,27 +62,12 @@ use temblor_workloads::setting::Setting;
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 
-pub use crate::host::containment::status_text;
-pub use crate::systems::launch::Launch;
-pub(crate) use capture::{Capture, Captured, Wanted};
-pub(crate) use continuation::{Continuation, Past, Recorded};
-pub use descriptors::{needed as needed_descriptors, provide as provide_descriptors, provide_least};
-pub use interrupts::Interrupts;
-pub(crate) use interrupts::Stopper;
-pub(crate) use launcher::{SuiteServers, Survey, survey, survey_suite};
-pub use processor::Waits;
-pub(crate) use shortcut::{ReplyCache, Shortcut};
-pub(crate) use socket::control_folder;
-pub(crate) use solo::{FailureKind, Recovery, RecoveryFailure, Solo};
-pub use start_check::{StartCheck, check_start};
-
 use super::create;
 use crate::host::clock::RunClock;
 use crate::run::commands::Command;
 use crate::run::conductor::{Conductor, Task};
 use crate::run::coverage::behaviours::Observed;
 use crate::run::inputs::Input;
-use crate::run::order::Order;
 use crate::run::recorder::Recorder;
 use crate::run::services::Calls;
 use crate::store::folder::RunFolder;
@@ -104,6 +89,20 @@ use output::PausedNode;
 use socket::Socket;
 use suite::Suite;
 use traps::Traps;
+
+pub use crate::host::containment::status_text;
+pub use crate::systems::launch::Launch;
+pub(crate) use capture::{Capture, Captured, Wanted};
+pub(crate) use continuation::{Continuation, Past, Recorded};
+pub use descriptors::{needed as needed_descriptors, provide as provide_descriptors, provide_least};
+pub use interrupts::Interrupts;
+pub(crate) use interrupts::Stopper;
+pub(crate) use launcher::{SuiteServers, Survey, survey, survey_suite};
+pub use processor::Waits;
+pub(crate) use shortcut::{ReplyCache, Shortcut};
+pub(crate) use socket::control_folder;
+pub(crate) use solo::{FailureKind, Recovery, RecoveryFailure, Solo};
+pub use start_check::{StartCheck, check_start};
 
 /// The most events that may wait for the event loop; the pipe slows down a node that writes faster.
 const EVENTS_MAX: usize = 64;
@@ -392,7 +391,7 @@ impl ProcessExecutor<'_> {
             tokio::select! {
                 () = interrupts.beyond(handled_interrupts) => {
                     handled_interrupts = interrupts.count();
-                    self.conductor.interrupt(self.clock.now_ns(), &interrupts.name());
+                    self.conductor.apply(self.clock.now_ns(), Input::Interrupt(interrupts.name()));
                     if interrupts.is_urgent {
                         self.conductor.abort();
                     }
@@ -422,7 +421,7 @@ impl ProcessExecutor<'_> {
             }
 
             for command in commands {
-                let starts = matches!(command, Command::Order(Order::Start { .. }, _));
+                let starts = matches!(command, Command::Start { .. });
                 self.execute(command);
                 if starts {
                     // Many nodes connect to many proxies, so leave time to accept them.

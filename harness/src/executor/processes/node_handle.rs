@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use super::child::NodeProcess;
 use super::logs::Log;
 use super::shim::Shim;
-use crate::run::order::Event;
+use crate::run::inputs::Input;
 use crate::testbed::machines::control::{Request, Response};
 
 /// One node.
@@ -49,7 +49,7 @@ pub struct NodeHandle {
     pub can_reread: bool,
     /// The event that reports the node as ready. It is held back until the node answers `topology`, the message that
     /// lists its neighbours, or until that times out.
-    pub pending_ready: Option<Event>,
+    pub pending_ready: Option<Input>,
     /// The bytes of events and invalid lines that this incarnation has written to stdout, which are limited.
     pub report_bytes: u64,
     /// The address where the node listens for peers.

@@ -5,6 +5,8 @@
 //!
 //! `handle_response` calls `daemon_exited`, which works on the logs in the node's handle.
 
+use temblor_checkers::status::ProcessStatus;
+
 use super::ProcessExecutor;
 use super::node_handle::NodeHandle;
 use crate::run::inputs::Input;
@@ -24,7 +26,7 @@ struct DaemonLogs {
 
 impl ProcessExecutor<'_> {
     /// Reports a daemon's exit to the conductor, and then allows its restart.
-    pub(super) fn daemon_exited(&mut self, node: usize, daemon: String, status: String) {
+    pub(super) fn daemon_exited(&mut self, node: usize, daemon: String, status: ProcessStatus) {
         let Some(real) = &self.launch_of(node).real else { return };
         // While a fault kills the node, a daemon may exit because it saw another process die first.
         if self.node_handles[node].is_dying {
@@ -66,7 +68,7 @@ impl DaemonLogs {
     }
 
     /// Describes the daemon's exit, with the errors that it has logged since its latest start.
-    fn describe_exit(&self, handle: &mut NodeHandle, daemon: &str, status: String) -> DaemonExit {
+    fn describe_exit(&self, handle: &mut NodeHandle, daemon: &str, status: ProcessStatus) -> DaemonExit {
         // `last_words` moves `start` to the end of the log, for the next incarnation.
         let start = handle.daemon_log_offsets.entry(daemon.to_owned()).or_default();
         let this_incarnation = *start..u64::MAX;

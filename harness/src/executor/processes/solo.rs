@@ -17,15 +17,15 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::child::{NodePaths, NodeProcess};
+use super::commands::init_line;
 use super::events::ControllerEvent;
 use super::logs::{Log, POLL_INTERVAL};
-use super::orders::init_line;
 use super::sandbox::Sandbox;
 use super::{Captured, Disks, END_TIMEOUT_NS, EVENTS_MAX, Network, Setup, Waits, network, signals, status_text};
 use crate::host::clock::RunClock;
 use crate::host::pattern::{is_stack_frame, template};
+use crate::run::commands::Incarnation;
 use crate::run::envelope;
-use crate::run::order::Life;
 use crate::store::logs::last_error;
 use crate::systems::daemons::{Extent, LogEvent, Membership};
 use crate::testbed::disk::served::{DiskState, ServedDisk, pattern_of_file};
@@ -211,7 +211,7 @@ impl<'a> Solo<'a> {
         let process = NodeProcess::start(launch, &paths, Some(sandbox), self.sender.clone())?;
         // Incarnation 2 tells the node that this is a restart. The queue of a new process is empty, so this can't fail.
         let _ =
-            process.input.send(init_line(self.setup, &self.network, node, Life { incarnation: 2, seed: plan.seed }));
+            process.input.send(init_line(self.setup, &self.network, node, Incarnation { number: 2, seed: plan.seed }));
         Ok((
             process,
             RecoveryMonitor {

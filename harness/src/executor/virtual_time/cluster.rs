@@ -1,6 +1,6 @@
 //! The interface between a simulation in virtual time and its nodes.
 //!
-//! A node gets one [`Input`] at a time and returns a [`Reaction`]. It is a function of its inputs, which makes a run
+//! A node gets one [`NodeInput`] at a time and returns a [`Reaction`]. It is a function of its inputs, which makes a run
 //! repeatable. The simulation does not care whether a node is an algorithm inside this process, or a program that has
 //! accepted a virtual clock (PROTOCOL.md).
 
@@ -8,10 +8,11 @@ use std::io;
 use std::sync::Arc;
 
 use serde_json::Value;
+use temblor_checkers::status::ProcessStatus;
 use temblor_node::journal::Files;
 
+use crate::run::commands::{Incarnation, OutgoingRequest};
 use crate::run::node_output::NodeOutput;
-use crate::run::order::{Life, OutgoingRequest};
 use crate::testbed::disk::faults::Disk;
 
 /// Nodes by their positions in the plan.
@@ -25,10 +26,10 @@ pub trait Cluster {
     }
 
     /// Starts `node` at time `now_ns`, with `init` as its first input.
-    fn start(&mut self, node: usize, life: Life, now_ns: u64) -> Reaction<Self::Body>;
+    fn start(&mut self, node: usize, incarnation: Incarnation, now_ns: u64) -> Reaction<Self::Body>;
 
     /// Passes an input to a running node.
-    fn input(&mut self, node: usize, now_ns: u64, input: Input<Self::Body>) -> Reaction<Self::Body>;
+    fn input(&mut self, node: usize, now_ns: u64, input: NodeInput<Self::Body>) -> Reaction<Self::Body>;
 
     /// Kills a node, like SIGKILL.
     fn kill(&mut self, node: usize);
@@ -64,7 +65,7 @@ pub trait Cluster {
 
 /// An input of a node.
 #[derive(Clone, Debug)]
-pub enum Input<B> {
+pub enum NodeInput<B> {
     /// A client asks for something.
     Request(OutgoingRequest),
     /// A client's request whose fields are in the plan, with its body as JSON.
@@ -127,7 +128,7 @@ pub enum NodeExit {
     /// The node exited by itself.
     Exited {
         /// The exit status as a history writes it, such as `code 101`.
-        status: String,
+        status: ProcessStatus,
         /// The end of the node's log.
         why: String,
     },

@@ -3,20 +3,22 @@
 //! In one step, a node takes an input and returns its outputs. Faults can strike within a step: a `Trap` kills the
 //! node if the step has written to its files, and the plan can interrupt the step after some of its outputs.
 //!
-//! `report_event` passes an event to the conductor, and `execute_orders` carries out its reaction. That may re-enter
+//! `report` passes an event to the conductor, and `execute_commands` carries out its reaction. That may re-enter
 //! this file through `start`, `kill`, `resume` or `deliver`, so a node may be down or restarted afterwards.
 //!
 //! These methods use the `cluster`, which runs the nodes, each node's state in `node_handles`, and the event `queue`.
 
 use std::collections::BTreeMap;
 
+use temblor_checkers::status::ProcessStatus;
 use temblor_node::journal::Files;
 use temblor_workloads::chance::mix;
 use temblor_workloads::reboot::Write;
 
-use super::cluster::{Cluster, Emitted, Input, NodeExit, PeerFrame, Reaction};
+use super::cluster::{Cluster, Emitted, NodeExit, NodeInput, PeerFrame, Reaction};
 use super::world::{Event, World};
-use crate::run::order::{self, Life, Misdeed};
+use crate::run::commands::Incarnation;
+use crate::run::inputs::{Input, Misdeed};
 use crate::run::schedule::ScheduleEntry;
 use crate::run::services::Call;
 
@@ -26,30 +28,28 @@ const LOOKAHEAD_NS: u64 = 1_000_000;
 const SPIN_MAX: u64 = 10_000;
 /// How long a service takes to reply, in ns.
 const SERVICE_NS: u64 = 500_000;
-/// The exit status of a node that temblor has killed.
-const KILLED: &str = "signal 9";
 
 impl<C: Cluster> World<'_, C> {
     /// Starts the next incarnation of a node.
-    pub(super) fn start(&mut self, node: usize, life: Life) {
+    pub(super) fn start(&mut self, node: usize, incarnation: Incarnation) {
         let node_handle = &mut self.node_handles[node];
         node_handle.is_up = true;
         node_handle.is_paused = false;
         node_handle.is_interrupted = false;
-        node_handle.incarnation = life.incarnation;
+        node_handle.incarnation = incarnation.number;
         self.record_event_for_search(node, "start");
-        self.report_event(order::Event::Started(node));
+        self.report(Input::Started(node));
 
-        let reaction = self.cluster.start(node, life, self.now_ns);
+        let reaction = self.cluster.start(node, incarnation, self.now_ns);
         let is_ready = reaction.end.is_none();
         self.apply_reaction(node, reaction);
         if is_ready {
             // Pass on which kinds of events the node offers to report. If it reports its syncs, only the data that they
             // cover counts as durable.
             let reports = self.cluster.offers(node).to_vec();
-            self.conductor.apply(self.now_ns, crate::run::inputs::Input::Offered { node, reports });
+            self.conductor.apply(self.now_ns, Input::Offered { node, reports });
             let reports_syncs = self.cluster.reports_syncs(node);
-            self.report_event(order::Event::Ready { node, reports_syncs });
+            self.report(Input::Ready { node, reports_syncs });
         }
     }
 
@@ -57,7 +57,7 @@ impl<C: Cluster> World<'_, C> {
     pub(super) fn kill(&mut self, node: usize) {
         if self.node_handles[node].is_up {
             self.cluster.kill(node);
-            self.mark_exited(node, KILLED.to_owned(), None);
+            self.mark_exited(node, ProcessStatus::KILLED, None);
         }
     }
 
@@ -69,7 +69,7 @@ impl<C: Cluster> World<'_, C> {
     }
 
     /// Marks a node as down, drops all that was pending for it, and reports its exit.
-    fn mark_exited(&mut self, node: usize, status: String, why: Option<String>) {
+    fn mark_exited(&mut self, node: usize, status: ProcessStatus, why: Option<String>) {
         let node_handle = &mut self.node_handles[node];
         node_handle.is_up = false;
         node_handle.wake = None;
@@ -77,7 +77,7 @@ impl<C: Cluster> World<'_, C> {
         node_handle.inbox.clear();
         self.record_event_for_search(node, "crash");
         self.traps.retain(|trap| trap.node != node);
-        self.report_event(order::Event::Exited { node, status, why });
+        self.report(Input::Exited { node, status, why });
     }
 
     /// Handles a node that exited or must be ended.
@@ -86,7 +86,7 @@ impl<C: Cluster> World<'_, C> {
             NodeExit::Exited { status, why } => {
                 self.mark_exited(node, status, Some(why));
                 // The conductor may ask for details of the exit, so the cluster only forgets the node afterwards.
-                self.execute_orders();
+                self.execute_commands();
                 if !self.node_handles[node].is_up {
                     self.cluster.kill(node);
                 }
@@ -94,7 +94,7 @@ impl<C: Cluster> World<'_, C> {
             }
             NodeExit::NotStarted(why) => {
                 self.node_handles[node].is_up = false;
-                return self.report_event(order::Event::NotStarted { node, why });
+                return self.report(Input::NotStarted { node, why });
             }
             NodeExit::Silent(reason) => Misdeed::Silent(reason),
             NodeExit::Flood { bytes } => Misdeed::Flood(bytes),
@@ -106,8 +106,8 @@ impl<C: Cluster> World<'_, C> {
         };
 
         // The conductor reacts by killing the node.
-        self.report_event(order::Event::Misbehaved { node, misdeed });
-        self.execute_orders();
+        self.report(Input::Misbehaved { node, misdeed });
+        self.execute_commands();
     }
 
     /// Continues a node, with its remaining output and the inputs that arrived in the meantime.
@@ -130,7 +130,7 @@ impl<C: Cluster> World<'_, C> {
                 // `arrived` traces the frame, and returns
                 // false if the receiver is down or the connection was reset.
                 if self.network.arrived(self.now_ns, &frame, progress, self.node_handles[frame.to].is_up) {
-                    self.deliver(frame.to, Input::Frame(frame));
+                    self.deliver(frame.to, NodeInput::Frame(frame));
                 }
             }
             // A frame from a node to itself. `count_self_input` needs the chain of inputs that it continues.
@@ -142,7 +142,7 @@ impl<C: Cluster> World<'_, C> {
             }
             Event::Served(node, incarnation, service, reply) => {
                 if u64::from(self.node_handles[node].incarnation) == incarnation {
-                    self.deliver(node, Input::Served(service, reply));
+                    self.deliver(node, NodeInput::Served(service, reply));
                 }
             }
             // A wake-up is obsolete if the node has restarted, or has asked for another time since.
@@ -150,7 +150,7 @@ impl<C: Cluster> World<'_, C> {
                 let node_handle = &mut self.node_handles[node];
                 if node_handle.incarnation == incarnation && node_handle.wake.is_some_and(|wake| wake <= self.now_ns) {
                     node_handle.wake = None;
-                    self.deliver(node, Input::Wake);
+                    self.deliver(node, NodeInput::Wake);
                 }
             }
         }
@@ -158,7 +158,7 @@ impl<C: Cluster> World<'_, C> {
 
     /// Passes an input to a node, or keeps it while the node is stopped or in the middle of a step. Inputs for a
     /// crashed node are lost.
-    pub(super) fn deliver(&mut self, node: usize, input: Input<C::Body>) {
+    pub(super) fn deliver(&mut self, node: usize, input: NodeInput<C::Body>) {
         match &mut self.node_handles[node] {
             node_handle if !node_handle.is_up => {}
             node_handle if node_handle.is_paused || node_handle.is_interrupted => node_handle.inbox.push_back(input),
@@ -167,9 +167,9 @@ impl<C: Cluster> World<'_, C> {
     }
 
     /// Runs one step of a node.
-    fn step_node(&mut self, node: usize, input: Input<C::Body>) {
+    fn step_node(&mut self, node: usize, input: NodeInput<C::Body>) {
         self.inputs += 1;
-        if let (Some(sequences), Input::Frame(frame)) = (&mut self.sequences, &input) {
+        if let (Some(sequences), NodeInput::Frame(frame)) = (&mut self.sequences, &input) {
             sequences.received(self.now_ns, node, &frame.key, C::text(&frame.body));
         }
         let is_spinning = self.count_self_input(node);
@@ -182,14 +182,15 @@ impl<C: Cluster> World<'_, C> {
         self.node_handles[node].input_count += 1;
 
         // The entries of the plan that interrupt this step, each as (outputs before it, delay in ns, entry).
-        let interruptions = self.conductor.within_input(self.now_ns, node, self.node_handles[node].input_count);
+        let step = Input::NodeStep { node, count: self.node_handles[node].input_count };
+        let interruptions = self.conductor.apply(self.now_ns, step).interruptions;
         let triggered =
             if is_trapped && reaction.end.is_none() { self.triggered_traps(node, &before) } else { Vec::new() };
         if !triggered.is_empty() {
             // The node dies before any output of this step leaves, so its reports of syncs don't count either.
             self.fire_traps(triggered);
             for (_, delay_ns, entry) in interruptions {
-                self.conductor.follow(self.now_ns, delay_ns, entry);
+                self.conductor.apply(self.now_ns, Input::ScheduleInterruption { delay_ns, due: entry });
             }
         } else if interruptions.is_empty() {
             self.apply_reaction(node, reaction);
@@ -229,9 +230,9 @@ impl<C: Cluster> World<'_, C> {
     fn fire_traps(&mut self, triggered: Vec<u32>) {
         self.traps.retain(|trap| !triggered.contains(&trap.fault));
         for fault in triggered {
-            self.report_event(order::Event::Wrote(fault));
+            self.report(Input::WriteCaught(fault));
         }
-        self.execute_orders();
+        self.execute_commands();
     }
 
     /// The faults that waited for the writes of an input. If there are any, this restores the files that the input
@@ -299,8 +300,8 @@ impl<C: Cluster> World<'_, C> {
             for output in reaction.said.drain(..count) {
                 self.emit(node, output);
             }
-            self.conductor.follow(self.now_ns, delay_ns, due);
-            self.execute_orders();
+            self.conductor.apply(self.now_ns, Input::ScheduleInterruption { delay_ns, due });
+            self.execute_commands();
             // If the node restarted immediately, it is running, but the rest belongs to an earlier incarnation.
             if !self.node_handles[node].is_up || self.node_handles[node].incarnation != incarnation {
                 return;
@@ -318,7 +319,7 @@ impl<C: Cluster> World<'_, C> {
     fn emit(&mut self, node: usize, output: Emitted<C::Body>) {
         match output {
             Emitted::Frame(frame) => self.send(node, frame),
-            Emitted::Said(said) => self.report_event(order::Event::Said { node, said }),
+            Emitted::Said(said) => self.report(Input::Output { node, output: said }),
             Emitted::Call(service, body) => {
                 let incarnation = self.node_handles[node].incarnation.into();
                 self.services.call(self.now_ns, Call { service, node, incarnation, body }, &self.conductor);
@@ -354,8 +355,8 @@ impl<C: Cluster> World<'_, C> {
             }
             anchor.nth -= 1;
             if anchor.nth == 0 {
-                // `report_event` would borrow all of `self`.
-                self.conductor.react(self.now_ns, order::Event::Seen(*at));
+                // `report` would borrow all of `self`.
+                self.conductor.apply(self.now_ns, Input::FrameSeen(*at));
             }
             anchor.nth > 0
         });

@@ -1,6 +1,6 @@
 //! Injects and heals link faults in virtual time, and queues the arrivals of frames.
 //!
-//! The conductor's orders call `begin_link_fault`, `heal_links` and `reset_connections`. They change the `network`,
+//! The conductor's commands call `begin_link_fault`, `heal_links` and `reset_connections`. They change the `network`,
 //! which computes when each frame arrives. The arrivals go into the event `queue`, and a fault's hits are reported to
 //! the conductor when it ends.
 
@@ -10,7 +10,7 @@ use temblor_workloads::plan::Kind;
 use super::cluster::Cluster;
 use super::network::{LATENCY_MAX_NS, ScheduledArrival};
 use super::world::{Event, World};
-use crate::run::order;
+use crate::run::inputs::Input;
 use crate::testbed::proxy::FaultImpact;
 use crate::testbed::proxy::policy::FaultEffects;
 
@@ -58,7 +58,7 @@ impl<C: Cluster> World<'_, C> {
             impacts.push(FaultImpact::new(*link, &effects));
         }
 
-        self.report_event(order::Event::link_hits(id, impacts));
+        self.report(Input::LinkHits { fault: id, impacts });
     }
 
     /// Resets the open connections among these links. Only their frames in flight are lost.
@@ -71,7 +71,7 @@ impl<C: Cluster> World<'_, C> {
             .iter()
             .map(|link| FaultImpact::new(*link, &FaultEffects { connections: 1, ..FaultEffects::default() }))
             .collect();
-        self.report_event(order::Event::link_hits(id, impacts));
+        self.report(Input::LinkHits { fault: id, impacts });
     }
 
     /// Whether a link has a connection, which it does while both ends are running.

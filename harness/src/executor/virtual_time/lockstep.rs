@@ -18,13 +18,13 @@ use temblor_node::journal::Files;
 use temblor_workloads::plan::Plan;
 
 use super::answer::{self, AnswerLine};
-use super::cluster::{Cluster, Emitted, Input, NodeExit, PeerFrame, Reaction};
+use super::cluster::{Cluster, Emitted, NodeExit, NodeInput, PeerFrame, Reaction};
 use super::one_core::OneCore;
 use super::process::{INIT_TIMEOUT, LockstepProcess};
 use crate::host::containment::end_with_parent;
 use crate::host::text::clipped;
+use crate::run::commands::{Incarnation, OutgoingRequest};
 use crate::run::envelope::{OBSERVE, topology};
-use crate::run::order::{Life, OutgoingRequest};
 use crate::store::logs::last_lines;
 use crate::systems::launch::Launch;
 use crate::testbed::disk::directory::Directory;
@@ -119,7 +119,7 @@ impl Cluster for Lockstep {
         body
     }
 
-    fn start(&mut self, node: usize, life: Life, now_ns: u64) -> Reaction<RawBody> {
+    fn start(&mut self, node: usize, incarnation: Incarnation, now_ns: u64) -> Reaction<RawBody> {
         match self.spawn(node) {
             Ok(process) => self.processes[node] = Some(process),
             Err(error) => return Reaction::silence(Some(NodeExit::NotStarted(format!("{}: {error}", self.launch)))),
@@ -127,7 +127,7 @@ impl Cluster for Lockstep {
 
         let init = json!({
             "type": "init", "msg_id": 1, "node_id": self.names[node], "node_ids": self.names,
-            "incarnation": life.incarnation, "seed": life.seed, "observe": OBSERVE,
+            "incarnation": incarnation.number, "seed": incarnation.seed, "observe": OBSERVE,
             "clock": "virtual", "lookahead": LOOKAHEAD_NS,
         });
         let mut answer = self.exchange(node, now_ns, "c0", format!(",\"body\":{init}").as_bytes());
@@ -145,24 +145,24 @@ impl Cluster for Lockstep {
         answer
     }
 
-    fn input(&mut self, node: usize, now_ns: u64, input: Input<RawBody>) -> Reaction<RawBody> {
+    fn input(&mut self, node: usize, now_ns: u64, input: NodeInput<RawBody>) -> Reaction<RawBody> {
         match input {
-            Input::Request(request) => {
-                self.input(node, now_ns, Input::RequestWithBody(request, request.asked.body(request.msg_id)))
+            NodeInput::Request(request) => {
+                self.input(node, now_ns, NodeInput::RequestWithBody(request, request.asked.body(request.msg_id)))
             }
-            Input::RequestWithBody(OutgoingRequest { client, .. }, body) => {
+            NodeInput::RequestWithBody(OutgoingRequest { client, .. }, body) => {
                 let body = format!(",\"body\":{body}");
                 self.exchange(node, now_ns, &format!("c{client}"), body.as_bytes())
             }
-            Input::Frame(PeerFrame { from, key, body, .. }) => {
+            NodeInput::Frame(PeerFrame { from, key, body, .. }) => {
                 let rest = [b",\"key\":\"", key.as_bytes(), b"\",\"body\":", &body].concat();
                 let src = self.names[from].clone();
                 self.exchange(node, now_ns, &src, &rest)
             }
-            Input::Served(service, body) => {
+            NodeInput::Served(service, body) => {
                 self.exchange(node, now_ns, service, format!(",\"body\":{body}").as_bytes())
             }
-            Input::Wake => self.exchange(node, now_ns, "c0", br#","body":{"type":"wake"}"#),
+            NodeInput::Wake => self.exchange(node, now_ns, "c0", br#","body":{"type":"wake"}"#),
         }
     }
 

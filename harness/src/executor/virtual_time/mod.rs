@@ -23,7 +23,7 @@ use anyhow::{Context, Result, anyhow};
 use temblor_checkers::header::Header;
 use temblor_workloads::plan::Plan;
 
-pub use cluster::{Cluster, Emitted, Input, NodeExit, PeerFrame, Reaction};
+pub use cluster::{Cluster, Emitted, NodeExit, NodeInput, PeerFrame, Reaction};
 pub use lockstep::Lockstep;
 pub use network::LATENCY_MAX_NS;
 pub use simulated::{Build, Simulated};

@@ -18,7 +18,8 @@ use nix::unistd::Pid;
 use super::answer::{self, AnswerLine, InitReply};
 use super::cluster::NodeExit;
 use super::one_core;
-use crate::executor::processes::{Waits, status_text};
+use crate::executor::process_status;
+use crate::executor::processes::Waits;
 use crate::host::containment::Family;
 use crate::run::envelope::UNENDED;
 use crate::run::node_output::excerpt;
@@ -287,7 +288,7 @@ impl LockstepProcess {
     }
 
     fn exited(&self, status: ExitStatus) -> NodeExit {
-        NodeExit::Exited { status: status_text(status), why: format!("no reply to input {}", self.inputs) }
+        NodeExit::Exited { status: process_status(status), why: format!("no reply to input {}", self.inputs) }
     }
 
     /// Reads the available output; 0 at its end.

@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Once;
 
 use serde_json::{Value, json};
+use temblor_checkers::status::ProcessStatus;
 use temblor_node::bugs::PlantedBugs;
 use temblor_node::id::NodeId;
 use temblor_node::indication::Indication;
@@ -16,11 +17,11 @@ use temblor_node::packet::{Key, Packet, Payload};
 use temblor_node::reply;
 use temblor_node::stack::Stack;
 
-use super::cluster::{Cluster, Emitted, Input, NodeExit, PeerFrame, Reaction};
+use super::cluster::{Cluster, Emitted, NodeExit, NodeInput, PeerFrame, Reaction};
 use crate::config::options::Executor;
 use crate::host::exit::usage;
+use crate::run::commands::{Incarnation, OutgoingRequest};
 use crate::run::node_output::{self, NodeOutput, Reply};
-use crate::run::order::{Life, OutgoingRequest};
 use crate::systems::System;
 use crate::testbed::disk::faults;
 
@@ -122,8 +123,8 @@ impl Simulated {
 impl Cluster for Simulated {
     type Body = Payload;
 
-    fn start(&mut self, node: usize, life: Life, now_ns: u64) -> Reaction<Payload> {
-        let Life { incarnation, seed } = life;
+    fn start(&mut self, node: usize, incarnation: Incarnation, now_ns: u64) -> Reaction<Payload> {
+        let Incarnation { number: incarnation, seed } = incarnation;
         let identity = NodeIdentity { me: self.ids[node], nodes: self.ids.clone(), incarnation, seed, bugs: self.bugs };
         let (opened, actions) = match Node::open(Stack::new(identity, (self.build)()), &self.disks[node].files) {
             Ok(opened) => opened,
@@ -136,21 +137,21 @@ impl Cluster for Simulated {
         answer
     }
 
-    fn input(&mut self, node: usize, now_ns: u64, input: Input<Payload>) -> Reaction<Payload> {
+    fn input(&mut self, node: usize, now_ns: u64, input: NodeInput<Payload>) -> Reaction<Payload> {
         match input {
-            Input::Request(request) => {
-                self.input(node, now_ns, Input::RequestWithBody(request, request.asked.body(request.msg_id)))
+            NodeInput::Request(request) => {
+                self.input(node, now_ns, NodeInput::RequestWithBody(request, request.asked.body(request.msg_id)))
             }
-            Input::RequestWithBody(OutgoingRequest { client, msg_id, asked }, body) => {
+            NodeInput::RequestWithBody(OutgoingRequest { client, msg_id, asked }, body) => {
                 self.step(node, |node| node.request(now_ns, (client, msg_id), asked.kind(), &body))
             }
-            Input::Frame(frame) => {
+            NodeInput::Frame(frame) => {
                 let packet = Packet { key: Key(frame.key), payload: frame.body };
                 let from = self.ids[frame.from];
                 self.step(node, |node| node.receive(now_ns, from, packet))
             }
-            Input::Served(..) => unreachable!("temblor's own nodes ask no service"),
-            Input::Wake => self.step(node, |node| node.wake(now_ns)),
+            NodeInput::Served(..) => unreachable!("temblor's own nodes ask no service"),
+            NodeInput::Wake => self.step(node, |node| node.wake(now_ns)),
         }
     }
 
@@ -196,7 +197,7 @@ impl Disk {
 
 /// Ends a node whose files are damaged in a way that no crash explains. A real process would exit with code 1.
 fn exit_for_damage(damaged: &DamagedFile) -> Reaction<Payload> {
-    Reaction::silence(Some(NodeExit::Exited { status: "code 1".to_owned(), why: damaged.to_string() }))
+    Reaction::silence(Some(NodeExit::Exited { status: ProcessStatus::Code(1), why: damaged.to_string() }))
 }
 
 fn emit_indication(indication: Indication) -> Emitted<Payload> {
@@ -238,7 +239,7 @@ fn catch_panic<T>(step: impl FnOnce() -> T) -> Result<T, NodeExit> {
     IN_A_STEP.set(true);
     let done = catch_unwind(AssertUnwindSafe(step));
     IN_A_STEP.set(false);
-    done.map_err(|_| NodeExit::Exited { status: "code 101".to_owned(), why: LAST_PANIC.take() })
+    done.map_err(|_| NodeExit::Exited { status: ProcessStatus::Code(101), why: LAST_PANIC.take() })
 }
 
 /// The panic of a step becomes part of the node's log; any other is printed as usual.
@@ -253,12 +254,13 @@ fn install_panic_hook() {
 
 #[cfg(test)]
 mod tests {
+    use temblor_checkers::status::ProcessStatus;
     use temblor_node::bugs::PlantedBugs;
     use temblor_node::id::NodeId;
     use temblor_node::layer::{Context, Layer, To};
     use temblor_node::packet::Packet;
 
-    use super::{Cluster, Input, Life, NodeExit, OutgoingRequest, Simulated};
+    use super::{Cluster, Incarnation, NodeExit, NodeInput, OutgoingRequest, Simulated};
     use crate::run::client_op::Asked;
 
     /// Keeps the last message in its file.
@@ -277,15 +279,19 @@ mod tests {
     fn a_node_that_finds_its_own_file_damaged_exits_before_anything_of_the_step_leaves() {
         let build = || vec![Box::new(Reaper) as Box<dyn Layer>];
         let mut cluster = Simulated::new(&["n1".to_owned()], Box::new(build), PlantedBugs::default()).unwrap();
-        cluster.start(0, Life { incarnation: 1, seed: 0 }, 0);
+        cluster.start(0, Incarnation { number: 1, seed: 0 }, 0);
         let ask = |cluster: &mut Simulated, msg_id| {
-            cluster.input(0, 0, Input::Request(OutgoingRequest { client: 1, msg_id, asked: Asked::Broadcast(msg_id) }))
+            cluster.input(
+                0,
+                0,
+                NodeInput::Request(OutgoingRequest { client: 1, msg_id, asked: Asked::Broadcast(msg_id) }),
+            )
         };
         assert!(ask(&mut cluster, 1).end.is_none());
         cluster.disks[0].files.get_mut("stable.2.log").unwrap()[3] ^= 0x40;
         let answer = ask(&mut cluster, 2);
         assert!(answer.said.is_empty());
         let Some(NodeExit::Exited { status, why }) = answer.end else { panic!("it goes on") };
-        assert_eq!((status.as_str(), why.contains("stable.2.log is damaged")), ("code 1", true), "{why}");
+        assert_eq!((status, why.contains("stable.2.log is damaged")), (ProcessStatus::Code(1), true), "{why}");
     }
 }

@@ -1,7 +1,7 @@
 //! The state of a run in virtual time, and its steps from one event to the next.
 //!
 //! Each event is completely handled before the next: a node gets an input, its outputs take effect in order, and the
-//! conductor's orders are carried out. If both are due at the same time, the plan's entries come before the network's
+//! conductor's commands are carried out. If both are due at the same time, the plan's entries come before the network's
 //! events.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -10,19 +10,20 @@ use serde_json::Value;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::reboot::Write;
 
-use super::cluster::{Cluster, Input, PeerFrame, Reaction};
+use super::cluster::{Cluster, NodeInput, PeerFrame, Reaction};
 use super::network::{FrameProgress, VirtualNetwork};
 use super::queue::EventQueue;
 use crate::executor::inflict;
 use crate::run::client_op::Asked;
-use crate::run::commands::Command;
+use crate::run::commands::{Command, OutgoingRequest};
 use crate::run::conductor::Conductor;
 use crate::run::coverage::behaviours::Sequences;
-use crate::run::order::OutgoingRequest;
-use crate::run::order::{self, Lateness, Order, Signalled};
+use crate::run::inputs::{Input, Signalled};
+use crate::run::lateness::Lateness;
 use crate::run::requests::large_values::wire_body;
 use crate::run::schedule::FrameAnchor;
 use crate::run::services::Calls;
+use crate::testbed::machines::control::CommandId;
 use crate::testbed::proxy::trace::Trace;
 
 /// One run.
@@ -70,7 +71,7 @@ pub(super) struct NodeHandle<B> {
     /// Whether a fault is due in the middle of its current step.
     pub(super) is_interrupted: bool,
     /// The inputs that arrived while the node was paused or interrupted.
-    pub(super) inbox: VecDeque<Input<B>>,
+    pub(super) inbox: VecDeque<NodeInput<B>>,
     /// The remaining outputs of the step in which the node was paused.
     pub(super) pending_output: Option<Reaction<B>>,
     /// The number of the node's inputs, in all incarnations.
@@ -163,8 +164,8 @@ impl<'a, C: Cluster> World<'a, C> {
 
     /// Starts all nodes.
     pub fn begin(&mut self) {
-        self.conductor.begin(self.now_ns);
-        self.execute_orders();
+        self.conductor.apply(self.now_ns, Input::Begin);
+        self.execute_commands();
     }
 
     /// Continues with the next event. At the same time, the plan's entries come first, then the network, then the end
@@ -185,81 +186,93 @@ impl<'a, C: Cluster> World<'a, C> {
         } else if let Some(event) = self.queue.pop() {
             self.handle_event(event);
         }
-        self.execute_orders();
+        self.execute_commands();
     }
 
     /// Interrupts the run, as Ctrl-C does.
     pub fn interrupt(&mut self, reason: &str) {
-        self.conductor.interrupt(self.now_ns, reason);
-        self.execute_orders();
+        self.conductor.apply(self.now_ns, Input::Interrupt(reason.to_owned()));
+        self.execute_commands();
     }
 
-    /// Carries out the conductor's orders, and those that follow from them.
-    pub(super) fn execute_orders(&mut self) {
+    /// Carries out the conductor's commands, and those that follow from them.
+    pub(super) fn execute_commands(&mut self) {
         loop {
-            let orders = self.conductor.commands();
-            if orders.is_empty() {
+            let commands = self.conductor.commands();
+            if commands.is_empty() {
                 return;
             }
-            orders.into_iter().filter_map(Command::into_order).for_each(|order| self.carry_out(order));
+            commands.into_iter().for_each(|command| self.execute(command));
         }
     }
 
-    fn carry_out(&mut self, order: Order) {
-        match order {
-            Order::Start { node, life } => self.start(node, life),
-            Order::Ask { node, request: request @ OutgoingRequest { asked: Asked::Body(_), msg_id, .. } } => {
-                self.deliver(node, Input::RequestWithBody(request, wire_body(request.asked, self.plan, msg_id)));
+    fn execute(&mut self, command: Command) {
+        match command {
+            Command::Start { node, incarnation } => self.start(node, incarnation),
+            Command::SendRequest { node, request: request @ OutgoingRequest { asked: Asked::Body(_), msg_id, .. } } => {
+                self.deliver(node, NodeInput::RequestWithBody(request, wire_body(request.asked, self.plan, msg_id)));
             }
-            Order::Ask { node, request } => self.deliver(node, Input::Request(request)),
+            Command::SendRequest { node, request } => self.deliver(node, NodeInput::Request(request)),
             // In virtual time, a node has no output without an input.
-            Order::CutPower(_) | Order::WriteBack => {}
-            Order::Kill(node) => self.kill(node),
-            Order::Stop { fault, node } => {
+            Command::CutPower(_) | Command::WriteBack => {}
+            Command::Kill(node) => self.kill(node),
+            Command::Pause { fault, node } => {
                 self.node_handles[node].is_paused = true;
-                self.report_event(order::Event::Stopped(Signalled { fault, seen: true, ..Signalled::default() }));
+                self.report(Input::Paused(Signalled { fault, seen: true, ..Signalled::default() }));
             }
             // A paused node gets no input, so it has written nothing.
-            Order::Inspect { fault } => self.report_event(order::Event::Inspected { fault, restless: 0 }),
-            Order::Continue { fault, node } => {
-                self.report_event(order::Event::Continued(Signalled { fault, seen: true, ..Signalled::default() }));
+            Command::InspectPause { fault } => self.report(Input::PauseInspected { fault, restless: 0 }),
+            Command::Resume { fault, node } => {
+                self.report(Input::Resumed(Signalled { fault, seen: true, ..Signalled::default() }));
                 self.node_handles[node].is_paused = false;
                 self.resume(node);
             }
 
             // Link faults: begin one, heal one, or reset connections once.
-            Order::Disturb { fault, kind, links } => self.begin_link_fault(fault, &kind, &links),
-            Order::Calm { fault, links } => self.heal_links(fault, &links),
-            Order::Reset { fault, links } => self.reset_connections(fault, &links),
-            // Disk faults: damage files, or kill a node at its next write until the wait is called off (`Forget`).
-            Order::Damage { fault, node, kind, mut synced } => {
+            Command::DisturbLinks { fault, kind, links, .. } => self.begin_link_fault(fault, &kind, &links),
+            Command::HealLinks { fault, links } => self.heal_links(fault, &links),
+            Command::ResetConnections { fault, links, .. } => self.reset_connections(fault, &links),
+            // Disk faults: damage files, or kill a node at its next write until the wait is called off (`CancelWait`).
+            Command::DamageFiles { fault, node, kind, mut synced, .. } => {
                 let files = inflict(&kind, &mut *self.cluster.disk(node), &mut synced);
-                self.report_event(order::Event::Damaged { fault, node, files, synced: synced.bytes });
+                self.report(Input::FilesDamaged { fault, node, files, synced: synced.bytes });
             }
-            Order::AwaitWrite { fault, node, write, .. } => self.traps.push(Trap { fault, node, write }),
-            Order::Forget(fault) => {
+            Command::AwaitWrite { fault, node, write, .. } => self.traps.push(Trap { fault, node, write }),
+            Command::CancelWait(fault) => {
                 self.traps.retain(|trap| trap.fault != fault);
-                self.report_event(order::Event::Forgotten(fault));
+                self.report(Input::WaitCancelled(fault));
             }
-            Order::Administer { .. } | Order::AwaitIo { .. } | Order::Degrade { .. } | Order::Restore { .. } => {
+            Command::OnMachine { job: CommandId::Fault(_), .. }
+            | Command::AwaitDiskCall { .. }
+            | Command::DegradeMachine { .. }
+            | Command::RestoreMachine { .. } => {
                 unreachable!("a plan with such faults is refused in virtual time")
             }
 
             // The plan waits for these frames.
-            Order::LookOut(anchors) => self.awaited_frames = anchors.into_iter().enumerate().collect(),
+            Command::WatchFrames(anchors) => self.awaited_frames = anchors.into_iter().enumerate().collect(),
             // A node has misbehaved, so keep the details for the user.
-            Order::Explain { node, what } => {
+            Command::ExplainMisbehaviour { node, what } => {
                 self.notes.push(format!("{} {what}", self.plan.nodes[node]));
                 self.notes.extend(self.cluster.records(node));
             }
 
-            // These two measure the lag, and in virtual time nothing is late.
-            Order::Watch => {}
-            Order::Weigh => self.report_event(order::Event::Weighed(Lateness::default())),
+            // Only real systems have machines, logs and scripts.
+            Command::OnMachine { .. }
+            | Command::Call(..)
+            | Command::Reread(_)
+            | Command::Probe(_)
+            | Command::JudgePreview
+            | Command::Reply { .. }
+            | Command::ShowProgress(_) => {}
+
+            // In virtual time, nothing is late.
+            Command::ResetLag => {}
+            Command::MeasureLag => self.report(Input::LagMeasured(Lateness::default())),
         }
     }
 
-    pub(super) fn report_event(&mut self, event: order::Event) {
-        self.conductor.react(self.now_ns, event);
+    pub(super) fn report(&mut self, input: Input) {
+        self.conductor.apply(self.now_ns, input);
     }
 }

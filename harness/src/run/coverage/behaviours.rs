@@ -146,8 +146,7 @@ pub(in crate::run) struct Coverage {
 
 impl Conductor<'_> {
     /// Handles a line of a node's logs: triggers the plan's entries that wait for it, and records its template.
-    pub(in crate::run) fn handle_log_line(&mut self, now_ns: u64, node: usize, line: &str) {
-        self.set_time(now_ns);
+    pub(in crate::run) fn handle_log_line(&mut self, node: usize, line: &str) {
         let template = template(line);
         self.trigger_matching_waits(node, |event| match Behaviour::parse(event) {
             Some(Behaviour::Logs(text)) => text == template || contains(line, text),
@@ -160,19 +159,11 @@ impl Conductor<'_> {
     }
 
     /// Handles `times` disk calls on a file: passes them to the tests, triggers and faults, and records their pattern.
-    pub(in crate::run) fn handle_disk_calls(
-        &mut self,
-        now_ns: u64,
-        node: usize,
-        (call, path): (Call, &str),
-        times: u64,
-    ) {
-        self.set_time(now_ns);
-
+    pub(in crate::run) fn handle_disk_calls(&mut self, node: usize, (call, path): (Call, &str), times: u64) {
         // Record that the tests on this node used the system at this instant. A disk call shows that only if there are
         // no servers, or a fault affects this node's disk or clock. Otherwise the files are just the test's own.
         if self.layout.roles.iter().all(|role| !role.has_daemons) || self.user_tests.has_disk_or_clock_fault(node) {
-            self.user_tests.record_use(node, now_ns, now_ns);
+            self.user_tests.record_use(node, self.now_ns, self.now_ns);
         }
 
         self.trigger_matching_waits(node, |event| match Behaviour::parse(event) {

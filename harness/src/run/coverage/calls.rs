@@ -18,8 +18,8 @@ use temblor_workloads::chance::{mix, of_bytes};
 use temblor_workloads::draw::items::{Access, Occurrence, RemoteCall, Step};
 
 use crate::host::pattern::folded;
+use crate::run::commands::Places;
 use crate::run::conductor::Conductor;
-use crate::run::order::Places;
 use crate::run::schedule::position;
 use crate::testbed::machines::calls::SeenCall;
 

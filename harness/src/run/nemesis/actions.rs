@@ -7,14 +7,14 @@
 //! A command that exits with 0 is `ok`. Any other is `info`, because it may still have had its effect.
 
 use temblor_checkers::faults::evidence::ActionEvidence;
-use temblor_checkers::status::ProcessStatus;
 use temblor_workloads::plan::{Fault, Kind};
 
 use super::context::{Context, Notice};
 use super::ops::{self, Effect, OpenOp};
 use super::running::FaultStatus;
 use super::{NodeExit, NotApplied};
-use crate::run::order::{Admin, Outcome};
+use crate::run::commands::Admin;
+use crate::run::outcome::Outcome;
 use crate::run::schedule::ScheduleEntry;
 
 /// How long a command may take unless its fault or its description says so, in ns.
@@ -79,13 +79,13 @@ impl Action {
             Outcome::Done(_) | Outcome::Terminated { .. } => return FaultStatus::Running,
         };
 
-        let has_succeeded = ProcessStatus::parse(status).is_success();
+        let has_succeeded = status.is_success();
         let result = if has_succeeded { Ok(()) } else { Err(format!("{status}: {output}")) };
         cx.notify(Notice::Acted { name: self.name.clone(), result });
 
         let mut evidence = ActionEvidence::default();
         evidence.took_us = Some(cx.us_since(self.begun_ns));
-        evidence.status = Some(status.clone());
+        evidence.status = Some(status.to_string());
         evidence.output = Some(output.clone());
         self.op.conclude(Effect::observed_if(has_succeeded), evidence, cx)
     }

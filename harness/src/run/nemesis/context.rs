@@ -6,12 +6,11 @@ use temblor_checkers::header::Crashes;
 use temblor_workloads::plan::{Fault, LEADER, STARTS};
 
 use super::{NotApplied, fault_ids};
-use crate::run::commands::Outbox;
+use crate::run::commands::{Admin, Command, Outbox};
 use crate::run::conductor::Task;
 use crate::run::machine_commands::CommandTimers;
 use crate::run::nodes::state::{ClusterNode, MemberState};
 use crate::run::nodes::view::ClusterView;
-use crate::run::order::{Admin, Order};
 use crate::run::phases::state::Phases;
 use crate::run::recorder::Recorder;
 use crate::run::requests::clients::Clients;
@@ -19,6 +18,7 @@ use crate::run::schedule::{Schedule, ScheduleEntry};
 use crate::run::scripts::Scripts;
 use crate::run::triggers::Triggers;
 use crate::systems::daemons::{Layout, MemberView};
+use crate::testbed::machines::control::CommandId;
 
 /// The parts of a run that faults read or change.
 pub(in crate::run) struct Context<'a> {
@@ -149,14 +149,14 @@ impl<'a> Context<'a> {
 
     /// Orders what an operator does on the machine of a node.
     pub(super) fn administer(&mut self, fault: u32, node: usize, admin: Admin) {
-        self.outbox.push(Order::Administer { fault, node, admin });
+        self.outbox.push(Command::OnMachine { job: CommandId::Fault(fault), node, admin });
     }
 
     /// Starts a node, with its existing files.
     pub(super) fn start_node(&mut self, node: usize) {
         self.nodes[node].begin(self.now_ns);
         self.fire(STARTS, node);
-        self.outbox.push(self.nodes[node].start_order(node, self.task.plan));
+        self.outbox.push(self.nodes[node].start_command(node, self.task.plan));
     }
 
     /// Schedules the entries of the plan that wait for this event.

@@ -14,8 +14,9 @@ use super::context::{Context, Notice};
 use super::ops::{self, Effect, OpenOp};
 use super::running::{FaultStatus, RunningFault, RunningFaults};
 use super::{Nemesis, NodeExit, NotApplied};
-use crate::run::order::{Admin, Outcome};
-use crate::run::phases::setup::{RETRY_NS, failure};
+use crate::run::commands::Admin;
+use crate::run::outcome::Outcome;
+use crate::run::phases::setup::RETRY_NS;
 use crate::run::schedule::ScheduleEntry;
 use crate::testbed::machines::control::DaemonOrder;
 
@@ -151,7 +152,7 @@ impl DaemonFault {
                 FaultStatus::Running
             }
             (State::Hit { since_ns }, Outcome::Done(_)) => self.on_undone(since_ns, cx),
-            (State::Restarted, _) if failure(outcome).is_some() => {
+            (State::Restarted, _) if outcome.failure().is_some() => {
                 cx.schedule_in(RETRY_NS, ScheduleEntry::Lift(self.id));
                 FaultStatus::Running
             }

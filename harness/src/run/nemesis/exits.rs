@@ -3,6 +3,8 @@
 //! The history has the consequences of an exit in a fixed order, and the ops of the node's tests come in the middle. So
 //! the conductor calls [`Nemesis::on_node_exit`], ends the tests, and then calls [`Nemesis::after_node_exit`].
 
+use temblor_checkers::status::ProcessStatus;
+
 use super::Nemesis;
 use super::context::{Context, Notice};
 use super::reboots::RestartEnd;
@@ -12,8 +14,7 @@ use super::running::{FaultStatus, RunningFault};
 #[derive(Debug)]
 pub(in crate::run) struct NodeExit<'a> {
     pub node: usize,
-    /// The exit status in the words of a history.
-    pub status: &'a str,
+    pub status: ProcessStatus,
     /// The status with the name of the daemon that had it, for the user.
     pub how: &'a str,
     /// The fault that killed the node.

@@ -10,13 +10,13 @@
 use std::collections::BTreeMap;
 
 use temblor_checkers::faults::evidence::LinkEvidence;
-use temblor_workloads::plan::{Fault, Kind};
+use temblor_workloads::plan::{Aim, Fault, Kind};
 
 use super::context::Context;
 use super::ops::{Effect, OpenOp};
 use super::running::FaultStatus;
 use super::{NotApplied, links};
-use crate::run::order::{Order, Places};
+use crate::run::commands::{Command, Places};
 use crate::run::schedule::ScheduleEntry;
 use crate::testbed::proxy::FaultImpact;
 
@@ -27,6 +27,7 @@ pub(super) struct Flap {
     op: OpenOp,
     kind: Kind,
     links: Places,
+    aim: Option<Box<Aim>>,
     state: State,
     /// Whether the fault has been asked to end. It does once the last cut has been counted.
     is_healed: bool,
@@ -54,6 +55,7 @@ impl Flap {
             op,
             kind: fault.fault.clone(),
             links,
+            aim: fault.on.clone().map(Box::new),
             state: State::Restored,
             is_healed: false,
             cut_at_us: Vec::new(),
@@ -109,13 +111,18 @@ impl Flap {
     fn cut(&mut self, cx: &mut Context<'_>) {
         self.state = State::Cut;
         self.cut_at_us.push(cx.now_ns / 1_000);
-        cx.outbox.push(Order::begin_link_fault(self.id, self.kind.clone(), self.links.clone()));
+        cx.outbox.push(Command::DisturbLinks {
+            fault: self.id,
+            kind: self.kind.clone(),
+            links: self.links.clone(),
+            aim: self.aim.clone(),
+        });
     }
 
     fn restore(&mut self, cx: &mut Context<'_>) {
         self.state = State::Counting;
         self.restored_at_us.push(cx.now_ns / 1_000);
-        cx.outbox.push(Order::heal_link_fault(self.id, self.links.clone()));
+        cx.outbox.push(Command::HealLinks { fault: self.id, links: self.links.clone() });
     }
 
     /// Completes the op, with the blocked frames and the times of all changes as its evidence.

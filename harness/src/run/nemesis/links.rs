@@ -18,7 +18,7 @@ use super::NotApplied;
 use super::context::Context;
 use super::ops::{self, Effect, OpenOp};
 use super::running::FaultStatus;
-use crate::run::order::{Order, Places};
+use crate::run::commands::{Command, Places};
 use crate::run::schedule::position;
 use crate::testbed::proxy::FaultImpact;
 
@@ -53,10 +53,11 @@ impl LinkFault {
     pub fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
         let (op, links) = invoke(fault, cx)?;
         let effect = LinkEffect::of(&fault.fault);
+        let aim = fault.on.clone().map(Box::new);
 
         cx.outbox.push(match effect {
-            LinkEffect::Resets => Order::Reset { fault: fault.id, links: links.clone() },
-            _ => Order::begin_link_fault(fault.id, fault.fault.clone(), links.clone()),
+            LinkEffect::Resets => Command::ResetConnections { fault: fault.id, links: links.clone(), aim },
+            _ => Command::DisturbLinks { fault: fault.id, kind: fault.fault.clone(), links: links.clone(), aim },
         });
         Ok(Self { id: fault.id, op, links, effect })
     }
@@ -72,7 +73,7 @@ impl LinkFault {
     }
 
     pub fn restore_links(&self, cx: &mut Context<'_>) {
-        cx.outbox.push(Order::heal_link_fault(self.id, self.links.clone()));
+        cx.outbox.push(Command::HealLinks { fault: self.id, links: self.links.clone() });
     }
 
     /// Handles the executor's count of the effects on each link.

@@ -20,8 +20,8 @@ use super::reboots::Reboot;
 use super::running::{FaultStatus, RunningFault};
 use super::write_check::WriteCheck;
 use super::{Nemesis, NodeExit, NotApplied, POLL_NS, START_WAIT_NS};
+use crate::run::commands::Command;
 use crate::run::nodes::state::Stage;
-use crate::run::order::Order;
 use crate::run::phases::Phase;
 use crate::run::schedule::ScheduleEntry;
 use crate::testbed::disk::served::is_meant;
@@ -142,7 +142,12 @@ impl MachineFault {
 
         let mut op = ops::at_node(fault, cx.name(node));
         op.settings = ops::settings(&fault.fault);
-        cx.outbox.push(Order::Degrade { fault: fault.id, node, kind: fault.fault.clone() });
+        cx.outbox.push(Command::DegradeMachine {
+            fault: fault.id,
+            node,
+            kind: fault.fault.clone(),
+            aim: fault.on.clone().map(Box::new),
+        });
         Ok(Self { id: fault.id, op: OpenOp::invoke(op, cx), node, scope, state: State::Applied })
     }
 
@@ -170,7 +175,7 @@ impl MachineFault {
         if awaits_read && !cx.phases.has_heal_begun() {
             cx.schedule_in(POLL_NS, ScheduleEntry::Lift(self.id));
         } else {
-            cx.outbox.push(Order::Restore { fault: self.id, node: self.node });
+            cx.outbox.push(Command::RestoreMachine { fault: self.id, node: self.node });
         }
         FaultStatus::Running
     }

@@ -23,8 +23,8 @@ use super::context::Context;
 use super::ops::{self, Effect, OpenOp};
 use super::running::{FaultStatus, RunningFaults};
 use super::{NodeExit, NotApplied, POLL_NS};
-use crate::run::order::Outcome;
-use crate::run::phases::setup::{self, RETRY_NS};
+use crate::run::outcome::Outcome;
+use crate::run::phases::setup::RETRY_NS;
 use crate::run::schedule::{ScheduleEntry, position};
 use failure::SameExits;
 use steps::{JOIN, LEAVE, REPLACE_LOST, Step};
@@ -123,7 +123,7 @@ impl MembershipChange {
             return FaultStatus::Running;
         }
 
-        self.failure = setup::failure(outcome);
+        self.failure = outcome.failure();
         if self.failure.is_some() {
             self.retry_ns = cx.now_ns + RETRY_NS;
         } else {

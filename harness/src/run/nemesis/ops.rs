@@ -4,6 +4,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use temblor_checkers::faults::FaultOp;
 use temblor_checkers::faults::evidence::CrashEvidence;
+use temblor_checkers::status::ProcessStatus;
 use temblor_workloads::faults::{class_of, name_of};
 use temblor_workloads::plan::{Fault, Kind};
 
@@ -105,9 +106,9 @@ pub(super) fn invoke_kill(id: u32, node: usize, cx: &mut Context<'_>) {
 }
 
 /// Records that a node has died of a kill that was a step of the fault with this id.
-pub(super) fn complete_kill(id: u32, node: usize, status: &str, cx: &mut Context<'_>) {
+pub(super) fn complete_kill(id: u32, node: usize, status: ProcessStatus, cx: &mut Context<'_>) {
     let mut evidence = CrashEvidence::default();
-    evidence.status = Some(status.to_owned());
+    evidence.status = Some(status.to_string());
     record(Type::Ok, &FaultOp::step("kill", id.into(), Some("kill"), cx.name(node)), evidence, cx);
 }
 

@@ -17,7 +17,8 @@ use super::ops::{self, Effect, OpenOp};
 use super::running::FaultStatus;
 use super::{NodeExit, NotApplied};
 use crate::host::text::counted;
-use crate::run::order::{Order, Signalled};
+use crate::run::commands::Command;
+use crate::run::inputs::Signalled;
 
 /// A running pause.
 #[derive(Debug)]
@@ -58,7 +59,7 @@ impl Pause {
 
     pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         if !self.is_healed && matches!(self.state, State::Stopped { .. }) {
-            cx.outbox.push(Order::Inspect { fault: self.id });
+            cx.outbox.push(Command::InspectPause { fault: self.id });
         }
         self.is_healed = true;
         FaultStatus::Running
@@ -80,7 +81,7 @@ impl Pause {
         }
 
         if self.is_healed {
-            cx.outbox.push(Order::Inspect { fault: self.id });
+            cx.outbox.push(Command::InspectPause { fault: self.id });
         }
         FaultStatus::Running
     }
@@ -123,7 +124,7 @@ impl Pause {
         if exit.node == self.node && !self.has_exited {
             self.has_exited = true;
             cx.nodes[self.node].paused_by = None;
-            cx.outbox.push(Order::Inspect { fault: self.id });
+            cx.outbox.push(Command::InspectPause { fault: self.id });
         }
         FaultStatus::Running
     }
@@ -134,7 +135,7 @@ impl Pause {
         let mut resume = *self.op.fields.clone();
         resume.f = "resume".to_owned();
         self.state = State::Continuing { since_ns, resume: OpenOp::invoke(resume, cx) };
-        cx.outbox.push(Order::Continue { fault: self.id, node: self.node });
+        cx.outbox.push(Command::Resume { fault: self.id, node: self.node });
     }
 }
 
@@ -146,7 +147,7 @@ pub(super) fn stop_target(fault: &Fault, cx: &mut Context<'_>) -> Result<usize, 
     }
 
     cx.nodes[node].paused_by = Some(fault.id);
-    cx.outbox.push(Order::Stop { fault: fault.id, node });
+    cx.outbox.push(Command::Pause { fault: fault.id, node });
     Ok(node)
 }
 

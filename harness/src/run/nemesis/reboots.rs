@@ -22,15 +22,16 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use temblor_checkers::faults::evidence::CrashEvidence;
 use temblor_workloads::faults::class_of;
-use temblor_workloads::plan::{Fault, Kind};
+use temblor_workloads::plan::{Aim, Fault, Kind};
 use temblor_workloads::reboot::{RebootStep, steps};
 
 use super::NotApplied;
 use super::context::{Context, Notice};
 use super::ops::{self, Effect, OpenOp};
 use super::running::{FaultStatus, RunningFault, RunningFaults};
-use crate::run::order::{Admin, Order};
+use crate::run::commands::{Admin, Command};
 use crate::run::schedule::{ScheduleEntry, position};
+
 pub(super) use restarts::RestartEnd;
 
 /// A fault that kills nodes, and may damage their files and restart them.
@@ -41,6 +42,8 @@ pub(super) struct Reboot {
     op: Option<OpenOp>,
     /// The kind of fault, such as a kill or a power failure.
     kind: Kind,
+    /// The file that the damage is aimed at, if any.
+    aim: Option<Box<Aim>>,
     /// The remaining steps.
     steps: VecDeque<RebootStep>,
     /// What holds up the next step, if anything.
@@ -136,6 +139,7 @@ impl Reboot {
         // Plan the steps. Without a running node, no write could trigger the kill.
         let names = Vec::from_iter(nodes.iter().map(|node| cx.name(*node).to_owned()));
         let mut reboot = Self::new(fault.id, kind.clone());
+        reboot.aim = fault.on.clone().map(Box::new);
         reboot.restarts_at_heal = fault.for_us.is_some() || cx.allows_restarts() || !matches!(kind, Kind::Kill { .. });
         reboot.steps = steps(kind, target.unwrap_or_default(), &names);
         if first_up.is_none() {
@@ -157,7 +161,7 @@ impl Reboot {
             }
             Some(node) if kind.needs_disk() => {
                 reboot.wait = Some(Wait::Trigger { since_ns: cx.now_ns });
-                cx.outbox.push(Order::AwaitIo { fault: fault.id, node, kind: kind.clone() });
+                cx.outbox.push(Command::AwaitDiskCall { fault: fault.id, node, kind: kind.clone() });
             }
             _ => {}
         }
@@ -187,6 +191,7 @@ impl Reboot {
             id,
             op: None,
             kind,
+            aim: None,
             steps: VecDeque::new(),
             wait: None,
             restarts_at_heal: true,
@@ -302,7 +307,7 @@ impl Reboot {
                     self.wait = Some(Wait::Trigger { since_ns: cx.now_ns });
                     cx.schedule_in(wait_us * 1_000, ScheduleEntry::fault_timer(self.id));
                     let node = position(cx.task.plan, &name);
-                    cx.outbox.push(Order::AwaitWrite { fault: self.id, node, write, wait_us });
+                    cx.outbox.push(Command::AwaitWrite { fault: self.id, node, write, wait_us });
                 }
             }
         }

@@ -17,7 +17,8 @@ use super::ops::{self, Effect, OpenOp};
 use super::pauses::{runs_elsewhere, stop_target, uses_relay};
 use super::running::FaultStatus;
 use super::{NodeExit, NotApplied};
-use crate::run::order::{Order, Signalled};
+use crate::run::commands::Command;
+use crate::run::inputs::Signalled;
 use crate::run::schedule::ScheduleEntry;
 
 /// A running stutter.
@@ -84,11 +85,11 @@ impl Stutter {
         match self.state {
             State::Running => {
                 self.state = State::Stopping;
-                cx.outbox.push(Order::Stop { fault: self.id, node: self.node });
+                cx.outbox.push(Command::Pause { fault: self.id, node: self.node });
             }
             State::Stopped { since_ns } => {
                 self.state = State::Continuing { since_ns };
-                cx.outbox.push(Order::Continue { fault: self.id, node: self.node });
+                cx.outbox.push(Command::Resume { fault: self.id, node: self.node });
             }
             State::Stopping | State::Continuing { .. } => {}
         }

@@ -13,16 +13,18 @@ use std::rc::Rc;
 
 use serde_json::{Value, json};
 use temblor_checkers::header::Header;
+use temblor_checkers::status::ProcessStatus;
 use temblor_workloads::plan::{Fault, Plan};
 use temblor_workloads::workloads;
 
 use super::context::{Context, Notice};
 use super::{Nemesis, NodeExit};
-use crate::run::commands::Outbox;
+use crate::run::commands::{Command, Outbox};
 use crate::run::conductor::Task;
+use crate::run::inputs::Input;
 use crate::run::machine_commands::CommandTimers;
 use crate::run::nodes::state::{ClusterNode, Stage};
-use crate::run::order::{Event, Order, Outcome};
+use crate::run::outcome::{CommandStatus, Outcome};
 use crate::run::phases::state::Phases;
 use crate::run::recorder::Recorder;
 use crate::run::requests::clients::Clients;
@@ -152,7 +154,7 @@ impl Rig {
         self.call(|nemesis, cx| nemesis.heal(1, cx));
     }
 
-    fn event(&mut self, event: Event) {
+    fn event(&mut self, event: Input) {
         self.call(|nemesis, cx| nemesis.on_event(1, &event, cx));
     }
 
@@ -162,12 +164,12 @@ impl Rig {
 
     /// The running command exits with 0.
     fn succeed(&mut self) {
-        self.outcome(Outcome::Ran { status: "code 0".to_owned(), output: String::new() });
+        self.outcome(Outcome::Ran { status: CommandStatus::SUCCESS, output: String::new() });
     }
 
     /// The files of n1 are damaged or erased.
     fn damage(&mut self) {
-        self.event(Event::Damaged {
+        self.event(Input::FilesDamaged {
             fault: 1,
             node: 0,
             files: vec![json!({ "file": "log" })],
@@ -202,10 +204,10 @@ impl Rig {
         let killed_by = self.nodes[node].killed_by.take();
         self.call(|nemesis, cx| {
             let (status, daemon_killed_by) = match killed_by {
-                Some(_) => ("signal 9", None),
-                None => ("code 1", nemesis.blame_killed_daemon(node, cx)),
+                Some(_) => (ProcessStatus::KILLED, None),
+                None => (ProcessStatus::Code(1), nemesis.blame_killed_daemon(node, cx)),
             };
-            let exit = NodeExit { node, status, how: status, killed_by, daemon_killed_by };
+            let exit = NodeExit { node, status, how: &status.to_string(), killed_by, daemon_killed_by };
             nemesis.on_node_exit(&exit, cx);
             nemesis.after_node_exit(&exit, cx);
         });
@@ -224,7 +226,7 @@ impl Rig {
     }
 
     /// The orders since the last look at them.
-    fn orders(&mut self) -> Vec<Order> {
-        std::mem::take(&mut self.outbox).orders().cloned().collect()
+    fn orders(&mut self) -> Vec<Command> {
+        self.outbox.take()
     }
 }

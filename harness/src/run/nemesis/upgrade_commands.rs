@@ -20,10 +20,10 @@ use super::reboots::Reboot;
 use super::versions::{Rollout, is_upgrade};
 use super::{Nemesis, POLL_NS};
 use crate::host::text::seconds;
-use crate::run::commands::Command;
+use crate::run::commands::{Admin, Command};
 use crate::run::nodes::state::Stage;
-use crate::run::order::{Admin, Outcome};
-use crate::run::phases::setup::{RETRY_NS, failure};
+use crate::run::outcome::Outcome;
+use crate::run::phases::setup::RETRY_NS;
 use crate::run::recorder::Type;
 use crate::systems::daemons::Upgrade;
 use crate::testbed::machines::control::CommandId;
@@ -152,7 +152,7 @@ impl Rollout {
     fn on_command_result(&mut self, outcome: &Outcome, cx: &mut Context<'_>) {
         let Some(command) = &mut self.command else { return };
         let Some(attempt) = command.attempt.take() else { return };
-        command.failure = failure(outcome);
+        command.failure = outcome.failure();
         command.retry_ns = cx.now_ns + RETRY_NS;
 
         if let (None, Outcome::Ran { output, .. }) = (&command.failure, outcome) {

@@ -57,8 +57,7 @@ impl Conductor<'_> {
     }
 
     /// Passes what the proxy has seen to the recording of calls, or to the fault that it is about.
-    pub(in crate::run) fn handle_call_notice(&mut self, now_ns: u64, notice: CallNotice) {
-        self.set_time(now_ns);
+    pub(in crate::run) fn handle_call_notice(&mut self, notice: CallNotice) {
         match notice {
             CallNotice::Seen(call) if self.is_in_main_phase() => self.record_call(*call),
             CallNotice::Seen(_) => {}

@@ -11,7 +11,7 @@
 
 use serde_json::json;
 use temblor_checkers::logs::without_ids;
-use temblor_checkers::status::crash_signal;
+use temblor_checkers::status::ProcessStatus;
 
 use super::state::{MemberState, Stage};
 use crate::run::conductor::Conductor;
@@ -41,15 +41,8 @@ impl RecordedLines {
 }
 
 impl Conductor<'_> {
-    /// Records which daemon has caused the node's next exit, if one has.
-    pub(in crate::run) fn set_exit_cause(&mut self, node: usize, daemon: Option<String>) {
-        self.nodes[node].exited_daemon = daemon;
-    }
-
     /// Handles a log line that is forbidden, or that would be if the description forbade crashes.
-    pub(in crate::run) fn handle_forbidden_line(&mut self, now_ns: u64, node: usize, mut found: ForbiddenMatch) {
-        self.set_time(now_ns);
-
+    pub(in crate::run) fn handle_forbidden_line(&mut self, node: usize, mut found: ForbiddenMatch) {
         // List a crash that a disk fault excuses. Such a fault does not excuse a memory error.
         let is_memory_error = self.check_memory_error(node, &found);
         let is_crash = found.is_crash();
@@ -187,16 +180,16 @@ impl Conductor<'_> {
 
     /// Marks a node as crashed if a daemon or an adapter that nobody killed has died of a fatal signal, or has logged a
     /// crash.
-    pub(super) fn note_crash(&mut self, node: usize, daemon: Option<&str>, status: &str) {
+    pub(super) fn note_crash(&mut self, node: usize, daemon: Option<&str>, status: ProcessStatus) {
         let state = &mut self.nodes[node];
         let is_logged =
             state.daemons.get(daemon.unwrap_or(ForbiddenMatch::ADAPTER)).is_some_and(|state| state.crash.is_some());
-        state.has_crashed |= is_logged || crash_signal(status).is_some();
+        state.has_crashed |= is_logged || status.crash_signal().is_some();
     }
 
     /// Counts the exit of a joining node as a crash, if its status is a fatal signal.
-    pub(super) fn note_crash_in_join(&mut self, node: usize, status: &str, how: &str) {
-        if self.is_joining_unimpaired(node) && crash_signal(status).is_some() {
+    pub(super) fn note_crash_in_join(&mut self, node: usize, status: ProcessStatus, how: &str) {
+        if self.is_joining_unimpaired(node) && status.crash_signal().is_some() {
             self.record_crash_in_join(node, how);
         }
     }

@@ -7,7 +7,7 @@
 
 use serde_json::{Value, json};
 use temblor_checkers::faults::{FILES_INTACT, RecoveryStep};
-use temblor_checkers::status::{ProcessStatus, crash_signal, is_segmentation_fault};
+use temblor_checkers::status::ProcessStatus;
 use temblor_workloads::faults::name_of;
 
 use crate::run::conductor::Conductor;
@@ -59,16 +59,15 @@ impl Conductor<'_> {
         &mut self,
         node: usize,
         daemon: Option<&str>,
-        status: &str,
+        status: ProcessStatus,
         value: &mut Value,
     ) {
         // A dereference that this program logged just before it failed is the cause of the exit.
         let is_cause = |logged: &mut Dereference| {
             logged.process == daemon.unwrap_or(ForbiddenMatch::ADAPTER) && self.now_ns - logged.at_ns <= FATAL_WITHIN_NS
         };
-        let logged =
-            self.nodes[node].dereference.take_if(is_cause).filter(|_| !ProcessStatus::parse(status).is_success());
-        let is_violation = (logged.is_some() || is_segmentation_fault(status)) && self.note_memory_error(node);
+        let logged = self.nodes[node].dereference.take_if(is_cause).filter(|_| !status.is_success());
+        let is_violation = (logged.is_some() || status.is_segmentation_fault()) && self.note_memory_error(node);
         match (logged, self.excusing_disk_fault(node)) {
             (Some(logged), _) if is_violation => value["memory_error"] = logged.line.into(),
             (Some(logged), Some(fault)) => self.list_crash(node, fault, &[logged.line]),
@@ -77,11 +76,11 @@ impl Conductor<'_> {
     }
 
     /// Handles the exit status of a daemon that got SIGTERM.
-    pub(in crate::run) fn note_termination(&mut self, node: usize, daemon: &str, status: &str) {
-        if is_segmentation_fault(status) {
+    pub(in crate::run) fn note_termination(&mut self, node: usize, daemon: &str, status: ProcessStatus) {
+        if status.is_segmentation_fault() {
             self.note_memory_error(node);
         }
-        if crash_signal(status).is_some()
+        if status.crash_signal().is_some()
             && let Some(fault) = self.excusing_disk_fault(node)
         {
             self.list_excused_exit(node, fault, Some(daemon), status);
@@ -89,8 +88,7 @@ impl Conductor<'_> {
     }
 
     /// Records that the failed calls of a node have left none of its files incomplete.
-    pub(in crate::run) fn record_files_intact(&mut self, now_ns: u64, node: usize) {
-        self.set_time(now_ns);
+    pub(in crate::run) fn record_files_intact(&mut self, node: usize) {
         self.recorder.nemesis(Type::Info, FILES_INTACT, &json!({ "node": self.name(node) }));
         self.nodes[node].recover(RecoveryStep::FilesIntact, self.task.header);
     }
@@ -106,13 +104,19 @@ impl Conductor<'_> {
     }
 
     /// Lists the exit of a node or of one of its daemons, which this fault excuses.
-    pub(super) fn list_excused_exit(&mut self, node: usize, fault: &'static str, daemon: Option<&str>, status: &str) {
+    pub(super) fn list_excused_exit(
+        &mut self,
+        node: usize,
+        fault: &'static str,
+        daemon: Option<&str>,
+        status: ProcessStatus,
+    ) {
         // The crash in the node's log belongs to this exit.
         let logged = self.nodes[node].excused_crash_index.take().filter(|at| self.excused_exits[*at].status.is_none());
         let crash_lines = logged.map(|at| std::mem::take(&mut self.excused_exits[at].crash_lines)).unwrap_or_default();
         if !self.nodes[node].has_memory_error {
             let exit = self.excused_exit_now(node, fault, daemon);
-            self.list_excused(ObservedExit { status: Some(status.to_owned()), crash_lines, ..exit });
+            self.list_excused(ObservedExit { status: Some(status.to_string()), crash_lines, ..exit });
         }
     }
 

@@ -5,20 +5,21 @@
 
 use serde_json::json;
 use temblor_checkers::header::Crashes;
+use temblor_checkers::status::ProcessStatus;
 use temblor_workloads::plan::STARTS;
 
 use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
+use crate::run::inputs::Misdeed;
 use crate::run::nemesis::NodeExit;
 use crate::run::nodes::state::Stage;
-use crate::run::order::{Misdeed, Order};
 
 impl Conductor<'_> {
     /// Starts a node, with its existing files.
     pub(in crate::run) fn start_node(&mut self, node: usize) {
         self.nodes[node].begin(self.now_ns);
         self.fire_event(STARTS, node);
-        self.outbox.push(self.nodes[node].start_order(node, self.task.plan));
+        self.outbox.push(self.nodes[node].start_command(node, self.task.plan));
     }
 
     /// Handles a node whose process could not be started. That ends the run, unless a fault was restarting the node.
@@ -37,7 +38,7 @@ impl Conductor<'_> {
             if self.is_scripted() {
                 self.outbox.push(Command::ShowProgress(format!("{} {what}", self.name(node))));
             }
-            self.outbox.push(Order::Explain { node, what });
+            self.outbox.push(Command::ExplainMisbehaviour { node, what });
         }
     }
 
@@ -56,11 +57,11 @@ impl Conductor<'_> {
         self.recorder.node(self.name(node), f, &value);
         self.report_misbehaviour(node, what);
         self.nodes[node].is_killed_for_misbehaving = true;
-        self.outbox.push(Order::Kill(node));
+        self.outbox.push(Command::Kill(node));
     }
 
     /// Handles the exit of a node, whether or not it was killed.
-    pub(in crate::run) fn handle_exit(&mut self, node: usize, status: &str, why: Option<String>) {
+    pub(in crate::run) fn handle_exit(&mut self, node: usize, status: ProcessStatus, why: Option<String>) {
         self.note_possible_data_loss();
         let is_failed_start = self.is_exit_a_failed_start(node);
         self.nodes[node].unready_ns = self.unready_ns(node);
@@ -73,9 +74,9 @@ impl Conductor<'_> {
             None => self.with_nemesis(|nemesis, cx| nemesis.blame_killed_daemon(node, cx)),
         };
 
-        let mut value = json!({ "status": status });
+        let mut value = json!({ "status": status.to_string() });
         let daemon = self.nodes[node].exited_daemon.take();
-        let described_status = daemon.as_ref().map_or(status.to_owned(), |daemon| format!("{daemon}: {status}"));
+        let described_status = daemon.as_ref().map_or(status.to_string(), |daemon| format!("{daemon}: {status}"));
 
         // An exit that no fault explains is misbehaviour.
         if killed_by.is_none()

@@ -10,10 +10,9 @@ use crate::systems::daemons::ForbiddenMatch;
 
 impl Conductor<'_> {
     /// Records an error from a node's logs.
-    pub(in crate::run) fn handle_logged_error(&mut self, now_ns: u64, node: usize, error: LoggedError) {
-        self.set_time(now_ns);
+    pub(in crate::run) fn handle_logged_error(&mut self, node: usize, error: LoggedError) {
         // The latest error is held back, because its program may be dying of it.
-        if let Some((earlier, _)) = self.nodes[node].last_logged_error.replace((error, now_ns)) {
+        if let Some((earlier, _)) = self.nodes[node].last_logged_error.replace((error, self.now_ns)) {
             self.logged_errors.add(earlier);
         }
     }

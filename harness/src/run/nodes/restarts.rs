@@ -16,7 +16,7 @@ use super::excuses::FATAL_WITHIN_NS;
 use crate::host::text::counted;
 use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
-use crate::run::order::Lateness;
+use crate::run::lateness::Lateness;
 
 /// The shortest time for which a restarted daemon is watched, in ns.
 const WATCH_NS: u64 = 1_000_000_000;
@@ -25,7 +25,7 @@ const WATCH_NS: u64 = 1_000_000_000;
 #[derive(Clone, Debug)]
 pub(crate) struct DaemonExit {
     pub daemon: String,
-    pub status: String,
+    pub status: ProcessStatus,
     /// The last error in its log, or else the last line.
     pub error: Option<String>,
     /// The exceptions in the stack trace with which its log ends.
@@ -73,8 +73,7 @@ impl DaemonState {
         let Some((line, logged_ns)) = self.exception.take() else { return };
 
         // Python and Node.js exit with 1 right after the trace of an exception that nobody caught.
-        let is_fatal = ProcessStatus::parse(&exit.status) == ProcessStatus::Code(1)
-            && now_ns.saturating_sub(logged_ns) <= FATAL_WITHIN_NS;
+        let is_fatal = exit.status == ProcessStatus::Code(1) && now_ns.saturating_sub(logged_ns) <= FATAL_WITHIN_NS;
         if is_fatal && exit.final_exceptions.iter().any(|exception| exception.starts_with(&line)) {
             self.crash.get_or_insert(line);
         }
@@ -83,23 +82,22 @@ impl DaemonState {
 
 impl Conductor<'_> {
     /// Records the exit of a daemon, with the crash that caused it if there is one.
-    pub(in crate::run) fn handle_daemon_exit(&mut self, now_ns: u64, node: usize, exit: DaemonExit) {
-        self.set_time(now_ns);
-        self.nodes[node].daemons.entry(exit.daemon.clone()).or_default().blame_exception(&exit, now_ns);
+    pub(in crate::run) fn handle_daemon_exit(&mut self, node: usize, exit: DaemonExit) {
+        self.nodes[node].daemons.entry(exit.daemon.clone()).or_default().blame_exception(&exit, self.now_ns);
         let DaemonExit { daemon, status, error, steps_down, .. } = exit;
         // Mark the node as crashed if the daemon logged a crash or died of a fatal signal.
-        self.note_crash(node, Some(&daemon), &status);
+        self.note_crash(node, Some(&daemon), status);
 
         let name = self.name(node);
         let node_started_ns = self.nodes[node].started_ns;
         let is_scripted = self.is_scripted();
         let state = self.nodes[node].daemons.entry(daemon.clone()).or_default();
-        state.uptime_ns = now_ns.saturating_sub(state.started_ns.max(node_started_ns));
+        state.uptime_ns = self.now_ns.saturating_sub(state.started_ns.max(node_started_ns));
         state.exits += 1;
-        state.exited_ns = now_ns;
+        state.exited_ns = self.now_ns;
         state.is_down = true;
         state.has_exited_since_start = !self.phases.is_starting();
-        state.last_exit = error.as_ref().map_or(status.clone(), |error| format!("{status}: {error}"));
+        state.last_exit = error.as_ref().map_or(status.to_string(), |error| format!("{status}: {error}"));
 
         // The first exit is shown at once if the cluster is still starting, or is run for the user's script.
         if state.exits == 1 && (is_scripted || !state.has_exited_since_start) {
@@ -109,7 +107,7 @@ impl Conductor<'_> {
             )));
         }
 
-        let mut value = json!({ "process": daemon, "status": status, "steps_down": steps_down });
+        let mut value = json!({ "process": daemon, "status": status.to_string(), "steps_down": steps_down });
         if let Some(error) = error {
             value["error"] = error.into();
         }
@@ -121,9 +119,9 @@ impl Conductor<'_> {
         }
 
         // Add a memory error that caused the exit, and list the exit as excused if a disk fault explains it.
-        self.note_memory_error_at_exit(node, Some(&daemon), &status, &mut value);
+        self.note_memory_error_at_exit(node, Some(&daemon), status, &mut value);
         if let Some(fault) = self.excusing_disk_fault(node) {
-            self.list_excused_exit(node, fault, Some(&daemon), &status);
+            self.list_excused_exit(node, fault, Some(&daemon), status);
         }
         self.recorder.node(name, "process-exit", &value);
 
@@ -133,8 +131,7 @@ impl Conductor<'_> {
     }
 
     /// Records that a daemon has been started again.
-    pub(in crate::run) fn handle_daemon_restart(&mut self, now_ns: u64, node: usize, daemon: String) {
-        self.set_time(now_ns);
+    pub(in crate::run) fn handle_daemon_restart(&mut self, node: usize, daemon: String) {
         let mut value = json!({ "process": daemon });
 
         // A disk fault (`impaired_by`) excuses a node's failures until it has recovered. A restart is a step towards
@@ -150,7 +147,7 @@ impl Conductor<'_> {
         self.nodes[node].write_failed_by = None;
         let state = self.nodes[node].daemons.entry(daemon).or_default();
         // `crash` and `exception` are kept, because a log line of the new incarnation may have been read already.
-        state.started_ns = now_ns;
+        state.started_ns = self.now_ns;
         state.is_down = false;
     }
 

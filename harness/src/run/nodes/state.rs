@@ -9,7 +9,7 @@ use temblor_checkers::header::Header;
 use temblor_workloads::chance::mix;
 use temblor_workloads::plan::Plan;
 
-use crate::run::order::{Life, Order};
+use crate::run::commands::{Command, Incarnation};
 use crate::run::requests::late::TimedOut;
 use crate::store::logged_errors::LoggedError;
 
@@ -162,10 +162,10 @@ impl ClusterNode {
         self.timed_out.clear();
     }
 
-    /// The order that starts the current incarnation of the node at this position.
-    pub fn start_order(&self, node: usize, plan: &Plan) -> Order {
+    /// The command that starts the current incarnation of the node at this position.
+    pub fn start_command(&self, node: usize, plan: &Plan) -> Command {
         let seed = mix(plan.seed, &[node as u64, u64::from(self.incarnation)]);
-        Order::Start { node, life: Life { incarnation: self.incarnation, seed } }
+        Command::Start { node, incarnation: Incarnation { number: self.incarnation, seed } }
     }
 
     /// Records a step of the node's recovery from disk faults. After the last one, they excuse nothing.

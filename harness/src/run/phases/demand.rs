@@ -17,8 +17,8 @@ use temblor_workloads::plan::Ask;
 use super::Phase;
 use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
+use crate::run::lateness::Lateness;
 use crate::run::nodes::state::Stage;
-use crate::run::order::Lateness;
 use crate::run::recorder::Type;
 use crate::store::event_logs::judges;
 
@@ -116,8 +116,7 @@ impl Conductor<'_> {
 
     /// Handles the result of a preview: ends the demand, or schedules the next preview. `owed` is `None` if the history
     /// could not be judged; the demand then lasts for the time to settle.
-    pub(in crate::run) fn handle_owed(&mut self, now_ns: u64, owed: Option<Owed>) {
-        self.set_time(now_ns);
+    pub(in crate::run) fn handle_owed(&mut self, owed: Option<Owed>) {
         let settle_ns = self.task.settle_ns();
         let are_all_answered = self.requests.clients().open_except_watchers().next().is_none();
         let Phase::Demanding(demand) = &mut self.phases.current else { return };
@@ -185,7 +184,7 @@ mod tests {
     use crate::run::commands::Command;
     use crate::run::conductor::{Conductor, Task};
     use crate::run::inputs::Input;
-    use crate::run::order::{Event, Lateness, Order};
+    use crate::run::lateness::Lateness;
     use crate::run::phases::Phase;
     use crate::run::recorder::Recorder;
 
@@ -202,9 +201,9 @@ mod tests {
         let mut conductor = Conductor::new(task, Recorder::begin(None, 0, &header).unwrap());
         conductor.guarantees.watches_logs = true;
         conductor.guarantees.logs.insert("deliver".to_owned(), vec!["n1".to_owned()]);
-        conductor.begin(0);
-        conductor.react(0, Event::Started(0));
-        conductor.react(0, Event::Ready { node: 0, reports_syncs: false });
+        conductor.apply(0, Input::Begin);
+        conductor.apply(0, Input::Started(0));
+        conductor.apply(0, Input::Ready { node: 0, reports_syncs: false });
 
         let mut owed = Owed::default();
         owed.lacks_delivery = true;
@@ -216,13 +215,13 @@ mod tests {
                 if matches!(command, Command::JudgePreview) {
                     demands += 1;
                     conductor.apply(now_ns, Input::Owed(Some(owed)));
-                } else if matches!(command.into_order(), Some(Order::Weigh)) {
+                } else if matches!(command, Command::MeasureLag) {
                     let lag = match conductor.phases.current {
                         Phase::LagBeforeDemand { is_extra_time: false, .. } => of_drain,
                         Phase::LagAfterDemand(demand) if !demand.is_extra_time => of_demand,
                         _ => Lateness::default(),
                     };
-                    conductor.react(now_ns, Event::Weighed(lag));
+                    conductor.apply(now_ns, Input::LagMeasured(lag));
                 }
             }
         }

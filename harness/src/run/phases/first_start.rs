@@ -11,8 +11,8 @@
 
 use serde_json::json;
 
+use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
-use crate::run::order::Order;
 use crate::run::recorder::Type;
 
 /// The progress of a first start under faults.
@@ -35,7 +35,7 @@ impl Conductor<'_> {
         self.begin_main_phase();
 
         // Entries at time zero are handled before any node starts, because some are triggered by that start.
-        while self.handle_due(self.now_ns) {}
+        while self.handle_due() {}
         self.advance_start();
     }
 
@@ -59,7 +59,7 @@ impl Conductor<'_> {
     /// which is long past in production.
     pub(super) fn flush_disks(&mut self) {
         if self.task.header.disk.is_some() {
-            self.outbox.push(Order::WriteBack);
+            self.outbox.push(Command::WriteBack);
         }
     }
 

@@ -7,8 +7,8 @@ use temblor_workloads::plan::Fault;
 
 use super::Phase;
 use crate::run::conductor::{Conductor, Task};
+use crate::run::lateness::Lateness;
 use crate::run::nemesis::Nemesis;
-use crate::run::order::Lateness;
 
 /// The longest time until all faults are healed, in ns; only a kernel that does not respond takes longer.
 pub(super) const HEAL_TIMEOUT_NS: u64 = 5_000_000_000;

@@ -12,8 +12,9 @@
 use serde_json::json;
 
 use super::Phase;
+use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
-use crate::run::order::{Lateness, Order};
+use crate::run::lateness::Lateness;
 use crate::run::recorder::Type;
 use crate::store::event_logs::judges;
 
@@ -83,12 +84,12 @@ impl Conductor<'_> {
 
     /// Begins a new measurement of the lag, for a phase with a time limit.
     pub(in crate::run) fn start_measuring_lag(&mut self) {
-        self.outbox.push(Order::Watch);
+        self.outbox.push(Command::ResetLag);
     }
 
     /// Requests the lag since the measurement began.
     fn request_lag_report(&mut self) {
-        self.outbox.push(Order::Weigh);
+        self.outbox.push(Command::MeasureLag);
     }
 
     /// Requests the result of the measurement, and enters the phase that waits for it.

@@ -44,10 +44,11 @@ use self::closing::DrainResult;
 use self::demand::Demand;
 use self::drain::Drain;
 use self::scenes::SceneWait;
+use super::commands::Command;
 use super::conductor::Conductor;
+use super::lateness::Lateness;
 use super::nemesis::Nemesis;
 use super::nodes::state::Stage;
-use super::order::{Lateness, Order};
 use super::recorder::Type;
 use super::requests::TIMEOUT_NS;
 use super::schedule::Schedule;
@@ -150,8 +151,7 @@ impl Phase {
 
 impl Conductor<'_> {
     /// Begins the run by starting the first nodes. Spares and nodes that serve no clients owe nothing at first.
-    pub(super) fn begin_run(&mut self, now_ns: u64) {
-        self.set_time(now_ns);
+    pub(super) fn begin_run(&mut self) {
         self.exempt_non_serving_nodes();
         self.mark_suite_nodes_serverless();
         if self.task.plan.surroundings.from_first_start && self.task.is_real {
@@ -318,8 +318,7 @@ impl Conductor<'_> {
 
     /// Handles an interrupt. The first one heals the run, so that the history can be judged; the next one ends it at
     /// once.
-    pub(super) fn handle_interrupt(&mut self, now_ns: u64, reason: &str) {
-        self.set_time(now_ns);
+    pub(super) fn handle_interrupt(&mut self, reason: &str) {
         self.phases.is_interrupted = true;
         // Record what the run was waiting for.
         self.coverage.awaited = Some(self.awaited());
@@ -450,7 +449,7 @@ impl Conductor<'_> {
         // The executor must report the frames that entries of the plan wait for.
         let anchors: Vec<_> = self.schedule.frame_anchors().cloned().collect();
         if !anchors.is_empty() {
-            self.outbox.push(Order::LookOut(anchors));
+            self.outbox.push(Command::WatchFrames(anchors));
         }
 
         self.begin_lag_samples();

@@ -13,10 +13,11 @@ use std::collections::BTreeMap;
 
 use temblor_checkers::table::{CHECKERS, PropertyKind};
 
-use super::setup::{RETRY_NS, failure};
+use super::setup::RETRY_NS;
+use crate::run::commands::Admin;
 use crate::run::conductor::Conductor;
 use crate::run::nodes::state::Stage;
-use crate::run::order::{Admin, Outcome};
+use crate::run::outcome::Outcome;
 use crate::store::event_logs::judges;
 use crate::testbed::machines::control::CommandId;
 
@@ -150,7 +151,7 @@ impl Conductor<'_> {
         else {
             return;
         };
-        match failure(outcome) {
+        match outcome.failure() {
             Some(reason) => {
                 *check = ReadyCheck::Due(self.now_ns + RETRY_NS);
                 readiness.failures.insert(*node, reason);

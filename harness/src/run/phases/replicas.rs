@@ -28,17 +28,17 @@ use serde_json::json;
 use temblor_checkers::copies::{self, Comparison, ComparisonEnd, Occasion, Parts, RoundEnd};
 
 use super::closing::DrainResult;
-use super::setup::{SHOW_FAILURE_AFTER_NS, failure};
+use super::setup::SHOW_FAILURE_AFTER_NS;
 use super::{POLL_NS, Phase};
 use crate::host::text::seconds;
-use crate::run::commands::Command;
+use crate::run::commands::{Admin, Command};
 use crate::run::conductor::Conductor;
+use crate::run::lateness::Lateness;
 use crate::run::nodes::state::Stage;
-use crate::run::order::{Admin, Lateness, Outcome};
+use crate::run::outcome::Outcome;
 use crate::run::recorder::Type;
 use crate::store::event_logs::judges;
-use crate::store::record::facts::Blame;
-use crate::store::record::facts::CopyFacts;
+use crate::store::record::facts::{Blame, CopyFacts};
 use crate::testbed::machines::control::CommandId;
 
 /// The shortest pause between two rounds, in ns.
@@ -347,7 +347,7 @@ impl Conductor<'_> {
     /// Handles the outcome of a command, unless its time is over.
     pub(in crate::run) fn handle_copy_outcome(&mut self, id: u32, outcome: &Outcome) {
         let Some((node, _)) = self.phases.replicas.running_commands.remove(&id) else { return };
-        let answer = match (failure(outcome), outcome) {
+        let answer = match (outcome.failure(), outcome) {
             (None, Outcome::Ran { output, .. }) => self.parse_answer(node, output),
             (why, _) => Err(why.unwrap_or_default()),
         };

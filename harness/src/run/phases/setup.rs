@@ -13,14 +13,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use temblor_checkers::status::ProcessStatus;
-
 use super::Phase;
 use crate::host::text::seconds;
-use crate::run::commands::Command;
+use crate::run::commands::{Admin, Command};
 use crate::run::conductor::Conductor;
 use crate::run::nodes::state::Stage;
-use crate::run::order::{Admin, Outcome};
+use crate::run::outcome::Outcome;
 use crate::testbed::machines::control::CommandId;
 
 /// The pause between two attempts at a command, in ns.
@@ -150,7 +148,7 @@ impl Conductor<'_> {
     /// Handles the outcome of an attempt at a step: marks the step as done, or schedules a retry.
     pub(in crate::run) fn handle_step_outcome(&mut self, step: usize, outcome: &Outcome) {
         let Some(pending) = self.phases.startup.pending_steps.get_mut(&step) else { return };
-        pending.failure = failure(outcome);
+        pending.failure = outcome.failure();
         let Some(why) = &pending.failure else {
             self.phases.startup.pending_steps.remove(&step);
             self.phases.startup.done_steps.insert(step);
@@ -272,18 +270,5 @@ impl Conductor<'_> {
     /// The time limit for all attempts at a step together.
     fn step_limit_us(&self, step: usize) -> u64 {
         self.layout.setup[step].limit_us.unwrap_or(self.task.init_timeout_us)
-    }
-}
-
-/// Describes how a command failed, with the last line of its output. Returns `None` if it succeeded.
-pub(in crate::run) fn failure(outcome: &Outcome) -> Option<String> {
-    match outcome {
-        Outcome::Ran { status, .. } if ProcessStatus::parse(status).is_success() => None,
-        Outcome::Ran { status, output } => match output.lines().next_back() {
-            Some(line) => Some(format!("{status}: {line}")),
-            None => Some(status.clone()),
-        },
-        Outcome::Refused(why) => Some(format!("an error: {why}")),
-        Outcome::Done(_) | Outcome::Terminated { .. } => unreachable!("a command has no such outcome"),
     }
 }

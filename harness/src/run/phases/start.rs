@@ -15,8 +15,8 @@ use super::{EXTRA_TIMES_MAX, Phase};
 use crate::host::text::seconds;
 use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
+use crate::run::lateness::Lateness;
 use crate::run::nodes::state::Stage;
-use crate::run::order::Lateness;
 use crate::run::recorder::Type;
 use crate::store::record::facts::Blame;
 
@@ -26,11 +26,10 @@ const GRACE_NS: u64 = 5_000_000_000;
 
 impl Conductor<'_> {
     /// Records a failure of a starting node's `ready` command, and shows it to the user if the first start is slow.
-    pub(in crate::run) fn handle_failed_check(&mut self, now_ns: u64, node: usize, failure: String) {
-        self.set_time(now_ns);
+    pub(in crate::run) fn handle_failed_check(&mut self, node: usize, failure: String) {
         let name = self.name(node);
         let state = &mut self.nodes[node];
-        let is_slow = state.incarnation == 1 && now_ns.saturating_sub(state.started_ns) >= SHOW_FAILURE_AFTER_NS;
+        let is_slow = state.incarnation == 1 && self.now_ns.saturating_sub(state.started_ns) >= SHOW_FAILURE_AFTER_NS;
 
         // The failure is shown once, and again when ports open: they may show that the check has the wrong one.
         let has_new_ports = lists_open_ports(&failure) && !state.failed_check.as_deref().is_some_and(lists_open_ports);
@@ -44,11 +43,12 @@ impl Conductor<'_> {
 
     /// Records that a `ready` command has used up its retries. While the cluster first starts, that fails the run,
     /// unless a daemon of the node has exited and may succeed after its restart, or there was recent progress.
-    pub(in crate::run) fn handle_unhealthy_node(&mut self, now_ns: u64, node: usize, failure: String) {
+    pub(in crate::run) fn handle_unhealthy_node(&mut self, node: usize, failure: String) {
         let what = format!("is unhealthy: {failure}");
-        self.handle_failed_check(now_ns, node, failure);
+        self.handle_failed_check(node, failure);
 
-        let may_still_start = self.last_exit_ns(node) > 0 || now_ns < self.phases.startup.last_progress_ns + GRACE_NS;
+        let may_still_start =
+            self.last_exit_ns(node) > 0 || self.now_ns < self.phases.startup.last_progress_ns + GRACE_NS;
         if matches!(self.phases.current, Phase::Starting(_)) && !may_still_start {
             self.report_misbehaviour(node, "is unhealthy".to_owned());
             self.record_failed_start(node, &what);
@@ -197,8 +197,7 @@ impl Conductor<'_> {
     }
 
     /// Records that the set-up is wrong, before any node has got `init`.
-    pub(in crate::run) fn handle_failed_launch(&mut self, now_ns: u64, reason: &str) {
-        self.set_time(now_ns);
+    pub(in crate::run) fn handle_failed_launch(&mut self, reason: &str) {
         self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason, "unstarted": true }));
         self.phases.has_failed_start = true;
         self.end_unstarted_run();

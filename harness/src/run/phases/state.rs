@@ -19,7 +19,7 @@ use super::scenes::Scenes;
 use super::setup::Startup;
 use super::{EXTRA_TIMES_MAX, Phase};
 use crate::run::client_op::Asked;
-use crate::run::order::Lateness;
+use crate::run::lateness::Lateness;
 use crate::run::requests::clients::Pending;
 use crate::store::record::facts::CopyFacts;
 

@@ -32,10 +32,10 @@ use self::clients::{Clients, Pending};
 use self::closed_loop::ClosedLoop;
 use self::replies::{result_in, server};
 use self::waiting::Waiting;
+use super::commands::{Command, OutgoingRequest};
 use super::conductor::{Conductor, Task};
 use super::envelope::is_definite;
 use super::node_output::{Answer, Reply};
-use super::order::{Order, OutgoingRequest};
 use super::recorder::{self, Type};
 use super::schedule::ScheduleEntry;
 use super::truncate;
@@ -234,7 +234,7 @@ impl Conductor<'_> {
         } else {
             msg_id
         };
-        self.outbox.push(Order::Ask { node, request: OutgoingRequest { client, msg_id, asked } });
+        self.outbox.push(Command::SendRequest { node, request: OutgoingRequest { client, msg_id, asked } });
     }
 
     /// The node that gets a request that was meant for this one, if only some roles take it.

@@ -164,9 +164,7 @@ impl Conductor<'_> {
     }
 
     /// Handles a line of a connection, which sends no other until it has the reply.
-    pub(super) fn handle_script_line(&mut self, now_ns: u64, connection: u64, line: &[u8]) {
-        self.set_time(now_ns);
-
+    pub(super) fn handle_script_line(&mut self, connection: u64, line: &[u8]) {
         // Over this socket, a test can reach a server without sending packets. So from now on, a lack of packets does
         // not show that the user's tests never used the system.
         self.user_tests.note_bypass();

@@ -224,8 +224,7 @@ impl Conductor<'_> {
     }
 
     /// Handles the end of a connection. Its open operation may still take effect, and so ends as `info`.
-    pub(in crate::run) fn handle_disconnect(&mut self, now_ns: u64, connection: u64) {
-        self.set_time(now_ns);
+    pub(in crate::run) fn handle_disconnect(&mut self, connection: u64) {
         if let Some(Process { client, open: Some((f, value)) }) =
             self.scripts.recording.processes.remove(&ProcessId::Connection(connection))
         {

@@ -54,8 +54,7 @@ impl Assertions {
 
 impl Conductor<'_> {
     /// Handles a line that a process has written to the SDK's file.
-    pub(in crate::run) fn handle_sdk_line(&mut self, now_ns: u64, node: usize, process: &str, line: &[u8]) {
-        self.set_time(now_ns);
+    pub(in crate::run) fn handle_sdk_line(&mut self, node: usize, process: &str, line: &[u8]) {
         self.user_tests.assertions.line_count += 1;
         match parse(line) {
             Some(line) if line["antithesis_assert"].is_object() => {
@@ -106,7 +105,7 @@ impl Conductor<'_> {
         // A goal that is met counts like a log line, which a search sees as a behaviour.
         let is_coverage_goal = matches!(kind, "sometimes" | "reachable");
         if is_coverage_goal && holds {
-            self.handle_log_line(self.now_ns, node, &format!("{kind}: {message}"));
+            self.handle_log_line(node, &format!("{kind}: {message}"));
         }
 
         // A failed assertion keeps the test that reported it from passing.

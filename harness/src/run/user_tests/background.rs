@@ -8,13 +8,13 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
-use temblor_checkers::status::ProcessStatus;
 use temblor_workloads::chance::mix;
 
 use super::execution::TestInstance;
 use crate::host::text::clipped;
+use crate::run::commands::Admin;
 use crate::run::conductor::Conductor;
-use crate::run::order::{Admin, Outcome};
+use crate::run::outcome::{CommandStatus, Outcome};
 use crate::run::recorder::Type;
 use crate::systems::daemons::Layout;
 use crate::testbed::machines::control::{CommandId, Successes};
@@ -176,13 +176,16 @@ impl Conductor<'_> {
 
         // The machine has counted the command's `ok` lines, and sends the counts as JSON.
         let (status, mut report) = match outcome {
-            Outcome::Ran { status, output } => (status.as_str(), serde_json::from_str(output).unwrap_or_default()),
-            Outcome::Refused(why) => ("not started", Successes { last_line: why.clone(), ..Successes::default() }),
+            Outcome::Ran { status, output } => (*status, serde_json::from_str(output).unwrap_or_default()),
+            Outcome::Refused(why) => {
+                (CommandStatus::NotStarted, Successes { last_line: why.clone(), ..Successes::default() })
+            }
             Outcome::Done(_) | Outcome::Terminated { .. } => unreachable!("a command has no such outcome"),
         };
 
         let test = &self.layout.background[instance.test];
-        let status = if until_ns.is_none() { "stopped" } else { status };
+        let has_succeeded = until_ns.is_some() && status.is_success();
+        let status = if until_ns.is_none() { "stopped".to_owned() } else { status.to_string() };
         report.counts.retain(|kind, _| test.kinds.contains(kind));
         let value =
             json!({ "node": self.name(instance.node), "name": test.name, "status": status, "ok": report.counts });
@@ -196,7 +199,6 @@ impl Conductor<'_> {
             background.last_lines.insert(instance.test, report.last_line);
         }
 
-        let has_succeeded = ProcessStatus::parse(status).is_success();
         let pause_ns = if has_succeeded { PAUSE_AFTER_SUCCESS_NS } else { PAUSE_AFTER_FAILURE_NS };
         background.next_ns.insert(instance, self.now_ns + pause_ns);
     }

@@ -13,22 +13,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
-use temblor_checkers::status::ProcessStatus;
 use temblor_workloads::chance::mix;
 
 use super::execution::{Execution, Origin, TestInstance};
-use super::results::{RUNNING, Results, has_reported_failure};
+use super::results::{Results, has_reported_failure};
 use super::{Context, UserTests};
 use crate::host::text::seconds;
-use crate::run::commands::Command;
+use crate::run::commands::{Admin, Command};
 use crate::run::conductor::Conductor;
 use crate::run::nodes::state::Stage;
-use crate::run::order::{Admin, Order, Outcome};
+use crate::run::outcome::{CommandStatus, Outcome};
 use crate::run::recorder::Type;
 use crate::store::test_cases::Junit;
 use crate::systems::daemons::test_commands::{Overlap, TestLayout, When};
 use crate::systems::daemons::{SHARED_LOCALHOST_HINT, names_localhost};
-use crate::testbed::machines::control::{CommandId, FLOODED};
+use crate::testbed::machines::control::CommandId;
 
 /// How long a machine may take to confirm that it has cancelled an execution, in ns.
 const CANCEL_NS: u64 = 2_000_000_000;
@@ -79,7 +78,7 @@ impl UserTests {
         cx.outbox.push(Command::OnMachine { job: CommandId::Test(id), node, admin: Admin::Cancel });
     }
 
-    /// Excuses the executions whose machines the next orders hit.
+    /// Excuses the executions whose machines the next commands hit.
     pub(in crate::run) fn excuse_executions(&mut self, cx: &Context<'_>) {
         if cx.layout.tests.is_empty() {
             return;
@@ -87,10 +86,10 @@ impl UserTests {
 
         // A fault of a disk or a clock only marks an execution, which excuses it if it crashes.
         self.executions.disk_or_clock_faults.retain(|fault, _| cx.nemesis.is_running(*fault));
-        for order in cx.outbox.orders() {
-            if let Order::Degrade { fault, node, .. }
-            | Order::AwaitIo { fault, node, .. }
-            | Order::Damage { fault, node, .. } = order
+        for command in cx.outbox.iter() {
+            if let Command::DegradeMachine { fault, node, .. }
+            | Command::AwaitDiskCall { fault, node, .. }
+            | Command::DamageFiles { fault, node, .. } = command
             {
                 self.executions.disk_or_clock_faults.insert(*fault, *node);
             }
@@ -99,7 +98,7 @@ impl UserTests {
         for execution in self.executions.running.values_mut() {
             execution.has_disk_or_clock_fault |=
                 self.executions.disk_or_clock_faults.values().any(|node| *node == execution.node);
-            if cx.outbox.orders().any(|order| halted_node(order) == Some(execution.node)) {
+            if cx.outbox.iter().any(|command| halted_node(command) == Some(execution.node)) {
                 execution.excuse.get_or_insert_with(|| "a fault hit its own machine".to_owned());
             }
         }
@@ -205,7 +204,7 @@ impl Conductor<'_> {
             self.user_tests.executions.running.iter().filter(|(_, execution)| execution.until_ns <= self.now_ns);
         for (id, is_cancelled) in Vec::from_iter(overdue.map(|(id, execution)| (*id, execution.is_cancelled))) {
             if is_cancelled {
-                self.conclude_execution(id, "timeout", "");
+                self.conclude_execution(id, CommandStatus::TimedOut, "");
             } else {
                 self.handle_time_limit(id);
             }
@@ -268,8 +267,7 @@ impl Conductor<'_> {
             if let Some(execution) = self.user_tests.executions.running.get_mut(&id) {
                 execution.excuse.get_or_insert_with(|| why.to_owned());
             }
-            // There is neither an exit status nor any output.
-            self.conclude_execution(id, "", "");
+            self.conclude_execution(id, CommandStatus::Lost, "");
         }
     }
 
@@ -282,15 +280,14 @@ impl Conductor<'_> {
     pub(in crate::run) fn handle_execution_outcome(&mut self, id: u32, outcome: &Outcome) {
         let Some(execution) = self.user_tests.executions.running.get_mut(&id) else { return };
         let (status, output, excuse) = match outcome {
-            // The command wrote too much output.
-            Outcome::Ran { status, output } if status == FLOODED => {
-                (&**status, &**output, Some(format!("it wrote {status}")))
+            Outcome::Ran { status: status @ CommandStatus::Flooded, output } => {
+                (*status, &**output, Some(format!("it wrote {status}")))
             }
-            Outcome::Ran { status, output } if execution.is_cancelled && !ProcessStatus::parse(status).is_success() => {
-                ("timeout", &**output, None)
+            Outcome::Ran { status, output } if execution.is_cancelled && !status.is_success() => {
+                (CommandStatus::TimedOut, &**output, None)
             }
-            Outcome::Ran { status, output } => (&**status, &**output, None),
-            Outcome::Refused(why) => ("not started", &**why, Some(why.clone())),
+            Outcome::Ran { status, output } => (*status, &**output, None),
+            Outcome::Refused(why) => (CommandStatus::NotStarted, &**why, Some(why.clone())),
             Outcome::Done(_) | Outcome::Terminated { .. } => unreachable!("a command has no such outcome"),
         };
 
@@ -304,7 +301,7 @@ impl Conductor<'_> {
     }
 
     /// Decides the outcome of an execution, records it, and passes it on to whoever asked for the execution.
-    fn conclude_execution(&mut self, id: u32, mut status: &str, output: &str) {
+    fn conclude_execution(&mut self, id: u32, mut status: CommandStatus, output: &str) {
         let Some(mut execution) = self.user_tests.executions.running.remove(&id) else { return };
         // For a test during the faults, write to the history which nodes it used, and when.
         self.record_contact(&execution);
@@ -316,9 +313,9 @@ impl Conductor<'_> {
 
         // An endless test is meant to be still running in the end, but so is one that hangs. They are not told apart if
         // the plan was interrupted or cut short (abandoned).
-        if execution.test.until_end && status == "timeout" && !self.phases.is_plan_abandoned() {
+        if execution.test.until_end && status == CommandStatus::TimedOut && !self.phases.is_plan_abandoned() {
             if self.counts_as_running(&execution, output) {
-                status = RUNNING;
+                status = CommandStatus::StillRunning;
             } else {
                 execution.stop_reason =
                     Some("it was still running, but used no server after the last fault".to_owned());
@@ -333,7 +330,7 @@ impl Conductor<'_> {
             true => self.judge_suite(&mut execution, status, output, &mut value),
             false => self.user_tests.executions.results.decide(&execution, status, output, &mut value),
         };
-        value["status"] = json!(status);
+        value["status"] = status.to_string().into();
         value["output"] = json!(tail(output, if kind == Type::Ok { OUTPUT_OF_SUCCESS } else { OUTPUT_OF_FAILURE }));
         // A cleanup after failed load is retried, so only the failure of its last attempt casts doubt on the run.
         if execution.test.when == When::Cleanup && kind != Type::Ok && self.user_tests.schedule.is_last_attempt {
@@ -357,9 +354,10 @@ impl Conductor<'_> {
         }
         match execution.origin {
             Origin::Test(instance) => self.reschedule_test(instance, kind, self.now_ns - execution.begun_ns),
-            Origin::Script { connection } => {
-                self.reply(connection, Ok(json!({ "status": status, "output": tail(output, OUTPUT_OF_FAILURE) })))
-            }
+            Origin::Script { connection } => self.reply(
+                connection,
+                Ok(json!({ "status": status.to_string(), "output": tail(output, OUTPUT_OF_FAILURE) })),
+            ),
         }
     }
 
@@ -378,9 +376,9 @@ impl Conductor<'_> {
     }
 
     /// Remembers a missed time limit, and adds hints if the failure looks like a mistake in the set-up.
-    fn note_failed_execution(&mut self, execution: &Execution, status: &str, output: &str) {
+    fn note_failed_execution(&mut self, execution: &Execution, status: CommandStatus, output: &str) {
         let test = &execution.test;
-        if status == "timeout" {
+        if status == CommandStatus::TimedOut {
             self.user_tests.executions.missed_limit_us = Some(test.limit_us);
         }
         if self.user_tests.schedule.longest_pass_ns.contains_key(&test.name) {
@@ -388,7 +386,7 @@ impl Conductor<'_> {
         }
 
         // `Free` excludes the Antithesis test commands that take turns with others.
-        if status == "timeout" && test.when == When::During && test.overlap == Overlap::Free {
+        if status == CommandStatus::TimedOut && test.when == When::During && test.overlap == Overlap::Free {
             let hint = format!(
                 "{} never finished; if it is meant to run until it finds something, set `until-end = true`",
                 test.name
@@ -439,13 +437,13 @@ impl Conductor<'_> {
     }
 }
 
-/// The node that an order pauses, kills or shuts down.
-fn halted_node(order: &Order) -> Option<usize> {
-    match order {
-        Order::Stop { node, .. }
-        | Order::Kill(node)
-        | Order::CutPower(node)
-        | Order::Administer { node, admin: Admin::Terminate, .. } => Some(*node),
+/// The node that a command pauses, kills or shuts down.
+fn halted_node(command: &Command) -> Option<usize> {
+    match command {
+        Command::Pause { node, .. }
+        | Command::Kill(node)
+        | Command::CutPower(node)
+        | Command::OnMachine { node, admin: Admin::Terminate, .. } => Some(*node),
         _ => None,
     }
 }

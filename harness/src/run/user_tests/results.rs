@@ -7,17 +7,17 @@
 //! Load may fail. Its failure still counts as a violation (`counts`) if it is a crash, or matches one of the test's
 //! `fail-on` patterns.
 //!
-//! `Results::decide` is called once as each execution ends. Its `status` is an exit status such as `code 1`, or a word
-//! such as `timeout` or `running`. A test's `when` says whether it runs before, during or after the faults.
+//! `Results::decide` is called once as each execution ends. A test's `when` says
+//! whether it runs before, during or after the faults.
 //! `contains(text, pattern)` matches with wildcards, and a failure without a JUnit case has `""` as its case name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use temblor_checkers::status::ProcessStatus;
 
 use super::execution::Execution;
 use crate::host::pattern::contains;
+use crate::run::outcome::CommandStatus;
 use crate::run::recorder::Type;
 use crate::store::failure_kinds::FailureKind;
 use crate::store::load_failures::{LoadFailure, LoadFailures};
@@ -25,8 +25,6 @@ use crate::store::test_cases::{CaseEnd, CaseFailure, Junit};
 use crate::store::test_output::{TEXT_MAX, crash, first_line, is_progress, kind_with_causes, messages, signal};
 use crate::systems::daemons::test_commands::{TestLayout, When};
 
-/// The status of a workload that was still running in the end, as it should be.
-pub(super) const RUNNING: &str = "running";
 /// The most failed cases that one op lists.
 const CASES_MAX: usize = 200;
 /// The most bytes for those cases.
@@ -57,7 +55,7 @@ struct Baseline {
 
 impl Results {
     /// Decides the outcome of an execution, and adds the evidence to the value of its op.
-    pub fn decide(&mut self, execution: &Execution, status: &str, output: &str, value: &mut Value) -> Type {
+    pub fn decide(&mut self, execution: &Execution, status: CommandStatus, output: &str, value: &mut Value) -> Type {
         let test = &execution.test;
         let no_junit = Junit::default();
         let junit = execution.junit.as_ref().unwrap_or(&no_junit);
@@ -67,13 +65,16 @@ impl Results {
         }
 
         let has_printed_failure = execution.junit.is_none() && has_reported_failure(test, output);
-        let has_clean_exit = ProcessStatus::parse(status).is_success() || (status == RUNNING && !has_printed_failure);
+        let has_clean_exit = status.is_success() || (status == CommandStatus::StillRunning && !has_printed_failure);
         let has_failed_case = junit.failed().next().is_some();
         let has_succeeded = has_clean_exit && !has_failed_case;
 
         // A crash is a signal such as SIGSEGV. The output is searched for one only if no failed case explains the
         // status. A fault of the test's own disk or clock (`has_disk_or_clock_fault`) excuses a crash.
-        let signal = signal(status, output);
+        let signal = match status {
+            CommandStatus::Exited(status) => signal(status, output),
+            _ => None,
+        };
         // A suite was not written for faults, and its output has the crashes of its servers.
         let crash =
             crash(signal, if has_clean_exit || has_failed_case { "" } else { output }).filter(|_| !execution.is_suite);
@@ -109,7 +110,7 @@ impl Results {
         }
 
         // With `killed`, the checker can report the signal or timeout as a failure beside the failed cases.
-        if signal.is_some() || (status == "timeout" && execution.stop_reason.is_none()) {
+        if signal.is_some() || (status == CommandStatus::TimedOut && execution.stop_reason.is_none()) {
             value["killed"] = true.into();
         }
         if let Some(crash) = crash {
@@ -136,9 +137,9 @@ impl Results {
     }
 
     /// Why an execution has not passed, although neither its status nor any case has failed.
-    fn reason_not_passed(&self, execution: &Execution, junit: &Junit, status: &str) -> Option<String> {
+    fn reason_not_passed(&self, execution: &Execution, junit: &Junit, status: CommandStatus) -> Option<String> {
         // Commands that are still running, or only prepare for other tests, need no cases.
-        let needs_cases = status != RUNNING && !execution.test.when.is_helper();
+        let needs_cases = status != CommandStatus::StillRunning && !execution.test.when.is_helper();
         if needs_cases && junit.names(CaseEnd::Passed).next().is_none() {
             if execution.junit.is_some() {
                 return Some("none of its cases passed".to_owned());
@@ -242,7 +243,7 @@ impl Results {
     }
 
     /// Adds the cause of a failure without a failed case to the value of the op, by reading the output.
-    fn add_cause_from_output(&mut self, execution: &Execution, status: &str, output: &str, value: &mut Value) {
+    fn add_cause_from_output(&mut self, execution: &Execution, status: CommandStatus, output: &str, value: &mut Value) {
         // Error messages are preferred to raw lines: a traceback quotes source code, which may have the message of an
         // assertion that was never evaluated. If there is a JUnit report, only the last message is used.
         let mut texts = messages(output);
@@ -271,12 +272,8 @@ impl Results {
             value["counts"] = true.into();
             failure.cause = cause_with_match(&execution.test, "", &failure).unwrap_or(failure.cause);
         } else if value.get("crash").is_none() {
-            self.tally_load_failure(
-                execution,
-                "",
-                if failure.cause.is_empty() { status } else { &failure.cause },
-                failure.kind,
-            );
+            let message = if failure.cause.is_empty() { status.to_string() } else { failure.cause.clone() };
+            self.tally_load_failure(execution, "", &message, failure.kind);
         }
         if !failure.cause.is_empty() {
             value["cause"] = failure.cause.into();

@@ -3,15 +3,17 @@
 use std::collections::VecDeque;
 
 use serde_json::Value;
+use temblor_checkers::status::ProcessStatus;
 use temblor_workloads::plan::Plan;
 
 use super::store::Store;
-use crate::run::commands::Command;
+use crate::run::commands::{Command, OutgoingRequest};
 use crate::run::conductor::{Conductor, Task};
 use crate::run::coverage::behaviours::Observed;
 use crate::run::inputs::Input;
+use crate::run::lateness::Lateness;
 use crate::run::node_output::{Answer, NodeOutput, Reply};
-use crate::run::order::{Event, Lateness, Order, Outcome, OutgoingRequest};
+use crate::run::outcome::{CommandStatus, Outcome};
 use crate::run::recorder::Recorder;
 use crate::run::requests::large_values::wire_body;
 use crate::systems::System;
@@ -48,7 +50,7 @@ pub fn run_on(
 pub fn conduct(conductor: &mut Conductor<'_>, machines: &mut dyn FnMut(Command, u64) -> Vec<Input>) {
     let mut now_ns = 0;
     let mut pending = VecDeque::new();
-    conductor.begin(now_ns);
+    conductor.apply(now_ns, Input::Begin);
     while !conductor.is_over() {
         while conductor.wake(now_ns) {}
         for command in conductor.commands() {
@@ -70,30 +72,30 @@ pub fn conduct(conductor: &mut Conductor<'_>, machines: &mut dyn FnMut(Command, 
 
 /// Executes a command on a store.
 pub fn obey(command: Command, plan: &Plan, store: &mut Store<'_>, now_ns: u64) -> Vec<Input> {
-    if let Command::OnMachine { job, .. } = command {
-        return vec![Input::CommandEnded {
+    match command {
+        Command::OnMachine { job, .. } => vec![Input::CommandEnded {
             job,
-            outcome: Outcome::Ran { status: "code 0".to_owned(), output: String::new() },
-        }];
-    }
-    let events = match command.into_order() {
-        Some(Order::Start { node, .. }) => vec![Event::Started(node), Event::Ready { node, reports_syncs: false }],
-        Some(Order::Kill(node)) => {
+            outcome: Outcome::Ran { status: CommandStatus::SUCCESS, output: String::new() },
+        }],
+        Command::Start { node, .. } => vec![Input::Started(node), Input::Ready { node, reports_syncs: false }],
+        Command::Kill(node) => {
             store.restart();
-            vec![Event::Exited { node, status: "signal 9".to_owned(), why: None }]
+            vec![Input::Exited { node, status: ProcessStatus::KILLED, why: None }]
         }
-        Some(Order::Ask { node, request: OutgoingRequest { client, msg_id, asked } }) => {
+        Command::SendRequest { node, request: OutgoingRequest { client, msg_id, asked } } => {
             let body: Value = serde_json::from_str(&wire_body(asked, plan, msg_id)).unwrap();
             let kind = body["type"].as_str().unwrap();
             let reply = match store.serve(kind, &body, now_ns / 1_000_000) {
                 Ok(fields) => Reply::Told(format!("{kind}_ok"), fields),
                 Err(code) => Reply::Refused(code, String::new()),
             };
-            vec![Event::Said { node, said: NodeOutput::Answer(Answer { client, in_reply_to: msg_id, reply }) }]
+            vec![Input::Output { node, output: NodeOutput::Answer(Answer { client, in_reply_to: msg_id, reply }) }]
         }
-        Some(Order::Weigh) => vec![Event::Weighed(Lateness::default())],
-        Some(Order::Watch | Order::Explain { .. } | Order::Disturb { .. } | Order::Calm { .. }) => Vec::new(),
+        Command::MeasureLag => vec![Input::LagMeasured(Lateness::default())],
+        Command::ResetLag
+        | Command::ExplainMisbehaviour { .. }
+        | Command::DisturbLinks { .. }
+        | Command::HealLinks { .. } => Vec::new(),
         other => panic!("these plans never lead to {other:?}"),
-    };
-    events.into_iter().map(Input::Event).collect()
+    }
 }

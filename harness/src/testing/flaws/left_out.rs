@@ -10,7 +10,6 @@ use super::{executor, serving};
 use crate::host::exit::Exit;
 use crate::run::commands::Command;
 use crate::run::inputs::Input;
-use crate::run::order::{Event, Order};
 
 /// The workloads whose final requests show that a node has no data.
 const STORING: [&str; 9] =
@@ -44,12 +43,12 @@ fn exit_code(workload: &str, case: Case) -> u8 {
     let (history, _) = executor::run_on(&system, &plan, &mut |command, now_ns| {
         let mut store = &mut complete;
         match &command {
-            Command::Order(Order::Disturb { .. }, _) => is_cut_off = true,
-            Command::Order(Order::Calm { .. }, _) => is_cut_off = false,
+            Command::DisturbLinks { .. } => is_cut_off = true,
+            Command::HealLinks { .. } => is_cut_off = false,
             // The streams of the other nodes outlive a kill of n2.
-            Command::Order(Order::Kill(_), _) => store = &mut empty,
-            Command::Order(Order::Ask { node: 1, .. }, _) if case == Case::Damaged => store = &mut empty,
-            Command::Order(Order::Ask { request, .. }, _) if case == Case::WithoutQuorum && is_cut_off => {
+            Command::Kill(_) => store = &mut empty,
+            Command::SendRequest { node: 1, .. } if case == Case::Damaged => store = &mut empty,
+            Command::SendRequest { request, .. } if case == Case::WithoutQuorum && is_cut_off => {
                 // No write is missing in the end, so only the first ending shows the flaw.
                 if !request.asked.is_read() {
                     return executor::obey(command, &plan, &mut complete, now_ns);
@@ -96,10 +95,10 @@ fn a_node_that_is_cut_off_during_a_rolling_restart_gets_ready_after_its_return()
 
     let mut store = Store::new("g-set", "none");
     let (history, _) = executor::run_on(&system, &plan, &mut |command, now_ns| match command {
-        Command::Order(Order::Start { node: 0, life }, _) if life.incarnation > 1 => {
-            vec![Input::Event(Event::Started(0))]
+        Command::Start { node: 0, incarnation } if incarnation.number > 1 => {
+            vec![Input::Started(0)]
         }
-        Command::Order(Order::Calm { .. }, _) => vec![Input::Event(Event::Ready { node: 0, reports_syncs: false })],
+        Command::HealLinks { .. } => vec![Input::Ready { node: 0, reports_syncs: false }],
         command => executor::obey(command, &plan, &mut store, now_ns),
     });
 

@@ -6,15 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 use temblor_checkers::faults::{CallHit, CallerResult};
+use temblor_checkers::status::ProcessStatus;
 use temblor_workloads::chance::mix;
 use temblor_workloads::plan::{Kind, Plan};
 
 use super::executor;
 use super::store::Store;
-use crate::run::commands::Command;
-use crate::run::inputs::Input;
+use crate::run::commands::{Admin, Command};
+use crate::run::inputs::{Input, Signalled};
 use crate::run::node_output::{Indication, NodeOutput};
-use crate::run::order::{Admin, Event, Order, Outcome, Signalled};
+use crate::run::outcome::{CommandStatus, Outcome};
 use crate::testbed::machines::calls::{CallNotice, CallOrder};
 use crate::testbed::proxy::{FaultImpact, ResidenceSummary};
 
@@ -57,20 +58,20 @@ impl<'a> Machines<'a> {
     /// Executes a command, and returns what follows from it.
     pub fn obey(&mut self, command: Command, now_ns: u64) -> Vec<Input> {
         match command {
-            Command::Order(Order::Ask { node, .. }, _) if !self.running.contains(&node) => Vec::new(),
-            Command::Order(Order::Ask { node, .. }, _) if self.goes_wrong(150) => {
-                self.exit(node, "code 1").into_iter().map(Input::Event).collect()
-            }
-            Command::Order(Order::Ask { .. }, _) => {
+            Command::SendRequest { node, .. } if !self.running.contains(&node) => Vec::new(),
+            Command::SendRequest { node, .. } if self.goes_wrong(150) => self.exit(node, ProcessStatus::Code(1)),
+            Command::SendRequest { .. } => {
                 self.has_started = true;
                 executor::obey(command, self.plan, &mut self.store, now_ns)
             }
-            Command::Order(Order::Weigh, _) => executor::obey(command, self.plan, &mut self.store, now_ns),
-            Command::Order(Order::Administer { node, admin: Admin::Terminate, .. }, _) if self.goes_wrong(3) => {
-                let ended = Input::DaemonTerminated { node, daemon: "d".to_owned(), status: "code 0".to_owned() };
-                [ended].into_iter().chain(self.exit(node, "code 0").into_iter().map(Input::Event)).collect()
+            Command::MeasureLag => executor::obey(command, self.plan, &mut self.store, now_ns),
+            Command::OnMachine { node, admin: Admin::Terminate, .. } if self.goes_wrong(3) => {
+                let ended = Input::DaemonTerminated { node, daemon: "d".to_owned(), status: ProcessStatus::Code(0) };
+                [ended].into_iter().chain(self.exit(node, ProcessStatus::Code(0))).collect()
             }
-            Command::Order(order, _) => self.execute(order).into_iter().map(Input::Event).collect(),
+            Command::OnMachine { node, admin: Admin::Daemon(..), .. } if self.goes_wrong(8) => {
+                self.exit(node, ProcessStatus::Code(1))
+            }
             Command::OnMachine { job, admin, .. } => {
                 Vec::from_iter(self.administer(&admin).map(|outcome| Input::CommandEnded { job, outcome }))
             }
@@ -78,6 +79,7 @@ impl<'a> Machines<'a> {
             Command::Reread(node) => vec![Input::Reread(node)],
             Command::JudgePreview => vec![Input::Owed(None)],
             Command::Reply { .. } | Command::Probe(_) | Command::ShowProgress(_) => Vec::new(),
+            command => self.execute(command),
         }
     }
 
@@ -85,77 +87,75 @@ impl<'a> Machines<'a> {
         self.has_started && self.rng.one_in(one_in)
     }
 
-    fn execute(&mut self, order: Order) -> Vec<Event> {
-        let event = match order {
-            Order::Start { node, .. } => return self.start(node),
-            Order::Kill(node) => return self.exit(node, "signal 9"),
-            Order::Degrade { fault, node, kind } => return self.degrade(fault, node, &kind),
-            Order::Stop { fault, .. } => Event::Stopped(self.signal(fault)),
-            Order::Continue { fault, .. } => Event::Continued(self.signal(fault)),
-            Order::Inspect { fault } => Event::Inspected { fault, restless: u64::from(self.goes_wrong(6)) },
-            Order::Calm { fault, links } | Order::Reset { fault, links } => {
-                Event::Bitten { fault, bites: links.into_iter().map(|link| self.impact(link)).collect() }
+    fn execute(&mut self, command: Command) -> Vec<Input> {
+        let event = match command {
+            Command::Start { node, .. } => return self.start(node),
+            Command::Kill(node) => return self.exit(node, ProcessStatus::KILLED),
+            Command::DegradeMachine { fault, node, kind, .. } => return self.degrade(fault, node, &kind),
+            Command::Pause { fault, .. } => Input::Paused(self.signal(fault)),
+            Command::Resume { fault, .. } => Input::Resumed(self.signal(fault)),
+            Command::InspectPause { fault } => Input::PauseInspected { fault, restless: u64::from(self.goes_wrong(6)) },
+            Command::HealLinks { fault, links } | Command::ResetConnections { fault, links, .. } => {
+                Input::LinkHits { fault, impacts: links.into_iter().map(|link| self.impact(link)).collect() }
             }
-            Order::Damage { fault, node, .. } => {
+            Command::DamageFiles { fault, node, .. } => {
                 let files = vec![json!({ "file": "log", "bytes": [9, 4] }); self.rng.below(3) as usize];
-                Event::Damaged { fault, node, files, synced: BTreeMap::new() }
+                Input::FilesDamaged { fault, node, files, synced: BTreeMap::new() }
             }
-            Order::AwaitWrite { fault, .. } if self.rng.one_in(2) => Event::Wrote(fault),
-            Order::AwaitIo { fault, .. } if self.rng.one_in(2) => {
-                Event::Caught { fault, evidence: json!({ "at": { "call": "sync", "file": "log" } }) }
+            Command::AwaitWrite { fault, .. } if self.rng.one_in(2) => Input::WriteCaught(fault),
+            Command::AwaitDiskCall { fault, .. } if self.rng.one_in(2) => {
+                Input::DiskCallCaught { fault, evidence: json!({ "at": { "call": "sync", "file": "log" } }) }
             }
-            Order::Forget(fault) => Event::Forgotten(fault),
-            Order::Restore { fault, .. } => {
+            Command::CancelWait(fault) => Input::WaitCancelled(fault),
+            Command::RestoreMachine { fault, .. } => {
                 let calls = self.rng.below(3);
-                Event::Restored { fault, evidence: json!({ "calls": calls, "offset_us": 7 }), has_bitten: calls > 0 }
+                Input::MachineRestored {
+                    fault,
+                    evidence: json!({ "calls": calls, "offset_us": 7 }),
+                    has_hit: calls > 0,
+                }
             }
-            Order::Administer { node, admin: Admin::Daemon(..), .. } if self.goes_wrong(8) => {
-                return self.exit(node, "code 1");
-            }
-            Order::Administer { fault, node, admin } => {
-                let Some(outcome) = self.administer(&admin) else { return Vec::new() };
-                Event::Administered { fault, node, outcome }
-            }
+
             _ => return Vec::new(),
         };
         vec![event]
     }
 
-    fn start(&mut self, node: usize) -> Vec<Event> {
+    fn start(&mut self, node: usize) -> Vec<Input> {
         if self.goes_wrong(60) {
-            return vec![Event::NotStarted { node, why: "no such program".to_owned() }];
+            return vec![Input::NotStarted { node, why: "no such program".to_owned() }];
         }
 
         self.running.insert(node);
-        let mut events = vec![Event::Started(node)];
+        let mut events = vec![Input::Started(node)];
         if self.goes_wrong(20) {
-            events.extend(self.exit(node, "code 2"));
+            events.extend(self.exit(node, ProcessStatus::Code(2)));
         } else if !self.goes_wrong(20) {
-            events.push(Event::Ready { node, reports_syncs: false });
+            events.push(Input::Ready { node, reports_syncs: false });
             if self.rng.one_in(3) {
                 let claim = Indication::Leader(self.rng.count);
-                events.push(Event::Said { node, said: NodeOutput::Indication(claim) });
+                events.push(Input::Output { node, output: NodeOutput::Indication(claim) });
             }
         }
         events
     }
 
-    fn exit(&mut self, node: usize, status: &str) -> Vec<Event> {
+    fn exit(&mut self, node: usize, status: ProcessStatus) -> Vec<Input> {
         if !self.running.remove(&node) {
             return Vec::new();
         }
-        vec![Event::Exited { node, status: status.to_owned(), why: None }]
+        vec![Input::Exited { node, status, why: None }]
     }
 
-    fn degrade(&mut self, fault: u32, node: usize, kind: &Kind) -> Vec<Event> {
+    fn degrade(&mut self, fault: u32, node: usize, kind: &Kind) -> Vec<Input> {
         let is_error = matches!(kind, Kind::DiskFull { .. } | Kind::FsyncError { .. } | Kind::ReadError { .. });
         if !is_error || self.goes_wrong(4) {
             return Vec::new();
         }
 
-        let mut events = vec![Event::Impaired { fault, node }];
+        let mut events = vec![Input::DiskCallFailed { fault, node }];
         if self.rng.one_in(3) {
-            events.extend(self.exit(node, "code 1"));
+            events.extend(self.exit(node, ProcessStatus::Code(1)));
         }
         events
     }
@@ -187,7 +187,7 @@ impl<'a> Machines<'a> {
             _ if self.goes_wrong(5) => "code 1",
             _ => "code 0",
         };
-        Some(Outcome::Ran { status: status.to_owned(), output: "output".to_owned() })
+        Some(Outcome::Ran { status: CommandStatus::parse(status), output: "output".to_owned() })
     }
 
     fn intercept(&mut self, id: u32, order: &CallOrder) -> Option<CallNotice> {

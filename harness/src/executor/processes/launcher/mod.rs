@@ -91,7 +91,7 @@ impl<'a> ProcessExecutor<'a> {
         let launched = tokio::select! {
             launched = self.run_launcher(real) => launched,
             () = interrupts.beyond(0) => {
-                self.conductor.interrupt(self.clock.now_ns(), &interrupts.name());
+                self.conductor.apply(self.clock.now_ns(), Input::Interrupt(interrupts.name()));
                 self.conductor.abort();
                 return false;
             }

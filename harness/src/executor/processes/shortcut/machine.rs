@@ -20,15 +20,15 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use temblor_workloads::plan::Plan;
 
 use super::super::child::{LINE_MAX, NodePaths, configure_node};
+use super::super::commands::{init_line, request_line};
 use super::super::logs::Log;
-use super::super::orders::{init_line, request_line};
 use super::super::sandbox::Sandbox;
 use super::super::{Disks, Network, Setup, network};
 use crate::host::clock::RunClock;
 use crate::host::containment::{Family, pass_on};
+use crate::run::commands::{Incarnation, OutgoingRequest};
 use crate::run::envelope::{self, CONTROLLER};
 use crate::run::node_output::{self, Reply};
-use crate::run::order::{Life, OutgoingRequest};
 use crate::systems::daemons::{Extent, LogEvent, MemberView, Membership};
 use crate::testbed::disk::served::{DiskState, Footprint, ServedDisk};
 use crate::testbed::machines::control::{self, Channel};
@@ -128,8 +128,8 @@ impl ReusedMachine {
     }
 
     /// Sends `init`. Returns the kinds of events that the adapter offers to report.
-    pub fn initialize(&mut self, setup: &Setup<'_>, life: Life) -> Option<Vec<String>> {
-        let mut line = self.exchange(&init_line(setup, &self.network, 0, life))?;
+    pub fn initialize(&mut self, setup: &Setup<'_>, incarnation: Incarnation) -> Option<Vec<String>> {
+        let mut line = self.exchange(&init_line(setup, &self.network, 0, incarnation))?;
         if let Some(pid) = line.strip_prefix(FORK_OFFER) {
             // Decline the offer if the adapter has used the disk already: every fork would inherit what it opened.
             // The pid will get signals, so it must not mean a group or init. Either way the adapter has stopped, and a

@@ -13,15 +13,16 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::sandbox::boot_id_after;
 use super::{Continuation, Setup, conductor};
-use crate::run::commands::Command;
+use crate::run::commands::{Command, Incarnation, OutgoingRequest};
 use crate::run::conductor::Conductor;
 use crate::run::inputs::Input;
+use crate::run::lateness::Lateness;
 use crate::run::node_output::{Answer, NodeOutput, Reply};
-use crate::run::order::{Event, Lateness, Life, Order, OutgoingRequest};
 use crate::run::requests::large_values::wire_body;
-pub(crate) use cache::ReplyCache;
 use cache::{Exchange, Transcript};
 use machine::ReusedMachine;
+
+pub(crate) use cache::ReplyCache;
 
 /// The virtual time of a reply, in ns.
 const REPLY_NS: u64 = 100_000;
@@ -34,8 +35,8 @@ pub(crate) struct Shortcut {
 
 /// The source of replies: the library itself, or a cached transcript.
 trait Store {
-    /// Opens the store with the incarnation and seed in `life`. Returns the kinds of events that it offers to report.
-    fn open(&mut self, life: Life) -> Option<Vec<String>>;
+    /// Opens the store with this incarnation. Returns the kinds of events that it offers to report.
+    fn open(&mut self, incarnation: Incarnation) -> Option<Vec<String>>;
     /// Answers a request. `text` is its body with a fixed `msg_id`, which identifies it in a transcript.
     fn ask(&mut self, request: OutgoingRequest, text: String) -> Option<Reply>;
 }
@@ -122,30 +123,30 @@ fn run_to_end(setup: &Setup<'_>, mut conductor: Conductor<'_>, store: &mut dyn S
             now_ns = next_ns.max(now_ns + 1);
         }
 
-        for order in commands.into_iter().map(Command::into_order) {
-            let event = match order? {
-                Order::Start { node, life } => {
-                    conductor.react(now_ns, Event::Started(node));
-                    let offers = store.open(life)?;
+        for command in commands {
+            let input = match command {
+                Command::Start { node, incarnation } => {
+                    conductor.apply(now_ns, Input::Started(node));
+                    let offers = store.open(incarnation)?;
                     let reports_syncs = offers.iter().any(|offer| offer == "synced");
                     conductor.apply(now_ns, Input::Offered { node, reports: offers });
-                    Event::Ready { node, reports_syncs }
+                    Input::Ready { node, reports_syncs }
                 }
-                Order::Ask { node, request } => {
+                Command::SendRequest { node, request } => {
                     let OutgoingRequest { client, msg_id: in_reply_to, .. } = request;
                     // The transcript identifies a request by its body, with 0 as a fixed `msg_id`.
                     let text = wire_body(request.asked, setup.plan, 0);
                     let reply = store.ask(request, text)?;
-                    Event::Said { node, said: NodeOutput::Answer(Answer { client, in_reply_to, reply }) }
+                    Input::Output { node, output: NodeOutput::Answer(Answer { client, in_reply_to, reply }) }
                 }
-                // `Watch` and `Weigh` measure the host's lag, and virtual time has none.
-                Order::Weigh => Event::Weighed(Lateness::default()),
-                // `WriteBack` (flush the node's writes to its disk) is skipped, like `Watch`.
-                Order::Watch | Order::WriteBack => continue,
+                // Virtual time has no lag.
+                Command::MeasureLag => Input::LagMeasured(Lateness::default()),
+                // `WriteBack` (flush the node's writes to its disk) is skipped, like `ResetLag`.
+                Command::ResetLag | Command::WriteBack => continue,
                 _ => return None,
             };
             now_ns += REPLY_NS;
-            conductor.react(now_ns, event);
+            conductor.apply(now_ns, input);
         }
     }
     if !conductor.is_over() {
@@ -156,8 +157,8 @@ fn run_to_end(setup: &Setup<'_>, mut conductor: Conductor<'_>, store: &mut dyn S
 }
 
 impl Store for Live<'_> {
-    fn open(&mut self, life: Life) -> Option<Vec<String>> {
-        self.transcript.offers = self.machine.initialize(self.setup, life)?;
+    fn open(&mut self, incarnation: Incarnation) -> Option<Vec<String>> {
+        self.transcript.offers = self.machine.initialize(self.setup, incarnation)?;
         Some(self.transcript.offers.clone())
     }
 
@@ -170,7 +171,7 @@ impl Store for Live<'_> {
 }
 
 impl Store for Cached {
-    fn open(&mut self, _: Life) -> Option<Vec<String>> {
+    fn open(&mut self, _: Incarnation) -> Option<Vec<String>> {
         Some(self.transcript.offers.clone())
     }
 

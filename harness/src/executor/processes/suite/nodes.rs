@@ -6,12 +6,13 @@
 //! The states are in the executor's `suite`. The `report_*` methods answer the conductor once the tracer confirms an
 //! order.
 
+use temblor_checkers::status::ProcessStatus;
+
 use super::ServerState;
 use crate::executor::processes::node_handle::NodeHandle;
 use crate::executor::processes::signals::ExpectedState;
 use crate::executor::processes::{Network, ProcessExecutor};
-use crate::run::inputs::Input;
-use crate::run::order::{Event, Signalled};
+use crate::run::inputs::{Input, Signalled};
 use crate::testbed::launcher::suite::{Order, ServerId};
 
 /// A node for the servers of a suite.
@@ -59,7 +60,7 @@ impl ProcessExecutor<'_> {
             _ => Ok(()),
         });
         if let Err(error) = prepared {
-            return self.report_event(Event::NotStarted { node, why: error.to_string() });
+            return self.report(Input::NotStarted { node, why: error.to_string() });
         }
 
         let logs = self.open_logs(node);
@@ -67,7 +68,7 @@ impl ProcessExecutor<'_> {
         self.node_handles[node] =
             NodeHandle { logs, node_log_offsets, begun_ns: self.clock.now_ns(), ..NodeHandle::default() };
         *self.server_node(node) = Node { state: NodeState::Starting, ..Node::default() };
-        self.report_event(Event::Started(node));
+        self.report(Input::Started(node));
         self.start_waiting_server(node);
         if self.suite.server_on(node).is_none_or(|(_, server)| !server.has_listened) {
             self.report_ready(node);
@@ -120,7 +121,7 @@ impl ProcessExecutor<'_> {
             self.suite.order(server, Order::Resume);
         }
         self.start_waiting_server(node);
-        self.report_event(Event::Continued(Signalled { fault, seen: true, after_ns: 0, restless: 0, relay: None }));
+        self.report(Input::Resumed(Signalled { fault, seen: true, after_ns: 0, restless: 0, relay: None }));
     }
 
     /// Handles a stand-in's report that no server runs in its place, and that it waits for the order to start one.
@@ -149,7 +150,7 @@ impl ProcessExecutor<'_> {
     pub(super) fn report_ready(&mut self, node: usize) {
         if self.server_node(node).state == NodeState::Starting {
             self.server_node(node).state = NodeState::Ready;
-            self.report_event(Event::Ready { node, reports_syncs: false });
+            self.report(Input::Ready { node, reports_syncs: false });
         }
     }
 
@@ -160,7 +161,7 @@ impl ProcessExecutor<'_> {
             self.report_disk_notices();
             self.finish_logs(node);
             self.report(Input::ExitCause { node, daemon: None });
-            self.report_event(Event::Exited { node, status: "signal 9".to_owned(), why: None });
+            self.report(Input::Exited { node, status: ProcessStatus::KILLED, why: None });
         }
     }
 
@@ -168,7 +169,7 @@ impl ProcessExecutor<'_> {
     pub(super) fn report_paused(&mut self, node: usize, seen: bool) {
         if let Some((fault, since_ns)) = self.server_node(node).pending_pause.take() {
             let after_ns = self.clock.now_ns() - since_ns;
-            self.report_event(Event::Stopped(Signalled { fault, seen, after_ns, restless: 0, relay: None }));
+            self.report(Input::Paused(Signalled { fault, seen, after_ns, restless: 0, relay: None }));
         }
     }
 }

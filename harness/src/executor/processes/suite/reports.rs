@@ -6,6 +6,8 @@
 use std::io;
 use std::path::PathBuf;
 
+use temblor_checkers::status::ProcessStatus;
+
 use super::{Server, ServerState};
 use crate::executor::processes::{Network, ProcessExecutor};
 use crate::run::user_tests::suite::SuiteEvent;
@@ -44,7 +46,7 @@ impl ProcessExecutor<'_> {
             Report::Crashed { server, status } => {
                 if let Some(node) = self.node_of(server).filter(|node| !self.node_handles[*node].is_dying) {
                     self.report_exit_context(node);
-                    self.report_suite_event(SuiteEvent::Crashed { node, status });
+                    self.report_suite_event(SuiteEvent::Crashed { node, status: ProcessStatus::parse(&status) });
                 }
             }
 
@@ -188,7 +190,7 @@ impl ProcessExecutor<'_> {
         self.report_exit_context(node);
         self.read_logs(node, Extent::All);
         let is_signalled = is_signalled || self.suite.nodes[&node].is_killed();
-        self.report_suite_event(SuiteEvent::Ended { node, status, is_signalled });
+        self.report_suite_event(SuiteEvent::Ended { node, status: ProcessStatus::parse(&status), is_signalled });
 
         // Answer whatever the conductor still awaits from this node: a pause, an exit or its readiness.
         self.report_paused(node, false);

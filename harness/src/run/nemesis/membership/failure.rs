@@ -4,11 +4,11 @@ use temblor_checkers::faults::evidence::MembershipEvidence;
 
 use super::MembershipChange;
 use super::steps::Step;
+use crate::run::commands::Admin;
 use crate::run::nemesis::Nemesis;
 use crate::run::nemesis::context::{Context, Notice};
 use crate::run::nemesis::ops::Effect;
 use crate::run::nemesis::running::{FaultStatus, RunningFault};
-use crate::run::order::Admin;
 use crate::store::record::facts::Blame;
 
 /// After the heal, a joining node is given up when it has exited in the same way this many times, and for twice the

@@ -2,18 +2,17 @@
 //!
 //! `MembershipChange::advance` calls `try_step` for the first remaining step, again at each poll, until it is done.
 
-use temblor_checkers::faults::DiskExcuse;
-use temblor_checkers::faults::FaultOp;
 use temblor_checkers::faults::evidence::MembershipEvidence;
+use temblor_checkers::faults::{DiskExcuse, FaultOp};
 use temblor_workloads::plan::Kind;
 
 use super::{Attempt, MembershipChange};
+use crate::run::commands::{Admin, Command, Synced};
 use crate::run::nemesis::actions::LIMIT_NS;
 use crate::run::nemesis::context::{Context, Notice};
 use crate::run::nemesis::ops::{self, Effect, OpenOp};
 use crate::run::nemesis::running::RunningFaults;
 use crate::run::nodes::state::{MemberState, Stage};
-use crate::run::order::{Admin, Order, Synced};
 
 /// One step. `Begin*` and `End*` record the op of a `leave` or a `join`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -155,7 +154,7 @@ impl MembershipChange {
         if cx.nodes[self.node].is_up() {
             ops::invoke_kill(self.id, self.node, cx);
             cx.nodes[self.node].killed_by = Some(self.id);
-            cx.outbox.push(Order::Kill(self.node));
+            cx.outbox.push(Command::Kill(self.node));
         }
     }
 
@@ -163,7 +162,13 @@ impl MembershipChange {
         if !self.is_erasing {
             self.is_erasing = true;
             let kind = Kind::Wipe { node: cx.name(self.node).to_owned() };
-            cx.outbox.push(Order::Damage { fault: self.id, node: self.node, kind, synced: Synced::default() });
+            cx.outbox.push(Command::DamageFiles {
+                fault: self.id,
+                node: self.node,
+                kind,
+                synced: Synced::default(),
+                aim: None,
+            });
         }
     }
 

@@ -7,11 +7,11 @@ use serde_json::Value;
 use temblor_workloads::plan::Kind;
 
 use super::Reboot;
+use crate::run::commands::{Command, Synced};
 use crate::run::nemesis::context::{Context, Notice};
 use crate::run::nemesis::running::FaultStatus;
 use crate::run::nemesis::{NodeExit, machines, ops};
 use crate::run::nodes::state::Stage;
-use crate::run::order::{Order, Synced};
 
 const UNREPORTED: &str =
     "the nodes report no syncs, so lose-unsynced had nothing to drop; use --disk ext4 to let temblor track syncs";
@@ -35,9 +35,9 @@ impl Reboot {
         self.dying.insert(node);
 
         if self.cuts_power() {
-            cx.outbox.push(Order::CutPower(node));
+            cx.outbox.push(Command::CutPower(node));
         }
-        cx.outbox.push(Order::Kill(node));
+        cx.outbox.push(Command::Kill(node));
     }
 
     /// Handles an exit that this fault has caused. The nemesis passes any other exit to the node's restart or shutdown.
@@ -92,7 +92,7 @@ impl Reboot {
     /// Records the exit, and damages the node's files if the fault does that.
     fn on_killed(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
         if self.is_single_kill() {
-            self.evidence.crash.status = Some(exit.status.to_owned());
+            self.evidence.crash.status = Some(exit.status.to_string());
         } else {
             ops::complete_kill(self.id, exit.node, exit.status, cx);
         }
@@ -108,7 +108,7 @@ impl Reboot {
     fn cut_power_of_dead_node(&mut self, node: usize, cx: &mut Context<'_>) {
         self.dying.insert(node);
         self.already_down.insert(node);
-        cx.outbox.push(Order::CutPower(node));
+        cx.outbox.push(Command::CutPower(node));
 
         // A node that is still dying gets its damage when it has exited.
         if cx.nodes[node].stage == Stage::Down {
@@ -123,7 +123,13 @@ impl Reboot {
             reported: cx.nodes.iter().flat_map(|node| node.synced.keys().cloned()).collect(),
             is_complete: cx.nodes[node].reports_syncs,
         };
-        cx.outbox.push(Order::Damage { fault: self.id, node, kind: self.kind.clone(), synced });
+        cx.outbox.push(Command::DamageFiles {
+            fault: self.id,
+            node,
+            kind: self.kind.clone(),
+            synced,
+            aim: self.aim.clone(),
+        });
     }
 }
 

@@ -4,21 +4,28 @@
 //! `on_*` methods, which end the wait, add to the fault's `evidence`, and call `advance`.
 
 use serde_json::Value;
+use temblor_checkers::status::ProcessStatus;
 
 use super::{Reboot, Wait};
+use crate::run::commands::Command;
 use crate::run::nemesis::Nemesis;
 use crate::run::nemesis::context::{Context, Notice};
 use crate::run::nemesis::running::{FaultStatus, RunningFault};
-use crate::run::order::{Order, Outcome};
+use crate::run::outcome::Outcome;
 
 impl Nemesis {
     /// Keeps the status of a daemon that has ended after SIGTERM, because the shutdown may never be complete.
-    pub fn on_daemon_terminated(&mut self, node: usize, daemon: &str, status: &str) {
+    pub fn on_daemon_terminated(&mut self, node: usize, daemon: &str, status: ProcessStatus) {
         for fault in self.running.iter_mut() {
             if let RunningFault::Reboot(reboot) = fault
                 && reboot.shuts_down(node)
             {
-                reboot.evidence.crash.statuses.get_or_insert_default().insert(daemon.to_owned(), status.into());
+                reboot
+                    .evidence
+                    .crash
+                    .statuses
+                    .get_or_insert_default()
+                    .insert(daemon.to_owned(), status.to_string().into());
             }
         }
     }
@@ -110,7 +117,7 @@ impl Reboot {
 
     /// Asks the executor to stop watching for the trigger.
     pub(super) fn disarm(&self, cx: &mut Context<'_>) -> FaultStatus {
-        cx.outbox.push(Order::Forget(self.id));
+        cx.outbox.push(Command::CancelWait(self.id));
         FaultStatus::Running
     }
 

@@ -16,7 +16,7 @@ fn at_daemon(name: &str) -> Value {
 fn a_killed_node_restarts_only_after_its_exit_and_its_damage() {
     let mut rig = Rig::after(&at_n1("wipe"), &[Rig::heal]);
     rig.exit();
-    assert!(matches!(rig.orders()[..], [Order::Damage { node: 0, .. }]));
+    assert!(matches!(rig.orders()[..], [Command::DamageFiles { node: 0, .. }]));
 
     rig.damage();
     rig.ready();
@@ -45,15 +45,15 @@ fn a_crash_at_a_call_stays_armed_when_its_node_exits_and_then_misses() {
     let crash = json!({ "crash-at-io": { "node": "n1", "at": { "call": "sync" } } });
     let mut rig = Rig::after(&crash, &[Rig::exit]);
     rig.heal();
-    rig.event(Event::Forgotten(1));
+    rig.event(Input::WaitCancelled(1));
     assert_eq!(rig.ops(), "info crash-at-io");
-    assert!(matches!(rig.orders()[..], [Order::Forget(1)]) && rig.nemesis.is_idle());
+    assert!(matches!(rig.orders()[..], [Command::CancelWait(1)]) && rig.nemesis.is_idle());
 }
 
 #[test]
 fn a_shutdown_whose_node_exits_early_keeps_the_statuses_so_far() {
     let mut rig = Rig::after(&at_n1("shutdown"), &[]);
-    rig.nemesis.on_daemon_terminated(0, "d", "signal 6");
+    rig.nemesis.on_daemon_terminated(0, "d", ProcessStatus::Signal(6));
     rig.exit();
 
     let completion = &rig.lines()[0];
@@ -66,7 +66,10 @@ fn a_node_that_loses_power_while_it_dies_gets_its_damage_before_its_restart() {
     let mut rig = Rig::after(&at_n1("restart"), &[]);
     rig.inject(&json!({ "power-failure": { "nodes": ["n1"] } }));
     rig.exit();
-    assert!(matches!(rig.orders()[..], [Order::CutPower(0), Order::Damage { fault: 2, .. }, Order::Start { .. }]));
+    assert!(matches!(
+        rig.orders()[..],
+        [Command::CutPower(0), Command::DamageFiles { fault: 2, .. }, Command::Start { .. }]
+    ));
 }
 
 #[test]

@@ -2,8 +2,8 @@
 
 use super::*;
 
-const FAILED: Step = |rig| rig.event(Event::Impaired { fault: 1, node: 0 });
-const RESTORED: Step = |rig| rig.event(Event::Restored { fault: 1, evidence: Value::Null, has_bitten: true });
+const FAILED: Step = |rig| rig.event(Input::DiskCallFailed { fault: 1, node: 0 });
+const RESTORED: Step = |rig| rig.event(Input::MachineRestored { fault: 1, evidence: Value::Null, has_hit: true });
 
 fn disk_full() -> Value {
     json!({ "disk-full": { "node": "n1" } })

@@ -11,7 +11,7 @@ const WRITTEN: Step = |rig| rig.call(|nemesis, cx| nemesis.on_concurrent_write(1
 
 fn count(rig: &mut Rig, frames: u64, connections: u64) {
     let impact = FaultImpact { from: 0, to: 1, frames, connections, residence: Residence::default().summary() };
-    rig.event(Event::Bitten { fault: 1, bites: vec![impact] });
+    rig.event(Input::LinkHits { fault: 1, impacts: vec![impact] });
 }
 
 fn hit(rig: &mut Rig) {

@@ -1,8 +1,8 @@
 //! Actions, membership changes and upgrades.
 
 use super::*;
+use crate::run::commands::Admin;
 use crate::run::nodes::state::MemberState;
-use crate::run::order::Admin;
 
 /// Answers the orders of a change until it is over. n1 exits once by itself, after so many rounds, if it is up then.
 fn finish_change(rig: &mut Rig, exit_after: usize) {
@@ -23,9 +23,9 @@ fn finish_change(rig: &mut Rig, exit_after: usize) {
         }
         for order in orders {
             match order {
-                Order::Administer { .. } => rig.succeed(),
-                Order::Kill(_) => rig.exit(),
-                Order::Damage { .. } => rig.damage(),
+                Command::OnMachine { .. } => rig.succeed(),
+                Command::Kill(_) => rig.exit(),
+                Command::DamageFiles { .. } => rig.damage(),
                 _ => {}
             }
         }
@@ -37,7 +37,15 @@ fn finish_change(rig: &mut Rig, exit_after: usize) {
 fn an_action_is_ok_only_if_its_command_succeeds() {
     let cases: [(Step, &str); 5] = [
         (Rig::succeed, "ok action"),
-        (|rig| rig.outcome(Outcome::Ran { status: "code 1".to_owned(), output: String::new() }), "info action"),
+        (
+            |rig| {
+                rig.outcome(Outcome::Ran {
+                    status: CommandStatus::Exited(ProcessStatus::Code(1)),
+                    output: String::new(),
+                })
+            },
+            "info action",
+        ),
         (Rig::tick, "info action"),
         (Rig::exit, "info action"),
         (|rig| rig.exit_of(1), "ok action"),
@@ -70,7 +78,7 @@ fn a_command_whose_member_exits_is_repeated_on_the_next_one() {
     let mut rig = Rig::after(&json!({ "leave": { "node": "n1" } }), &[]);
     rig.exit_of(1);
     rig.tick();
-    assert!(matches!(rig.orders()[..], [Order::Administer { node: 2, admin: Admin::Remove(0), .. }]));
+    assert!(matches!(rig.orders()[..], [Command::OnMachine { node: 2, admin: Admin::Remove(0), .. }]));
 
     rig.call(Nemesis::give_up_changes);
     assert_eq!(rig.ops(), "info leave");
@@ -90,7 +98,7 @@ fn an_upgrade_waits_for_its_command_which_outlasts_the_exit_of_a_member() {
     rig.call(Nemesis::on_upgrade_timer);
     assert!(!rig.call(|nemesis, cx| nemesis.admit(0, cx)));
 
-    let success = Outcome::Ran { status: "code 0".to_owned(), output: String::new() };
+    let success = Outcome::Ran { status: CommandStatus::SUCCESS, output: String::new() };
     rig.call(|nemesis, cx| nemesis.on_upgrade_result(&success, cx));
     assert_eq!(rig.lines()[0]["value"]["attempts"], 2);
     assert!(rig.call(|nemesis, cx| nemesis.admit(0, cx)));

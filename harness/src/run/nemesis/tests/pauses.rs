@@ -1,12 +1,12 @@
 //! Pauses and stutters.
 
 use super::*;
-use crate::run::order::Signalled;
+use crate::run::inputs::Signalled;
 
 const SEEN: Signalled = Signalled { fault: 1, seen: true, after_ns: 0, restless: 0, relay: None };
-const STOPPED: Step = |rig| rig.event(Event::Stopped(SEEN));
-const INSPECTED: Step = |rig| rig.event(Event::Inspected { fault: 1, restless: 0 });
-const CONTINUED: Step = |rig| rig.event(Event::Continued(SEEN));
+const STOPPED: Step = |rig| rig.event(Input::Paused(SEEN));
+const INSPECTED: Step = |rig| rig.event(Input::PauseInspected { fault: 1, restless: 0 });
+const CONTINUED: Step = |rig| rig.event(Input::Resumed(SEEN));
 
 fn pause() -> Value {
     json!({ "pause": { "node": "n1" } })
@@ -26,8 +26,8 @@ fn a_pause_is_ok_only_if_its_node_stopped_and_wrote_nothing() {
     ];
     for (signal, restless, result) in cases {
         let mut rig = Rig::after(&pause(), &[Rig::heal]);
-        rig.event(Event::Stopped(signal));
-        rig.event(Event::Inspected { fault: 1, restless });
+        rig.event(Input::Paused(signal));
+        rig.event(Input::PauseInspected { fault: 1, restless });
         CONTINUED(&mut rig);
         assert_eq!(rig.ops(), format!("{result} pause, invoke resume, ok resume"));
         assert!(rig.nemesis.is_idle() && rig.nodes[0].paused_by.is_none());
@@ -42,7 +42,7 @@ fn an_exit_ends_a_pause_in_every_state_and_nothing_is_resumed() {
         rig.exit();
         INSPECTED(&mut rig);
         assert_eq!(rig.ops(), ops, "{taken}");
-        assert!(matches!(rig.orders()[..], [Order::Inspect { .. }]), "{taken}");
+        assert!(matches!(rig.orders()[..], [Command::InspectPause { .. }]), "{taken}");
         assert!(rig.nemesis.is_idle() && rig.nodes[0].paused_by.is_none(), "{taken}");
     }
 }
@@ -62,7 +62,7 @@ fn the_exit_of_another_node_leaves_a_node_stopped_and_a_second_pause_fails() {
 fn a_stutter_measures_its_stops_and_leaves_its_node_running() {
     let mut rig = Rig::after(&stutter(), &[STOPPED, Rig::tick, CONTINUED, Rig::tick, Rig::heal]);
     STOPPED(&mut rig);
-    assert!(matches!(rig.orders()[..], [Order::Continue { .. }]));
+    assert!(matches!(rig.orders()[..], [Command::Resume { .. }]));
 
     rig.now_ns += 3_000;
     CONTINUED(&mut rig);

@@ -9,11 +9,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-use temblor_checkers::status::ProcessStatus;
 
 use super::incidents::{Incident, Signature};
 use crate::host::text::{clipped, counted, first_listed};
 use crate::run::conductor::Conductor;
+use crate::run::outcome::CommandStatus;
 use crate::run::recorder::Type;
 use crate::run::user_tests::execution::Execution;
 use crate::run::user_tests::results::matching_line;
@@ -142,7 +142,7 @@ impl Conductor<'_> {
     pub(in crate::run::user_tests) fn judge_suite(
         &mut self,
         execution: &mut Execution,
-        status: &str,
+        status: CommandStatus,
         output: &str,
         value: &mut Value,
     ) -> Type {
@@ -152,7 +152,8 @@ impl Conductor<'_> {
         if execution.test.when != When::Script {
             execution.junit = execution.junit.take().or_else(|| current.junit(output));
         }
-        let status = if self.ignore_control_failures(execution, status, &mut current) { "code 0" } else { status };
+        let status =
+            if self.ignore_control_failures(execution, status, &mut current) { CommandStatus::SUCCESS } else { status };
 
         // A case has to pass under its own faults, as with `temblor up`.
         let control = self.control();
@@ -197,7 +198,12 @@ impl Conductor<'_> {
 
     /// Marks the failed cases as expected if they also failed in the control. Returns whether the suite's exit status
     /// is due to them alone.
-    fn ignore_control_failures(&self, execution: &mut Execution, status: &str, current: &mut ExecutionState) -> bool {
+    fn ignore_control_failures(
+        &self,
+        execution: &mut Execution,
+        status: CommandStatus,
+        current: &mut ExecutionState,
+    ) -> bool {
         let (Some(junit), Some(control)) = (&mut execution.junit, self.control()) else { return false };
         for case in &mut junit.cases {
             match &mut case.end {
@@ -215,10 +221,7 @@ impl Conductor<'_> {
         }
 
         let is_complete = junit.names(CaseEnd::Passed).count() >= control.passed.max(1);
-        status == control.status
-            && !ProcessStatus::parse(status).is_success()
-            && is_complete
-            && junit.failed().next().is_none()
+        status == control.status && !status.is_success() && is_complete && junit.failed().next().is_none()
     }
 
     /// Names the files that were lost before each failure.

@@ -9,11 +9,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::json;
-use temblor_checkers::status::ProcessStatus;
 
 use super::incidents::Signature;
 use crate::host::text::{counted, first_listed, seconds};
 use crate::run::conductor::Conductor;
+use crate::run::outcome::CommandStatus;
 use crate::run::recorder::Type;
 use crate::run::user_tests::execution::Execution;
 use crate::run::user_tests::results::matching_line;
@@ -31,7 +31,7 @@ const LISTED_MAX: usize = 200;
 pub(crate) struct Control {
     took_ns: u64,
     /// The suite's exit status.
-    pub(super) status: String,
+    pub(super) status: CommandStatus,
     /// The number of cases that passed.
     pub(super) passed: usize,
     /// The cases that have failed although they asked for no fault. Later executions ignore them.
@@ -78,7 +78,7 @@ impl Conductor<'_> {
     pub(in crate::run::user_tests) fn judge_control(
         &mut self,
         execution: &mut Execution,
-        status: &str,
+        status: CommandStatus,
         output: &str,
     ) -> Type {
         self.decide_incidents(None);
@@ -90,7 +90,7 @@ impl Conductor<'_> {
         let refused = junit.failed().filter(|(_, failure)| is_refused(&failure.texts)).map(|(name, _)| name.to_owned());
         let fault_requesting_cases = BTreeSet::from_iter(refused.chain(current.fault_requesting_cases));
         let last_case = current.ended_cases.last();
-        let is_cut_short = !ProcessStatus::parse(status).is_success()
+        let is_cut_short = !status.is_success()
             && last_case.is_some_and(|case| current.is_case_requesting || fault_requesting_cases.contains(&case.name));
 
         let names = current.ended_cases.iter().map(|case| &case.name).chain(junit.cases.iter().map(|case| &case.name));
@@ -98,7 +98,7 @@ impl Conductor<'_> {
             has_other_errors: messages(output).iter().any(|message| !message.contains(REFUSAL)),
             cases_before_abort: is_cut_short.then(|| names.cloned().collect()),
             took_ns: self.now_ns - execution.begun_ns,
-            status: status.to_owned(),
+            status,
             passed: junit.names(CaseEnd::Passed).count(),
             failed: junit
                 .failed()
@@ -114,8 +114,7 @@ impl Conductor<'_> {
 
         // Keep the control, unless it shows a mistake in the set-up or did not end.
         let name = &execution.test.name;
-        let has_failed =
-            control.passed == 0 && !control.has_requested_fault && !ProcessStatus::parse(status).is_success();
+        let has_failed = control.passed == 0 && !control.has_requested_fault && !status.is_success();
         let mistake = if let Some((_, why)) = current.missing_nodes {
             format!("the test {name} started more servers than there are nodes: {why}")
         } else if execution.is_cancelled || execution.excuse.is_some() {
@@ -143,7 +142,7 @@ impl Conductor<'_> {
         let Some((reason, is_mistake)) = self.user_tests.suite.current.control_failure.take() else { return };
         self.show_output(&execution.test.name, execution.node, output);
         if is_mistake {
-            return self.handle_failed_launch(self.now_ns, &reason);
+            return self.handle_failed_launch(&reason);
         }
         self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));
         self.end_unstarted_run();
@@ -156,7 +155,7 @@ impl Conductor<'_> {
         let value = json!({
             "reused": is_reused,
             "took_us": control.took_ns / 1_000,
-            "status": control.status,
+            "status": control.status.to_string(),
             "passed": control.passed,
             "set_aside": Vec::from_iter(control.failed.iter().take(LISTED_MAX)),
             "asking": Vec::from_iter(control.fault_requesting_cases.iter().take(LISTED_MAX)),

@@ -8,7 +8,7 @@
 
 use serde::Serialize;
 use serde_json::json;
-use temblor_checkers::status::{ProcessStatus, crash_signal};
+use temblor_checkers::status::ProcessStatus;
 
 use super::RecoveryCause;
 use crate::run::conductor::Conductor;
@@ -20,9 +20,9 @@ const INCIDENTS_MAX: usize = 1_000;
 #[derive(Debug)]
 pub(super) enum IncidentKind {
     /// A process has died with this status.
-    Crash(String),
+    Crash(ProcessStatus),
     /// A server has exited with this plain code.
-    Exit(String),
+    Exit(ProcessStatus),
     /// A server has logged a forbidden line.
     Line(Box<ForbiddenMatch>),
 }
@@ -73,22 +73,21 @@ impl Signature {
 
 impl Conductor<'_> {
     /// Handles a forbidden line, or a crash, in the log of a suite's server.
-    pub(in crate::run) fn handle_server_log_line(&mut self, now_ns: u64, node: usize, found: ForbiddenMatch) {
-        self.set_time(now_ns);
+    pub(in crate::run) fn handle_server_log_line(&mut self, node: usize, found: ForbiddenMatch) {
         if !found.is_forbidden {
-            return self.handle_forbidden_line(now_ns, node, found);
+            return self.handle_forbidden_line(node, found);
         }
         match self.user_tests.suite.servers.get(&node) {
             Some(server) if server.is_crashed_by_suite || server.has_child_crashed_by_suite && found.is_crash() => {}
             Some(_) => self.add_incident(node, IncidentKind::Line(Box::new(found))),
-            None => self.handle_forbidden_line(now_ns, node, found),
+            None => self.handle_forbidden_line(node, found),
         }
     }
 
     /// Handles the exit of a server that the suite has not signalled.
-    pub(super) fn note_exit_of_server(&mut self, node: usize, status: String) {
+    pub(super) fn note_exit_of_server(&mut self, node: usize, status: ProcessStatus) {
         // A crash has already been reported, as `SuiteEvent::Crashed`.
-        if !ProcessStatus::parse(&status).is_success() && crash_signal(&status).is_none() {
+        if !status.is_success() && status.crash_signal().is_none() {
             self.add_incident(node, IncidentKind::Exit(status));
         }
     }
@@ -98,8 +97,8 @@ impl Conductor<'_> {
         let suite = &self.user_tests.suite;
         let Some(server) = suite.servers.get(&node) else { return };
         let (what, is_crash) = match &kind {
-            IncidentKind::Crash(status) => (status.clone(), true),
-            IncidentKind::Exit(status) => (status.clone(), false),
+            IncidentKind::Crash(status) => (status.to_string(), true),
+            IncidentKind::Exit(status) => (status.to_string(), false),
             IncidentKind::Line(found) => (found.text.clone(), found.is_crash()),
         };
         let after = suite.current.ended_cases.last().map(|case| case.name.clone());
@@ -192,7 +191,7 @@ impl Conductor<'_> {
         let mut value = json!({ "process": signature.process, "status": signature.what });
         match (kind, &recovery) {
             (IncidentKind::Line(found), _) => {
-                self.handle_forbidden_line(self.now_ns, node, *found);
+                self.handle_forbidden_line(node, *found);
                 if let Some(RecoveryCause::PowerFailure(files)) = recovery {
                     self.note_loss(&format!("{} logged a forbidden line", signature.process), &files);
                 }

@@ -15,14 +15,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use temblor_checkers::status::ProcessStatus;
 
 use crate::run::conductor::Conductor;
 use crate::store::case_lines::CaseLine;
 use crate::testbed::machines::traffic::Exchange;
 use cases::ExecutionState;
+use incidents::IncidentKind;
+
 pub(crate) use control::Control;
 pub(in crate::run) use control::REFUSAL;
-use incidents::IncidentKind;
 
 /// The share of unsynced data that survives in every other execution, in ppm. The others lose all of it.
 const KEEP_PPM: u32 = 500_000;
@@ -57,7 +59,7 @@ pub(crate) enum SuiteEvent {
     },
     Crashed {
         node: usize,
-        status: String,
+        status: ProcessStatus,
     },
     /// The suite has sent a fatal signal to a server's main process, or to another one.
     Provoked {
@@ -67,7 +69,7 @@ pub(crate) enum SuiteEvent {
     /// A server has exited. `is_signalled`: the suite has asked for that.
     Ended {
         node: usize,
-        status: String,
+        status: ProcessStatus,
         is_signalled: bool,
     },
     /// A kill by the suite has become a power failure, which has changed these files.
@@ -204,8 +206,7 @@ impl Conductor<'_> {
     }
 
     /// Updates the suite's state for something that the executor has seen.
-    pub(in crate::run) fn handle_suite_event(&mut self, now_ns: u64, event: SuiteEvent) {
-        self.set_time(now_ns);
+    pub(in crate::run) fn handle_suite_event(&mut self, event: SuiteEvent) {
         let suite = &mut self.user_tests.suite;
         match event {
             SuiteEvent::Control(control) => {
@@ -221,7 +222,7 @@ impl Conductor<'_> {
             SuiteEvent::Restarted { node, is_abandoned } => {
                 // Many servers don't survive a kill during their first start.
                 if let Some(server) = suite.servers.get_mut(&node).filter(|server| server.has_listened) {
-                    server.recovery = (!is_abandoned).then_some((RecoveryCause::Fault, now_ns));
+                    server.recovery = (!is_abandoned).then_some((RecoveryCause::Fault, self.now_ns));
                 }
             }
 
@@ -303,9 +304,9 @@ impl Conductor<'_> {
     }
 
     /// Records the exit of a server, and frees its node.
-    fn server_ended(&mut self, node: usize, status: String, is_signalled: bool) {
+    fn server_ended(&mut self, node: usize, status: ProcessStatus, is_signalled: bool) {
         let Some(server) = self.user_tests.suite.servers.get(&node) else { return };
-        let value = json!({ "process": server.process, "status": status, "by_suite": is_signalled });
+        let value = json!({ "process": server.process, "status": status.to_string(), "by_suite": is_signalled });
         self.recorder.node(self.name(node), "server-exit", &value);
         if !is_signalled {
             self.note_exit_of_server(node, status);

@@ -24,7 +24,6 @@ use super::groups::FailureGroups;
 use super::runs::{FailureGroup, Finding, Run};
 use super::states::{CrashState, Recording};
 use super::{KeptFor, KeptRun, Worker, crash_report};
-use crate::run::inputs::Input;
 use crate::runner::engine::outcome::Doubt;
 use crate::runner::sources::worklist::Outcome;
 use crate::store::excused_exits::KEPT_EXITS_MAX;
@@ -57,9 +56,7 @@ pub(super) fn comes_after_points(run: &Run<'_>, Recording { recorded, .. }: &Rec
     let points = &recorded.points;
     // `inputs` are the events that the conductor received. Find the time of the last one before that point.
     let input_count = points.points.last().map_or(0, |point| points.calls[point.call].progress.inputs);
-    let last_event = recorded.inputs[..input_count]
-        .iter()
-        .rfind(|timed| matches!(timed.input, Input::Event(_) | Input::CommandEnded { .. }));
+    let last_event = recorded.inputs[..input_count].iter().rfind(|timed| timed.input.is_news());
     let last_ns = last_event.map(|timed| timed.now_ns);
     violations(run.execution.record.verdict()).into_iter().all(|(_, witness)| {
         let end_ns = witness.steps.iter().map(|step| step.time).max();

@@ -11,7 +11,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-
 use temblor_workloads::plan::{Aim, Kind, Plan};
 use temblor_workloads::reboot::Write;
 
@@ -24,34 +23,15 @@ use super::writes::Watch;
 use super::{Launch, Network, ProcessExecutor, Setup, layers};
 use crate::executor::inflict;
 use crate::host::terminal::print_run_event;
-use crate::run::commands::Command;
+use crate::run::commands::{Command, Incarnation, OutgoingRequest, Synced};
 use crate::run::envelope::{self, CONTROLLER, Extensions, Init, OBSERVE, Transport};
-use crate::run::inputs::Input;
-use crate::run::order::{self, Life, Order, OutgoingRequest, Signalled};
+use crate::run::inputs::{Input, Signalled};
 use crate::run::requests::large_values::wire_body;
 use crate::run::schedule::FrameAnchor;
 use crate::testbed::disk::directory::Directory;
-use crate::testbed::machines::control::CommandId;
 use crate::testbed::proxy::Awaited;
 
 impl<'a> ProcessExecutor<'a> {
-    /// Carries out a command, which has already been recorded.
-    pub(super) fn execute(&mut self, command: Command) {
-        match command {
-            Command::Order(order, aim) => self.carry_out(order, aim.as_deref()),
-            // Start or cancel a command, such as a test, on a node's machine.
-            Command::OnMachine { job, node, admin } => self.run_on_machine(job, node, admin),
-            // Answer the user's script, once all orders are carried out.
-            Command::Reply { connection, line } => self.replies.push((connection, line)),
-            // An order for a fault that hits a remote call.
-            Command::Call(id, order) => self.order_call(id, order),
-            Command::Reread(node) => self.reread(node),
-            Command::Probe(nodes) => self.send_probes(&nodes),
-            Command::JudgePreview => self.report_owed(),
-            Command::ShowProgress(text) => print_run_event(&text),
-        }
-    }
-
     /// Asks a node to read the system's replicated log again. If it can't, the request is reported as done at once.
     fn reread(&mut self, node: usize) {
         let body = serde_json::json!({ "type": "reread", "msg_id": 0 });
@@ -62,63 +42,73 @@ impl<'a> ProcessExecutor<'a> {
         }
     }
 
-    /// Carries out an order. `aim` narrows a fault to some ports, a file or a disk call.
-    fn carry_out(&mut self, order: Order, aim: Option<&Aim>) {
-        let ports = aim.map_or(&[][..], |aim| &aim.ports);
-        match order {
-            Order::Start { node, .. } if self.suite.has(node) => self.start_server_node(node),
-            Order::Start { node, life } => self.start(node, life),
-            Order::Ask { node, request } => self.send_request(node, request),
+    /// Carries out a command, which has already been recorded.
+    pub(super) fn execute(&mut self, command: Command) {
+        match command {
+            Command::Start { node, .. } if self.suite.has(node) => self.start_server_node(node),
+            Command::Start { node, incarnation } => self.start(node, incarnation),
+            Command::SendRequest { node, request } => self.send_request(node, request),
             // Process faults.
-            Order::CutPower(node) => self.cut_power(node),
-            Order::Kill(node) => {
+            Command::CutPower(node) => self.cut_power(node),
+            Command::Kill(node) => {
                 self.read_last_lines(node);
                 self.kill(node);
             }
-            Order::Stop { fault, node } => self.signal(fault, node, ExpectedState::Stopped),
-            Order::Inspect { fault } => {
+            Command::Pause { fault, node } => self.signal(fault, node, ExpectedState::Stopped),
+            Command::InspectPause { fault } => {
                 // Output during a pause shows that the node was not really stopped.
                 let bytes_written = self.paused_nodes.get(&fault).map_or(0, PausedNode::bytes_written);
-                self.report_event(order::Event::Inspected { fault, restless: bytes_written });
+                self.report(Input::PauseInspected { fault, restless: bytes_written });
             }
-            Order::Continue { fault, node } => self.signal(fault, node, ExpectedState::Continued),
+            Command::Resume { fault, node } => self.signal(fault, node, ExpectedState::Continued),
             // Link faults: begin, heal, or reset connections once. The event reports the fault's hits.
-            Order::Disturb { fault, kind, links } => {
-                self.network.limit(fault, ports);
+            Command::DisturbLinks { fault, kind, links, aim } => {
+                self.network.limit(fault, aim.as_ref().map_or(&[], |aim| &aim.ports));
                 self.network.apply(fault, &kind, &links);
             }
-            Order::Calm { fault, .. } => {
-                self.report_event(order::Event::link_hits(fault, self.network.heal(fault)));
+            Command::HealLinks { fault, .. } => {
+                self.report(Input::LinkHits { fault, impacts: self.network.heal(fault) });
             }
-            Order::Reset { fault, links } => {
-                self.network.limit(fault, ports);
-                self.report_event(order::Event::link_hits(fault, self.network.reset(fault, &links)));
+            Command::ResetConnections { fault, links, aim } => {
+                self.network.limit(fault, aim.as_ref().map_or(&[], |aim| &aim.ports));
+                self.report(Input::LinkHits { fault, impacts: self.network.reset(fault, &links) });
             }
             // Disk and clock faults.
-            // `WriteBack` makes all writes durable. The `Await` orders crash a node at a disk call, until `Forget`.
-            Order::WriteBack => self.disks.write_back(),
-            Order::Damage { fault, node, kind, synced } => self.damage(fault, node, &kind, aim, synced),
-            Order::AwaitWrite { fault, node, write, wait_us } => self.await_write(fault, node, write, wait_us),
-            Order::AwaitIo { fault, node, kind } => {
+            Command::WriteBack => self.disks.write_back(),
+            Command::DamageFiles { fault, node, kind, synced, aim } => {
+                self.damage(fault, node, &kind, aim.as_deref(), synced)
+            }
+            Command::AwaitWrite { fault, node, write, wait_us } => self.await_write(fault, node, write, wait_us),
+            Command::AwaitDiskCall { fault, node, kind } => {
                 // `register_wait` registers the wait, and returns the node's served disk. `None`: no `Aim` applies.
                 if let Some(disk) = self.disks.register_wait(fault, node) {
                     disk.begin(fault, &kind, None);
                 }
             }
-            Order::Degrade { fault, node, kind } => self.begin_machine_fault(fault, node, &kind, aim),
-            Order::Restore { fault, node } => self.end_machine_fault(fault, node),
-            Order::Forget(fault) => self.stop_waiting(fault),
+            Command::DegradeMachine { fault, node, kind, aim } => {
+                self.begin_machine_fault(fault, node, &kind, aim.as_deref())
+            }
+            Command::RestoreMachine { fault, node } => self.end_machine_fault(fault, node),
+            Command::CancelWait(fault) => self.stop_waiting(fault),
 
-            // Operator commands and observation.
-            Order::Administer { fault, node, admin } => self.run_on_machine(CommandId::Fault(fault), node, admin),
-            Order::LookOut(anchors) => self.watch_frames(&anchors),
-            Order::Explain { node, what } => self.note_misbehaviour(node, what),
-            Order::Watch => self.begin_lag_measurement(),
-            Order::Weigh => self.report_lag(),
+            // Start or cancel a command, such as a test, on a node's machine.
+            Command::OnMachine { job, node, admin } => self.run_on_machine(job, node, admin),
+            // Answer the user's script, once all commands are carried out.
+            Command::Reply { connection, line } => self.replies.push((connection, line)),
+            Command::Call(id, order) => self.order_call(id, order),
+            Command::Reread(node) => self.reread(node),
+            Command::Probe(nodes) => self.send_probes(&nodes),
+            Command::JudgePreview => self.report_owed(),
+            Command::ShowProgress(text) => print_run_event(&text),
+
+            Command::WatchFrames(anchors) => self.watch_frames(&anchors),
+            Command::ExplainMisbehaviour { node, what } => self.note_misbehaviour(node, what),
+            Command::ResetLag => self.begin_lag_measurement(),
+            Command::MeasureLag => self.report_lag(),
         }
     }
 
-    /// Disconnects a node from its network and its disk. The order to kill it follows.
+    /// Disconnects a node from its network and its disk. The command to kill it follows.
     fn cut_power(&mut self, node: usize) {
         self.read_last_lines(node);
         self.node_handles[node].power_failures += 1;
@@ -137,7 +127,7 @@ impl<'a> ProcessExecutor<'a> {
         }
         // Without a served disk, a task waits for inotify to report the write, and kills the node itself.
         let has_killed = self.traps.disarm(fault);
-        self.report_event(if has_killed { order::Event::Wrote(fault) } else { order::Event::Forgotten(fault) });
+        self.report(if has_killed { Input::WriteCaught(fault) } else { Input::WaitCancelled(fault) });
     }
 
     /// Keeps a note for the user, with a hint if the node's last line of output lacks its newline.
@@ -148,7 +138,7 @@ impl<'a> ProcessExecutor<'a> {
     }
 
     /// Damages the files of a node that has just been killed. `synced` has the parts that are durable.
-    fn damage(&mut self, fault: u32, node: usize, kind: &Kind, aim: Option<&Aim>, mut synced: order::Synced) {
+    fn damage(&mut self, fault: u32, node: usize, kind: &Kind, aim: Option<&Aim>, mut synced: Synced) {
         let mut directory = Directory::new(&self.setup.folder.data(&self.setup.plan.nodes[node]));
         let file = aim.and_then(|aim| aim.file.as_deref());
         let mut files = match self.disks.of(node) {
@@ -163,12 +153,7 @@ impl<'a> ProcessExecutor<'a> {
 
         // Copy the disk, if the run's caller asked for its state after this fault.
         self.capture_after(fault, node);
-        self.report_event(order::Event::Damaged { fault, node, files, synced: synced.bytes });
-    }
-
-    /// Reports an event to the conductor.
-    pub(super) fn report_event(&mut self, event: order::Event) {
-        self.report(Input::Event(event));
+        self.report(Input::FilesDamaged { fault, node, files, synced: synced.bytes });
     }
 
     /// Reports an input to the conductor, unless the host's disk is full.
@@ -214,24 +199,23 @@ impl<'a> ProcessExecutor<'a> {
     }
 
     /// Starts the process of a node, with its existing data directory, and sends it `init`.
-    fn start(&mut self, node: usize, life: Life) {
+    fn start(&mut self, node: usize, incarnation: Incarnation) {
         // If the run's caller asked for copies of this node's disk, they may begin or end at this start.
         self.advance_capture(Some(node));
         // The node of a launcher's server runs already.
         if !self.launched.unannounced.remove(&node)
             && let Err(error) = self.start_process(node)
         {
-            return self
-                .report_event(order::Event::NotStarted { node, why: format!("{}: {error}", self.launch_of(node)) });
+            return self.report(Input::NotStarted { node, why: format!("{}: {error}", self.launch_of(node)) });
         }
 
         // The start is in the history before the node gets `init`.
-        self.report_event(order::Event::Started(node));
+        self.report(Input::Started(node));
         // Record that the node's logs begin here. `Some` would record how they have ended.
         self.record_log_boundary(node, None);
         self.conductor.flush();
         // The queue of a new process is empty, so this can't fail.
-        let _ = self.node_handles[node].send(init_line(self.setup, &self.network, node, life));
+        let _ = self.node_handles[node].send(init_line(self.setup, &self.network, node, incarnation));
     }
 
     /// Starts the process of a node, and opens its logs.
@@ -278,7 +262,7 @@ impl<'a> ProcessExecutor<'a> {
             .as_ref()
             .is_some_and(|process| process.input.send_request(client, msg_id, line))
         {
-            self.report_event(order::Event::Unsent { client, why: "the node does not read its input" });
+            self.report(Input::Unsent { client, why: "the node does not read its input" });
         }
     }
 
@@ -295,18 +279,14 @@ impl<'a> ProcessExecutor<'a> {
     /// Ends a lasting fault of a node's disk or clock, and reports its effects.
     fn end_machine_fault(&mut self, fault: u32, node: usize) {
         if let Some(restored) = self.clocks.end(fault, node) {
-            return self.report_event(restored);
+            return self.report(restored);
         }
 
         // First pass on what the disks have seen, such as the first call that this fault made fail.
         self.report_disk_notices();
         let evidence = self.disks.of(node).and_then(|disk| disk.end(fault));
         let has_hit = evidence.is_some();
-        self.report_event(order::Event::Restored {
-            fault,
-            evidence: evidence.unwrap_or_default(),
-            has_bitten: has_hit,
-        });
+        self.report(Input::MachineRestored { fault, evidence: evidence.unwrap_or_default(), has_hit });
     }
 
     /// Sends SIGKILL to a node, if it is running. Its exit arrives later as an event.
@@ -395,14 +375,14 @@ impl<'a> ProcessExecutor<'a> {
 }
 
 /// The `init` message for a node: Maelstrom's fields, and temblor's extensions unless the plan forbids them.
-pub(super) fn init_line(setup: &Setup<'_>, network: &Network, node: usize, life: Life) -> Vec<u8> {
+pub(super) fn init_line(setup: &Setup<'_>, network: &Network, node: usize, incarnation: Incarnation) -> Vec<u8> {
     let plan = setup.plan;
     let peers = (0..plan.nodes.len()).filter(|peer| *peer != node);
     let peers = peers.map(|peer| (plan.nodes[peer].as_str(), network.address(node, peer).to_string()));
     let listen = network.listen(node).to_string();
     let extensions = Extensions {
-        incarnation: life.incarnation,
-        seed: life.seed,
+        incarnation: incarnation.number,
+        seed: incarnation.seed,
         observe: OBSERVE,
         transport: Transport {
             listen: &listen,
