@@ -10,6 +10,7 @@
 use std::borrow::Cow;
 use std::io::{BufRead, BufReader, Read};
 
+use jiff::civil::{DateTime, datetime};
 use serde_json::Value;
 
 use super::ImportError;
@@ -212,17 +213,15 @@ fn without_colours(line: Cow<'_, str>) -> Cow<'_, str> {
     Cow::Owned(first.into_iter().chain(rests.map(|rest| rest.strip_prefix('m').unwrap_or(rest))).collect())
 }
 
-/// The time of `2026-01-05 10:00:00,123` in a prefix, in ns since 1968-02-29 (not the Unix epoch).
+/// The time of `2026-01-05 10:00:00,123` in a prefix, in ns since 1900. In local time, a log may predate 1970.
 fn timestamp_ns(prefix: &str) -> Option<u64> {
     const PATTERN: &[u8] = b"0000-00-00 00:00:00,000";
     let fits =
         |text: &&[u8]| text.iter().zip(PATTERN).all(|(byte, expected)| byte.is_ascii_digit() == (*expected == b'0'));
     let stamp = prefix.as_bytes().windows(PATTERN.len()).find(fits)?;
-    let number = |at: usize, digits| stamp[at..][..digits].iter().fold(0, |n, digit| 10 * n + u64::from(digit - b'0'));
+    let number = |at: usize, digits| stamp[at..][..digits].iter().fold(0, |n, digit| 10 * n + i16::from(digit - b'0'));
 
-    // Count from March 1968, so that a leap day ends its year. Four years have 1461 days, and five months 153.
-    let months = (12 * number(0, 4) + number(5, 2)).checked_sub(12 * 1968 + 3)?;
-    let days = months / 12 * 1461 / 4 + (153 * (months % 12) + 2) / 5 + number(8, 2);
-    let seconds = ((24 * days + number(11, 2)) * 60 + number(14, 2)) * 60 + number(17, 2);
-    (1000 * seconds + number(20, 3)).checked_mul(1_000_000)
+    let [month, day, hour, minute, second] = [5, 8, 11, 14, 17].map(|at| number(at, 2) as i8);
+    let time = DateTime::new(number(0, 4), month, day, hour, minute, second, i32::from(number(20, 3)) * 1_000_000);
+    time.ok()?.duration_since(datetime(1900, 1, 1, 0, 0, 0, 0)).as_nanos().try_into().ok()
 }
