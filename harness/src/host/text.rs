@@ -1,9 +1,10 @@
 //! Text for a terminal: safe names, columns as a terminal counts them, lists and plurals.
 
-use std::fmt::{Display, Write as _};
+use std::fmt::Display;
 use std::path::Path;
 
 use temblor_workloads::draw::nearest;
+use textwrap::{Options, WordSeparator, WordSplitter, WrapAlgorithm};
 use unicode_width::UnicodeWidthChar as _;
 
 /// The width of wrapped text, in columns.
@@ -93,33 +94,17 @@ pub fn abridged(text: &str, max_chars: usize) -> String {
 
 /// Wraps a text; words that are too long are broken.
 pub fn folded(text: &str, width: usize) -> Vec<String> {
-    let mut lines = vec![String::new()];
-    for word in text.split_whitespace() {
-        let last = lines.last_mut().expect("there is a line");
-        if !last.is_empty() && columns(last) + 1 + columns(word) <= width {
-            last.push(' ');
-            last.push_str(word);
-        } else if last.is_empty() && columns(word) <= width {
-            last.push_str(word);
-        } else {
-            lines.extend(split_word(word, width));
-        }
-    }
-    lines.retain(|line| !line.is_empty());
-    lines
+    wrapped_lines(text, Options::new(width))
 }
 
-fn split_word(word: &str, width: usize) -> Vec<String> {
-    let mut pieces = vec![String::new()];
-    for c in word.chars() {
-        let last = pieces.last_mut().expect("there is a piece");
-        if columns(last) + columns_of(c) > width {
-            pieces.push(String::from(c));
-        } else {
-            last.push(c);
-        }
-    }
-    pieces
+/// Fills each line with as many words as fit. Any whitespace between words becomes one space.
+fn wrapped_lines(text: &str, options: Options<'_>) -> Vec<String> {
+    let words = Vec::from_iter(text.split_whitespace()).join(" ");
+    let options = options
+        .wrap_algorithm(WrapAlgorithm::FirstFit)
+        .word_separator(WordSeparator::AsciiSpace)
+        .word_splitter(WordSplitter::NoHyphenation);
+    textwrap::wrap(&words, options).into_iter().filter(|line| !line.is_empty()).map(String::from).collect()
 }
 
 /// A count with its noun: `1 frame`, `2 frames`.
@@ -205,21 +190,8 @@ pub fn seconds(us: u64) -> String {
 
 /// Wraps a text. All lines are indented by `indent`, which the caller has already written for the first one.
 pub fn wrap(text: &str, indent: usize) -> String {
-    let mut wrapped = String::with_capacity(text.len() + 8);
-    let mut column = indent;
-    for word in text.split_whitespace() {
-        let length = word.chars().count();
-        if column > indent && column + 1 + length > WIDTH {
-            let _ = write!(wrapped, "\n{:indent$}", "");
-            column = indent;
-        } else if column > indent {
-            wrapped.push(' ');
-            column += 1;
-        }
-        wrapped.push_str(word);
-        column += length;
-    }
-    wrapped
+    let options = Options::new(WIDTH.saturating_sub(indent)).break_words(false);
+    wrapped_lines(text, options).join(&format!("\n{:indent$}", ""))
 }
 
 /// A summary that opens with its verdict. If it is longer than a screen, the verdict also ends it.
