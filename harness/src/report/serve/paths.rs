@@ -2,6 +2,11 @@
 
 use std::path::{Component, Path, PathBuf};
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
+/// The ASCII characters that links have as escapes.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'/').remove(b'~');
+
 /// The pairs of a query.
 #[derive(Clone, Debug, Default)]
 pub struct Query {
@@ -9,13 +14,11 @@ pub struct Query {
 }
 
 impl Query {
-    /// Parses `a=b&c=d`; skips values that are not UTF-8.
+    /// Parses `a=b&c=d`; skips values that are not UTF-8 or have a NUL.
     pub fn parse(text: &str) -> Self {
-        let pair = |pair: &str| {
-            let (key, value) = pair.split_once('=')?;
-            Some((decoded(&key.replace('+', " "))?, decoded(&value.replace('+', " "))?))
-        };
-        Self { pairs: text.split('&').filter_map(pair).collect() }
+        let mut pairs = Vec::from_iter(form_urlencoded::parse(text.as_bytes()).into_owned());
+        pairs.retain(|(_, value)| !value.contains(['\0', char::REPLACEMENT_CHARACTER]));
+        Self { pairs }
     }
 
     /// The value of a key, if it exists and is not empty.
@@ -27,26 +30,13 @@ impl Query {
 
 /// Decodes escapes such as `%41`; `None` if the result is not UTF-8 or has a NUL.
 pub fn decoded(text: &str) -> Option<String> {
-    let bytes = text.as_bytes();
-    let mut plain = Vec::with_capacity(bytes.len());
-    let mut at = 0;
-    while at < bytes.len() {
-        if bytes[at] == b'%' {
-            let digits = std::str::from_utf8(bytes.get(at + 1..at + 3)?).ok()?;
-            plain.push(u8::from_str_radix(digits, 16).ok()?);
-            at += 3;
-        } else {
-            plain.push(bytes[at]);
-            at += 1;
-        }
-    }
-    String::from_utf8(plain).ok().filter(|text| !text.contains('\0'))
+    let plain = percent_decode_str(text).decode_utf8().ok()?;
+    if plain.contains('\0') { None } else { Some(plain.into_owned()) }
 }
 
 /// Encodes a text for the query or path of a link.
 pub fn encoded(text: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./~".contains(&byte);
-    text.bytes().map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }).collect()
+    utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 /// The file for a path, if it exists and is below the root after all links are resolved. The root itself must have no
@@ -119,8 +109,12 @@ mod tests {
     fn escapes_are_resolved_once() {
         assert_eq!(decoded("a%20b%2f").as_deref(), Some("a b/"));
         assert_eq!(decoded("%252e").as_deref(), Some("%2e"));
-        for bad in ["%", "%4", "%zz", "%ff", "%00"] {
+        for no_escape in ["%", "%4", "%zz"] {
+            assert_eq!(decoded(no_escape).as_deref(), Some(no_escape));
+        }
+        for bad in ["%ff", "%00"] {
             assert_eq!(decoded(bad), None, "{bad}");
+            assert_eq!(Query::parse(&format!("a={bad}")).get("a"), None, "{bad}");
         }
         assert_eq!(decoded(&encoded("a b&c=d/\u{e9}")).as_deref(), Some("a b&c=d/\u{e9}"));
         assert_eq!(Query::parse("a=1&b=x+y&c=").get("b"), Some("x y"));
