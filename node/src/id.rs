@@ -12,16 +12,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 pub struct NodeId(pub u32);
 
 /// A name without the form `n<number>`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not the name of a node; temblor's own nodes are called n1, n2, ...")]
 pub struct NotANode(pub String);
-
-impl fmt::Display for NotANode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} is not the name of a node; temblor's own nodes are called n1, n2, ...", self.0)
-    }
-}
-
-impl std::error::Error for NotANode {}
 
 impl std::str::FromStr for NodeId {
     type Err = NotANode;

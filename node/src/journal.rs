@@ -61,21 +61,14 @@ impl FileChange {
 }
 
 /// A damaged file that a crash can't explain.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{file} is damaged: {damaged}")]
 pub struct DamagedFile {
     /// The file.
     pub file: String,
     /// The position and the problem.
     pub damaged: Damaged,
 }
-
-impl std::fmt::Display for DamagedFile {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} is damaged: {}", self.file, self.damaged)
-    }
-}
-
-impl std::error::Error for DamagedFile {}
 
 impl JournalWriter {
     /// Reads the records of the newest complete generation. Returns them with the actions that must come before any new record.

@@ -9,8 +9,6 @@
 //! The checksums are CRC-32. The head has its own, to distinguish a damaged length from an incomplete record. After a crash the
 //! last record may be incomplete; recovery removes it. Any other damage is an error with its position.
 
-use std::fmt;
-
 use crc32fast::hash as crc32;
 
 const HEAD: usize = 16;
@@ -19,21 +17,14 @@ const HEAD: usize = 16;
 pub type Records = Vec<(u32, Vec<u8>)>;
 
 /// Damage that a crash can't explain.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the record at byte {at} {what}")]
 pub struct Damaged {
     /// The position of the damaged record, in bytes.
     pub at: usize,
     /// The problem in words.
     pub what: String,
 }
-
-impl fmt::Display for Damaged {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the record at byte {} {}", self.at, self.what)
-    }
-}
-
-impl std::error::Error for Damaged {}
 
 /// The next record belongs to the same step.
 const MORE: u32 = 1 << 31;

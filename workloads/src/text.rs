@@ -1,7 +1,6 @@
 //! The text of a plan: reads it with errors that name the line, and writes one entry per line.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -11,7 +10,8 @@ use crate::setting::Setting;
 use crate::validity::{Flaw, Place, check, check_against};
 
 /// An error in a plan file, and its position.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}, column {column}: {what}")]
 pub struct PlanError {
     /// The line, from 1.
     pub line: usize,
@@ -20,14 +20,6 @@ pub struct PlanError {
     /// The error.
     pub what: String,
 }
-
-impl fmt::Display for PlanError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "line {}, column {}: {}", self.line, self.column, self.what)
-    }
-}
-
-impl std::error::Error for PlanError {}
 
 impl Plan {
     /// Reads a plan and checks that it is valid by itself.

@@ -61,16 +61,9 @@ impl From<&Verdict> for Exit {
 }
 
 /// A mistake in the command line or in a file: exit code 2, before anything runs.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub struct UsageError(pub String);
-
-impl std::fmt::Display for UsageError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for UsageError {}
 
 /// A [`UsageError`] as an `anyhow::Error`, for `?` and `return Err`.
 pub fn usage(message: impl Into<String>) -> anyhow::Error {

@@ -2,7 +2,6 @@
 //! nothing.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
@@ -26,20 +25,9 @@ const SEARCHED_LINES: usize = 50;
 static LAST_FULL: Mutex<BTreeMap<u64, Instant>> = Mutex::new(BTreeMap::new());
 
 /// Why a run was stopped.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the disk of {0} is full (No space left on device); free some space, or choose another disk with --out")]
 pub(crate) struct DiskFull(PathBuf);
-
-impl fmt::Display for DiskFull {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "the disk of {} is full (No space left on device); free some space, or choose another disk with --out",
-            self.0.display()
-        )
-    }
-}
-
-impl std::error::Error for DiskFull {}
 
 /// Watches the disk of one run.
 pub(crate) struct FreeSpace {

@@ -5,16 +5,9 @@ use crate::bugs::BugEntry;
 use crate::model::Timing;
 
 /// The algorithm does not exist, or not over this layer.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct UnknownSystem(pub String);
-
-impl std::fmt::Display for UnknownSystem {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for UnknownSystem {}
 
 /// The algorithm with this name over this layer, or over its default.
 pub fn system(name: &str, over: Option<&str>) -> Result<&'static Algorithm, UnknownSystem> {

@@ -16,16 +16,9 @@ pub struct Lines {
 }
 
 /// A line that is too long. The next one begins after its LF.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a line of more than {LINE_MAX} bytes")]
 pub struct TooLong;
-
-impl std::fmt::Display for TooLong {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "a line of more than {LINE_MAX} bytes")
-    }
-}
-
-impl std::error::Error for TooLong {}
 
 /// The first non-empty line of a stream, and the data after it; `None` at the end of the stream. The last line needs no LF.
 pub fn first(stream: &mut impl Read) -> Result<Option<(Vec<u8>, Vec<u8>)>> {

@@ -39,7 +39,6 @@ mod timeline;
 mod variety;
 mod victims;
 
-use std::fmt;
 use std::ops::Range;
 
 use crate::chance::{mix, of_bytes};
@@ -127,16 +126,9 @@ impl Default for Wishes {
 }
 
 /// Why no plan can be drawn.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct DrawError(pub String);
-
-impl fmt::Display for DrawError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for DrawError {}
 
 /// A plan under construction, with everything that its draws depend on.
 struct PlanBuilder<'a> {

@@ -1,6 +1,5 @@
 //! The reason why nodes can't have their own machines here, and the command that helps.
 
-use std::fmt;
 use std::io;
 use std::path::Path;
 
@@ -16,7 +15,8 @@ const LISTENER_TAKEN: &str = "a parent process already has a seccomp listener, a
 const MISSING_PATH: &str = "does not exist on this host; create it, even if empty";
 
 /// Why machines don't work on this host, as a sentence for the user.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct Refusal(String);
 
 impl Refusal {
@@ -80,11 +80,3 @@ impl Refusal {
             .map_or_else(|| self.0.clone(), |cause| format!("{}; {cause}", self.0))
     }
 }
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Refusal {}
