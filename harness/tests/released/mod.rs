@@ -3,6 +3,7 @@
 //! `expected.tsv` has commands with their exit codes; one changes only if the changelog lists the result as corrected. `flags.txt` has the flags of each verb, with `=` if they take a value,
 //! and after it the values that must parse, with `|` between them.
 
+mod doc_examples;
 mod documented_api;
 mod upgrades;
 
