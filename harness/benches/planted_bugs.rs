@@ -10,10 +10,12 @@
 mod figures;
 
 use anyhow::{Context, Result, ensure};
-use temblor::cli::SystemArgs;
-use temblor::runner::hunt::{explore, plan, violates};
+use temblor::config::options::{Executor, SystemArgs};
+use temblor::runner::generator::varied;
+use temblor::runner::planted_bugs::{GuidedTrials, violates};
 use temblor::runner::trial::Trials;
 use temblor::systems::System;
+use temblor_checkers::verdict::Verdict;
 use temblor_node::bugs::{BUGS, BugEntry};
 
 /// The most plans for each find that is wanted.
@@ -21,6 +23,13 @@ const PLANS_MAX: u64 = 400;
 /// The most plans of one search, and for how many bugs searches are compared.
 const SEARCH_MAX: u64 = 5_000;
 const RAREST: usize = 10;
+
+/// Whether the results of earlier runs guide a search.
+#[derive(Clone, Copy)]
+enum Feedback {
+    Off,
+    On,
+}
 
 fn main() -> Result<()> {
     figures::heading("cargo bench -p temblor --bench planted_bugs");
@@ -46,7 +55,8 @@ fn main() -> Result<()> {
     println!("\n| bug | plans until found, without feedback | with it | ratio |\n|{}", " --- |".repeat(4));
     let mut ratios = Vec::new();
     for (_, bug) in rarest.into_iter().take(RAREST) {
-        let (without, with) = (searched(bug, wanted, false)?, searched(bug, wanted, true)?);
+        let without = searched(bug, wanted, Feedback::Off)?;
+        let with = searched(bug, wanted, Feedback::On)?;
         ratios.push(with / without);
         println!("| {} | {without:.0} | {with:.0} | {:.2} |", bug.name, with / without);
     }
@@ -55,16 +65,28 @@ fn main() -> Result<()> {
 }
 
 /// The mean number of plans in so many searches, each from another seed.
-fn searched(bug: &BugEntry, searches: u64, feedback: bool) -> Result<f64> {
-    let (system, mut plans) = (system(bug)?, 0);
+fn searched(bug: &BugEntry, searches: u64, feedback: Feedback) -> Result<f64> {
+    let system = system(bug)?;
+    let mut plans = 0_u64;
     for nth in 0..searches {
-        let most = plans + SEARCH_MAX;
-        explore(&Trials::simulated(&system), (nth + 1) << 32, feedback, |_, _, trial| {
+        let first_seed = (nth + 1) << 32;
+        let mut guided = GuidedTrials::new(Trials::simulated(&system));
+        for seed in first_seed..first_seed + SEARCH_MAX {
+            let verdict = match feedback {
+                Feedback::Off => run_seed(&system, seed)?,
+                Feedback::On => guided.run(seed)?,
+            };
             plans += 1;
-            Ok(!violates(&trial.verdict, bug.property) && plans < most)
-        })?;
+            if violates(&verdict, bug.property) {
+                break;
+            }
+        }
     }
     Ok(plans as f64 / searches as f64)
+}
+
+fn run_seed(system: &System, seed: u64) -> Result<Verdict> {
+    Ok(Trials::simulated(system).run(&varied(Executor::Sim, system, seed)?)?.verdict)
 }
 
 fn system(bug: &BugEntry) -> Result<System> {
@@ -77,10 +99,11 @@ fn system(bug: &BugEntry) -> Result<System> {
 /// How many plans ran, and how many of them found the bug.
 fn count(bug: &BugEntry, wanted: u64) -> Result<(u64, u64)> {
     let system = system(bug)?;
-    let (trials, mut plans, mut finds) = (Trials::simulated(&system), 0, 0);
+    let mut plans = 0;
+    let mut finds = 0;
     while finds < wanted && plans < PLANS_MAX.saturating_mul(wanted) {
         plans += 1;
-        finds += u64::from(violates(&trials.run(&plan(&trials, plans)?)?.verdict, bug.property));
+        finds += u64::from(violates(&run_seed(&system, plans)?, bug.property));
     }
     Ok((plans, finds))
 }

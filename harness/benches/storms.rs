@@ -19,7 +19,7 @@ use anyhow::{Context, Result, ensure};
 use temblor::cli::{Executor, SystemArgs};
 use temblor::report::summary::closing;
 use temblor::runner::generator::{storm, varied};
-use temblor::runner::hunt::violates;
+use temblor::runner::planted_bugs::violates;
 use temblor::runner::trial::Trials;
 use temblor::systems::System;
 use temblor_checkers::reason::Reason;

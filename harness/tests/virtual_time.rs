@@ -6,7 +6,8 @@ use std::{env, fs};
 
 use temblor::config::options::{Executor, SystemArgs};
 use temblor::executor::virtual_time::{Cluster, Lockstep, RunIo, VirtualReport, run};
-use temblor::runner::hunt;
+use temblor::runner::generator::varied;
+use temblor::runner::planted_bugs::violates;
 use temblor::runner::trial::Trials;
 use temblor::systems::launch::Launch;
 use temblor::systems::{Subject, System};
@@ -132,8 +133,8 @@ fn every_planted_bug_is_found_by_the_property_that_it_violates() {
         let first =
             known.lines().find_map(|line| line.strip_prefix(entry.name)?.strip_prefix(' ')?.parse().ok()).unwrap_or(1);
         let found = (first..first + BUG_SEEDS).find(|seed| {
-            let trial = trials.run(&hunt::plan(&trials, *seed).unwrap()).unwrap();
-            hunt::violates(&trial.verdict, entry.property)
+            let trial = trials.run(&varied(Executor::Sim, &case.system, *seed).unwrap()).unwrap();
+            violates(&trial.verdict, entry.property)
         });
         let seed = found.unwrap_or_else(|| panic!("{} was not found with {BUG_SEEDS} seeds", entry.name));
         shown.push_str(&format!("{} {seed}\n", entry.name));

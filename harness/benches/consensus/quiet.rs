@@ -1,5 +1,6 @@
 //! Runs of an unchanged algorithm under all faults of its model: alarms, and what was not decided.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -7,14 +8,72 @@ use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 use serde_json::{Value, json};
 use temblor::config::options::Executor;
-use temblor::runner::hunt::{Quiet, listen};
+use temblor::runner::engine::outcome::RunOutcome;
+use temblor::runner::engine::tally::Tolerance;
+use temblor::runner::generator::varied;
 use temblor::runner::trial::Trials;
 use temblor::systems::Subject;
+use temblor_workloads::faults::class_of;
 
 /// Seeds for these figures, which nothing was tuned with.
 const SEEDS: u64 = 5_000_000_000;
 /// How long real processes run, where nobody says, minutes.
 const MINUTES: u64 = 30;
+/// The fewest broadcasts for a run to count.
+const BROADCASTS_MIN: u64 = 100;
+/// The fewest senders for a run to count.
+const SENDERS_MIN: usize = 3;
+
+/// The results of runs of a correct algorithm.
+#[derive(Default)]
+struct Quiet {
+    /// Runs that count.
+    runs: u64,
+    /// Runs that don't count: they had too few broadcasts, senders or answers, or a fault class had no effect.
+    hardly_tested: u64,
+    operations: u64,
+    deliveries: u64,
+    /// Affected frames, by fault.
+    hits: BTreeMap<String, u64>,
+    /// Seeds of runs with a violation.
+    alarms: Vec<u64>,
+    /// Seeds of runs in which something promised could not be judged.
+    unknown: Vec<u64>,
+}
+
+impl Quiet {
+    /// Runs the plan of this seed, and adds the result.
+    fn add_run(&mut self, trials: &Trials<'_>, seed: u64) {
+        let plan = varied(trials.executor(), trials.system, seed).expect("a bundled algorithm has plans");
+        let judged = trials.run_typed(&plan).expect("a drawn plan runs").judged;
+        let counts = &judged.verdict.counts;
+        let outcome = Tolerance::RUNS.apply(RunOutcome::of(&judged));
+        if outcome == RunOutcome::Failed {
+            self.alarms.push(seed);
+        }
+
+        let senders = BTreeSet::from_iter(plan.operations.iter().map(|operation| &operation.node));
+        let had_effect = |class| counts.bites.get(class).is_some_and(|hits| *hits > 0);
+        if counts.invoked < BROADCASTS_MIN
+            || senders.len() < SENDERS_MIN.min(plan.nodes.len())
+            || !plan.faults.iter().all(|fault| had_effect(class_of(&fault.fault)))
+            || outcome.gap().is_some_and(|gap| !gap.is_empty_run())
+        {
+            self.hardly_tested += 1;
+            return;
+        }
+
+        if matches!(outcome, RunOutcome::Untested { .. } | RunOutcome::NoVerdict(_)) {
+            self.unknown.push(seed);
+        }
+        self.runs += 1;
+        self.operations += counts.invoked;
+        self.deliveries += counts.deliveries;
+        for (fault, hits) in &counts.bites {
+            *self.hits.entry(fault.clone()).or_default() += hits;
+        }
+    }
+}
 
 /// This many runs that count, in virtual time.
 pub fn runs(subject: Subject<'_>, executor: Executor, count: u64) -> Value {
@@ -25,7 +84,7 @@ pub fn runs(subject: Subject<'_>, executor: Executor, count: u64) -> Value {
         if quiet.runs >= count {
             break;
         }
-        listen(&trials, seed, &mut quiet).expect("a drawn plan runs");
+        quiet.add_run(&trials, seed);
     }
     as_json(&quiet, begun)
 }
@@ -41,7 +100,7 @@ pub fn on_processes(subject: Subject<'_>) -> Value {
         if begun.elapsed() >= Duration::from_secs(60 * minutes) {
             break;
         }
-        listen(&trials, seed, &mut quiet).expect("a drawn plan runs");
+        quiet.add_run(&trials, seed);
     }
     let (own, others) = (used(UsageWho::RUSAGE_SELF) - own, used(UsageWho::RUSAGE_CHILDREN) - others);
     let mut value = as_json(&quiet, begun);
@@ -52,8 +111,8 @@ pub fn on_processes(subject: Subject<'_>) -> Value {
 
 fn as_json(quiet: &Quiet, begun: Instant) -> Value {
     json!({
-        "runs": quiet.runs, "alarms": quiet.alarms, "unknown": quiet.unknown, "idle": quiet.idle,
-        "operations": quiet.operations, "deliveries": quiet.deliveries, "bites": quiet.bites,
+        "runs": quiet.runs, "alarms": quiet.alarms, "unknown": quiet.unknown, "idle": quiet.hardly_tested,
+        "operations": quiet.operations, "deliveries": quiet.deliveries, "bites": quiet.hits,
         "seconds": begun.elapsed().as_secs(),
     })
 }

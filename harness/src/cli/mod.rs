@@ -17,7 +17,7 @@ use temblor_node::NodeArgs;
 
 use self::args::examples::{
     CAMPAIGN_EXAMPLES, CHECK_EXAMPLES, DEMO_EXAMPLES, DIFF_EXAMPLES, DOCTOR_EXAMPLES, EXITS, EXPLAIN_EXAMPLES,
-    EXPORT_EXAMPLES, HUNT_EXAMPLES, LECTURES_EXAMPLES, MERGE_EXAMPLES, NEW_EXAMPLES, PLAN_EXAMPLES, PRUNE_EXAMPLES,
+    EXPORT_EXAMPLES, LECTURES_EXAMPLES, MERGE_EXAMPLES, NEW_EXAMPLES, PLAN_EXAMPLES, PRUNE_EXAMPLES,
     REGRESSIONS_EXAMPLES, REPLAY_EXAMPLES, REPORT_EXAMPLES, RUN_EXAMPLES, SERVE_EXAMPLES, SHRINK_EXAMPLES,
     TEST_EXAMPLES,
 };
@@ -29,7 +29,7 @@ use commands::schema::Output;
 
 pub use self::args::campaign::{CampaignArgs, MergeArgs, PruneArgs, RegressionsArgs, RegressionsVerb};
 pub use self::args::check::{CheckArgs, DiffArgs, ExplainArgs};
-pub use self::args::demo::{DemoArgs, HuntArgs};
+pub use self::args::demo::DemoArgs;
 pub use self::args::foreign_histories::ForeignArgs;
 pub use self::args::lectures::LecturesArgs;
 pub use self::args::list::{CompletionsArgs, DoctorArgs, ListArgs, ListWhat, ManArgs, SchemaArgs, SchemaWhat};
@@ -89,9 +89,6 @@ pub enum Verb {
     /// Show where two runs diverge
     #[command(after_help = DIFF_EXAMPLES)]
     Diff(DiffArgs),
-    /// Measure how quickly temblor finds the planted bugs
-    #[command(hide = true, after_help = HUNT_EXAMPLES)]
-    Hunt(HuntArgs),
     /// Run many plans from a campaign file or a preset
     #[command(after_help = CAMPAIGN_EXAMPLES)]
     Campaign(CampaignArgs),

@@ -1,13 +1,13 @@
 //! From a plan to a verdict: single runs, replays and searches.
 
 mod bin_watch;
-pub(crate) mod engine;
+pub mod engine;
 pub mod execution;
 pub(crate) mod expected;
 pub(crate) mod host_limits;
-pub mod hunt;
 pub mod pace;
 mod plan_clock;
+pub mod planted_bugs;
 pub mod replay;
 pub(crate) mod sources;
 pub mod trace_plan;

@@ -11,7 +11,7 @@ use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::record::CanaryLine;
 use crate::campaign::settings::cells::demonstration;
 use crate::config::options::{Executor, SystemArgs};
-use crate::runner::hunt::violates;
+use crate::runner::planted_bugs::violates;
 use crate::runner::trial::Trials;
 use crate::systems::{Subject, System};
 

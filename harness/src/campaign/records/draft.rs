@@ -20,7 +20,7 @@ use crate::runner::engine::class::Class;
 use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
 use crate::runner::engine::tally::Tolerance;
 use crate::runner::expected::{SplitViolations, sort};
-use crate::runner::hunt::violates;
+use crate::runner::planted_bugs::violates;
 use crate::runner::trial::first_failure;
 use crate::store::record::RunRecord;
 use crate::store::record::facts::RunFacts;

@@ -1,4 +1,4 @@
-//! The arguments of `demo` and `hunt`.
+//! The arguments of `demo`.
 
 use std::path::PathBuf;
 
@@ -31,37 +31,4 @@ pub struct DemoArgs {
     /// Print the summary as JSON
     #[arg(long)]
     pub json: bool,
-}
-
-/// `temblor hunt`
-#[derive(Debug, Clone, Args)]
-pub struct HuntArgs {
-    /// Search this algorithm for real bugs until a property is violated (exit code 1) or time runs
-    /// out [default: look for planted bugs]
-    #[arg(value_name = "ALGORITHM", conflicts_with_all = ["bug", "starts", "quiet_runs"])]
-    pub algorithm: Option<String>,
-    /// The layer that the algorithm runs on, if it uses one
-    #[arg(long = "variant", visible_alias = "over", value_name = "LAYER", requires = "algorithm")]
-    pub over: Option<String>,
-    /// Seed for the first plan; later plans use consecutive seeds
-    #[arg(long, value_name = "N", requires = "algorithm", default_value_t = 1)]
-    pub seed: u64,
-    /// Planted bugs to look for: names from `temblor list bugs`, or `all`
-    #[arg(long, value_name = "NAMES", default_value = "all")]
-    pub bug: String,
-    /// How to run the nodes
-    #[arg(long, short = 'x', value_name = "NAME", value_enum, default_value_t = Executor::Sim)]
-    pub executor: Executor,
-    /// Time limit for each bug and starting seed, or for ALGORITHM. With sim, this is CPU time
-    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_some_us)]
-    pub budget: u64,
-    /// Number of starting seeds (1,000,000, 2,000,000 and so on)
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=999))]
-    pub starts: u64,
-    /// Save the smallest failing plan for each bug in this directory
-    #[arg(long, value_name = "DIR")]
-    pub save: Option<PathBuf>,
-    /// How many runs of correct algorithms to check for false alarms
-    #[arg(long, value_name = "N", default_value_t = 200)]
-    pub quiet_runs: u64,
 }

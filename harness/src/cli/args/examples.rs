@@ -199,13 +199,3 @@ Examples:
   temblor demo
   temblor demo --algorithms fifo,causal --executor sim
   temblor demo --full --seed 7";
-
-pub(in crate::cli) const HUNT_EXAMPLES: &str = "\
-For each bug and each starting seed, temblor runs random plans until the bug
-violates the expected property, then shrinks the plan. The planner is not told
-about the bug. The exit code is 1 for a false alarm and 3 for a missed bug.
-
-Examples:
-  temblor hunt
-  temblor hunt --bug ignores-numbers,skips-gap --starts 20
-  temblor hunt --executor lockstep --starts 5 --quiet-runs 500";

@@ -8,7 +8,6 @@ mod diff;
 mod doctor;
 pub mod explain;
 mod export;
-mod hunt;
 mod lectures;
 mod list;
 mod merge;
@@ -56,7 +55,6 @@ pub(super) fn begin_with(cli: Cli, flags: &AddedFlags) -> u8 {
         | Verb::Regressions(_)
         | Verb::Demo(_)
         | Verb::Lectures(_)
-        | Verb::Hunt(_)
         | Verb::Replay(_)
         | Verb::Shrink(_) => contained(|| execute_with(cli, flags)),
         Verb::New(_) if flags.system.launch.is_some() || !flags.system.servers.is_empty() => {
@@ -126,7 +124,6 @@ fn execute_with(mut cli: Cli, flags: &AddedFlags) -> Exit {
         Verb::Doctor(args) => doctor::doctor(&args),
         Verb::Demo(args) => demo::demo(&args),
         Verb::Lectures(args) => lectures::lectures(&args),
-        Verb::Hunt(args) => hunt::hunt(&args),
         Verb::Campaign(args) => campaign::campaign(&args, Detail::of(flags.is_verbose)),
         Verb::Merge(args) => merge::merge(&args, Detail::of(flags.is_verbose)),
         Verb::Regressions(args) => regressions::regressions(&args, flags),

@@ -12,7 +12,7 @@ use crate::report::unexercised::IMPLIED;
 
 /// What one run proved.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum RunOutcome {
+pub enum RunOutcome {
     /// OK: every promise held, and some could have been broken.
     Ok,
     /// The run has a violation.
@@ -21,6 +21,7 @@ pub(crate) enum RunOutcome {
     Expected,
     /// The run is untested or hardly tested, depending on its gap. Other plans can make up for that.
     Untested {
+        /// What the run did not test.
         gap: Gap,
         /// The requested faults that had no effect.
         missed: Vec<String>,
@@ -31,7 +32,7 @@ pub(crate) enum RunOutcome {
 
 /// What a run did not test, the largest gap last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Gap {
+pub enum Gap {
     /// The verdict is "OK, but untested", because only `eventual-leadership` was exercised, and without a fault.
     LeaderUnderFaults,
     /// The verdict is "OK, but untested", because no promise was exercised.
@@ -57,16 +58,17 @@ pub(crate) enum Gap {
 }
 
 /// Why a run has no verdict, the gravest first. A verdict alone gives `NeverStarted` or `Unchecked`, which
-/// [`super::undecided::NoVerdict`] refines.
+/// `NoVerdict` in `undecided.rs` refines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Doubt {
+pub enum Doubt {
     /// The system never started, because a node crashed.
     CrashedAtStart,
     /// temblor or its host failed.
     Harness,
     /// A property is unknown, or the history is cut short.
     Unchecked,
+    /// The system never became ready.
     NeverStarted,
     /// The host was late or suspended.
     Host,
@@ -151,6 +153,7 @@ impl RunOutcome {
         }
     }
 
+    /// Whether the system did not start.
     pub fn never_started(&self) -> bool {
         matches!(self, Self::NoVerdict(Doubt::NeverStarted | Doubt::CrashedAtStart))
     }

@@ -15,7 +15,7 @@ const GAPS_OF_OK_RUNS: [Gap; 3] = [Gap::LeaderUnderFaults, Gap::Promises, Gap::A
 
 /// What a command accepts among runs without a violation.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Tolerance {
+pub struct Tolerance {
     /// The gaps with which a run still counts as OK.
     accepted_gaps: &'static [Gap],
     /// At most one run in this many may be hardly tested. `None`: any number, as long as one run tested something.
@@ -35,12 +35,10 @@ impl Tolerance {
         excuses_failed_starts: true,
         needs_only_recovery: false,
     };
-    /// For `hunt`, where a system that fails to start is a finding.
-    pub const HUNT: Self = Self { excuses_failed_starts: false, ..Self::RUNS };
     /// For campaigns and searches. Their plans are short or aimed, and often miss on a correct system.
     pub const SEARCH: Self = Self { accepted_gaps: &[Gap::LeaderUnderFaults], untested_one_in: None, ..Self::RUNS };
     /// For `Check`, which has tried a start again before it counts the run.
-    pub const CHECK: Self = Self { untested_one_in: None, ..Self::HUNT };
+    pub const CHECK: Self = Self { untested_one_in: None, excuses_failed_starts: false, ..Self::RUNS };
     /// For the states of `explore`. An early state has little to keep, so only the whole exploration has to test
     /// something.
     pub const EXPLORE: Self = Self { needs_only_recovery: true, ..Self::CHECK };
@@ -316,7 +314,7 @@ mod tests {
             );
             assert_eq!(tally(tolerance, &[(1, UNSTARTED), (1, with_gap(Gap::Everything))]).exit(), Exit::Nothing);
         }
-        assert_eq!(tally(Tolerance::HUNT, &[(30, HELD), (1, UNSTARTED)]).exit(), Exit::Inconclusive);
+        assert_eq!(tally(Tolerance::CHECK, &[(30, HELD), (1, UNSTARTED)]).exit(), Exit::Inconclusive);
     }
 
     #[test]

@@ -84,11 +84,6 @@ impl GeneratedPlan {
     pub fn new(plan: Plan, scenes: Vec<DrawnScene>) -> Self {
         Self { plan: Arc::new(plan), scenes, recipe: None }
     }
-
-    /// Whether the plan is that of its seed alone.
-    pub fn is_of_seed(&self) -> bool {
-        self.recipe.as_ref().is_none_or(Recipe::is_original)
-    }
 }
 
 impl Memory {

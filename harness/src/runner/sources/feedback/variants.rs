@@ -44,12 +44,6 @@ pub(crate) struct Planner<'a> {
     pub original: &'a dyn Fn(u64) -> Result<Plan>,
 }
 
-impl Recipe {
-    pub(super) fn is_original(&self) -> bool {
-        self.steps.is_empty()
-    }
-}
-
 /// Whether a behaviour that this many runs had is rare.
 pub(super) fn is_rare(runs: u64, all_runs: u64) -> bool {
     runs.saturating_mul(RARE_ONE_IN) <= all_runs.max(WARM_UP)
