@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use temblor::cli::{Executor, SystemArgs};
+use temblor::config::options::{Executor, SystemArgs};
 use temblor::report::summary::closing;
 use temblor::runner::generator::{storm, varied};
 use temblor::runner::planted_bugs::violates;

@@ -11,5 +11,5 @@ struct Cli {
 }
 
 fn main() -> std::process::ExitCode {
-    temblor_node::main(&Cli::parse().node)
+    temblor_node::main(&Cli::parse().node).into()
 }

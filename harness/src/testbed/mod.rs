@@ -2,6 +2,7 @@
 
 pub(crate) mod clock;
 pub mod disk;
+pub(crate) mod hidden_verbs;
 pub(crate) mod images;
 pub(crate) mod launcher;
 pub mod machines;

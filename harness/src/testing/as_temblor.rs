@@ -30,7 +30,7 @@ extern "C" fn take_over() {
     }
     // If the signal can't be configured, the process will soon fail in a clearer way.
     let _ = ignore_sigpipe();
-    exit(i32::from(cli::main_in_test_binary()));
+    exit(i32::from(cli::run_command_line()));
 }
 
 /// A command that starts this program as `temblor`.

@@ -166,7 +166,7 @@ fn refusals() {
 fn plans() {
     let temblor = idle(&format!("nodes = 3\nsurvives = ['power-failure']\n{}", tests(&[("after", "true", "")])));
     describe(&temblor, &daemon(IDLE, "leader = ['leads'],"));
-    let args = temblor::cli::SystemArgs {
+    let args = temblor::config::options::SystemArgs {
         algorithm: temblor.file("store.toml").display().to_string(),
         over: None,
         fanout: None,

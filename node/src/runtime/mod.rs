@@ -54,13 +54,13 @@ pub struct NodeArgs {
     pub bug: Option<String>,
 }
 
-/// Runs a node until its stdin ends.
-pub fn main(args: &NodeArgs) -> ExitCode {
+/// Runs a node until its stdin ends. Returns the exit code.
+pub fn main(args: &NodeArgs) -> u8 {
     let (algorithm, bugs) = match resolve(args) {
         Ok(resolved) => resolved,
         Err(error) => {
             log(&format!("error: {error:#}"));
-            return ExitCode::from(2);
+            return 2;
         }
     };
     let settings = Settings { fanout: args.fanout };
@@ -69,7 +69,7 @@ pub fn main(args: &NodeArgs) -> ExitCode {
 
 /// Runs a node with custom layers, from top to bottom, until its stdin ends. This is for new algorithms outside the table.
 pub fn serve(build: fn() -> Vec<Box<dyn Layer>>) -> ExitCode {
-    run(&build, PlantedBugs::default())
+    ExitCode::from(run(&build, PlantedBugs::default()))
 }
 
 /// A panic would only end its task and leave a broken node, so it must end the process.
@@ -106,13 +106,13 @@ fn resolve(args: &NodeArgs) -> Result<(&'static Algorithm, PlantedBugs)> {
     Ok((algorithm, planted))
 }
 
-fn run(build: &dyn Fn() -> Vec<Box<dyn Layer>>, bugs: PlantedBugs) -> ExitCode {
+fn run(build: &dyn Fn() -> Vec<Box<dyn Layer>>, bugs: PlantedBugs) -> u8 {
     die_of_panics();
     match begin(build, bugs) {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(()) => 0,
         Err(error) => {
             log(&format!("error: {error:#}"));
-            ExitCode::FAILURE
+            1
         }
     }
 }

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use super::run_path::run_path;
-use crate::cli::Keep;
 use crate::config::durations::{parse_some_us, parse_us};
+use crate::config::options::Keep;
 
 /// `temblor campaign`
 #[derive(Debug, Clone, Default, Args)]
-pub struct CampaignArgs {
+pub(crate) struct CampaignArgs {
     /// A campaign file, or a preset: demo, smoke, nightly, soak, systems
     #[arg(value_name = "FILE", required_unless_present = "resume", conflicts_with = "resume")]
     pub file: Option<String>,
@@ -54,11 +54,14 @@ pub struct CampaignArgs {
     /// Print the summary as JSON
     #[arg(long)]
     pub json: bool,
+    /// Print the tables of a search too, not only its summary
+    #[arg(long)]
+    pub verbose: bool,
 }
 
 /// `temblor merge`
 #[derive(Debug, Clone, Args)]
-pub struct MergeArgs {
+pub(crate) struct MergeArgs {
     /// The campaign directory of each shard
     #[arg(required = true, value_name = "DIR")]
     pub shards: Vec<PathBuf>,
@@ -68,11 +71,14 @@ pub struct MergeArgs {
     /// Print the summary as JSON
     #[arg(long)]
     pub json: bool,
+    /// Print the tables of a search too, not only its summary
+    #[arg(long)]
+    pub verbose: bool,
 }
 
 /// `temblor regressions`
 #[derive(Debug, Clone, Args)]
-pub struct RegressionsArgs {
+pub(crate) struct RegressionsArgs {
     /// What to do with them.
     #[command(subcommand)]
     pub verb: RegressionsVerb,
@@ -80,7 +86,7 @@ pub struct RegressionsArgs {
 
 /// What can be done with regressions.
 #[derive(Debug, Clone, Subcommand)]
-pub enum RegressionsVerb {
+pub(crate) enum RegressionsVerb {
     /// Save a run's failure and its smallest plan as a regression
     Add {
         /// The directory of a run that found a violation
@@ -120,17 +126,20 @@ pub enum RegressionsVerb {
         /// Directory of saved regressions
         #[arg(long, value_name = "DIR", default_value = "regressions")]
         regressions: PathBuf,
+        /// With --close, delete the named regressions without running them, for example because they are obsolete
+        #[arg(long, requires = "close", requires = "names", conflicts_with = "new_plans")]
+        force: bool,
     },
 }
 
 /// `temblor prune`
 #[derive(Debug, Clone, Args)]
-pub struct PruneArgs {
+pub(crate) struct PruneArgs {
     /// The results directory
     #[arg(value_name = "DIR", default_value = "results")]
     pub results: PathBuf,
     /// Keep the N most recent runs
-    #[arg(long, value_name = "N", required_unless_present = "older_than")]
+    #[arg(long, value_name = "N", required_unless_present_any = ["older_than", "images"])]
     pub keep: Option<u64>,
     /// Delete only runs older than this, such as 720h (30 days)
     #[arg(long, value_name = "TIME", value_parser = parse_us)]
@@ -141,20 +150,7 @@ pub struct PruneArgs {
     /// Only print what would be deleted
     #[arg(long)]
     pub dry_run: bool,
-}
-
-/// `prune` with the flag that [`PruneArgs`] lacks.
-pub(in crate::cli) fn with_images(prune: clap::Command) -> clap::Command {
-    let help = "Delete cached images instead of runs. With --older-than, delete only images unused for that long";
-    let images = clap::Arg::new("images").long("images").action(clap::ArgAction::SetTrue).help(help);
-    prune
-        .arg(images.conflicts_with_all(["results", "keep", "violations"]))
-        .mut_args(|arg| if arg.get_id() == "keep" { arg.required_unless_present("images") } else { arg })
-}
-
-/// `regressions verify` with the flag that [`RegressionsVerb`] lacks.
-pub(in crate::cli) fn with_force(verify: clap::Command) -> clap::Command {
-    let help = "With --close, delete the named regressions without running them, for example because they are obsolete";
-    let force = clap::Arg::new("force").long("force").action(clap::ArgAction::SetTrue).help(help);
-    verify.arg(force.requires("close").requires("names").conflicts_with("new_plans"))
+    /// Delete cached images instead of runs. With --older-than, delete only images unused for that long
+    #[arg(long, conflicts_with_all = ["results", "keep", "violations"])]
+    pub images: bool,
 }

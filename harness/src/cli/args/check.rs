@@ -4,13 +4,14 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::ForeignArgs;
 use super::run_path::run_path;
-use crate::cli::ForeignArgs;
-use crate::cli::JudgeArgs;
+use super::search::{FAIL_UNEXERCISED, FAIL_UNTESTED};
+use crate::config::options::JudgeArgs;
 
 /// `temblor check`
 #[derive(Debug, Clone, Args)]
-pub struct CheckArgs {
+pub(crate) struct CheckArgs {
     /// History files, run directories, Jepsen store directories, or - for stdin. You can also pass
     /// one log file per node
     #[arg(value_name = "PATH", default_value = "results/latest")]
@@ -19,16 +20,18 @@ pub struct CheckArgs {
     #[arg(long)]
     pub trust: bool,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "the flattened struct is documented")]
     pub judge: JudgeArgs,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "the flattened struct is documented")]
     pub foreign: ForeignArgs,
+    #[arg(long, help = FAIL_UNTESTED, help_heading = None)]
+    pub fail_untested: bool,
+    #[arg(long, help = FAIL_UNEXERCISED, help_heading = None)]
+    pub fail_unexercised: bool,
 }
 
 /// `temblor explain`
 #[derive(Debug, Clone, Args)]
-pub struct ExplainArgs {
+pub(crate) struct ExplainArgs {
     /// A history file, a run directory, a Jepsen store directory, or - for stdin
     #[arg(value_name = "PATH", default_value = "results/latest", value_parser = run_path())]
     pub path: PathBuf,
@@ -42,16 +45,24 @@ pub struct ExplainArgs {
     #[arg(long)]
     pub trust: bool,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "the flattened struct is documented")]
     pub judge: JudgeArgs,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "the flattened struct is documented")]
     pub foreign: ForeignArgs,
+    /// The other nodes' log files, if the first path is a log file
+    #[arg(value_name = "LOG", num_args = 0.., help_heading = None)]
+    pub more_logs: Vec<PathBuf>,
+}
+
+impl ExplainArgs {
+    /// The history, or all log files.
+    pub fn paths(&self) -> Vec<PathBuf> {
+        [std::slice::from_ref(&self.path), &self.more_logs].concat()
+    }
 }
 
 /// `temblor diff`
 #[derive(Debug, Clone, Args)]
-pub struct DiffArgs {
+pub(crate) struct DiffArgs {
     /// A run directory or history file
     #[arg(value_name = "RUN")]
     pub first: PathBuf,

@@ -1,6 +1,6 @@
 //! The examples at the end of each verb's help.
 
-pub(in crate::cli) const NEW_EXAMPLES: &str = "\
+pub(super) const NEW: &str = "\
 Examples:
   temblor new node --lang python
   temblor new node --lang go my-broadcast
@@ -18,7 +18,7 @@ Examples:
 In a command, {address} is the node's address, {data} is its data directory,
 and {peers} lists the addresses of all nodes.";
 
-pub(in crate::cli) const CAMPAIGN_EXAMPLES: &str = "\
+pub(super) const CAMPAIGN: &str = "\
 Examples:
   temblor campaign smoke                     # takes a minute
   temblor campaign nightly --seed-from date  # the same plans all day
@@ -31,26 +31,26 @@ campaign tries them first. It exits with 3 if it misses its canary (a planted
 bug), and with 4 if nothing was tested. See `temblor --help` for the other exit
 codes and `temblor schema campaign` for the file format.";
 
-pub(in crate::cli) const MERGE_EXAMPLES: &str = "\
+pub(super) const MERGE: &str = "\
 Examples:
   temblor merge shard-*/results/*-campaign-nightly-* --out results
 
 If shards are missing, temblor lists them and the result is at best
 inconclusive (exit code 3).";
 
-pub(in crate::cli) const REGRESSIONS_EXAMPLES: &str = "\
+pub(super) const REGRESSIONS: &str = "\
 Examples:
   temblor regressions list
   temblor regressions add results/latest  # save this run's failure
   temblor regressions verify              # run them all
   temblor regressions verify --close      # after a fix: delete what is fixed";
 
-pub(in crate::cli) const PRUNE_EXAMPLES: &str = "\
+pub(super) const PRUNE: &str = "\
 Examples:
   temblor prune --keep 20     # keeps the 20 newest runs, and all violations
   temblor prune --older-than 720h --violations";
 
-pub(in crate::cli) const EXITS: &str = "\
+pub(super) const EXITS: &str = "\
 Exit codes:
   0  OK: every required property held
   1  violation: a property was violated
@@ -63,7 +63,7 @@ If several apply, the order of precedence is 1, 5, 4, 3.
 
 Results go to stdout; progress, notes and errors go to stderr.";
 
-pub(in crate::cli) const RUN_EXAMPLES: &str = "\
+pub(super) const RUN: &str = "\
 Examples:
   temblor run etcd --nemesis partition,kill
   temblor run etcd --variant serializable --seed 1
@@ -76,7 +76,7 @@ Examples:
 
 The plan, history and node logs are saved in results/latest/.";
 
-pub(in crate::cli) const TEST_EXAMPLES: &str = "\
+pub(super) const TEST: &str = "\
 Examples:
   temblor test -w echo --bin ./echo --node-count 1 --time-limit 10
   temblor test -w broadcast --bin ./broadcast --node-count 25 --rate 100 \\
@@ -88,7 +88,7 @@ Examples:
 This command accepts Maelstrom's options and those of `temblor run`. It uses
 Maelstrom's defaults, so it injects no faults unless you pass --nemesis.";
 
-pub(in crate::cli) const CHECK_EXAMPLES: &str = "\
+pub(super) const CHECK: &str = "\
 Examples:
   temblor check results/latest
   temblor check history.jsonl.zst --require fifo-order,no-creation
@@ -97,7 +97,7 @@ Examples:
   temblor check store/latest                      # from Jepsen or Maelstrom
   temblor check history.edn --consistency-models snapshot-isolation";
 
-pub(in crate::cli) const REPORT_EXAMPLES: &str = "\
+pub(super) const REPORT: &str = "\
 Examples:
   temblor report                                  # results/latest/report.html
   temblor report results/latest --open
@@ -106,7 +106,7 @@ Examples:
 The report is a single HTML file that works offline. `temblor run` writes one
 automatically when it finds a violation.";
 
-pub(in crate::cli) const SERVE_EXAMPLES: &str = "\
+pub(super) const SERVE: &str = "\
 Examples:
   temblor serve                                   # results, on any free port
   temblor serve nightly --port 8080
@@ -115,7 +115,7 @@ The page lists all runs. You can filter them by algorithm, fault, verdict and
 seed, compare two of them, or download one as a zip. The server only answers
 requests from this host, and never changes a file.";
 
-pub(in crate::cli) const EXPORT_EXAMPLES: &str = "\
+pub(super) const EXPORT: &str = "\
 Examples:
   temblor export --format markdown                # a bug report to paste
   temblor export --format zip                     # to send the run to others
@@ -128,7 +128,7 @@ DuckDB and pandas can read a history directly, since it is JSON Lines:
   DuckDB:  select * from 'results/latest/history.jsonl'
   pandas:  pandas.read_json('results/latest/history.jsonl', lines=True)";
 
-pub(in crate::cli) const EXPLAIN_EXAMPLES: &str = "\
+pub(super) const EXPLAIN: &str = "\
 Examples:
   temblor explain results/latest
   temblor explain history.jsonl.zst --all
@@ -137,12 +137,12 @@ Examples:
 The diagram shows the messages between nodes if messages.jsonl is in the same
 directory as the history. Set NO_COLOR to turn colours off.";
 
-pub(in crate::cli) const PLAN_EXAMPLES: &str = "\
+pub(super) const PLAN: &str = "\
 Examples:
   temblor plan fifo --seed 7 --nemesis kill > my-plan.json
   temblor run fifo --plan my-plan.json";
 
-pub(in crate::cli) const REPLAY_EXAMPLES: &str = "\
+pub(super) const REPLAY: &str = "\
 In virtual time (lockstep or sim), the replay must reproduce the history byte
 for byte. If another version of temblor recorded the run, only the verdict has
 to match. On real processes, temblor counts how often the violation recurs. If
@@ -153,7 +153,7 @@ Examples:
   temblor replay results/latest --times 20
   temblor replay results/latest --executor lockstep";
 
-pub(in crate::cli) const SHRINK_EXAMPLES: &str = "\
+pub(super) const SHRINK: &str = "\
 temblor removes operations, faults, nodes and messages as long as the run still
 violates the same property in the same way. RUN/shrunk.json always contains the
 smallest plan so far. At the end, temblor runs that plan and explains it.
@@ -162,7 +162,7 @@ Examples:
   temblor shrink results/latest
   temblor run fifo --bug ignores-numbers --plan results/latest/shrunk.json";
 
-pub(in crate::cli) const DIFF_EXAMPLES: &str = "\
+pub(super) const DIFF: &str = "\
 Timestamps are ignored. On real processes, events on different nodes interleave
 differently in each run, so temblor also compares each process separately. The
 exit code is 0 if the runs are the same and 3 if they differ.
@@ -171,7 +171,7 @@ Examples:
   temblor diff results/monday results/tuesday
   temblor diff old/history.jsonl new/history.jsonl";
 
-pub(in crate::cli) const DOCTOR_EXAMPLES: &str = "\
+pub(super) const DOCTOR: &str = "\
 temblor tries each feature. It exits with 0 if it can run algorithms as real
 processes, and with 5 if it can't. To test a real system, the `machines` check
 must also pass; disk faults also need the `disks` check.
@@ -180,7 +180,7 @@ Examples:
   temblor doctor
   temblor doctor --out /data/results --json";
 
-pub(in crate::cli) const LECTURES_EXAMPLES: &str = "\
+pub(super) const LECTURES: &str = "\
 The scenes come from Martin Kleppmann's lectures on distributed systems. Each
 one is a short run followed by a diagram of what happened.
 
@@ -190,7 +190,7 @@ Examples:
   temblor lectures overtaken
   temblor lectures split-brain -x processes";
 
-pub(in crate::cli) const DEMO_EXAMPLES: &str = "\
+pub(super) const DEMO: &str = "\
 This is `temblor campaign demo` with a few options. Each cell of the matrix is
 one run of about a second. The exit code is 3 if a cell was not tested, or if
 temblor missed a planted bug, and 1 if a correct algorithm violated a property.
@@ -199,3 +199,41 @@ Examples:
   temblor demo
   temblor demo --algorithms fifo,causal --executor sim
   temblor demo --full --seed 7";
+
+pub(super) const UP: &str = "\
+Examples:
+  temblor up etcd                           # exit the shell to stop the cluster
+  temblor up etcd -- pytest tests/failover  # a failure is a violation
+  temblor up my-store.toml --plain
+
+Use `temblor ctl` from the shell or command to inject faults. You can reach the
+nodes by name, or at the addresses in $TEMBLOR_ADDRESSES.";
+
+pub(super) const CTL: &str = "\
+Examples:
+  temblor ctl status
+  temblor ctl partition leader
+  temblor ctl delay n1 --to n2 delay=300ms --for 5s
+  temblor ctl kill n2
+  temblor ctl call client1 --to n1 name='POST /charges' caller=500
+  temblor ctl lift 3
+  temblor ctl heal
+  temblor ctl exec n2 -- etcdctl endpoint status
+  temblor ctl exec db1 --in postgres -- psql
+  temblor ctl send '{\"op\":\"status\"}'
+
+The command returns once the fault is active. It exits with 2 if the request was
+rejected, and with 3 if a fault ended without having any effect. exec returns
+the exit code of the command it ran.";
+
+pub(super) const EXPLORE: &str = "\
+Examples:
+  temblor explore sqlite
+  temblor explore sqlite --variant normal          # loses commits
+  temblor explore my-store.toml --for 10m --nemesis power-failure,disk-full
+  temblor explore etcd --disk posix --fail-fast
+
+temblor records short runs of one node, then reopens the store in states that a
+crash could have left on disk. It samples these states rather than trying every
+one, and saves the data directory of each failure it reports. To test your own
+library, start with `temblor new system my-store --library`.";

@@ -1,4 +1,4 @@
-//! The arguments of `explore`, which [`crate::cli::Verb`] lacks.
+//! The arguments of `explore`.
 
 use std::path::PathBuf;
 
@@ -61,15 +61,3 @@ pub(crate) struct ExploreArgs {
     #[arg(long)]
     pub json: bool,
 }
-
-pub(in crate::cli) const EXAMPLES: &str = "\
-Examples:
-  temblor explore sqlite
-  temblor explore sqlite --variant normal          # loses commits
-  temblor explore my-store.toml --for 10m --nemesis power-failure,disk-full
-  temblor explore etcd --disk posix --fail-fast
-
-temblor records short runs of one node, then reopens the store in states that a
-crash could have left on disk. It samples these states rather than trying every
-one, and saves the data directory of each failure it reports. To test your own
-library, start with `temblor new system my-store --library`.";

@@ -1,6 +1,6 @@
 //! The arguments that say how to read a history of another tool.
 
-use std::path::Path;
+use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Args;
@@ -11,7 +11,7 @@ use temblor_checkers::isolation::{levels, property_of};
 use temblor_checkers::options::Options;
 
 use super::log_files::LogArgs;
-use crate::cli::JudgeArgs;
+use crate::config::options::JudgeArgs;
 use crate::host::exit::usage;
 use crate::host::text::suggested;
 use crate::store::history::{History, options};
@@ -19,8 +19,7 @@ use crate::store::history::{History, options};
 /// What a history of Jepsen or Maelstrom does not say.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Jepsen and Maelstrom histories")]
-#[non_exhaustive]
-pub struct ForeignArgs {
+pub(crate) struct ForeignArgs {
     /// The data model to check against [default: inferred from the operations]
     #[arg(long, value_name = "NAME", value_parser = models())]
     pub model: Option<String>,
@@ -46,14 +45,13 @@ impl ForeignArgs {
         Ok(options)
     }
 
-    /// Opens a history that will be judged with these options.
-    pub(crate) fn open(&self, path: &Path, options: &Options) -> Result<History> {
-        let paths = [&[path.to_owned()], &self.logs.more[..]].concat();
-        match self.logs.are_meant(&paths) {
+    /// Opens one history, or the log files of one run, to be judged with these options.
+    pub(crate) fn open(&self, paths: &[PathBuf], options: &Options) -> Result<History> {
+        match self.logs.are_meant(paths) {
             true if self.model.is_some() || self.initial.is_some() => {
                 return Err(usage("--model and --initial apply only to histories, not to log files".to_owned()));
             }
-            true => return self.logs.open(&paths, options),
+            true => return self.logs.open(paths, options),
             false if paths.len() > 1 => {
                 return Err(usage(
                     "expected one history; to read several log files, add --text, --texts-from or --logs".to_owned(),
@@ -65,7 +63,7 @@ impl ForeignArgs {
         settings.model.clone_from(&self.model);
         settings.initial.clone_from(&self.initial);
         settings.has_required = options.require.is_some();
-        History::open_with(path, settings)
+        History::open_with(&paths[0], settings)
     }
 }
 

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::cli::Executor;
+use crate::config::options::Executor;
 
 /// `temblor lectures`
 #[derive(Debug, Clone, Args)]
-pub struct LecturesArgs {
+pub(crate) struct LecturesArgs {
     /// A scene to run, or a topic such as `gossip` to list its scenes [default: list all scenes].
     /// To try a scene with another algorithm, use `temblor run ALGORITHM --plan SCENE`
     #[arg(value_name = "SCENE|TOPIC")]

@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 
 /// `temblor list`
 #[derive(Debug, Clone, Args)]
-pub struct ListArgs {
+pub(crate) struct ListArgs {
     /// What to list
     #[arg(value_name = "TABLE", default_value = "systems", value_parser = tables())]
     pub what: ListWhat,
@@ -25,7 +25,7 @@ fn tables() -> impl TypedValueParser<Value = ListWhat> {
 
 /// The tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum ListWhat {
+pub(crate) enum ListWhat {
     /// Bundled algorithms and their guarantees
     Algorithms,
     /// Bundled real systems and their known violations
@@ -45,7 +45,7 @@ pub enum ListWhat {
 
 /// `temblor schema`
 #[derive(Debug, Clone, Args)]
-pub struct SchemaArgs {
+pub(crate) struct SchemaArgs {
     /// The file format
     #[arg(value_enum, value_name = "FORMAT")]
     pub what: SchemaWhat,
@@ -53,7 +53,7 @@ pub struct SchemaArgs {
 
 /// The formats that have a schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum SchemaWhat {
+pub(crate) enum SchemaWhat {
     /// One line of history.jsonl
     History,
     /// plan.json
@@ -63,11 +63,35 @@ pub enum SchemaWhat {
     /// A system description. Editors can use the schema to complete and validate the TOML
     #[value(alias = "system")]
     Description,
+    /// verdict.json, and the verdicts that --json prints
+    Verdict,
+    /// run.json
+    Run,
+    /// One line of messages.jsonl
+    Messages,
+    /// shrink-result.json
+    ShrinkResult,
+    /// replays.json
+    Replays,
+    /// manifest.json in an archive
+    Manifest,
+    /// campaign.json
+    Summary,
+    /// One line of runs.jsonl
+    Journal,
+    /// invocation.json
+    Invocation,
+    /// A file in regressions/
+    Regression,
+    /// search.json
+    Search,
+    /// NAME.learned.json
+    Learned,
 }
 
 /// `temblor doctor`
 #[derive(Debug, Clone, Args)]
-pub struct DoctorArgs {
+pub(crate) struct DoctorArgs {
     /// The results directory to check
     #[arg(long, value_name = "DIR", default_value = "results")]
     pub out: PathBuf,
@@ -78,7 +102,7 @@ pub struct DoctorArgs {
 
 /// `temblor completions`
 #[derive(Debug, Clone, Args)]
-pub struct CompletionsArgs {
+pub(crate) struct CompletionsArgs {
     /// Your shell
     #[arg(value_enum, value_name = "SHELL")]
     pub shell: clap_complete::Shell,
@@ -86,7 +110,7 @@ pub struct CompletionsArgs {
 
 /// `temblor man`
 #[derive(Debug, Clone, Args)]
-pub struct ManArgs {
+pub(crate) struct ManArgs {
     /// Directory to write the man pages to
     #[arg(value_name = "DIR")]
     pub folder: PathBuf,

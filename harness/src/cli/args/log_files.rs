@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::Result;
-use clap::{Arg, ArgMatches, Args, value_parser};
+use clap::Args;
 use temblor_checkers::messaging::{Redelivery, Subscriptions, Wildcards};
 use temblor_checkers::options::Options;
 
@@ -12,9 +12,6 @@ use crate::store::event_logs::files::{Cut, Settings, are_of_course};
 use crate::store::event_logs::texts::PatternKey;
 use crate::store::history::History;
 use crate::systems::daemons::RealSystem;
-
-/// The id of the further paths of `explain` and `report`, whose released arguments have room for only one.
-const MORE: &str = "more_logs";
 
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Log files", about = None, long_about = None)]
@@ -69,9 +66,6 @@ pub(crate) struct LogArgs {
     /// Assume that the system had time to settle, and check liveness too
     #[arg(long)]
     settled: bool,
-    /// The paths after the first.
-    #[arg(skip)]
-    pub more: Vec<PathBuf>,
 }
 
 impl LogArgs {
@@ -93,7 +87,6 @@ impl LogArgs {
             cut,
             whole,
             settled,
-            more: _,
         } = self;
         let is_described = !publishers.is_empty() || !crashed.is_empty() || !cut.is_empty() || *whole || *settled;
         let has_rules = !subscribes.is_empty() || subscriptions.is_some() || redelivery.is_some();
@@ -102,7 +95,7 @@ impl LogArgs {
         *logs || has_rules || !text.is_empty() || texts_from.is_some() || is_described || are_of_course(paths)
     }
 
-    /// The arguments after the first path with which another command reads the same logs.
+    /// The flags with which another command reads the same logs.
     pub fn words(&self) -> Vec<String> {
         let Self {
             logs,
@@ -120,9 +113,8 @@ impl LogArgs {
             cut,
             whole,
             settled,
-            more,
         } = self;
-        let mut words: Vec<String> = more.iter().map(|path| path.display().to_string()).collect();
+        let mut words = Vec::new();
         for (key, pattern) in text {
             words.extend(["--text".to_owned(), format!("{}={pattern}", key.name())]);
         }
@@ -173,16 +165,6 @@ impl LogArgs {
         }
         History::of_logs(paths, &settings)
     }
-}
-
-/// Lets `explain` or `report` take several files.
-pub(in crate::cli) fn with_more_paths(verb: clap::Command) -> clap::Command {
-    let more = Arg::new(MORE).value_name("LOG").num_args(0..).value_parser(value_parser!(PathBuf));
-    verb.arg(more.help("The other nodes' log files, if the first path is a log file").help_heading(None))
-}
-
-pub(in crate::cli) fn more_paths(flags: &ArgMatches) -> Vec<PathBuf> {
-    flags.try_get_many(MORE).into_iter().flatten().flatten().cloned().collect()
 }
 
 fn subscriber(argument: &str) -> Result<(String, Vec<String>), String> {

@@ -6,12 +6,12 @@ use clap::Args;
 
 use super::run::ProgramArgs;
 use super::run_path::run_path;
-use crate::cli::{Executor, JudgeArgs};
 use crate::config::durations::parse_some_us;
+use crate::config::options::{Executor, JudgeArgs};
 
 /// `temblor replay`
 #[derive(Debug, Clone, Args)]
-pub struct ReplayArgs {
+pub(crate) struct ReplayArgs {
     /// A run directory or an exported zip archive
     #[arg(value_name = "RUN", default_value = "results/latest", value_parser = run_path())]
     pub run: PathBuf,
@@ -37,18 +37,16 @@ pub struct ReplayArgs {
     #[arg(long, value_name = "DIR", default_value = "results")]
     pub out: PathBuf,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "the flattened struct is documented")]
     pub judge: JudgeArgs,
 }
 
 /// `temblor shrink`
 #[derive(Debug, Clone, Args)]
-pub struct ShrinkArgs {
+pub(crate) struct ShrinkArgs {
     /// The directory of a run that found a violation
     #[arg(value_name = "RUN", default_value = "results/latest", value_parser = run_path())]
     pub run: PathBuf,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "the flattened struct is documented")]
     pub programs: ProgramArgs,
     /// How to run candidate plans [default: sim for bundled algorithms, lockstep for your own
     /// nodes, processes for real systems and upgrades]

@@ -2,16 +2,15 @@
 
 use std::path::PathBuf;
 
-use clap::builder::PossibleValue;
 use clap::{Args, ValueEnum};
 
-use super::added_values;
+use super::ForeignArgs;
 use super::run_path::run_path;
-use crate::cli::{ForeignArgs, JudgeArgs};
+use crate::config::options::JudgeArgs;
 
 /// `temblor report`
 #[derive(Debug, Clone, Args)]
-pub struct ReportArgs {
+pub(crate) struct ReportArgs {
     /// A run directory, a history file, a Jepsen store directory, or - for stdin
     #[arg(value_name = "RUN", default_value = "results/latest", value_parser = run_path())]
     pub run: PathBuf,
@@ -26,16 +25,24 @@ pub struct ReportArgs {
     #[arg(long)]
     pub trust: bool,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "the flattened struct is documented")]
     pub judge: JudgeArgs,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "the flattened struct is documented")]
     pub foreign: ForeignArgs,
+    /// The other nodes' log files, if the first path is a log file
+    #[arg(value_name = "LOG", num_args = 0.., help_heading = None)]
+    pub more_logs: Vec<PathBuf>,
+}
+
+impl ReportArgs {
+    /// The history, or all log files.
+    pub fn paths(&self) -> Vec<PathBuf> {
+        [std::slice::from_ref(&self.run), &self.more_logs].concat()
+    }
 }
 
 /// `temblor export`
 #[derive(Debug, Clone, Args)]
-pub struct ExportArgs {
+pub(crate) struct ExportArgs {
     /// A run directory, a history file (.jsonl, .jsonl.zst), or - for stdin
     #[arg(value_name = "RUN", default_value = "results/latest", value_parser = run_path())]
     pub run: PathBuf,
@@ -47,9 +54,11 @@ pub struct ExportArgs {
     pub out: Option<PathBuf>,
 }
 
-/// The formats of other tools.
+/// What a run can be exported as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum ExportFormat {
+pub(crate) enum ExportFormat {
+    /// The first violation as a bug report
+    Markdown,
     /// An archive of the run that check, explain and replay can read
     Zip,
     /// The first violation as a Mermaid sequence diagram
@@ -70,26 +79,11 @@ pub enum ExportFormat {
 
 /// `temblor serve`
 #[derive(Debug, Clone, Args)]
-pub struct ServeArgs {
+pub(crate) struct ServeArgs {
     /// The results directory
     #[arg(value_name = "DIR", default_value = "results")]
     pub results: PathBuf,
     /// The port to listen on; 0 picks a free one
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub port: u16,
-}
-
-/// The format that [`ExportFormat`] lacks.
-const MARKDOWN: &str = "markdown";
-
-/// `export` with that format. In [`ExportArgs`], the other one for a single violation stands in for it.
-pub(in crate::cli) fn with_markdown(export: clap::Command) -> clap::Command {
-    let markdown = PossibleValue::new(MARKDOWN).help("The first violation as a bug report");
-    let names = [markdown].into_iter().chain(added_values::released::<ExportFormat>());
-    added_values::accept(export, "format", names, ExportFormat::Mermaid)
-}
-
-/// Whether these flags of `export` ask for it.
-pub(in crate::cli) fn is_markdown(flags: &clap::ArgMatches) -> bool {
-    added_values::typed(flags, "format") == Some(MARKDOWN)
 }

@@ -4,15 +4,14 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::cli::{Executor, JudgeArgs, SystemArgs, WishArgs};
 use crate::config::durations::parse_some_us;
 use crate::config::node_command::NodeCommand;
+use crate::config::options::{Executor, JudgeArgs, SystemArgs, WishArgs};
 
 /// `temblor run`
 #[derive(Debug, Clone, Args)]
-pub struct RunArgs {
+pub(crate) struct RunArgs {
     #[command(flatten)]
-    #[allow(missing_docs, reason = "the flattened struct is documented")]
     pub system: SystemArgs,
     /// Plant this bug in the nodes (see `temblor list bugs`)
     #[arg(long, value_name = "NAME")]
@@ -33,7 +32,6 @@ pub struct RunArgs {
     #[arg(long, value_name = "NAME=VALUE", requires = "bin", value_parser = parse_variable)]
     pub env: Vec<(String, String)>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "the flattened struct is documented")]
     pub wishes: WishArgs,
     /// Run this plan instead of a random one: a file, a name from `temblor list
     /// plans`, or the name of a planted bug
@@ -65,7 +63,6 @@ pub struct RunArgs {
     #[arg(long, value_name = "DIR", default_value = "results")]
     pub out: PathBuf,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "the flattened struct is documented")]
     pub judge: JudgeArgs,
 }
 
@@ -79,8 +76,7 @@ impl RunArgs {
 
 /// The programs of the nodes, for verbs that take no arguments for them.
 #[derive(Debug, Clone, Default, Args)]
-#[non_exhaustive]
-pub struct ProgramArgs {
+pub(crate) struct ProgramArgs {
     /// The node program, or the version to upgrade from. Accepts NAME=PATH, like `run`
     #[arg(long, value_name = "FILE")]
     pub bin: Option<PathBuf>,
@@ -99,15 +95,12 @@ fn parse_variable(text: &str) -> std::result::Result<(String, String), String> {
 
 /// `temblor plan`
 #[derive(Debug, Clone, Args)]
-pub struct PlanArgs {
+pub(crate) struct PlanArgs {
     #[command(flatten)]
-    #[allow(missing_docs, reason = "the flattened struct is documented")]
     pub system: SystemArgs,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "the flattened struct is documented")]
     pub wishes: WishArgs,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "the flattened struct is documented")]
     pub programs: ProgramArgs,
     /// The executor to plan for. In virtual time, nodes can also crash in the middle of a step
     #[arg(long, short = 'x', value_name = "NAME", value_enum, default_value_t)]

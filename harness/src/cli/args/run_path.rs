@@ -42,8 +42,8 @@ fn summary_so_far(path: &Path) -> Result<Value> {
     Ok(serde_json::to_value(summary)?)
 }
 
-/// If a path is that of a search or campaign, replaces it with the run of its first failure, and names the others.
-pub(in crate::cli) fn choose_failure(path: &mut PathBuf) {
+/// The run that a path means. That of a search or campaign means its first failure, and a note names the others.
+pub(in crate::cli) fn chosen_run(path: &Path) -> PathBuf {
     let advice = unfinished_campaign(path);
     let summary = match advice {
         Some(_) => summary_so_far(path).unwrap_or_default(),
@@ -58,7 +58,7 @@ pub(in crate::cli) fn choose_failure(path: &mut PathBuf) {
         (is_inside && run.is_dir()).then_some(run)
     };
     let Some((first, run)) = failures.iter().enumerate().find_map(|(at, failure)| Some((at, run_of(failure)?))) else {
-        return;
+        return path.to_owned();
     };
     advice.iter().for_each(|advice| note(advice));
     note(&format!("failure {} of {}: {}", first + 1, failures.len(), quoted_path(&run)));
@@ -70,7 +70,7 @@ pub(in crate::cli) fn choose_failure(path: &mut PathBuf) {
     if let more @ 1.. = failures.len().saturating_sub(1 + NAMED) {
         note(&format!("FAILURES.md has {}", counted(more, "more failure", "more failures")));
     }
-    *path = run;
+    run
 }
 
 #[cfg(test)]

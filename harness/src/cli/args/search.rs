@@ -1,4 +1,4 @@
-//! The arguments of `run` and `test` for many runs at once, which [`crate::cli::RunArgs`] lacks.
+//! The arguments of `run` and `test` for many runs at once.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -7,11 +7,9 @@ use clap::Args;
 
 use crate::config::durations::parse_some_us;
 
-/// The verbs that have them.
-pub(in crate::cli) const VERBS: [&str; 2] = ["run", "test"];
-const VERBOSE: &str = "Print the tables of a search too, not only its summary";
-const FAIL_UNEXERCISED: &str = "Exit with 3 if there is any promised property that no run could have violated";
-const FAIL_UNTESTED: &str = "Exit with 4 if nothing could have violated the required properties";
+pub(super) const FAIL_UNEXERCISED: &str =
+    "Exit with 3 if there is any promised property that no run could have violated";
+pub(super) const FAIL_UNTESTED: &str = "Exit with 4 if nothing could have violated the required properties";
 
 #[derive(Debug, Clone, Default, Args)]
 #[command(about = None, long_about = None)]
@@ -49,16 +47,4 @@ pub(crate) struct SearchArgs {
     /// The long names of the flags that the user typed, as opposed to defaults.
     #[arg(skip)]
     pub typed: BTreeSet<String>,
-}
-
-/// `campaign` or `merge` with the flag for the searches among campaigns.
-pub(in crate::cli) fn with_verbose(verb: clap::Command) -> clap::Command {
-    verb.arg(clap::Arg::new("verbose").long("verbose").action(clap::ArgAction::SetTrue).help(VERBOSE))
-}
-
-/// `check` with the same flags as `run`.
-pub(in crate::cli) fn with_fail_untested(verb: clap::Command) -> clap::Command {
-    let flag = clap::Arg::new("fail_untested").long("fail-untested").action(clap::ArgAction::SetTrue);
-    let strict = clap::Arg::new("fail_unexercised").long("fail-unexercised").action(clap::ArgAction::SetTrue);
-    verb.arg(flag.help(FAIL_UNTESTED).help_heading(None)).arg(strict.help(FAIL_UNEXERCISED).help_heading(None))
 }

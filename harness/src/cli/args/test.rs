@@ -3,128 +3,67 @@
 use std::path::PathBuf;
 
 use clap::parser::ValueSource;
-use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, ValueEnum};
-use temblor_workloads::topology::Topology;
+use clap::{Arg, ArgAction, ArgMatches, Args, ValueEnum};
 
-use crate::cli::{Concurrency, Executor, RunArgs};
+use super::RunArgs;
 
-/// Maelstrom's interval between faults, and its quiet time before the final reads, in us.
-const WAIT_US: u64 = 10_000_000;
-/// Options of Maelstrom and Jepsen that mean nothing here: name, whether it has a value, and why.
-const IGNORED: &[(&str, bool, &str)] = &[
-    ("log-net-send", false, LOGGED),
-    ("log-net-recv", false, LOGGED),
-    ("logging-json", false, "--json prints the verdict as JSON"),
-    ("leave-db-running", false, "temblor always stops its nodes"),
-    ("no-ssh", false, LOCAL),
-    ("username", true, LOCAL),
-    ("password", true, LOCAL),
-    ("ssh-private-key", true, LOCAL),
-    ("strict-host-key-checking", false, LOCAL),
-];
-const LOGGED: &str = "messages between nodes are always logged to messages.jsonl in the run directory";
-const LOCAL: &str = "all nodes run on this host";
-
-/// `temblor test`: Maelstrom's options, with their defaults filled in. Times are in microseconds.
-#[derive(Debug, Clone)]
-pub struct TestArgs {
-    /// What clients do: broadcast, echo, unique-ids, g-set, g-counter,
-    /// pn-counter, lin-kv, kafka, txn-list-append, txn-rw-register, lock, bank, queue
-    pub workload: String,
-    /// The program that each node runs; empty for temblor's own nodes
-    pub bin: PathBuf,
-    /// The program's arguments
-    pub bin_args: Vec<String>,
-    /// How many nodes: n0, n1, ...
-    pub node_count: u16,
-    /// The names of the nodes, instead of their number
-    pub nodes: Vec<String>,
-    /// How long clients send requests
-    pub time_limit: u64,
-    /// Requests per second, over all nodes; 0.5 is one every two seconds
-    pub rate: f64,
-    /// How many clients: 10, or 4n for 4 per node
-    pub concurrency: Concurrency,
-    /// The faults to inject: partition, or any of `temblor list faults`
-    pub nemesis: Vec<String>,
-    /// How long each fault lasts, and the pause before the next one, on average
-    pub nemesis_interval: u64,
-    /// The topology that the broadcast workload sends to the nodes
-    pub topology: Topology,
-    /// How long a message takes
-    pub latency: u64,
-    /// The latency distribution
-    pub latency_dist: Distribution,
-    /// The share of requests that must succeed, in millionths
-    pub availability: Option<u32>,
-    /// How long the nodes may take to agree after the last fault, before the final
-    /// reads
-    pub settle: u64,
-    /// How long nodes may take to start
-    pub init_timeout: u64,
-    /// Print the nodes' stderr during the run
-    pub log_stderr: bool,
-    /// Accepted for compatibility: messages.jsonl always has every message
-    pub log_net_send: bool,
-    /// Accepted for compatibility: messages.jsonl always has every message
-    pub log_net_recv: bool,
-    /// How many runs
-    pub test_count: u64,
-    /// How to run the nodes: processes, or lockstep for nodes that support virtual
-    /// time
-    pub executor: Executor,
-    /// Seed for all random choices [default: random]
-    pub seed: Option<u64>,
-    /// Directory for results and the `latest` symlink
-    pub out: PathBuf,
-    /// The isolation levels that transactions must have; linearizable for lin-kv
-    pub consistency_models: Vec<String>,
-    /// How many keys transactions use at a time
-    pub key_count: Option<u64>,
-    /// How often transactions write a key before a new one replaces it
-    pub max_writes_per_key: Option<u64>,
-    /// The most operations of a transaction
-    pub max_txn_length: Option<u64>,
-    /// The rest of the command line.
-    pub(crate) rest: Box<Rest>,
-}
-
-/// What `temblor test` takes beside the fields of [`TestArgs`].
-#[derive(Debug, Clone)]
-pub(crate) struct Rest {
-    /// The command line as `temblor run` reads it.
+/// `temblor test`
+#[derive(Debug, Clone, Args)]
+#[command(mut_args = adapted, args_override_self = true)]
+pub(crate) struct TestArgs {
+    #[command(flatten)]
     pub run: RunArgs,
-    /// A file with more names of nodes.
-    pub nodes_file: Option<PathBuf>,
-    /// Whether exactly one of the program's arguments came without `--`. It may be meant as the algorithm.
-    pub has_bare_word: bool,
-    /// A note for each option without an effect.
-    pub notes: Vec<String>,
-}
-
-/// The options that `temblor run` lacks.
-#[derive(Args)]
-struct MaelstromArgs {
     /// Number of nodes, named n0, n1, ... [default: 5; mostly 3 with --for]
     #[arg(long, value_name = "N", conflicts_with = "plan", value_parser = clap::value_parser!(u16).range(1..=128))]
-    node_count: Option<u16>,
+    pub node_count: Option<u16>,
     /// Add a node with this name (repeatable)
     #[arg(long, short = 'n', value_name = "NAME", conflicts_with = "plan")]
-    node: Vec<String>,
+    pub node: Vec<String>,
     /// Read node names from this file, one per line
     #[arg(long, value_name = "FILE", conflicts_with = "plan")]
-    nodes_file: Option<PathBuf>,
+    pub nodes_file: Option<PathBuf>,
     /// The latency distribution
     #[arg(long, value_name = "NAME", conflicts_with = "plan", value_enum, default_value_t)]
-    latency_dist: Distribution,
+    pub latency_dist: Distribution,
     /// The fraction of requests that must succeed, such as 0.99, or `total` for all
     #[arg(long, value_name = "PART", value_parser = parse_availability)]
-    availability: Option<u32>,
+    pub availability: Option<u32>,
+    #[command(flatten)]
+    pub ignored: IgnoredArgs,
+    /// `--rate` with its fraction, which `run.wishes.rate` rounds up.
+    #[arg(skip)]
+    pub exact_rate: f64,
+    /// Whether exactly one of the program's arguments came without `--`. It may be meant as the algorithm.
+    #[arg(skip)]
+    pub has_bare_word: bool,
+}
+
+/// Options of Maelstrom and Jepsen that mean nothing here.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct IgnoredArgs {
+    #[arg(long, hide = true)]
+    log_net_send: bool,
+    #[arg(long, hide = true)]
+    log_net_recv: bool,
+    #[arg(long, hide = true)]
+    logging_json: bool,
+    #[arg(long, hide = true)]
+    leave_db_running: bool,
+    #[arg(long, hide = true)]
+    no_ssh: bool,
+    #[arg(long, hide = true, value_name = None)]
+    username: Option<String>,
+    #[arg(long, hide = true, value_name = None)]
+    password: Option<String>,
+    #[arg(long, hide = true, value_name = None, id = "ssh-private-key")]
+    ssh_private_key: Option<String>,
+    #[arg(long, hide = true)]
+    strict_host_key_checking: bool,
 }
 
 /// How the latency varies from message to message.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
-pub enum Distribution {
+pub(crate) enum Distribution {
     /// Always the same
     #[default]
     Constant,
@@ -134,69 +73,50 @@ pub enum Distribution {
     Exponential,
 }
 
-impl Args for TestArgs {
-    fn augment_args(command: Command) -> Command {
-        let ignored = IGNORED.iter().map(|(name, has_value, _)| {
-            Arg::new(*name).long(*name).hide(true).action(if *has_value { ArgAction::Set } else { ArgAction::SetTrue })
-        });
-        MaelstromArgs::augment_args(RunArgs::augment_args(command).mut_args(adapted))
-            .args(ignored)
-            .args_override_self(true)
+impl TestArgs {
+    /// Reads the three arguments that mean more here than their fields in [`RunArgs`] can hold: the words that are no
+    /// options, `--nodes` and `--rate`.
+    pub fn read_as_typed(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        let (algorithm, words) = words(matches)?;
+        self.has_bare_word = algorithm.is_empty() && words.len() == 1;
+        self.run.system.algorithm = algorithm;
+        self.run.bin_args.splice(..0, words);
+
+        let (count, names) = nodes(matches);
+        self.run.wishes.nodes = self.node_count.or(count);
+        self.node.splice(..0, names);
+
+        let typed_rate = typed(matches, "rate").pop().and_then(|rate| rate.parse().ok());
+        self.exact_rate = typed_rate.unwrap_or(self.run.wishes.rate.into());
+        Ok(())
     }
 
-    fn augment_args_for_update(command: Command) -> Command {
-        Self::augment_args(command)
+    /// How long clients send requests, in us.
+    pub fn time_limit_us(&self) -> u64 {
+        self.run.wishes.time_limit.expect("it has a default")
     }
 }
 
-impl FromArgMatches for TestArgs {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let mut run = RunArgs::from_arg_matches(matches)?;
-        let maelstrom = MaelstromArgs::from_arg_matches(matches)?;
-        let ignored = IGNORED.iter().filter(|(name, ..)| !typed(matches, name).is_empty());
-        let notes = ignored.map(|(name, _, why)| format!("--{name} has no effect: {why}")).collect();
-
-        let (algorithm, words) = words(matches)?;
-        let has_bare_word = algorithm.is_empty() && words.len() == 1;
-        let (count, names) = nodes(matches);
-        run.system.algorithm = algorithm;
-        run.wishes.nodes = maelstrom.node_count.or(count);
-
-        let wishes = &run.wishes;
-        Ok(Self {
-            workload: wishes.workload.clone().unwrap_or_else(|| "lin-kv".to_owned()),
-            bin: run.bin.clone().unwrap_or_default(),
-            bin_args: [words, run.bin_args.clone()].concat(),
-            node_count: wishes.nodes.unwrap_or(5),
-            nodes: [names, maelstrom.node].concat(),
-            time_limit: wishes.time_limit.expect("it has a default"),
-            rate: typed(matches, "rate").pop().and_then(|rate| rate.parse().ok()).unwrap_or(wishes.rate.into()),
-            concurrency: wishes.concurrency.expect("it has a default"),
-            nemesis: wishes.nemesis.clone(),
-            nemesis_interval: wishes.nemesis_interval.unwrap_or(WAIT_US),
-            topology: wishes.topology,
-            latency: wishes.latency,
-            latency_dist: maelstrom.latency_dist,
-            availability: maelstrom.availability,
-            settle: wishes.settle.unwrap_or(WAIT_US),
-            init_timeout: run.init_timeout,
-            log_stderr: run.log_stderr,
-            log_net_send: matches.get_flag("log-net-send"),
-            log_net_recv: matches.get_flag("log-net-recv"),
-            test_count: run.runs,
-            executor: run.executor,
-            seed: wishes.seed,
-            out: run.out.clone(),
-            consistency_models: wishes.transactions.consistency_models.clone(),
-            key_count: wishes.transactions.key_count.map(u64::from),
-            max_writes_per_key: wishes.transactions.max_writes_per_key.map(u64::from),
-            max_txn_length: wishes.transactions.max_txn_length.map(u64::from),
-            rest: Box::new(Rest { run, nodes_file: maelstrom.nodes_file, has_bare_word, notes }),
-        })
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        Self::from_arg_matches(matches).map(|args| *self = args)
+impl IgnoredArgs {
+    /// A note for each of these options that was given.
+    pub fn notes(&self) -> impl Iterator<Item = String> {
+        const LOGGED: &str = "messages between nodes are always logged to messages.jsonl in the run directory";
+        const LOCAL: &str = "all nodes run on this host";
+        let options = [
+            (self.log_net_send, "--log-net-send", LOGGED),
+            (self.log_net_recv, "--log-net-recv", LOGGED),
+            (self.logging_json, "--logging-json", "--json prints the verdict as JSON"),
+            (self.leave_db_running, "--leave-db-running", "temblor always stops its nodes"),
+            (self.no_ssh, "--no-ssh", LOCAL),
+            (self.username.is_some(), "--username", LOCAL),
+            (self.password.is_some(), "--password", LOCAL),
+            (self.ssh_private_key.is_some(), "--ssh-private-key", LOCAL),
+            (self.strict_host_key_checking, "--strict-host-key-checking", LOCAL),
+        ];
+        options
+            .into_iter()
+            .filter(|(is_given, ..)| *is_given)
+            .map(|(_, flag, why)| format!("{flag} has no effect: {why}"))
     }
 }
 

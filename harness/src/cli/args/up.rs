@@ -1,26 +1,11 @@
-//! The arguments of `up` and `ctl`, and the subcommands that the released [`crate::cli::Verb`] lacks.
+//! The arguments of `up` and `ctl`.
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::Args;
 
-use super::explore;
-use crate::cli::ProgramArgs;
+use super::ProgramArgs;
 use crate::config::durations::parse_some_us;
-
-#[derive(Debug, Subcommand)]
-#[command(about = None, long_about = None)]
-pub(crate) enum AddedVerb {
-    /// Start a cluster and open a shell or run a command against it
-    #[command(after_help = UP_EXAMPLES)]
-    Up(UpArgs),
-    /// Inspect a running cluster or inject faults into it
-    #[command(after_help = CTL_EXAMPLES)]
-    Ctl(CtlArgs),
-    /// Test a store's recovery from a sample of its crash states
-    #[command(after_help = explore::EXAMPLES)]
-    Explore(explore::ExploreArgs),
-}
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct UpArgs {
@@ -89,29 +74,3 @@ pub(crate) struct CtlArgs {
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<String>,
 }
-
-const UP_EXAMPLES: &str = "\
-Examples:
-  temblor up etcd                           # exit the shell to stop the cluster
-  temblor up etcd -- pytest tests/failover  # a failure is a violation
-  temblor up my-store.toml --plain
-
-Use `temblor ctl` from the shell or command to inject faults. You can reach the
-nodes by name, or at the addresses in $TEMBLOR_ADDRESSES.";
-
-const CTL_EXAMPLES: &str = "\
-Examples:
-  temblor ctl status
-  temblor ctl partition leader
-  temblor ctl delay n1 --to n2 delay=300ms --for 5s
-  temblor ctl kill n2
-  temblor ctl call client1 --to n1 name='POST /charges' caller=500
-  temblor ctl lift 3
-  temblor ctl heal
-  temblor ctl exec n2 -- etcdctl endpoint status
-  temblor ctl exec db1 --in postgres -- psql
-  temblor ctl send '{\"op\":\"status\"}'
-
-The command returns once the fault is active. It exits with 2 if the request was
-rejected, and with 3 if a fault ended without having any effect. exec returns
-the exit code of the command it ran.";

@@ -23,7 +23,7 @@ use crate::campaign::session;
 use crate::campaign::shard::Shard;
 use crate::campaign::summary::Summary;
 use crate::campaign::{junit, presets, report, schedule};
-use crate::cli::CampaignArgs;
+use crate::cli::args::CampaignArgs;
 use crate::executor::processes::Interrupts;
 use crate::host::exit::{Exit, usage};
 use crate::host::files::{RECORD_MAX, read_named};
@@ -93,12 +93,12 @@ impl Detail {
 }
 
 /// Begins or continues a campaign.
-pub fn campaign(args: &CampaignArgs, detail: Detail) -> Result<Exit> {
+pub fn campaign(args: &CampaignArgs) -> Result<Exit> {
     let prepared = match &args.resume {
         Some(path) => prepare_resumed(path, args)?,
         None => prepare_new(args, read_file_or_preset(args.file.as_deref().unwrap_or_default())?)?,
     };
-    run_campaign(&prepared, args, detail)
+    run_campaign(&prepared, args)
 }
 
 /// Makes all runs that are left, and prints the result.
@@ -108,7 +108,6 @@ pub fn campaign(args: &CampaignArgs, detail: Detail) -> Result<Exit> {
 pub fn run_campaign(
     PreparedCampaign { folder, definition, invocation }: &PreparedCampaign,
     args: &CampaignArgs,
-    detail: Detail,
 ) -> Result<Exit> {
     // A panic in any task ends the process, and the first signal ends the runs at once.
     die_of_panics();
@@ -127,7 +126,7 @@ pub fn run_campaign(
     // The finished runs are reported even after an error.
     let mut summary = Summary::of_entries(&invocation.outline, invocation.seed, &entries, &[invocation.shard]);
     summary.add_saved_runs(folder);
-    let publish_error = publish(&summary, folder, args.json, detail);
+    let publish_error = publish(&summary, folder, args.json, Detail::of(args.verbose));
     if !summary.regressions.is_empty() || summary.failures.iter().any(|failure| failure.regression.is_some()) {
         let folder = report::regressions_option(folder.path());
         note(&format!(

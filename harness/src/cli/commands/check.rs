@@ -4,8 +4,7 @@ use anyhow::Result;
 use temblor_checkers::table::COMMIT_ON_QUORUM;
 
 use super::{answer, answer_json, complain};
-use crate::cli::AddedFlags;
-use crate::cli::CheckArgs;
+use crate::cli::args::CheckArgs;
 use crate::host::exit::{Exit, UsageError};
 use crate::report::roster;
 use crate::report::unexercised::Promises;
@@ -14,17 +13,18 @@ use crate::store::history::present;
 use crate::systems::trust::{Consent, admit_checker};
 
 /// Judges each path, and returns the worst exit code. An invalid history does not keep the others from being judged.
-pub(super) fn check(args: &CheckArgs, flags: &AddedFlags) -> Result<Exit> {
+pub(super) fn check(args: &CheckArgs) -> Result<Exit> {
     let options = args.foreign.options(&args.judge)?;
-    let mut foreign = args.foreign.clone();
-    let mut paths = args.paths.clone();
-    let are_logs = !paths.is_empty() && foreign.logs.are_meant(&paths);
-    if are_logs {
-        foreign.logs.more = paths.split_off(1);
+    let foreign = &args.foreign;
+    let are_logs = !args.paths.is_empty() && foreign.logs.are_meant(&args.paths);
+    // The files of each history.
+    let inputs = if are_logs {
+        vec![&args.paths[..]]
     } else {
         // A missing path is a mistake in the command line. Then nothing is judged, so it can't hide a violation.
-        paths.iter().try_for_each(|path| present(path))?;
-    }
+        args.paths.iter().try_for_each(|path| present(path))?;
+        args.paths.chunks(1).collect()
+    };
 
     // Whether any flag tells temblor how to read or model the input.
     let has_input_flags = are_logs
@@ -34,13 +34,13 @@ pub(super) fn check(args: &CheckArgs, flags: &AddedFlags) -> Result<Exit> {
 
     let mut promises = Promises::default();
     let mut exit = Exit::Clean;
-    for path in &paths {
-        let opened = foreign.open(path, &options).inspect(|history| admit_checker(history, Consent::of(args.trust)));
+    for paths in &inputs {
+        let opened = foreign.open(paths, &options).inspect(|history| admit_checker(history, Consent::of(args.trust)));
         let judged = opened.and_then(|history| Ok((history.judge(&options)?, history)));
         let (mut verdict, history) = match judged {
             Ok(judged) => judged,
             // With several paths, a flag that does not fit one must not hide a violation in another.
-            Err(error) if paths.len() == 1 && has_input_flags && error.is::<UsageError>() => return Err(error),
+            Err(error) if inputs.len() == 1 && has_input_flags && error.is::<UsageError>() => return Err(error),
             Err(error) => {
                 complain(&error);
                 exit = exit.worst(Exit::Failed);
@@ -48,7 +48,7 @@ pub(super) fn check(args: &CheckArgs, flags: &AddedFlags) -> Result<Exit> {
             }
         };
 
-        if flags.fails_untested {
+        if args.fail_untested {
             summary::fail_if_untested(&mut verdict);
         }
         exit = exit.worst(Exit::from(&verdict));
@@ -61,7 +61,7 @@ pub(super) fn check(args: &CheckArgs, flags: &AddedFlags) -> Result<Exit> {
             let title = if are_logs {
                 String::new()
             } else {
-                format!("{}{system}", path.display()).replace('\n', "\\n") + "\n"
+                format!("{}{system}", paths[0].display()).replace('\n', "\\n") + "\n"
             };
             let reading = reading::text(&history);
             let nodes = roster::text(&history)?;
@@ -72,5 +72,5 @@ pub(super) fn check(args: &CheckArgs, flags: &AddedFlags) -> Result<Exit> {
             answer(&(title + &summary::in_full(&named_verdict, &setup, history.outages().as_deref(), None)))?;
         }
     }
-    Ok(if flags.fails_unexercised { promises.require(exit) } else { exit })
+    Ok(if args.fail_unexercised { promises.require(exit) } else { exit })
 }

@@ -13,17 +13,19 @@ use temblor_checkers::faults::evidence::CallEvidence;
 use temblor_checkers::status::ProcessStatus;
 
 use super::{answer, answer_json, complain};
-use crate::cli::args::up::CtlArgs;
+use crate::cli::args::CtlArgs;
 use crate::config::durations::parse_us;
 use crate::host::exit::{Exit, UsageError, usage};
 use crate::host::files::by_short_path;
 use crate::host::relay::Relay;
+use crate::host::terminal::show_panics;
 use crate::report::diagram::calls;
 use crate::testbed::images::beside;
 use crate::testbed::machines::control::{CONTROL_FOLDER, CONTROL_INSIDE, SOCKET, SOCKET_VARIABLE, line};
 
 /// Sends the request, prints the reply, and returns the exit code.
 pub(super) fn ctl(args: &CtlArgs) -> u8 {
+    show_panics();
     exchange(args).unwrap_or_else(|error| {
         complain(&error);
         if error.is::<UsageError>() { Exit::Usage.code() } else { Exit::Failed.code() }

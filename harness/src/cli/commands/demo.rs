@@ -4,12 +4,12 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use super::campaign::{CampaignSource, Detail, absolute, prepare_new, run_campaign};
+use super::campaign::{CampaignSource, absolute, prepare_new, run_campaign};
 use super::note;
 use crate::campaign::record::Line;
 use crate::campaign::status::RunMark;
 use crate::campaign::{journal, presets};
-use crate::cli::{CampaignArgs, DemoArgs};
+use crate::cli::args::{CampaignArgs, DemoArgs};
 use crate::config::options::{Executor, SystemArgs};
 use crate::host::exit::Exit;
 use crate::host::text::quoted_path;
@@ -21,11 +21,16 @@ pub fn demo(args: &DemoArgs) -> Result<Exit> {
     for name in &args.algorithms {
         System::find(&SystemArgs { algorithm: name.clone(), over: None, fanout: None, http: false }, None)?;
     }
-    let campaign_args =
-        CampaignArgs { seed: Some(args.seed), out: args.out.clone(), json: args.json, ..CampaignArgs::default() };
+    let campaign_args = CampaignArgs {
+        seed: Some(args.seed),
+        out: args.out.clone(),
+        json: args.json,
+        verbose: true,
+        ..CampaignArgs::default()
+    };
     let source = CampaignSource { name: "demo".to_owned(), text: text(args)?, base: absolute(Path::new("."))? };
     let prepared = prepare_new(&campaign_args, source)?.with_own_regressions()?;
-    let exit = run_campaign(&prepared, &campaign_args, Detail::Full)?;
+    let exit = run_campaign(&prepared, &campaign_args)?;
     let lines = journal::read(&prepared.folder.journal())?;
     let runs = lines.iter().filter_map(|line| if let Line::Run(run) = line { Some(run) } else { None });
     // A violation by a correct algorithm matters more than a planted bug.

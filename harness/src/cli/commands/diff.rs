@@ -11,7 +11,7 @@ use temblor_checkers::reader::Reader;
 use temblor_workloads::plan::Plan;
 
 use super::answer;
-use crate::cli::DiffArgs;
+use crate::cli::args::DiffArgs;
 use crate::host::exit::{Exit, usage};
 use crate::host::files::{PLAN_MAX, bytes, open_regular, read_text};
 use crate::host::text::counted;

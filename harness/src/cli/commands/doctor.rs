@@ -8,7 +8,7 @@ use temblor_checkers::options::Options;
 use temblor_workloads::draw::{Wishes, draw};
 
 use super::{answer, answer_json};
-use crate::cli::DoctorArgs;
+use crate::cli::args::DoctorArgs;
 use crate::cli::doctor::{self, Diagnosis, Health, NodesAllowed, examine, nodes_allowed, of_start_check};
 use crate::config::options::{Executor, SystemArgs};
 use crate::executor::processes::{Interrupts, check_start};

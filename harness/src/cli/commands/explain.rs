@@ -6,7 +6,7 @@ use anyhow::Result;
 use temblor_checkers::verdict::{Verdict, Witness};
 
 use super::{answer, answer_json, scene};
-use crate::cli::ExplainArgs;
+use crate::cli::args::ExplainArgs;
 use crate::host::exit::Exit;
 use crate::host::files::read_within;
 use crate::host::terminal::{Paint, answer_in_colours, is_watched};
@@ -26,7 +26,7 @@ const LISTED_MAX: usize = 10;
 /// Explains every violation of a promised property. Without any, draws the run instead.
 pub fn explain(args: &ExplainArgs) -> Result<Exit> {
     let options = args.foreign.options(&args.judge)?;
-    let history = args.foreign.open(&args.path, &options)?;
+    let history = args.foreign.open(&args.paths(), &options)?;
     admit_checker(&history, Consent::of(args.trust));
     let judged = history.judge_typed(&options)?;
     let never_started = RunOutcome::of(&judged).never_started();

@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use super::{answer, note};
-use crate::cli::{ExportArgs, ExportFormat};
+use crate::cli::args::run_path::chosen_run;
+use crate::cli::args::{ExportArgs, ExportFormat};
 use crate::host::exit::{Exit, usage};
 use crate::host::files::{Draft, open_regular};
 use crate::host::terminal::data;
@@ -25,11 +26,15 @@ const REPLAY: &str = "# requires the system's programs and the archive from `tem
      temblor replay run.zip --trust";
 
 /// Writes the run to a file or to stdout.
-pub fn export(args: &ExportArgs) -> Result<Exit> {
-    if args.format == ExportFormat::Zip {
-        return archive::pack(args);
+pub fn export(args: ExportArgs) -> Result<Exit> {
+    match args.format {
+        ExportFormat::Zip => archive::pack(&ExportArgs { run: chosen_run(&args.run), ..args }),
+        ExportFormat::Markdown => markdown(&ExportArgs { run: chosen_run(&args.run), ..args }),
+        _ => convert_history(&args),
     }
+}
 
+fn convert_history(args: &ExportArgs) -> Result<Exit> {
     let history = History::open(&args.run)?;
     let out = destination(args)?;
     let failed = || format!("failed to export {}", args.run.display());
@@ -47,7 +52,7 @@ pub fn export(args: &ExportArgs) -> Result<Exit> {
 }
 
 /// Writes the first violation of a run as a bug report.
-pub(super) fn markdown(args: &ExportArgs) -> Result<Exit> {
+fn markdown(args: &ExportArgs) -> Result<Exit> {
     let mut past = PastRun::open(&args.run)?;
     let history = History::open(&past.folder)?;
     // Check the history again, with the options that its header has recorded.
@@ -152,7 +157,7 @@ fn write(args: &ExportArgs, history: &History, out: &mut (impl Write + Send)) ->
             }
         }
         ExportFormat::Mermaid => out.write_all(mermaid(args, history)?.as_bytes())?,
-        ExportFormat::Zip => unreachable!("it is not a history"),
+        ExportFormat::Zip | ExportFormat::Markdown => unreachable!("it is not a history"),
     }
     Ok(out.flush()?)
 }

@@ -12,7 +12,7 @@ use temblor_workloads::lectures::{SCENES, Scene, find};
 use super::explain::{show, style};
 use super::run::repeat;
 use super::{answer, answer_json, note, scene};
-use crate::cli::{Cli, LecturesArgs, RunArgs, Verb};
+use crate::cli::args::{Cli, LecturesArgs, RunArgs, Verb};
 use crate::config::options::Executor;
 use crate::host::exit::{Exit, usage};
 use crate::host::text::{quoted, suggested, wrap};
@@ -129,7 +129,7 @@ fn run_args(scene: &Scene, args: &LecturesArgs) -> Result<RunArgs> {
     let more = ["--executor".into(), args.executor.name().into(), "--out".into(), args.out.clone().into_os_string()];
     let cli = Cli::try_parse_from(words.chain(more)).with_context(|| format!("failed to read {}", quoted(&command)))?;
     match cli.verb {
-        Verb::Run(run) => Ok(run),
+        Verb::Run { args, .. } => Ok(args),
         _ => unreachable!("the command is a run"),
     }
 }

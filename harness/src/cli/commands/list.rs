@@ -11,7 +11,7 @@ use temblor_workloads::shapes::{LEADER_SHAPES, SHAPES};
 use temblor_workloads::workloads::WORKLOADS;
 
 use super::{answer, answer_json};
-use crate::cli::{ListArgs, ListWhat};
+use crate::cli::args::{ListArgs, ListWhat};
 use crate::host::exit::Exit;
 use crate::host::text::{and_listed, counted, wrap};
 use crate::systems::daemons::{Description, RealSystem, Role, bundled};

@@ -28,7 +28,7 @@ use crate::campaign::search::merge::ShardFolder;
 use crate::campaign::shard::Shard;
 use crate::campaign::status::RunMark;
 use crate::campaign::summary::{Summary, word};
-use crate::cli::MergeArgs;
+use crate::cli::args::MergeArgs;
 use crate::host::exit::{Exit, usage};
 use crate::host::files::copy_folder;
 use crate::host::text::{counted, wrap};
@@ -79,7 +79,7 @@ enum Failure {
 }
 
 /// Merges shards.
-pub fn merge(args: &MergeArgs, detail: Detail) -> Result<Exit> {
+pub fn merge(args: &MergeArgs) -> Result<Exit> {
     let results = args.shards.iter().map(|path| ShardResult::open(path)).collect::<Result<Vec<_>>>()?;
     check_same_campaign(&results)?;
     let all_facts = Vec::from_iter(results.iter().map(ShardFacts::new));
@@ -118,7 +118,9 @@ pub fn merge(args: &MergeArgs, detail: Detail) -> Result<Exit> {
         regressions_result = regressions::remove_duplicates(entries, &folder, &invocation, &summary);
     }
 
-    let error = publish(&summary, &folder, args.json, detail).or(search_result.err()).or(regressions_result.err());
+    let error = publish(&summary, &folder, args.json, Detail::of(args.verbose))
+        .or(search_result.err())
+        .or(regressions_result.err());
     if let Some(error) = &error {
         complain(error);
     }

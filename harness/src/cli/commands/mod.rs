@@ -6,7 +6,7 @@ mod ctl;
 mod demo;
 mod diff;
 mod doctor;
-pub mod explain;
+mod explain;
 mod export;
 mod lectures;
 mod list;
@@ -15,71 +15,75 @@ mod new;
 mod next;
 mod plan;
 mod prune;
-pub(crate) mod regressions;
-pub(crate) mod replay;
-pub(crate) mod report;
+mod regressions;
+mod replay;
+mod report;
 mod run;
 mod scene;
-pub(super) mod schema;
+mod schema;
 mod serve;
 mod shell;
 mod shrink;
 mod test;
 
-use self::campaign::Detail;
-use crate::cli::args::report::ExportFormat;
-use crate::cli::args::run_path::choose_failure;
-use crate::cli::args::up::AddedVerb;
-use crate::cli::{AddedFlags, Cli, Verb};
+use anyhow::Result;
+
+use crate::cli::args::run_path::chosen_run;
+use crate::cli::args::{ExplainArgs, ReplayArgs, ReportArgs, ShrinkArgs, Verb};
 use crate::host::containment::{ContainmentMode, contain};
 use crate::host::exit::{Exit, UsageError};
-use crate::host::terminal::show_panics;
-pub use crate::host::terminal::{answer, answer_json, complain, note};
+use crate::host::terminal::{answer, answer_json, complain, note, show_panics};
 use crate::host::text::wrap;
 use crate::testbed::machines;
 
-/// Runs a parsed command line, under a supervisor if it starts processes. Returns the exit code. It must be called
-/// before there is any other thread.
-pub fn begin(cli: Cli) -> u8 {
-    begin_with(cli, &AddedFlags::default())
-}
-
-/// Like [`begin`], with the flags that [`Cli`] lacks.
-pub(super) fn begin_with(cli: Cli, flags: &AddedFlags) -> u8 {
-    match cli.verb {
-        Verb::Machine(machine) => machines::run(machine.blueprint.as_deref()),
-        // Subcommands that start processes are contained.
-        Verb::Run(_)
-        | Verb::Test(_)
-        | Verb::Campaign(_)
-        | Verb::Regressions(_)
-        | Verb::Demo(_)
-        | Verb::Lectures(_)
-        | Verb::Replay(_)
-        | Verb::Shrink(_) => contained(|| execute_with(cli, flags)),
-        Verb::New(_) if flags.system.launch.is_some() || !flags.system.servers.is_empty() => {
-            contained(|| execute_with(cli, flags))
-        }
-        _ => execute_with(cli, flags).code(),
-    }
-}
-
-/// Like [`begin`], for the subcommands that [`Cli`] lacks.
-pub(super) fn begin_added_verb(verb: &AddedVerb) -> u8 {
-    show_panics();
+/// Runs a subcommand, and returns the exit code. It has already printed all errors. It must be called before there is
+/// any other thread.
+pub(super) fn execute(verb: Verb) -> u8 {
     match verb {
-        AddedVerb::Up(args) => contained(|| exit_of(run::up::up(args))),
-        AddedVerb::Explore(args) => contained(|| exit_of(run::explore::explore(args))),
-        AddedVerb::Ctl(args) => ctl::ctl(args),
+        // These start processes.
+        Verb::Run { args, search } => contained(|| run::run(&args, &search)),
+        Verb::Test { args, search } => contained(|| test::test(&args, &search)),
+        Verb::Up(args) => contained(|| run::up::up(&args)),
+        Verb::Explore(args) => contained(|| run::explore::explore(&args)),
+        Verb::Replay(args) => contained(|| replay::replay(&ReplayArgs { run: chosen_run(&args.run), ..args })),
+        Verb::Shrink(args) => contained(|| shrink::by_any_clock(&ShrinkArgs { run: chosen_run(&args.run), ..args })),
+        Verb::Campaign(args) => contained(|| campaign::campaign(&args)),
+        Verb::Regressions(args) => contained(|| regressions::regressions(&args)),
+        Verb::Demo(args) => contained(|| demo::demo(&args)),
+        Verb::Lectures(args) => contained(|| lectures::lectures(&args)),
+        Verb::New(args) if args.starts_processes() => contained(|| new::new(&args)),
+
+        Verb::New(args) => directly(|| new::new(&args)),
+        Verb::Check(args) => directly(|| check::check(&args)),
+        Verb::Explain(args) => directly(|| explain::explain(&ExplainArgs { path: chosen_run(&args.path), ..args })),
+        Verb::Report(args) => directly(|| report::report(&ReportArgs { run: chosen_run(&args.run), ..args })),
+        Verb::Serve(args) => directly(|| serve::serve(&args)),
+        Verb::Export(args) => directly(|| export::export(args)),
+        Verb::Plan(args) => directly(|| plan::plan(&args)),
+        Verb::Diff(args) => directly(|| diff::diff(&args)),
+        Verb::Merge(args) => directly(|| merge::merge(&args)),
+        Verb::Prune(args) if args.images => directly(|| prune::images(&args)),
+        Verb::Prune(args) => directly(|| prune::prune(&args)),
+        Verb::Doctor(args) => directly(|| doctor::doctor(&args)),
+        Verb::List(args) => directly(|| list::list(&args)),
+        Verb::Schema(args) => directly(|| schema::schema(&args)),
+        Verb::Completions(args) => directly(|| shell::completions(&args)),
+        Verb::Man(args) => directly(|| shell::man(&args)),
+
+        // These have exit codes of their own.
+        Verb::Ctl(args) => ctl::ctl(&args),
+        Verb::Node(args) => temblor_node::main(&args),
+        Verb::Machine(args) => machines::run(args.blueprint.as_deref()),
+        Verb::Hidden(verb) => verb.run(),
     }
 }
 
 /// Does the work so that no process that it starts outlives temblor. Returns the exit code.
-fn contained(work: impl FnOnce() -> Exit) -> u8 {
+fn contained(work: impl FnOnce() -> Result<Exit>) -> u8 {
     match ContainmentMode::from_environment() {
         Ok(mode) => {
             crate::testbed::images::start_helper();
-            contain(mode, || work().code())
+            contain(mode, || directly(work))
         }
         Err(text) => {
             note(&format!("error: {text}"));
@@ -88,66 +92,18 @@ fn contained(work: impl FnOnce() -> Exit) -> u8 {
     }
 }
 
-/// Runs the command and returns the exit code. It has already printed all errors.
-pub fn execute(cli: Cli) -> Exit {
-    execute_with(cli, &AddedFlags::default())
-}
-
-fn execute_with(mut cli: Cli, flags: &AddedFlags) -> Exit {
+/// Does the work in this process, and prints its error. Returns the exit code.
+fn directly(work: impl FnOnce() -> Result<Exit>) -> u8 {
     show_panics();
-
-    // These commands take a run. Given a campaign's folder, they use one of its failures.
-    match &mut cli.verb {
-        Verb::Explain(args) => choose_failure(&mut args.path),
-        Verb::Report(args) => choose_failure(&mut args.run),
-        Verb::Replay(args) => choose_failure(&mut args.run),
-        Verb::Shrink(args) => choose_failure(&mut args.run),
-        Verb::Export(args) if flags.exports_markdown || args.format == ExportFormat::Zip => {
-            choose_failure(&mut args.run)
-        }
-        _ => {}
-    }
-
-    let result = match cli.verb {
-        Verb::Run(args) => run::run(&args, &flags.search),
-        Verb::Test(args) => test::test(&args, &flags.search),
-        Verb::New(args) => new::new(&args, flags),
-        Verb::Check(args) => check::check(&args, flags),
-        Verb::Explain(args) => explain::explain(&args),
-        Verb::Report(args) => report::report(&args),
-        Verb::Export(args) if flags.exports_markdown => export::markdown(&args),
-        Verb::Export(args) => export::export(&args),
-        Verb::Serve(args) => serve::serve(&args),
-        Verb::Plan(args) => plan::plan(&args),
-        Verb::Replay(args) => replay::replay(&args),
-        Verb::Shrink(args) => shrink::by_any_clock(&args),
-        Verb::Doctor(args) => doctor::doctor(&args),
-        Verb::Demo(args) => demo::demo(&args),
-        Verb::Lectures(args) => lectures::lectures(&args),
-        Verb::Campaign(args) => campaign::campaign(&args, Detail::of(flags.is_verbose)),
-        Verb::Merge(args) => merge::merge(&args, Detail::of(flags.is_verbose)),
-        Verb::Regressions(args) => regressions::regressions(&args, flags),
-        Verb::Prune(args) if flags.prunes_images => prune::images(&args),
-        Verb::Prune(args) => prune::prune(&args),
-        Verb::Diff(args) => diff::diff(&args),
-        Verb::Completions(args) => shell::completions(&args),
-        Verb::Man(args) => shell::man(&args),
-        Verb::List(args) => list::list(&args),
-        Verb::Schema(args) => flags.schema.map_or_else(|| schema::schema(&args), schema::Output::print),
-        Verb::Node(_) | Verb::Machine(_) => unreachable!("a node is started before the harness begins"),
-    };
-    exit_of(result)
-}
-
-fn exit_of(result: anyhow::Result<Exit>) -> Exit {
-    result.unwrap_or_else(|error| {
+    let exit = work().unwrap_or_else(|error| {
         complain(&error);
         if error.is::<UsageError>() { Exit::Usage } else { Exit::Failed }
-    })
+    });
+    exit.code()
 }
 
 /// Prints help, the version, or an error in the command line. Returns the exit code.
-pub fn print_notice(notice: &clap::Error) -> u8 {
+pub(super) fn print_notice(notice: &clap::Error) -> u8 {
     // Reword the errors about numbers that come from the standard library and clap.
     let text = notice
         .to_string()

@@ -1,6 +1,6 @@
 //! `temblor new`: creates a node, or the description of a system, to start from.
 
-pub(crate) mod compose;
+mod compose;
 mod launcher;
 mod protocols;
 mod s3;
@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use super::answer;
-use crate::cli::{AddedFlags, Deed, Language, NewArgs, NewNodeArgs, NewWhat};
+use crate::cli::args::{Language, NewArgs, NewNodeArgs, NewSystemArgs, NewWhat, NodeKind};
 use crate::host::exit::{Exit, usage};
 use crate::host::text::quoted_path;
 
@@ -107,29 +107,23 @@ fn election(language: Language) -> Template {
 }
 
 /// Creates the files, and prints how to run them and what to do next.
-pub(super) fn new(args: &NewArgs, flags: &AddedFlags) -> Result<Exit> {
+pub(super) fn new(args: &NewArgs) -> Result<Exit> {
     match &args.what {
         NewWhat::Node(args) => match args.workload {
-            _ if flags.creates_election => node(args, &election(args.lang), election_instructions),
-            Deed::Broadcast => node(args, &broadcast(args.lang), broadcast_instructions),
-            Deed::LinKv => node(args, &lin_kv(args.lang), store_instructions),
+            NodeKind::Broadcast => node(args, &broadcast(args.lang), broadcast_instructions),
+            NodeKind::LinKv => node(args, &lin_kv(args.lang), store_instructions),
+            NodeKind::Election => node(args, &election(args.lang), election_instructions),
         },
-        NewWhat::System(args) if !flags.system.commands.is_empty() => {
-            system::with_commands(args, &flags.system.commands)
-        }
-        NewWhat::System(args) if flags.system.launch.is_some() => launcher::system(args, &flags.system),
-        NewWhat::System(args) if !flags.system.servers.is_empty() => {
-            suite::system(args, flags.system.test.as_deref(), &flags.system.servers)
-        }
-        NewWhat::System(args) if flags.system.is_library => system::library(args),
-        NewWhat::System(args) => match (&flags.system.like, &flags.system.from, &flags.system.s3) {
-            (Some(bundled), ..) => system::copy_bundled(args, bundled),
-            (_, Some(from), _) => compose::system(args, from, flags.system.test.as_deref(), &flags.system.variables),
-            (.., Some(server)) => s3::system(args, server, flags.system.test.as_deref()),
-            _ => match flags.system.protocol {
-                Some(protocol) => protocols::system(args, protocol),
-                None => system::system(args, flags.system.test.as_deref()),
-            },
+        NewWhat::System(args) => match args {
+            NewSystemArgs { load: Some(_), .. } => system::with_commands(args),
+            NewSystemArgs { launch: Some(command), .. } => launcher::system(args, command),
+            _ if !args.servers.is_empty() => suite::system(args),
+            NewSystemArgs { library: true, .. } => system::library(args),
+            NewSystemArgs { like: Some(bundled), .. } => system::copy_bundled(args, bundled),
+            NewSystemArgs { from: Some(file), .. } => compose::system(args, file),
+            NewSystemArgs { s3: Some(server), .. } => s3::system(args, server),
+            _ if let Some(protocol) = args.protocol.chosen() => protocols::system(args, protocol),
+            _ => system::system(args),
         },
     }
 }

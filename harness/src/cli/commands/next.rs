@@ -3,7 +3,7 @@
 
 use temblor_checkers::verdict::{Outcome, Verdict};
 
-use crate::cli::RunArgs;
+use crate::cli::args::RunArgs;
 use crate::host::paths::is_description;
 use crate::host::text::quoted;
 use crate::systems::upgrade::names_upgrade;

@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use super::{answer, note};
-use crate::cli::PlanArgs;
+use crate::cli::args::PlanArgs;
 use crate::config::node_command::NodeCommand;
 use crate::config::options::WishArgs;
 use crate::host::exit::{Exit, usage};

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 
 use super::{answer, note};
-use crate::cli::PruneArgs;
+use crate::cli::args::PruneArgs;
 use crate::host::exit::{Exit, usage};
 use crate::host::files::{RECORD_MAX, read_text};
 use crate::host::text::counted;

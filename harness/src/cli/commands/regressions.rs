@@ -19,7 +19,7 @@ use crate::campaign::regressions::{self, Regression};
 use crate::campaign::rerun::TimeLeft;
 use crate::campaign::shape::shape;
 use crate::campaign::triage::virtual_plan::{VirtualPlan, smallest};
-use crate::cli::{AddedFlags, RegressionsArgs, RegressionsVerb};
+use crate::cli::args::{RegressionsArgs, RegressionsVerb};
 use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
 use crate::host::exit::{Exit, usage};
@@ -39,12 +39,12 @@ use crate::systems::trust::{Consent, admit, admit_checker};
 const SHRINK_ATTEMPTS: u64 = 400;
 
 /// Runs a subcommand of `regressions`.
-pub(super) fn regressions(args: &RegressionsArgs, flags: &AddedFlags) -> Result<Exit> {
+pub(super) fn regressions(args: &RegressionsArgs) -> Result<Exit> {
     match &args.verb {
         RegressionsVerb::Add { run, regressions, trust } => add(run, regressions, Consent::of(*trust)),
         RegressionsVerb::List { regressions, json } => list(regressions, *json),
-        RegressionsVerb::Verify { names, regressions, .. } if flags.closes_unverified => close(names, regressions),
-        RegressionsVerb::Verify { names, close, new_plans, regressions, trust } => {
+        RegressionsVerb::Verify { names, regressions, force: true, .. } => close(names, regressions),
+        RegressionsVerb::Verify { names, close, new_plans, regressions, trust, force: false } => {
             verify(names, regressions, Consent::of(*trust), *new_plans, *close)
         }
     }

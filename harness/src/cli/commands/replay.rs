@@ -17,7 +17,7 @@ use temblor_checkers::verdict::Verdict;
 use self::output::Output;
 use super::note;
 use super::run::repeat;
-use crate::cli::{ReplayArgs, RunArgs};
+use crate::cli::args::{ReplayArgs, RunArgs};
 use crate::config::node_command::NodeCommand;
 use crate::config::options::{Executor, WishArgs};
 use crate::executor::virtual_time::is_clockless;

@@ -8,7 +8,7 @@ use anyhow::Result;
 use clap::ValueEnum as _;
 
 use super::{answer, answer_json, note};
-use crate::cli::ReportArgs;
+use crate::cli::args::ReportArgs;
 use crate::host::exit::{Exit, usage};
 use crate::report::html::Invocation;
 use crate::report::html::run::{REPORT, write_for};
@@ -24,12 +24,12 @@ pub fn report(args: &ReportArgs) -> Result<Exit> {
             return Err(usage("--out FILE is required when the history comes from stdin".to_owned()));
         }
         // Among the logs, the page would be taken for one.
-        None if !args.foreign.logs.more.is_empty() => REPORT.into(),
+        None if !args.more_logs.is_empty() => REPORT.into(),
         None => locate(&args.run).with_file_name(REPORT),
     };
 
     let options = args.foreign.options(&args.judge)?;
-    let history = args.foreign.open(&args.run, &options)?;
+    let history = args.foreign.open(&args.paths(), &options)?;
     admit_checker(&history, Consent::of(args.trust));
     let verdict = history.judge(&options)?;
 
@@ -56,8 +56,8 @@ fn is_history(name: &OsStr) -> bool {
     name.as_encoded_bytes().starts_with(b"history.jsonl")
 }
 
-/// The flags with which `explain` comes to the same verdict.
-fn explain_flags(ReportArgs { judge, foreign, .. }: &ReportArgs) -> Vec<String> {
+/// The arguments after the first path with which `explain` comes to the same verdict.
+fn explain_flags(ReportArgs { judge, foreign, more_logs, .. }: &ReportArgs) -> Vec<String> {
     let levels = (!foreign.consistency_models.is_empty()).then(|| foreign.consistency_models.join(","));
     let flags = [
         ("require", judge.require.as_ref().map(|names| names.join(","))),
@@ -67,7 +67,8 @@ fn explain_flags(ReportArgs { judge, foreign, .. }: &ReportArgs) -> Vec<String> 
         ("consistency-models", levels),
     ];
     let flags = flags.into_iter().filter_map(|(name, value)| Some([format!("--{name}"), value?])).flatten();
-    foreign.logs.words().into_iter().chain(flags).collect()
+    let paths = more_logs.iter().map(|path| path.display().to_string());
+    paths.chain(foreign.logs.words()).chain(flags).collect()
 }
 
 /// Opens a page in the browser, or reports that this is impossible.

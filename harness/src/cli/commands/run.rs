@@ -15,7 +15,7 @@ use temblor_workloads::plan::{Ask, Kind, Plan};
 use self::output::{announce, report, wrapped};
 use super::{complain, note};
 use crate::campaign::reached::Reached;
-use crate::cli::{RunArgs, SearchArgs};
+use crate::cli::args::{RunArgs, SearchArgs};
 use crate::config::options::{Executor, WishArgs};
 use crate::executor::processes::Interrupts;
 use crate::host::exit::{Exit, usage};

@@ -3,7 +3,7 @@
 use anyhow::{Result, anyhow};
 
 use super::{answer, note};
-use crate::cli::ServeArgs;
+use crate::cli::args::ServeArgs;
 use crate::host::exit::{Exit, usage};
 use crate::host::files::is_there;
 use crate::report::serve::Site;

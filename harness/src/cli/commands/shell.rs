@@ -3,15 +3,16 @@
 use std::fs;
 
 use anyhow::{Context, Result};
+use clap::CommandFactory as _;
 
 use super::{answer, note};
-use crate::cli::{CompletionsArgs, ManArgs, command_with_additions};
+use crate::cli::args::{Cli, CompletionsArgs, ManArgs};
 use crate::host::exit::Exit;
 
 /// Prints a completion script.
 pub fn completions(args: &CompletionsArgs) -> Result<Exit> {
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut command_with_additions(), "temblor", &mut script);
+    clap_complete::generate(args.shell, &mut Cli::command(), "temblor", &mut script);
     answer(&String::from_utf8(script).context("a completion script is text")?)?;
     Ok(Exit::Clean)
 }
@@ -20,7 +21,7 @@ pub fn completions(args: &CompletionsArgs) -> Result<Exit> {
 pub fn man(args: &ManArgs) -> Result<Exit> {
     let folder = &args.folder;
     fs::create_dir_all(folder).with_context(|| format!("failed to create {}", folder.display()))?;
-    clap_mangen::generate_to(command_with_additions(), folder)
+    clap_mangen::generate_to(Cli::command(), folder)
         .with_context(|| format!("failed to write man pages to {}", folder.display()))?;
     note(&format!("pages: {}", folder.display()));
     Ok(Exit::Clean)

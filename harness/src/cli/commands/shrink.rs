@@ -11,7 +11,7 @@ use temblor_workloads::plan::{Kind, Plan};
 use super::replay::replay_args;
 use super::run::repeat;
 use super::{answer, explain, note};
-use crate::cli::{ExplainArgs, ReplayArgs, ShrinkArgs};
+use crate::cli::args::{ExplainArgs, ReplayArgs, RunArgs, ShrinkArgs};
 use crate::config::options::{Executor, JudgeArgs};
 use crate::executor::processes::Interrupts;
 use crate::executor::virtual_time::is_clockless;
@@ -209,7 +209,7 @@ fn run_again(args: &ShrinkArgs, past: &PastRun, outcome: &ShrinkResult<'_>, exec
     };
     let plan = past.folder.join(SHRUNK);
     save_plan(&plan, outcome.plan)?;
-    let run = crate::cli::RunArgs { plan: Some(plan), ..replay_args(&replay, past) };
+    let run = RunArgs { plan: Some(plan), ..replay_args(&replay, past) };
 
     let mut folder = None;
     let exit = repeat(&run, None, 1, |_, run| folder = Some(run.record.path().to_owned()))?;
@@ -238,6 +238,7 @@ fn save_and_explain(
         trust: false,
         judge,
         foreign: Default::default(),
+        more_logs: Vec::new(),
     })?;
     note(&format!("files: {}\nplan:  {}", run.display(), past.folder.join(SHRUNK).display()));
     Ok(())

@@ -16,7 +16,7 @@ use temblor_workloads::plan::Ask;
 use temblor_workloads::workloads::{WORKLOADS, Workload};
 
 use super::{note, run};
-use crate::cli::{Distribution, RunArgs, SearchArgs, TestArgs};
+use crate::cli::args::{Distribution, RunArgs, SearchArgs, TestArgs};
 use crate::config::options::{SystemArgs, WishArgs};
 use crate::config::transactions::TransactionArgs;
 use crate::host::exit::{Exit, usage};
@@ -27,6 +27,12 @@ use crate::systems::System;
 
 /// Maelstrom's default for transactions.
 const MODEL: &str = "strict-serializable";
+/// Maelstrom's default workload.
+const WORKLOAD: &str = "lin-kv";
+/// Maelstrom's default number of nodes.
+const NODE_COUNT: u16 = 5;
+/// Maelstrom's interval between faults, and its quiet time before the final reads, in us.
+const WAIT_US: u64 = 10_000_000;
 
 /// Tests a node. `search_args` has the flags for a series of runs, such as `--for` and `--resume`.
 pub fn test(args: &TestArgs, search_args: &SearchArgs) -> Result<Exit> {
@@ -37,7 +43,7 @@ pub fn test(args: &TestArgs, search_args: &SearchArgs) -> Result<Exit> {
 
     // Decide what runs. If exactly one of the program's arguments came without `--` (a bare word), it may be meant as
     // the algorithm.
-    if args.rest.has_bare_word && is_algorithm(&run) {
+    if args.has_bare_word && is_algorithm(&run) {
         run.system.algorithm = run.bin_args.remove(0);
         note_wrapped(&format!(
             "{} is taken as the algorithm; put -- before it if it is for the program",
@@ -46,7 +52,7 @@ pub fn test(args: &TestArgs, search_args: &SearchArgs) -> Result<Exit> {
     }
     name_nodes(args, &mut run.wishes)?;
     match (run.system.algorithm.as_str(), &run.bin, &run.wishes.workload) {
-        ("", Some(_), _) => as_maelstrom(args, &mut run)?,
+        ("", Some(_), _) => as_maelstrom(&mut run)?,
         ("", None, _) if run.upgrade_to.is_some() => {
             return Err(usage("name the old version too: `--bin ./old-node --upgrade-to ./my-node`".to_owned()));
         }
@@ -71,8 +77,8 @@ pub fn test(args: &TestArgs, search_args: &SearchArgs) -> Result<Exit> {
 
     // Adapt the faults to the system, and print the notes on all options that are not taken literally.
     // With `--for` (`search_args.time`), the faults are fitted to a search rather than a single run.
-    for text in &args.rest.notes {
-        note_wrapped(text);
+    for text in args.ignored.notes() {
+        note_wrapped(&text);
     }
     for text in faults::fit(args, &system, &mut run.wishes, search_args.time.is_some()) {
         note_wrapped(&text);
@@ -139,55 +145,22 @@ fn check_model(workload: &str, model: &str) -> Result<()> {
 
 /// Translates Maelstrom's options to the arguments of `temblor run`.
 fn as_run(args: &TestArgs) -> RunArgs {
-    let mut run = args.rest.run.clone();
+    let mut run = args.run.clone();
     run.judge.availability_ppm = args.availability;
-
-    let transactions = TransactionArgs {
-        consistency_models: args.consistency_models.clone(),
-        key_count: args.key_count.map(saturating_u32),
-        max_txn_length: args.max_txn_length.map(saturating_u32),
-        max_writes_per_key: args.max_writes_per_key.map(saturating_u32),
-        ..run.wishes.transactions.clone()
+    run.wishes.latency_dist = match args.latency_dist {
+        Distribution::Constant => Latency::Constant,
+        Distribution::Uniform => Latency::Uniform,
+        Distribution::Exponential => Latency::Exponential,
     };
-    let wishes = WishArgs {
-        transactions,
-        nemesis: args.nemesis.clone(),
-        time_limit: Some(args.time_limit),
-        topology: args.topology,
-        latency: args.latency,
-        concurrency: Some(args.concurrency),
-        seed: args.seed,
-        latency_dist: match args.latency_dist {
-            Distribution::Constant => Latency::Constant,
-            Distribution::Uniform => Latency::Uniform,
-            Distribution::Exponential => Latency::Exponential,
-        },
-        requests: Some(requests(args.time_limit, args.rate)),
-        ..run.wishes
-    };
-    RunArgs {
-        // Without a program, `args.bin` is an empty path, and `bin` has to stay `None`.
-        bin: run.bin.map(|_| args.bin.clone()),
-        bin_args: args.bin_args.clone(),
-        wishes,
-        executor: args.executor,
-        init_timeout: args.init_timeout,
-        log_stderr: args.log_stderr,
-        runs: args.test_count,
-        out: args.out.clone(),
-        ..run
-    }
-}
-
-fn saturating_u32(number: u64) -> u32 {
-    u32::try_from(number).unwrap_or(u32::MAX)
+    run.wishes.requests = Some(requests(args.time_limit_us(), args.exact_rate));
+    run
 }
 
 /// Treats the program as Maelstrom would, and judges it by the workload's properties.
-fn as_maelstrom(args: &TestArgs, run: &mut RunArgs) -> Result<()> {
+fn as_maelstrom(run: &mut RunArgs) -> Result<()> {
     // The program takes the place of the workload's bundled algorithm. A given plan determines the workload.
     let planned = run.plan.as_deref().and_then(generator::workload).filter(|name| !name.is_empty());
-    let workload = workload(planned.as_ref().unwrap_or(&args.workload))?;
+    let workload = workload(planned.as_deref().or(run.wishes.workload.as_deref()).unwrap_or(WORKLOAD))?;
     workload.algorithm.clone_into(&mut run.system.algorithm);
     if run.upgrade_to.is_some() && run.system.over.is_none() {
         // An upgrade restarts nodes, and Maelstrom has no option to allow that. So stack the algorithm on (`over`) one
@@ -198,18 +171,18 @@ fn as_maelstrom(args: &TestArgs, run: &mut RunArgs) -> Result<()> {
 
     // Require the workload's properties, and that no node crashes (`survives`). The user's consistency models replace
     // the default one.
-    let promises =
-        workload.properties.iter().copied().filter(|name| *name != MODEL || args.consistency_models.is_empty());
+    let models = &run.wishes.transactions.consistency_models;
+    let promises = workload.properties.iter().copied().filter(|name| *name != MODEL || models.is_empty());
     let promises = promises.chain(["survives"]).map(str::to_owned);
     run.judge.require.get_or_insert_with(|| promises.collect());
 
     let wishes = &mut run.wishes;
     if wishes.names.is_empty() {
-        wishes.names = (0..args.node_count).map(|number| format!("n{number}")).collect();
-        wishes.nodes = Some(args.node_count);
+        let count = *wishes.nodes.get_or_insert(NODE_COUNT);
+        wishes.names = (0..count).map(|number| format!("n{number}")).collect();
     }
     if run.plan.is_none() {
-        wishes.settle = Some(args.settle);
+        wishes.settle.get_or_insert(WAIT_US);
     }
     wishes.workload = Some(workload.name.to_owned());
     // The number of requests is fixed already. With a rate, the planner would add more for its faults.
@@ -236,8 +209,8 @@ fn workload(name: &str) -> Result<&'static Workload> {
 
 /// Applies the names that the user gave the nodes. A number of nodes overrides them, as in Maelstrom.
 fn name_nodes(args: &TestArgs, wishes: &mut WishArgs) -> Result<()> {
-    let mut names = args.nodes.clone();
-    if let Some(path) = &args.rest.nodes_file {
+    let mut names = args.node.clone();
+    if let Some(path) = &args.nodes_file {
         let text =
             read_named(path, PLAN_MAX).map_err(|error| usage(format!("failed to read {}: {error}", path.display())))?;
         names.extend(text.split_whitespace().map(str::to_owned));

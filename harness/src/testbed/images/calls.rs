@@ -22,7 +22,7 @@ use crate::host::text::abridged;
 use crate::testbed::machines::control::line;
 
 /// The hidden verb of the helper.
-pub(super) const VERB: &str = "image-tools";
+pub(in crate::testbed) const VERB: &str = "image-tools";
 /// The most characters of a tool's error that are shown.
 const ERROR_MAX: usize = 300;
 
@@ -81,7 +81,9 @@ pub(crate) fn start_helper() {
     let start = || -> io::Result<UnixStream> {
         let (ours, theirs) = UnixStream::pair()?;
         let mut command = Command::new(std::env::current_exe()?);
-        end_with_parent(command.arg(VERB).stdin(OwnedFd::from(theirs)).stdout(Stdio::null()).stderr(Stdio::null()));
+        end_with_parent(
+            command.args([VERB, "{}"]).stdin(OwnedFd::from(theirs)).stdout(Stdio::null()).stderr(Stdio::null()),
+        );
         command.spawn().map(|_| ours)
     };
     if !geteuid().is_root() && is_temblor() && has_engine() {
@@ -91,12 +93,12 @@ pub(crate) fn start_helper() {
 }
 
 /// The main function of the helper.
-pub(super) fn serve() -> io::Result<()> {
+pub(in crate::testbed) fn main() -> Result<()> {
     let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     for request in BufReader::new(socket.try_clone()?).lines() {
         let reply =
             serde_json::from_str::<Call>(&request?)?.run_in_this_process().map_err(|error| format!("{error:#}"));
         socket.write_all(&line(&reply))?;
     }
-    Ok(())
+    std::process::exit(0)
 }

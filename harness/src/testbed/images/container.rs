@@ -39,7 +39,7 @@ use crate::testbed::machines::{PROVISIONING_FAILED, become_user};
 use crate::testbed::seccomp::ignore_changes_of_identity;
 
 /// The hidden verb.
-pub(super) const VERB: &str = "container";
+pub(in crate::testbed) const VERB: &str = "container";
 /// The folder of a machine in which each daemon's container is recorded.
 const JOIN_RECORDS: &str = "/tmp/temblor-containers";
 /// What the machine sets for the Antithesis SDK at each start of a program.
@@ -169,16 +169,14 @@ pub(crate) fn beside(daemon: Option<&str>, command: Vec<String>) -> Vec<String> 
     Invocation::Exec(Exec { daemon, ..Exec::default() }).command(Path::new("temblor"), &command)
 }
 
-/// Runs a container and ends this process, if the arguments of the verb describe one.
-pub(super) fn main(mut words: impl Iterator<Item = String>) {
-    let Some(invocation) = words.next().and_then(|json| serde_json::from_str(&json).ok()) else { return };
+/// Runs a container and ends this process.
+pub(in crate::testbed) fn main(invocation: Invocation, command: &[String]) -> Result<()> {
     close_inherited();
-    let command = Vec::from_iter(words);
-    let result = match invocation {
-        Invocation::New(container) => run_new(*container, &command),
-        Invocation::Exec(exec) => join_running(exec, &command),
+    let status = match invocation {
+        Invocation::New(container) => run_new(*container, command)?,
+        Invocation::Exec(exec) => join_running(exec, command)?,
     };
-    result.map_or_else(|error| fail(&error, PROVISIONING_FAILED.into()), |status| end_as(status))
+    end_as(status)
 }
 
 /// Creates a container, and runs the command in it. Returns the command's exit status.

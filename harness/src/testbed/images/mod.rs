@@ -9,9 +9,9 @@
 //! `gosu`, or get past them.
 
 mod cache;
-mod calls;
+pub(super) mod calls;
 mod config;
-mod container;
+pub(super) mod container;
 mod health;
 mod host_check;
 mod init;
@@ -45,19 +45,6 @@ pub(crate) use tools::{TOOLS, is_reference};
 pub(crate) use tree::{copy, is_plain, remove, resolve};
 
 use cache::Entry;
-
-/// Carries out a hidden verb and ends this process, if its command line has one. Call this before there is any other
-/// thread.
-pub(crate) fn run_if_asked() {
-    let mut words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
-    match words.next().as_deref() {
-        Some(calls::VERB) => std::process::exit(calls::serve().is_err().into()),
-        Some(container::VERB) => container::main(words),
-        Some(super::machines::probe::VERB) => super::machines::probe::main(words),
-        Some(verb) => super::launcher::run_if_asked(verb, words),
-        None => {}
-    }
-}
 
 /// An unpacked image. Nobody can prune it while this lives.
 #[derive(Debug)]

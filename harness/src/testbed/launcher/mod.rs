@@ -16,20 +16,18 @@ mod data_folder;
 pub(crate) mod files;
 mod host_check;
 mod pattern;
-mod server;
-mod stand_in;
+pub(super) mod server;
+pub(super) mod stand_in;
 pub(crate) mod suite;
 mod tracee;
-mod tracer;
+pub(super) mod tracer;
 mod view;
 mod workspace;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::exit;
 
-use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use activity::Activity;
@@ -40,9 +38,6 @@ pub(crate) use server::{SERVER_VARIABLE, ServerStart};
 pub(crate) use tracer::{LauncherSpec, machine_spec};
 pub(crate) use view::{NodeCopy, View};
 pub(crate) use workspace::{Roots, Workspace};
-
-use super::machines::PROVISIONING_FAILED;
-use crate::host::terminal::note;
 
 /// The name of the launcher's machine and of its log.
 pub(crate) const LAUNCHER: &str = "launcher";
@@ -112,22 +107,6 @@ pub(crate) struct ServerCommand {
     pub open_files: Option<u64>,
     /// The server's input, if an argument tells it to read stdin.
     pub input: Option<String>,
-}
-
-/// Carries out a hidden verb of this module and ends this process, if `verb` is one.
-pub(crate) fn run_if_asked(verb: &str, mut words: impl Iterator<Item = String>) {
-    let main: fn(&str, Vec<String>) -> Result<()> = match verb {
-        tracer::VERB => |json, _| tracer::main(&serde_json::from_str(json)?),
-        stand_in::VERB => |json, command| stand_in::main(serde_json::from_str(json)?, command),
-        server::VERB => |json, _| server::main(&serde_json::from_str(json)?),
-        _ if let Some(main) = suite::main_of(verb) => main,
-        _ => return,
-    };
-    let Some(json) = words.next().filter(|json| json.starts_with('{')) else { return };
-    if let Err(error) = main(&json, words.collect()) {
-        note(&format!("error: {error:#}"));
-    }
-    exit(PROVISIONING_FAILED.into())
 }
 
 /// The command line that runs a hidden verb of temblor, with `argument` as JSON.

@@ -28,7 +28,7 @@ use super::{ServerCommand, View, command_of};
 use crate::host::containment::{ANY, Wait, end_as, fork, reap, status_text};
 use crate::host::terminal::note;
 
-pub(super) const VERB: &str = "server";
+pub(in crate::testbed) const VERB: &str = "server";
 /// The variable with the [`ServerStart`], as JSON. The machine inherits it, so it is in no file.
 pub(crate) const SERVER_VARIABLE: &str = "TEMBLOR_SERVER";
 /// The variables that the machine sets at each start.
@@ -57,7 +57,7 @@ impl ServerStart {
     }
 }
 
-pub(super) fn main(view: &View) -> Result<()> {
+pub(in crate::testbed) fn main(view: &View) -> Result<()> {
     let start: ServerStart = serde_json::from_str(&std::env::var(SERVER_VARIABLE)?)?;
     let signals = SigSet::from_iter(FORWARDED.into_iter().chain([Signal::SIGCHLD]));
     signals.thread_block()?;

@@ -27,7 +27,7 @@ use crate::host::containment::{end_as, is_ignored};
 use crate::host::terminal::unfiltered;
 use crate::testbed::machines::control::line;
 
-pub(super) const VERB: &str = "stand-in";
+pub(in crate::testbed) const VERB: &str = "stand-in";
 /// The signals that reach the server.
 pub(super) const FORWARDED: [Signal; 6] =
     [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT, Signal::SIGTERM, Signal::SIGUSR1, Signal::SIGUSR2];
@@ -44,7 +44,7 @@ struct Log {
 }
 
 /// `words` are the server's program and all its arguments.
-pub(super) fn main(matched: Match, mut words: Vec<String>) -> Result<()> {
+pub(in crate::testbed) fn main(matched: Match, mut words: Vec<String>) -> Result<()> {
     let program = words.remove(0);
     // Launchers look for their servers by name.
     let _ = prctl::set_name(&std::ffi::CString::new(program.rsplit('/').next().unwrap_or_default())?);

@@ -29,7 +29,7 @@ use crate::host::terminal::{stderr_for_child, unfiltered};
 use crate::testbed::machines::control::line;
 use crate::testbed::machines::{MachineSpec, Program, watch_children};
 
-pub(super) const VERB: &str = "launcher";
+pub(in crate::testbed) const VERB: &str = "launcher";
 /// The mode of the pipe that is the launcher's stdin. Other pipes have 0o600.
 pub(super) const INPUT_MODE: u32 = 0o400;
 /// How often the launcher's activity is sampled, in ms.
@@ -94,7 +94,7 @@ pub(crate) fn machine_spec(logs: PathBuf, command: Vec<String>, environment: BTr
     }
 }
 
-pub(super) fn main(spec: &LauncherSpec) -> Result<()> {
+pub(in crate::testbed) fn main(spec: &LauncherSpec) -> Result<()> {
     spec.view.enter()?;
     let patterns = spec.patterns.iter().map(|text| Pattern::parse(text).map_err(|why| anyhow!(why)));
     let patterns = patterns.collect::<Result<Vec<_>>>()?;

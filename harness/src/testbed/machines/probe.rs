@@ -17,6 +17,7 @@ use std::process::{Child, Command, ExitStatus, Stdio, exit};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use anyhow::Context as _;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
@@ -26,7 +27,7 @@ use super::control::line;
 use super::init::{PROVISIONING_FAILED, code};
 use super::sockets::{SocketState, open_sockets};
 use crate::host::containment::status_text;
-use crate::host::terminal::{note, unfiltered};
+use crate::host::terminal::unfiltered;
 use crate::host::text::{abridged, seconds};
 
 /// The name of the subcommand.
@@ -115,20 +116,13 @@ impl Probe {
     }
 }
 
-/// Runs a probe and ends this process. Returns only if the subcommand's arguments describe none.
-pub(crate) fn main(mut words: impl Iterator<Item = String>) {
-    let Some(probe) = words.next().and_then(|json| serde_json::from_str(&json).ok()) else { return };
-    let command = Vec::from_iter(words);
+/// Runs a probe and ends this process.
+pub(in crate::testbed) fn main(probe: Probe, command: &[String]) -> anyhow::Result<()> {
     let ended = match probe {
-        Probe::Once(timeout_us) => run_once(&command, Duration::from_micros(timeout_us)),
-        Probe::Repeated { timing, shown } => act_as_adapter(&command, &timing, &shown).map(|()| 0),
+        Probe::Once(timeout_us) => run_once(command, Duration::from_micros(timeout_us)),
+        Probe::Repeated { timing, shown } => act_as_adapter(command, &timing, &shown).map(|()| 0),
     };
-
-    let exit_code = ended.unwrap_or_else(|error| {
-        note(&format!("error: failed to run `ready`: {error}"));
-        PROVISIONING_FAILED
-    });
-    exit(exit_code.into())
+    exit(ended.context("failed to run `ready`")?.into())
 }
 
 /// Runs the command once, and returns its exit code.

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 
 use super::{destination, note, write_atomically};
-use crate::cli::ExportArgs;
+use crate::cli::args::ExportArgs;
 use crate::host::exit::{Exit, usage};
 use crate::host::files::{is_there, open_within};
 use crate::host::info;

@@ -9,7 +9,7 @@ use anyhow::{Result, anyhow};
 
 use super::system::{fill_template, shell_word, test_keys, toml_strings};
 use super::write_all;
-use crate::cli::NewSystemArgs;
+use crate::cli::args::NewSystemArgs;
 use crate::cli::commands::{answer, schema};
 use crate::host::exit::{Exit, usage};
 use crate::host::paths::seen_from;
@@ -23,17 +23,17 @@ use crate::systems::daemons::Description;
 
 const CAMPAIGN: &str = include_str!("../../templates/system/campaign.toml");
 
-/// Creates the files, and prints what was guessed or dropped. Each of the `variables` is `NAME` or `NAME=VALUE`.
-pub(crate) fn system(args: &NewSystemArgs, from: &Path, test: Option<&str>, variables: &[String]) -> Result<Exit> {
+/// Creates the files, and prints what was guessed or dropped.
+pub(super) fn system(args: &NewSystemArgs, from: &Path) -> Result<Exit> {
     let name = &args.name;
     let folder = args.folder.clone().unwrap_or_else(|| PathBuf::from(format!("{name}-test")));
     let mut notes = Notes::default();
-    let resolved = resolve::resolved(from, variables, &mut notes)?;
+    let resolved = resolve::resolved(from, &args.env, &mut notes)?;
     let mut host_files = HostFiles::new(from, &folder)?;
     let refused = |why: String| usage(format!("{}: {why}", texts::one_line(&from.display().to_string())));
     let project = parse::read(resolved).map_err(|why| refused(texts::one_line(&why)))?;
 
-    let workload = match test {
+    let workload = match args.test.as_deref() {
         None => Workload::Checks,
         Some(test) if project.service(test).is_some() => Workload::Service(test.to_owned()),
         Some(test) => {

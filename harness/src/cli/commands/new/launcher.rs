@@ -15,9 +15,8 @@ use super::system::{
     target_folder, test_keys, toml_strings,
 };
 use super::write_all;
-use crate::cli::args::new::SystemFlags;
+use crate::cli::args::{AdapterLanguage, NewSystemArgs};
 use crate::cli::commands::{answer, note};
-use crate::cli::{AdapterLanguage, NewSystemArgs};
 use crate::executor::processes::{Survey, survey};
 use crate::host::exit::{Exit, usage};
 use crate::host::text::{abridged, and_listed, clipped, counted, harmless};
@@ -41,20 +40,17 @@ enum Client<'a> {
     Missing,
 }
 
-pub(super) fn system(args: &NewSystemArgs, flags: &SystemFlags) -> Result<Exit> {
+pub(super) fn system(args: &NewSystemArgs, launch: &str) -> Result<Exit> {
     let folder = target_folder(args);
     let path = vacant_path(&folder, &args.name)?;
-    let command = split_command(flags.launch.as_deref().unwrap_or_default());
-    note(&format!(
-        "running `{}` once, in a private copy of the project",
-        harmless(flags.launch.as_deref().unwrap_or_default())
-    ));
+    let command = split_command(launch);
+    note(&format!("running `{}` once, in a private copy of the project", harmless(launch)));
     let survey =
         run_once(&folder, |logs, path| block_on(survey(command.clone(), &std::env::current_dir()?, logs, path)))?;
     // `survey.listeners` has each program that listened during that trial run.
-    let (servers, others) = split_servers_from_helpers(groups(&survey.listeners), &flags.servers)?;
+    let (servers, others) = split_servers_from_helpers(groups(&survey.listeners), &args.servers)?;
 
-    let client = match flags.test.as_deref() {
+    let client = match args.test.as_deref() {
         Some(test) => Client::Test(test),
         None if servers[0].name == "etcd" && servers[0].ports().is_some() => Client::Etcd,
         None => Client::Missing,

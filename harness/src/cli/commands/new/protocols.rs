@@ -7,8 +7,7 @@ use anyhow::Result;
 
 use super::system::{fill_template, port, relocate_command, shell_word, toml_strings};
 use super::write_all;
-use crate::cli::NewSystemArgs;
-use crate::cli::args::new::Protocol;
+use crate::cli::args::{NewSystemArgs, Protocol};
 use crate::cli::commands::{answer, schema};
 use crate::host::exit::Exit;
 use crate::host::paths::seen_from;

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::system::{fill_template, shell_word, test_keys_and_variable, toml_strings};
 use super::write_all;
-use crate::cli::NewSystemArgs;
+use crate::cli::args::NewSystemArgs;
 use crate::cli::commands::{answer, schema};
 use crate::host::exit::Exit;
 use crate::host::paths::seen_from;
@@ -26,11 +26,8 @@ const ADAPTER: &[(&str, &str, bool)] = &[
 ];
 
 /// Creates the files, and prints what to do with them.
-pub(super) fn system(
-    NewSystemArgs { name, folder, .. }: &NewSystemArgs,
-    server: &str,
-    test: Option<&str>,
-) -> Result<Exit> {
+pub(super) fn system(NewSystemArgs { name, folder, test, .. }: &NewSystemArgs, server: &str) -> Result<Exit> {
+    let test = test.as_deref();
     let folder = folder.clone().unwrap_or_else(|| PathBuf::from(format!("{name}-test")));
     let server = match server {
         "seaweedfs" => include_str!("../../templates/s3/seaweedfs.toml"),

@@ -11,7 +11,7 @@ use super::system::{
     toml_strings,
 };
 use super::write_all;
-use crate::cli::NewSystemArgs;
+use crate::cli::args::NewSystemArgs;
 use crate::cli::commands::{answer, note};
 use crate::executor::processes::{SuiteServers, survey_suite};
 use crate::host::exit::{Exit, usage};
@@ -25,8 +25,12 @@ const LIMIT_FACTOR: u64 = 5;
 /// The shortest time limit of a suite, in minutes.
 const LIMIT_MIN_MINUTES: u64 = 5;
 
-pub(super) fn system(args: &NewSystemArgs, test: Option<&str>, patterns: &[String]) -> Result<Exit> {
-    let test = test.ok_or_else(|| usage("--server needs --launch or --test, the command that starts the servers"))?;
+pub(super) fn system(args: &NewSystemArgs) -> Result<Exit> {
+    let patterns = &args.servers[..];
+    let test = args
+        .test
+        .as_deref()
+        .ok_or_else(|| usage("--server needs --launch or --test, the command that starts the servers"))?;
     for pattern in patterns {
         Pattern::parse(pattern).map_err(|why| usage(format!("--server {}: {why}", harmless(pattern))))?;
     }

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 
 use super::{Template, write_all};
+use crate::cli::args::{AdapterLanguage, NewSystemArgs};
 use crate::cli::commands::{answer, schema};
-use crate::cli::{AdapterLanguage, NewSystemArgs};
 use crate::host::exit::{Exit, usage};
 use crate::host::paths::seen_from;
 use crate::host::text::{quoted, suggested};
@@ -77,7 +77,8 @@ pub(super) fn adapter(language: AdapterLanguage) -> Template {
 
 /// Creates the files for a system that runs as a daemon, and prints what to do with them. With `test`, that command of
 /// the user replaces the adapter.
-pub fn system(args: &NewSystemArgs, test: Option<&str>) -> Result<Exit> {
+pub fn system(args: &NewSystemArgs) -> Result<Exit> {
+    let test = args.test.as_deref();
     let NewSystemArgs { name, lang, command, .. } = args;
     let folder = target_folder(args);
     let (command, programs) = relocate_command(command, &folder)?;
@@ -164,19 +165,16 @@ pub fn library(args: &NewSystemArgs) -> Result<Exit> {
 }
 
 /// Creates the files for a store that shell commands initialize, load and check. Each command comes with its step.
-pub(super) fn with_commands(args: &NewSystemArgs, commands: &[(&str, String)]) -> Result<Exit> {
+pub(super) fn with_commands(args: &NewSystemArgs) -> Result<Exit> {
     let name = &args.name;
     let folder = target_folder(args);
 
     // Each step becomes a script, and a `[[test]]` that runs it.
     let mut tests = String::new();
     let mut files = Vec::new();
-    for (step, command) in commands {
-        let when = match *step {
-            "init" => "before",
-            "load" => "during",
-            _ => "after",
-        };
+    let steps = [("init", "before", &args.init), ("load", "during", &args.load), ("check", "after", &args.check)];
+    for (step, when, command) in steps {
+        let Some(command) = command else { continue };
         tests += &format!(
             "\n[[test]]\nname = \"{step}\"\nwhen = \"{when}\"\non = \"node.first\"\ncommand = [\"{{here}}/{step}.sh\"]\n"
         );

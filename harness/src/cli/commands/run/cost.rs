@@ -4,7 +4,7 @@ use temblor_checkers::statistics::Availability;
 use temblor_checkers::verdict::Verdict;
 use temblor_workloads::plan::Plan;
 
-use crate::cli::RunArgs;
+use crate::cli::args::RunArgs;
 use crate::host::text::counted;
 use crate::store::record::RunRecord;
 use crate::store::record::facts::Traffic;

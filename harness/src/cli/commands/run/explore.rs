@@ -5,10 +5,9 @@ use std::path::Path;
 use anyhow::Result;
 use toml::{Table, Value};
 
-use super::super::campaign::{CampaignSource, Detail, absolute, prepare_new, run_campaign};
+use super::super::campaign::{CampaignSource, absolute, prepare_new, run_campaign};
 use super::search::{campaign_name, scenario_of, set, shard_args, time};
-use crate::cli::CampaignArgs;
-use crate::cli::args::explore::ExploreArgs;
+use crate::cli::args::{CampaignArgs, ExploreArgs};
 use crate::config::node_command::NodeCommand;
 use crate::config::options::SystemArgs;
 use crate::host::exit::Exit;
@@ -62,8 +61,9 @@ pub(in crate::cli::commands) fn explore(args: &ExploreArgs) -> Result<Exit> {
         jobs: args.jobs,
         out: args.out.clone(),
         json: args.json,
+        verbose: true,
         seed: args.seed,
         ..shard_args(args.shard.as_deref())
     };
-    run_campaign(&prepare_new(&args, source)?.with_remembered_failures()?, &args, Detail::Full)
+    run_campaign(&prepare_new(&args, source)?.with_remembered_failures()?, &args)
 }

@@ -7,8 +7,9 @@ use std::path::Path;
 use anyhow::Result;
 use toml::{Table, Value};
 
-use super::super::campaign::{CampaignSource, Detail, absolute, campaign, prepare_new, run_campaign};
-use crate::cli::{CampaignArgs, RunArgs, SearchArgs, WishArgs};
+use super::super::campaign::{CampaignSource, absolute, campaign, prepare_new, run_campaign};
+use crate::cli::args::{CampaignArgs, RunArgs, SearchArgs};
+use crate::config::options::WishArgs;
 use crate::host::exit::Exit;
 use crate::host::terminal::note;
 use crate::runner::sources::generator;
@@ -25,10 +26,7 @@ pub(super) fn resume(args: &RunArgs, search: &SearchArgs) -> Result<Exit> {
     if !args.system.algorithm.is_empty() {
         note(&format!("{} has no effect: a resumed search keeps its system", args.system.algorithm));
     }
-    campaign(
-        &CampaignArgs { resume: search.resume.clone(), trust: search.trust, ..campaign_args(args, search) },
-        Detail::of(search.verbose),
-    )
+    campaign(&CampaignArgs { resume: search.resume.clone(), trust: search.trust, ..campaign_args(args, search) })
 }
 
 /// Searches for bugs in a system.
@@ -44,7 +42,7 @@ pub(super) fn search(args: &RunArgs, search: &SearchArgs, system: &System) -> Re
         base: absolute(Path::new("."))?,
     };
     let args = CampaignArgs { seed: args.wishes.seed, ..campaign_args(args, search) };
-    run_campaign(&prepare_new(&args, source)?.with_remembered_failures()?, &args, Detail::of(search.verbose))
+    run_campaign(&prepare_new(&args, source)?.with_remembered_failures()?, &args)
 }
 
 /// The name of the campaign that a subcommand generates for a system.
@@ -72,6 +70,7 @@ fn campaign_args(args: &RunArgs, search: &SearchArgs) -> CampaignArgs {
         jobs: search.jobs,
         out: args.out.clone(),
         json: args.judge.json,
+        verbose: search.verbose,
         ..shard_args(search.shard.as_deref())
     }
 }

@@ -13,8 +13,7 @@ use temblor_workloads::plan::{Fault, Plan, TIME_MAX_US};
 use temblor_workloads::workloads::TESTS;
 
 use super::{FinishedRun, finish, report, runner};
-use crate::cli::RunArgs;
-use crate::cli::args::up::UpArgs;
+use crate::cli::args::{RunArgs, UpArgs};
 use crate::cli::commands::campaign::Detail;
 use crate::config::options::{Executor, JudgeArgs, SystemArgs, WishArgs};
 use crate::executor::processes::{Interrupts, control_folder};

@@ -11,7 +11,7 @@ use super::{
     RESUMING, SHRUNK, SearchEnd, ShrinkResult, conclude, print_how_to_continue, save_and_explain, save_plan,
     size_in_words,
 };
-use crate::cli::ShrinkArgs;
+use crate::cli::args::ShrinkArgs;
 use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
 use crate::host::exit::Exit;

@@ -4,7 +4,8 @@
 use anyhow::Result;
 use temblor_workloads::draw::needs_peers;
 
-use crate::cli::{RunArgs, TestArgs};
+use super::WAIT_US;
+use crate::cli::args::{RunArgs, TestArgs};
 use crate::config::options::WishArgs;
 use crate::host::exit::Exit;
 use crate::host::terminal::{answer, note};
@@ -25,7 +26,7 @@ pub(super) fn fit(args: &TestArgs, system: &System, wishes: &mut WishArgs, is_se
         notes
             .extend(impossible.map(|name| format!("--nemesis {name} has no effect: here it needs at least two nodes")));
     }
-    if args.rest.run.upgrade_to.is_some() {
+    if args.run.upgrade_to.is_some() {
         wishes.nemesis.retain(|name| name.trim() != "none");
         if !wishes.nemesis.iter().any(|name| name.trim().starts_with("upgrade")) {
             wishes.nemesis.push("upgrade".to_owned());
@@ -47,8 +48,8 @@ pub(super) fn fit(args: &TestArgs, system: &System, wishes: &mut WishArgs, is_se
 
 /// The interval in us, and a note if faults can't keep to the requested one.
 fn interval(args: &TestArgs, wishes: &WishArgs) -> (u64, Option<String>) {
-    let asked = args.nemesis_interval;
-    let length = args.time_limit;
+    let asked = wishes.nemesis_interval.unwrap_or(WAIT_US);
+    let length = args.time_limit_us();
     let periods = 2 * wishes.nemesis.len() as u64;
 
     // The default leaves time after each fault.

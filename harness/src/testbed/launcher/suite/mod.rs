@@ -22,16 +22,15 @@ mod killers;
 mod output;
 mod raw;
 mod servers;
-mod stand_in;
+pub(in crate::testbed) mod stand_in;
 mod status;
 mod stops;
-mod tracer;
+pub(in crate::testbed) mod tracer;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 
-use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use super::{Match, ServerCommand, command_of};
@@ -158,17 +157,5 @@ impl SuiteSpec {
     /// The command that runs a suite under the tracer.
     pub fn command(&self, suite: Vec<String>) -> io::Result<Vec<String>> {
         Ok([command_of(tracer::VERB, self)?, suite].concat())
-    }
-}
-
-/// The main function of a hidden verb. It gets its settings as JSON, and the remaining arguments.
-type Main = fn(&str, Vec<String>) -> Result<()>;
-
-/// The main function of a hidden verb of this module.
-pub(super) fn main_of(verb: &str) -> Option<Main> {
-    match verb {
-        tracer::VERB => Some(|json, command| tracer::main(&serde_json::from_str(json)?, &command)),
-        stand_in::VERB => Some(|json, _| stand_in::main(&serde_json::from_str(json)?)),
-        _ => None,
     }
 }

@@ -25,7 +25,7 @@ use crate::testbed::launcher::command_of;
 use crate::testbed::machines::become_user;
 use crate::testbed::seccomp::trace;
 
-pub(super) const VERB: &str = "suite-server";
+pub(in crate::testbed) const VERB: &str = "suite-server";
 /// The signal with which a stand-in parks.
 pub(super) const PARK: Signal = Signal::SIGWINCH;
 
@@ -49,7 +49,7 @@ pub(super) struct ExecSpec {
 /// The argument of the verb. An [`ExecSpec`] is too long for the stack of a process that is being replaced, and may
 /// have secrets.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Argument {
+pub(in crate::testbed) struct Argument {
     file: PathBuf,
 }
 
@@ -62,7 +62,7 @@ impl ExecSpec {
     }
 }
 
-pub(super) fn main(Argument { file }: &Argument) -> Result<()> {
+pub(in crate::testbed) fn main(Argument { file }: &Argument) -> Result<()> {
     alarm::cancel();
     raw::set_signals(0, 0);
     let exec: ExecSpec = serde_json::from_slice(&fs::read(file)?)?;

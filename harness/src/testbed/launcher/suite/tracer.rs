@@ -33,7 +33,7 @@ use crate::testbed::launcher::{DataFolder, Pattern, View, Workspace};
 use crate::testbed::machines::{become_user, user_inside, watch_children};
 use crate::testbed::seccomp::trace;
 
-pub(super) const VERB: &str = "suite";
+pub(in crate::testbed) const VERB: &str = "suite";
 /// How often the tracer polls while something is pending, in ms.
 const POLL_MS: u8 = 5;
 /// The most stops that are handled before the controller's orders get their turn.
@@ -66,7 +66,7 @@ pub(super) struct Thread {
     pub server: Option<ServerId>,
 }
 
-pub(super) fn main(spec: &SuiteSpec, command: &[String]) -> Result<()> {
+pub(in crate::testbed) fn main(spec: &SuiteSpec, command: &[String]) -> Result<()> {
     ensure!(other_processes().is_some(), "a suite needs a /proc of its own, which this container forbids");
     let folder = std::env::current_dir()?;
     become_user(user_inside(), CloneFlags::CLONE_NEWNS).map_err(|refusal| anyhow!("{refusal}"))?;

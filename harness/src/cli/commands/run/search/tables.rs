@@ -10,7 +10,7 @@ use temblor_workloads::draw::Latency;
 use toml::{Table, Value};
 
 use super::{scenario_of, set, time};
-use crate::cli::{RunArgs, SearchArgs};
+use crate::cli::args::{RunArgs, SearchArgs};
 use crate::config::options::{JudgeArgs, SystemArgs, WishArgs};
 use crate::config::transactions::TransactionArgs;
 use crate::host::exit::usage;
