@@ -94,9 +94,6 @@ impl System {
             promises,
             nodes,
             transactions: Default::default(),
-            search: None,
-            fails_unexercised: false,
-            explore: None,
             expected: Vec::new(),
         })
     }

@@ -41,7 +41,7 @@ use temblor_workloads::workloads::{self, Transactions, WORKLOADS, Workload};
 use crate::config::node_command::NodeCommand;
 use crate::config::options::Executor;
 use crate::config::options::SystemArgs;
-use crate::config::search::{ExpectedFailure, ExploreTable, Search};
+use crate::config::search::ExpectedFailure;
 use crate::host::exit::usage;
 use crate::host::text::suggested;
 use crate::store::history::needs_virtual_time;
@@ -60,14 +60,8 @@ pub struct System {
     nodes: Nodes,
     /// The transactions that the user wants the system to get.
     transactions: Transactions,
-    /// The settings with which a campaign searches the system for failing plans.
-    pub(crate) search: Option<Search>,
-    /// The settings with which a campaign explores the states that a crash can leave on disk.
-    pub(crate) explore: Option<ExploreTable>,
     /// The failures that a campaign expects, beside those in the description.
     pub(crate) expected: Vec<ExpectedFailure>,
-    /// Whether a campaign is inconclusive if none of its runs exercises one of the promises.
-    pub(crate) fails_unexercised: bool,
 }
 
 /// The code that a system's nodes run.
@@ -188,12 +182,6 @@ impl System {
             entry.variant.as_ref().is_none_or(|name| self.real().is_some_and(|real| real.description.may_select(name)))
         });
         entries
-    }
-
-    /// Whether the system's first failure that is not expected ends a campaign.
-    pub(crate) fn fails_fast(&self) -> bool {
-        self.search.as_ref().is_some_and(|search| search.table.fail_fast)
-            || self.explore.as_ref().is_some_and(|explore| explore.fail_fast)
     }
 
     /// Whether the system promises a property, perhaps under a condition.

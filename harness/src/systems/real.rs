@@ -82,9 +82,6 @@ impl System {
             promises,
             nodes: Nodes::Daemons(real, workload_entry),
             transactions: Transactions::default(),
-            search: None,
-            fails_unexercised: false,
-            explore: None,
             expected: Vec::new(),
         })
     }

@@ -163,7 +163,7 @@ impl WorkerPool<'_> {
         if cell.executor != Executor::Sim || self.context.definition.keep == Keep::All {
             return Ok(None);
         }
-        let mut sequences = cell.system.search.is_some().then(Sequences::default);
+        let mut sequences = cell.search.is_some().then(Sequences::default);
         let subject = Subject { system: &cell.system, launch: &cell.launch };
         let trials = Trials::new(subject, Executor::Sim, self.context.folder.path())?.judged_by(options(cell));
         let TypedTrial { judged, facts, .. } = trials.run_observed(plan, RunIo::default(), &mut sequences)?;

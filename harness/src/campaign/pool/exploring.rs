@@ -124,7 +124,7 @@ fn batch_line(
         faults,
         excused_exits,
         explored,
-        fail_unexercised: cell.system.fails_unexercised,
+        fail_unexercised: cell.fails_unexercised,
         ..Reached::default()
     });
 

@@ -61,7 +61,7 @@ impl WorkerPool<'_> {
         // The triage of a real system makes no runs, so it can hold the lock throughout. Each triage then knows the
         // failures of the earlier ones.
         let lock = cell.system.real().map(|_| self.lock_regressions());
-        let deadline = if cell.system.search.is_some() { self.deadline() } else { None };
+        let deadline = if cell.search.is_some() { self.deadline() } else { None };
         let begun = Instant::now();
         let triaged = triage_of_cause(self.context, (run_number, cell), cause, &self.retry_results, deadline);
         if self.context.is_interrupted() {
@@ -94,7 +94,7 @@ impl WorkerPool<'_> {
             state.follow_ups.request(name.clone());
         }
         // The causes of an exploration can share a regression, but each has a plan of its own to replay.
-        if let Some(cause) = situation.filter(|_| is_new_situation && cell.system.explore.is_some())
+        if let Some(cause) = situation.filter(|_| is_new_situation && cell.explore.is_some())
             && state.follow_ups.was_requested(&name)
         {
             triage_state.replays = Replays::Pending;
@@ -122,7 +122,7 @@ impl WorkerPool<'_> {
                 regression.property,
                 split_error(shape).0
             ));
-        } else if let Some(situation) = situation.filter(|_| is_new_situation && cell.system.search.is_some()) {
+        } else if let Some(situation) = situation.filter(|_| is_new_situation && cell.search.is_some()) {
             let situation_in_words = situation_clause(situation);
             progress(&format!("run {run_number}: {name} also appears {situation_in_words}"));
         }

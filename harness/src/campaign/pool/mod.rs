@@ -190,7 +190,7 @@ fn initial_progress(context: &CampaignContext<'_>, rotation: &Rotation, done: &R
 
     // In a search, the cells that differ only in their workloads form a group, and take turns.
     for (cell_index, progress) in
-        cell_progress.iter_mut().enumerate().filter(|(cell_index, _)| cells[*cell_index].system.search.is_some())
+        cell_progress.iter_mut().enumerate().filter(|(cell_index, _)| cells[*cell_index].search.is_some())
     {
         progress.group = context.definition.workload_siblings(cell_index);
         // Shards take the later workloads in different orders, since each may have the time for only a few.
@@ -415,7 +415,7 @@ impl<'a> WorkerPool<'a> {
         if is_first_round {
             return self.begun.elapsed() < time * 2;
         }
-        if cell.system.explore.is_some() {
+        if cell.explore.is_some() {
             return !self.time_left_or_max().is_zero();
         }
         Instant::now() + state.longest_run < deadline
@@ -423,7 +423,7 @@ impl<'a> WorkerPool<'a> {
 
     /// The searcher, if this cell is searched.
     fn searcher_for(&self, cell: &Cell) -> Option<&'a Searcher> {
-        if cell.system.search.is_some() { self.searcher } else { None }
+        if cell.search.is_some() { self.searcher } else { None }
     }
 
     /// Makes a run, records the result, and triages its failure.
@@ -442,7 +442,7 @@ impl<'a> WorkerPool<'a> {
         // A repeat of a frequent failure is only counted.
         if line.failure.is_some() && !line.is_repeat() {
             self.record_result(line.clone())?;
-            self.end_if(cell.system.fails_fast());
+            self.end_if(cell.fails_fast());
             // The run is new, so there are no journal lines of an earlier triage to pass.
             let triage = || self.triage_run(&line, cell, &[]);
             // Only the triage of a real system makes no runs.

@@ -272,8 +272,7 @@ fn healthy_run_time(cell: &Cell, expected: Duration, shortest: Option<Duration>)
     let Some(real) = cell.system.real().filter(|real| shortest.is_some() || !real.description.has_tests()) else {
         return Duration::MAX;
     };
-    let settle =
-        cell.system.search.as_ref().and_then(|search| search.table.settle).unwrap_or(real.description.model.settle);
+    let settle = cell.search.as_ref().and_then(|search| search.table.settle).unwrap_or(real.description.model.settle);
     2 * (expected + Duration::from_micros(settle))
         + shortest.map_or(Duration::from_micros(cell.init_timeout_us), |shortest| 4 * shortest)
 }

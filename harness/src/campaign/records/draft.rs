@@ -150,7 +150,7 @@ impl Draft {
             // The field counts runs, and this is one.
             line.reached.get_or_insert_default().excused_losses = Some(1);
         }
-        if cell.system.fails_unexercised {
+        if cell.fails_unexercised {
             line.reached.get_or_insert_default().fail_unexercised = true;
         }
     }

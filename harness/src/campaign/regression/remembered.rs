@@ -104,7 +104,7 @@ fn is_from_exploration(plan: &Plan) -> bool {
 pub(crate) fn scope_of_plan(regression: &Regression, plan: &Plan, cell: &Cell) -> Scope {
     // If only searches are involved, a failure's plans all show the same bug, so its main plan is judged in place of
     // `plan`. An exploration saves different causes together, such as a kill and a power failure, so `plan` is judged.
-    let involves_exploration = cell.system.explore.is_some() || is_from_exploration(plan);
+    let involves_exploration = cell.explore.is_some() || is_from_exploration(plan);
     let plan = if involves_exploration || regression.is_explored() { plan } else { &regression.plan };
     if has_other_setup(plan, cell) {
         return Scope::OtherOptions;
@@ -144,10 +144,10 @@ pub(crate) fn restrict_new_plans(regression: &mut Regression, cell: &Cell) {
 /// The profile only matters if the cell or the plan is of an exploration.
 fn has_other_setup(plan: &Plan, cell: &Cell) -> bool {
     // `node_names(1)` is the cluster with one node in its main role. `table.disk` is the profile that the user chose.
-    let chosen_profile = match &cell.system.explore {
+    let chosen_profile = match &cell.explore {
         Some(_) if plan.nodes.len() > cell.system.node_names(1).len() => return true,
         Some(table) => table.disk,
-        None if is_from_exploration(plan) => cell.system.search.as_ref().and_then(|search| search.table.disk),
+        None if is_from_exploration(plan) => cell.search.as_ref().and_then(|search| search.table.disk),
         None => return false,
     };
     let profile = chosen_profile.unwrap_or(cell.system.described_disk(Disk::default()).profile);
@@ -178,7 +178,7 @@ impl RequestedFaults {
             let disk_faults = ["power-failure", "disk-full", "fsync-error"];
             names.extend(disk_faults.into_iter().filter(|name| setting.claims(name)).map(str::to_owned));
         }
-        Self { names, involves_exploration: cell.system.explore.is_some() || is_from_exploration(plan) }
+        Self { names, involves_exploration: cell.explore.is_some() || is_from_exploration(plan) }
     }
 
     /// Whether each entry of this `--nemesis` was requested. With an exploration, a saved `all` never counts as

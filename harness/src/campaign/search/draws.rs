@@ -32,7 +32,7 @@ impl InvalidDraw {
 impl Cell {
     /// Whether the user has fixed the cell's number of nodes, so that no drawn variant may set it.
     pub(super) fn is_sized(&self) -> bool {
-        self.system.search.as_ref().is_none_or(|search| search.is_sized)
+        self.search.as_ref().is_none_or(|search| search.is_sized)
     }
 
     /// The cell with these choices, and with the number of nodes that they ask for.

@@ -86,7 +86,7 @@ impl Searcher {
     /// # Errors
     /// The file is there, but can't be read.
     pub(crate) fn open(definition: &Definition, folder: &CampaignFolder, shard: Shard) -> Result<Option<Self>> {
-        let searched = || definition.cells.iter().enumerate().filter(|(_, cell)| cell.system.search.is_some());
+        let searched = || definition.cells.iter().enumerate().filter(|(_, cell)| cell.search.is_some());
         if searched().next().is_none() {
             return Ok(None);
         }

@@ -120,7 +120,7 @@ impl RealSystemPlans {
     /// Draws a plan. `cell` is the request's cell with the drawn variants that the plan is to have.
     fn draw(&self, knowledge: &mut Knowledge, request: &PlanRequest<'_>, cell: &Cell) -> Result<PlannedRun> {
         let PlanRequest { round, seed, left, is_first, .. } = *request;
-        let search = cell.system.search.as_ref().expect("the combination is searched");
+        let search = cell.search.as_ref().expect("the combination is searched");
         let overhead = self.overhead.unwrap_or(DEFAULT_OVERHEAD);
         let mut rng = Generator::new(mix(seed, &[SALT]));
         let mut options = cell.plan_options(round)?;
@@ -179,7 +179,7 @@ impl NodePlans {
     /// The longest plan of a search in real time that has this much time left, in us; `None` if plans keep their
     /// length.
     fn length_max_us(&self, cell: &Cell, left: Duration) -> Option<u64> {
-        let search = cell.system.search.as_ref().expect("the combination is searched");
+        let search = cell.search.as_ref().expect("the combination is searched");
         let is_wanted = search.table.short_first.unwrap_or(search.varies_length) && !cell.has_upgrade();
         let allowed = (self.budget / BUDGET_DIVISOR).max(self.budget.saturating_sub(left) / ELAPSED_DIVISOR);
         let fitting = allowed.min(left.saturating_sub(self.overhead.unwrap_or(DEFAULT_OVERHEAD)));
@@ -224,7 +224,7 @@ impl Source for NodePlans {
         knowledge: &mut Knowledge,
         &PlanRequest { cell, seed, left, .. }: &PlanRequest<'_>,
     ) -> Result<Option<PlannedRun>> {
-        let search = cell.system.search.as_ref().expect("the combination is searched");
+        let search = cell.search.as_ref().expect("the combination is searched");
         let length_max_us = self.length_max_us(cell, left);
 
         // Draws the plan of a seed. `varied` has a random length, rate and latency.
@@ -268,7 +268,7 @@ impl Source for NodePlans {
 
 /// A storm, if the seed chooses one and the cell allows it.
 fn maybe_storm(cell: &Cell, options: &Wishes, longest_us: Option<u64>, seed: u64) -> Result<Option<Plan>> {
-    let search = cell.system.search.as_ref().expect("the combination is searched");
+    let search = cell.search.as_ref().expect("the combination is searched");
     let is_real = cell.system.real().is_some();
     // An interval asks for one fault at a time.
     let is_allowed = search.table.storms.unwrap_or(cell.wishes.interval_us.is_none()) && !cell.has_upgrade();
@@ -285,7 +285,7 @@ fn maybe_storm(cell: &Cell, options: &Wishes, longest_us: Option<u64>, seed: u64
 
 /// The length of a cell's shortest plan, in us.
 fn shortest_us(cell: &Cell) -> u64 {
-    let varies_length = cell.system.search.as_ref().is_some_and(|search| search.varies_length);
+    let varies_length = cell.search.as_ref().is_some_and(|search| search.varies_length);
     match cell.system.real() {
         Some(real) if varies_length => {
             let needed_us = real.description.model.patience.saturating_mul(SHORTEST_IN_PATIENCES).max(LENGTH_MIN_US);

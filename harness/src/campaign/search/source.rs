@@ -305,7 +305,7 @@ pub(super) fn progress_name(cells: &[Cell], cell: &Cell, planner: Option<&ItemPl
 
 /// Applies the settings of a cell to a plan. The search as a whole has to have each named fault, not each run.
 pub(super) fn with_cell_settings(cell: &Cell, mut plan: Plan) -> Plan {
-    let search = cell.system.search.as_ref().expect("the combination is searched");
+    let search = cell.search.as_ref().expect("the combination is searched");
     plan.topology = cell.topology;
     plan.limit_clients(search.concurrency.map(|clients| clients.of(cell.system.main_size(&plan.nodes))));
     plan.maelstrom |= search.table.maelstrom;

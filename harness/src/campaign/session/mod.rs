@@ -96,7 +96,7 @@ fn run_steps(context: &CampaignContext<'_>, searcher: Option<&Searcher>, mut jou
     };
     let until = time.map(|time| begun + time);
     let retry_share = time.map(|time| time * u32::from(context.definition.regressions_share) / 100);
-    let fails_fast = context.definition.cells.iter().any(|cell| cell.system.fails_fast());
+    let fails_fast = context.definition.cells.iter().any(|cell| cell.fails_fast());
     let scratch = context.scratch()?;
     let retries = RetryRunner::unlimited(&Runner::run, scratch.path(), &context.interrupts);
     // Only a search has a deadline at which it stops tries, so other campaigns make one at a time.
@@ -165,7 +165,7 @@ fn widths(definition: &Definition) -> (usize, usize) {
 
 /// The number of simultaneous runs at first. Nobody knows yet how much a cluster of a real system needs.
 fn first_width(definition: &Definition, usual: usize) -> usize {
-    let is_unknown = |cell: &Cell| cell.system.real().is_some() && cell.system.explore.is_none();
+    let is_unknown = |cell: &Cell| cell.system.real().is_some() && cell.explore.is_none();
     if definition.jobs.is_none() && definition.cells.iter().any(is_unknown) { pace::at_first() } else { usual }
 }
 

@@ -17,6 +17,7 @@ use temblor_workloads::{demonstrations, faults};
 use super::search_settings::options;
 use crate::config::node_command::NodeCommand;
 use crate::config::options::{Executor, SystemArgs};
+use crate::config::search::{ExploreTable, Search};
 use crate::host::text::counted;
 use crate::runner::engine::settings::RunSettings;
 use crate::runner::execution::INIT_TIMEOUT_US;
@@ -66,6 +67,12 @@ pub struct Cell {
     pub init_timeout_us: u64,
     /// The planted bug that its runs must find, each with the plan that shows it.
     pub planted: Option<&'static BugEntry>,
+    /// The settings with which the campaign searches the system for failing plans.
+    pub(crate) search: Option<Search>,
+    /// The settings with which the campaign explores the states that a crash can leave on disk.
+    pub(crate) explore: Option<ExploreTable>,
+    /// Whether the campaign is inconclusive if none of its runs exercises one of the promises.
+    pub fails_unexercised: bool,
 }
 
 impl Cell {
@@ -77,6 +84,12 @@ impl Cell {
         let weakness =
             self.launch.real.as_ref()?.already_fixed_note().map_or(String::new(), |text| format!("; {text}"));
         Some(format!("{}: {old}{upgrade}{weakness}", self.system.algorithm()))
+    }
+
+    /// Whether the cell's first failure that is not expected ends the campaign.
+    pub(crate) fn fails_fast(&self) -> bool {
+        self.search.as_ref().is_some_and(|search| search.table.fail_fast)
+            || self.explore.as_ref().is_some_and(|explore| explore.fail_fast)
     }
 
     /// How the cell's plans are run, and how the runs are judged (`options`).
@@ -114,6 +127,9 @@ impl Cell {
             clients_max: past.plan.clients_max,
             init_timeout_us: past.init_timeout_us.unwrap_or(INIT_TIMEOUT_US),
             planted: None,
+            search: None,
+            explore: None,
+            fails_unexercised: false,
         })
     }
 
@@ -140,6 +156,9 @@ impl Cell {
             clients_max: None,
             init_timeout_us: INIT_TIMEOUT_US,
             planted: Some(entry),
+            search: None,
+            explore: None,
+            fails_unexercised: false,
         })
     }
 
@@ -167,7 +186,7 @@ impl Cell {
 
     /// The nodes of the run with this seed. `search.table` is the campaign file's `[search]` section.
     pub(crate) fn nodes_of(&self, seed: u64) -> Vec<String> {
-        if let Some(search) = &self.system.search {
+        if let Some(search) = &self.search {
             if !search.table.node_names.is_empty() {
                 return search.table.node_names.clone();
             }
@@ -184,7 +203,7 @@ impl Cell {
     /// The number of nodes in the run with this seed: weighted in a search with the default sizes, otherwise uniform.
     fn size(&self, seed: u64) -> u16 {
         let random = mix(seed, &[SIZE_SALT]);
-        if self.system.search.is_some() && self.nodes == (3..=7) {
+        if self.search.is_some() && self.nodes == (3..=7) {
             let sizes: Vec<u16> = SEARCHED_SIZES.iter().flat_map(|(size, odds)| vec![*size; *odds]).collect();
             return sizes[(random % sizes.len() as u64) as usize];
         }
@@ -244,7 +263,7 @@ impl Cell {
     /// The fault classes that must have an effect for a run to count. A search needs them only in some of its runs.
     pub fn classes(&self) -> Vec<&'static str> {
         let mut classes = Vec::new();
-        if self.system.search.is_none() {
+        if self.search.is_none() {
             let named = self.faults.iter().filter(|name| !matches!(name.as_str(), "none" | "all"));
             classes.extend(named.filter_map(|entry| self.fault_class(entry)));
         }

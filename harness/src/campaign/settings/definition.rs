@@ -12,7 +12,7 @@ use temblor_workloads::chance::{mix, of_bytes};
 
 use self::builder::Builder;
 use super::cells::Cell;
-use super::file::{self, CampaignFile, ExtraKeys, Mistake};
+use super::file::{self, CampaignFile, Mistake};
 use crate::config::options::Keep;
 
 /// The budget of a campaign.
@@ -112,16 +112,12 @@ impl Definition {
         purpose: Purpose,
         adapt: Adapt,
     ) -> Result<Self, Mistake> {
-        // The keys for searches and explorations are parsed separately, because `CampaignFile` lacks them.
-        let extra_keys = ExtraKeys::parse(text)?;
         let mut cells = Vec::new();
         let mut left_out = Vec::new();
-        for (index, scenario) in file.scenario.iter().enumerate() {
-            let explore = extra_keys.scenario.get(index).and_then(|keys| keys.explore.as_ref());
+        for scenario in &file.scenario {
             let before = cells.len();
             let mut builder = Builder {
                 scenario: scenario.get_ref(),
-                is_explored: explore.is_some(),
                 folder,
                 purpose,
                 adapt,
@@ -137,8 +133,8 @@ impl Definition {
 
             // A cell with a planted bug always runs that bug's fixed plan, so it neither searches nor explores.
             for cell in cells[before..].iter_mut().filter(|cell| cell.planted.is_none()) {
-                super::search_settings::configure(cell, &extra_keys, scenario.get_ref())?;
-                if let Some(table) = explore {
+                super::search_settings::configure(cell, &file, scenario.get_ref())?;
+                if let Some(table) = &scenario.get_ref().explore {
                     super::explore_settings::configure(cell, table)?;
                 }
             }

@@ -11,12 +11,12 @@ use crate::runner::sources::explore::Store;
 impl Cell {
     /// Whether the cell is searched or explored, and so picks each plan by what earlier runs have shown.
     pub(crate) fn chooses_its_plans(&self) -> bool {
-        self.system.search.is_some() || self.system.explore.is_some()
+        self.search.is_some() || self.explore.is_some()
     }
 
     /// The store that the cell explores, if it explores one.
     pub(crate) fn explored_store(&self) -> Option<Store<'_>> {
-        let table = self.system.explore.as_ref()?;
+        let table = self.explore.as_ref()?;
         Some(Store {
             system: &self.system,
             launch: &self.launch,
@@ -32,8 +32,8 @@ impl Cell {
 
 /// Makes a cell explore crash states.
 pub(crate) fn configure(cell: &mut Cell, table: &Spanned<ExploreTable>) -> Result<(), Mistake> {
-    cell.system.explore = Some(table.get_ref().clone());
-    cell.system.search = None;
+    cell.explore = Some(table.get_ref().clone());
+    cell.search = None;
     cell.nodes = 1..=1;
     if cell.executor != Executor::Processes || cell.has_upgrade() {
         return Err(Mistake::at(

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Deserializer};
 use toml::Spanned;
-use toml::de::{DeTable, DeValue};
 
 pub use crate::config::diagnostic::Mistake;
 use crate::config::durations::deserialize_some as duration;
@@ -54,6 +53,14 @@ pub struct CampaignFile {
     pub disk: u64,
     /// What is run.
     pub scenario: Vec<Spanned<Scenario>>,
+    /// Makes the campaign a search, in which earlier runs guide later ones.
+    pub(crate) search: Option<Spanned<SearchTable>>,
+    /// The failures that don't fail the campaign, beside those in descriptions.
+    #[serde(default)]
+    pub(crate) expected: Vec<Spanned<ExpectedFailure>>,
+    /// Whether the campaign is inconclusive if none of its runs exercises one of the promises.
+    #[serde(default)]
+    pub fail_unexercised: bool,
 }
 
 /// Lists whose combinations are run: each algorithm with each set of faults, each size and each executor.
@@ -116,6 +123,8 @@ pub struct Scenario {
     /// How long a node may take to answer `init`, in us.
     #[serde(default, deserialize_with = "duration")]
     pub init_timeout: Option<u64>,
+    /// Explores the states that a crash can leave on disk, instead of drawing random plans.
+    pub(crate) explore: Option<Spanned<ExploreTable>>,
 }
 
 /// Which planted bugs a campaign must find.
@@ -162,33 +171,6 @@ fn size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     size.ok_or_else(|| serde::de::Error::custom("write a size with its unit, such as \"500MB\" or \"1.5GB\""))
 }
 
-/// The keys of a campaign file that [`CampaignFile`] lacks, because it is a public type that can't get new fields.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct ExtraKeys {
-    pub search: Option<Spanned<SearchTable>>,
-    pub expected: Vec<Spanned<ExpectedFailure>>,
-    #[serde(rename = "fail-unexercised")]
-    pub fail_unexercised: bool,
-    pub scenario: Vec<ExtraScenarioKeys>,
-}
-
-/// The keys of a scenario that [`Scenario`] lacks.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct ExtraScenarioKeys {
-    pub explore: Option<Spanned<ExploreTable>>,
-}
-
-impl ExtraKeys {
-    const NAMES: [&str; 3] = ["search", "expected", "fail-unexercised"];
-
-    pub(crate) fn parse(text: &str) -> Result<Self, Mistake> {
-        let keys: Self = toml::from_str(text).map_err(mistake)?;
-        ExpectedFailure::check(&keys.expected).map(|()| keys)
-    }
-}
-
 fn mistake(error: toml::de::Error) -> Mistake {
     Mistake { message: error.message().trim().to_owned(), span: error.span() }
 }
@@ -198,18 +180,7 @@ fn mistake(error: toml::de::Error) -> Mistake {
 /// # Errors
 /// The text is not TOML, or something in it is unknown or of the wrong kind.
 pub fn parse(text: &str) -> Result<CampaignFile, Mistake> {
-    let mut table = DeTable::parse(text).map_err(mistake)?;
-
-    // `CampaignFile` refuses unknown keys, so remove those that `ExtraKeys` reads.
-    ExtraKeys::NAMES.into_iter().for_each(|key| drop(table.get_mut().remove(key)));
-    if let Some(DeValue::Array(scenarios)) = table.get_mut().get_mut("scenario").map(Spanned::get_mut) {
-        for scenario in scenarios.iter_mut() {
-            if let DeValue::Table(keys) = scenario.get_mut() {
-                keys.remove("explore");
-            }
-        }
-    }
-    let file = CampaignFile::deserialize(toml::de::Deserializer::from(table)).map_err(mistake)?;
+    let file: CampaignFile = toml::from_str(text).map_err(mistake)?;
 
     if file.runs.is_some() && file.time.is_some() {
         return Err(Mistake { message: "set either runs or time, not both".to_owned(), span: None });
@@ -226,6 +197,7 @@ pub fn parse(text: &str) -> Result<CampaignFile, Mistake> {
     if file.regressions_share > 100 {
         return Err(Mistake { message: "regressions-share is a percentage: at most 100".to_owned(), span: None });
     }
+    ExpectedFailure::check(&file.expected)?;
     Ok(file)
 }
 

@@ -27,8 +27,7 @@ impl Rotation {
         let cells = definition.cells.len();
         let mut workloads = Vec::new();
         for (cell_index, cell) in definition.cells.iter().enumerate() {
-            let all =
-                if cell.system.search.is_some() { definition.workload_siblings(cell_index) } else { vec![cell_index] };
+            let all = if cell.search.is_some() { definition.workload_siblings(cell_index) } else { vec![cell_index] };
             let are_all_met = all.iter().all(|other| shard.has_cell(*other, cells));
             workloads.push(Workloads { all, are_all_met });
         }

@@ -3,16 +3,16 @@
 use temblor_checkers::options::Options;
 
 use super::cells::Cell;
-use super::file::{ExtraKeys, Mistake, Scenario};
+use super::file::{CampaignFile, Mistake, Scenario};
 use crate::config::options::parse_concurrency;
 use crate::config::search::Search;
 use crate::runner::sources::generator;
 
 /// Applies `[search]`, `[[expected]]` and `fail-unexercised` to a cell.
-pub(crate) fn configure(cell: &mut Cell, keys: &ExtraKeys, scenario: &Scenario) -> Result<(), Mistake> {
-    cell.system.expected = keys.expected.iter().map(|entry| entry.get_ref().clone()).collect();
-    cell.system.fails_unexercised = keys.fail_unexercised;
-    let Some(spanned) = &keys.search else {
+pub(crate) fn configure(cell: &mut Cell, file: &CampaignFile, scenario: &Scenario) -> Result<(), Mistake> {
+    cell.system.expected = file.expected.iter().map(|entry| entry.get_ref().clone()).collect();
+    cell.fails_unexercised = file.fail_unexercised;
+    let Some(spanned) = &file.search else {
         // Without a search, a real system's runs only need a length with room for their scenes.
         if cell.system.real().is_some() {
             let wishes = cell.plan_options(0).map_err(|error| Mistake { message: error.to_string(), span: None })?;
@@ -64,7 +64,7 @@ pub(crate) fn configure(cell: &mut Cell, keys: &ExtraKeys, scenario: &Scenario) 
     let varies_latency = scenario.latency.is_none();
     let concurrency = scenario.concurrency.as_ref().and_then(|text| parse_concurrency(text.get_ref()).ok());
     let is_sized = !scenario.nodes.is_empty() || !table.node_names.is_empty();
-    cell.system.search = Some(Search { table, concurrency, varies_rate, varies_length, varies_latency, is_sized });
+    cell.search = Some(Search { table, concurrency, varies_rate, varies_length, varies_latency, is_sized });
 
     // A mistake in a drawn variant must not wait for the run that draws it.
     for choices in cell.system.real().map(|real| real.description.single_values(is_sized)).unwrap_or_default() {
@@ -107,8 +107,8 @@ fn name_nodes(cell: &mut Cell, names: &[String], scenario: &Scenario) -> Result<
 /// How the runs of a cell are judged.
 pub(crate) fn options(cell: &Cell) -> Options {
     Options {
-        require: cell.system.search.as_ref().and_then(|search| search.table.require.clone()),
-        fifo_gaps: cell.system.search.as_ref().and_then(|search| search.table.fifo_gaps),
+        require: cell.search.as_ref().and_then(|search| search.table.require.clone()),
+        fifo_gaps: cell.search.as_ref().and_then(|search| search.table.fifo_gaps),
         ..Options::default()
     }
 }

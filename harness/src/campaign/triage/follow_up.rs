@@ -302,7 +302,7 @@ impl<'a> PendingFailure<'a> {
     ) -> Result<Option<Examination>> {
         let cell = self.cell();
         // No try begins that would probably end after `until`. A search also stops the running ones at that time.
-        let search_deadline = if cell.system.search.is_some() { until } else { None };
+        let search_deadline = if cell.search.is_some() { until } else { None };
         let time = TimeLeft::new(until, took).with_hard_deadline(search_deadline);
         if self.context.is_interrupted() || !time.is_enough() {
             return Ok(None);
@@ -343,7 +343,7 @@ impl<'a> PendingFailure<'a> {
     /// Whether a search has found that the system did not recover, and has yet to give it more time.
     fn needs_longer_wait(&self) -> bool {
         let cell = self.cell();
-        let is_wanted = cell.system.search.is_some() && self.regression.found.is_some() && depends_on_wait(&self.cause);
+        let is_wanted = cell.search.is_some() && self.regression.found.is_some() && depends_on_wait(&self.cause);
         // Data that no replica has is not late, but gone.
         let is_loss = self.regression.symptoms.iter().any(|symptom| symptom.property == "acknowledged-survives");
         is_wanted && !is_loss && self.state.longer_wait.is_empty()

@@ -234,9 +234,7 @@ fn replays(regression: &Regression) -> Replays {
 /// Whether a cell's new failures are shrunk on real processes, after the other runs. That takes a search with a time
 /// limit, and a budget of plans for shrinking.
 pub(crate) fn is_shrunk_later(context: &CampaignContext<'_>, cell: &Cell) -> bool {
-    cell.system.search.is_some()
-        && context.definition.shrink > 0
-        && matches!(context.definition.budget, Budget::Time(_))
+    cell.search.is_some() && context.definition.shrink > 0 && matches!(context.definition.budget, Budget::Time(_))
 }
 
 /// The folder for the smallest plan's run, relative to the campaign's. A run with several crashes has one for each.

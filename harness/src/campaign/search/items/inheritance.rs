@@ -19,7 +19,7 @@ pub(super) fn share(definition: &Definition, cell: &Cell, shard: Shard) -> Shard
     let cells = &definition.cells;
     let name = progress_name(cells, cell, None);
     let has_same_list = |cell_index: &usize| {
-        cells[*cell_index].system.search.is_some() && progress_name(cells, &cells[*cell_index], None) == name
+        cells[*cell_index].search.is_some() && progress_name(cells, &cells[*cell_index], None) == name
     };
     ShardShare::new(definition, &Vec::from_iter((0..cells.len()).filter(has_same_list)), shard)
 }

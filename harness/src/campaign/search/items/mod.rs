@@ -110,7 +110,7 @@ pub(super) fn planner(cell: &Cell) -> Result<ItemPlanner> {
         leave_out_impossible(&mut setting);
     }
     // The usual rate is one that a system keeps up for a whole run. Items have short bursts.
-    if cell.system.search.as_ref().is_some_and(|search| search.varies_rate) {
+    if cell.search.as_ref().is_some_and(|search| search.varies_rate) {
         wishes.rate = wishes.rate.saturating_mul(2);
     }
 
@@ -156,7 +156,7 @@ impl Worklist {
         // An item decides when its fault comes, so the user must not have fixed the timing. It also needs feedback.
         let leaves_timing_open =
             cell.wishes.interval_us.is_none() && cell.wishes.requests.is_none() && !cell.has_upgrade();
-        let uses_feedback = cell.system.search.as_ref().is_some_and(|search| search.table.feedback);
+        let uses_feedback = cell.search.as_ref().is_some_and(|search| search.table.feedback);
         if !leaves_timing_open || !uses_feedback {
             return Ok(None);
         }

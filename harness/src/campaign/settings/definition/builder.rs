@@ -39,8 +39,6 @@ type Program<'a> = Option<&'a Spanned<NodeCommand>>;
 /// Adds the cells of one scenario to `cells` or `left_out`.
 pub(super) struct Builder<'a> {
     pub scenario: &'a Scenario,
-    /// Whether the scenario explores crash states, and so draws no random plans.
-    pub is_explored: bool,
     /// The folder for relative paths in the campaign file.
     pub folder: &'a Path,
     /// Why the file is read: to run a new campaign, to resume one, or only to name its cells (`Outline`).
@@ -219,6 +217,9 @@ impl Builder<'_> {
             clients_max: concurrency.map(|clients| clients.of(most_nodes)),
             init_timeout_us: scenario.init_timeout.unwrap_or(INIT_TIMEOUT_US).max(system.ready_us()),
             planted: None,
+            search: None,
+            explore: None,
+            fails_unexercised: false,
         };
 
         let Some(cell) = (self.adapt)(cell) else { return Ok(()) };
@@ -283,7 +284,8 @@ impl Builder<'_> {
     /// Checks that plans can be drawn for a cell, by drawing one.
     fn check_runnable(&self, cell: &Cell) -> anyhow::Result<()> {
         anyhow::ensure!(!cell.workloads.is_empty(), "none of the workloads fits it");
-        if self.is_explored {
+        // An exploration draws no random plans.
+        if self.scenario.explore.is_some() {
             return Ok(());
         }
 
