@@ -49,7 +49,7 @@ use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::{Budget, Definition};
 use crate::campaign::settings::rotation::Rotation;
 use crate::campaign::settings::schedule;
-use crate::campaign::triage::Earlier;
+use crate::campaign::triage::RetryResults;
 use crate::config::options::Executor;
 use crate::executor::processes::provide_descriptors;
 use crate::runner::engine::pool::{self, Pool, RUN_BYTES_MIN, Slot};
@@ -82,7 +82,7 @@ pub struct WorkerPool<'a> {
     /// `None` if the budget is a number of runs.
     time_budget: Option<TimeBudget>,
     /// The results of retrying the failures of earlier campaigns.
-    retry_results: Earlier,
+    retry_results: RetryResults,
     /// Chooses the plans of the cells that are searched.
     searcher: Option<&'a Searcher>,
     /// The explorations, by the positions of their cells.
@@ -236,7 +236,7 @@ impl<'a> WorkerPool<'a> {
         time: Option<(Duration, Instant)>,
     ) -> Self {
         let begun = Instant::now();
-        let retry_results = entries.regressions().map(|(line, _)| (line.name.clone(), line.outcome())).collect();
+        let retry_results = entries.regressions().map(|(line, _)| (line.name.clone(), line.outcome)).collect();
         let rotation = Rotation::new(context.definition, context.shard);
         let cell_progress = initial_progress(context, &rotation, &entries.counts().finished);
         Self {

@@ -128,7 +128,7 @@ fn regression(MarkedRegression { name, system, property, mark, why }: MarkedRegr
         is_small: false,
     };
     let why = why.trim_start_matches("still there: ").to_owned();
-    Line::Regression(RegressionLine { name, identity, today: result, is_changed: false, why })
+    Line::Regression(RegressionLine { name, identity, outcome: result, is_changed: false, why })
 }
 
 /// Writes the regressions of a summary with the fields of 621c35f too, which scripts may read.
@@ -137,7 +137,7 @@ pub(crate) fn with_marks<S: Serializer>(lines: &[RegressionLine], serializer: S)
         let mut fields = json!(line);
         fields["system"] = json!(line.identity.system);
         fields["property"] = json!(line.identity.symptom.property);
-        fields["mark"] = json!(match line.outcome() {
+        fields["mark"] = json!(match line.outcome {
             RetryOutcome::Fails | RetryOutcome::FailsOtherwise => RunMark::Violation,
             RetryOutcome::Fixed | RetryOutcome::NotSeen => RunMark::Ok,
             RetryOutcome::Unclear => RunMark::DidNotRun,

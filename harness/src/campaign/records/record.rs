@@ -79,7 +79,8 @@ pub struct RegressionLine {
     /// What identifies the failure.
     pub identity: Identity,
     /// The result of the retry.
-    pub today: Today,
+    #[serde(rename = "today")]
+    pub outcome: RetryOutcome,
     /// Whether the user's program has changed since it was found.
     #[serde(default)]
     pub is_changed: bool,
@@ -90,7 +91,7 @@ pub struct RegressionLine {
 /// The result of retrying a regression in this campaign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Today {
+pub enum RetryOutcome {
     /// The failure is still there.
     Fails,
     /// The saved plan fails, but now without its faults too. So this is another failure, which may hide the old one.
@@ -106,9 +107,6 @@ pub enum Today {
     /// The saved plan was not run, for lack of time or because the user ended the campaign.
     Untried,
 }
-
-/// A plain name for the released type [`Today`].
-pub(crate) type RetryOutcome = Today;
 
 /// A finished run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -294,13 +292,6 @@ impl RunLine {
 /// user's own node programs.
 pub(crate) fn has_causes(cell: &Cell) -> bool {
     cell.system.real().is_some() || cell.has_user_program()
-}
-
-impl RegressionLine {
-    /// The result of the retry in this campaign.
-    pub(crate) fn outcome(&self) -> RetryOutcome {
-        self.today
-    }
 }
 
 impl TriageLine {

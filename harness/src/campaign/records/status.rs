@@ -8,39 +8,35 @@ use temblor_checkers::verdict::{PropertyVerdict, Standing};
 #[serde(rename_all = "kebab-case")]
 pub enum RunMark {
     /// OK: every promise held, though it could have been broken.
-    Held,
+    #[serde(rename = "held")]
+    Ok,
     /// The planted bug was found.
     Found,
     /// Hardly tested: almost nothing that could break a promise happened, or no fault took effect.
-    Idle,
+    #[serde(rename = "idle")]
+    HardlyTested,
     /// No verdict: a promise could not be judged.
-    Undecided,
+    #[serde(rename = "undecided")]
+    NoVerdict,
     /// The planted bug was not found.
     Missed,
     /// temblor could not execute the run.
-    Failed,
+    #[serde(rename = "failed")]
+    DidNotRun,
     /// A correct algorithm broke a promise.
     Violation,
-}
-
-#[allow(non_upper_case_globals, reason = "plain names for released variants")]
-impl RunMark {
-    pub(crate) const Ok: Self = Self::Held;
-    pub(crate) const HardlyTested: Self = Self::Idle;
-    pub(crate) const NoVerdict: Self = Self::Undecided;
-    pub(crate) const DidNotRun: Self = Self::Failed;
 }
 
 impl RunMark {
     /// The mark's name in files.
     pub fn name(self) -> &'static str {
         match self {
-            RunMark::Held => "held",
+            RunMark::Ok => "held",
             RunMark::Found => "found",
-            RunMark::Idle => "hardly tested",
-            RunMark::Undecided => "undecided",
+            RunMark::HardlyTested => "hardly tested",
+            RunMark::NoVerdict => "undecided",
             RunMark::Missed => "not found",
-            RunMark::Failed => "did not run",
+            RunMark::DidNotRun => "did not run",
             RunMark::Violation => "violation",
         }
     }
@@ -57,7 +53,7 @@ impl RunMark {
     /// The mark's word in the matrix, which does not depend on colours.
     pub fn sign(self) -> &'static str {
         match self {
-            RunMark::Held | RunMark::Found => "ok",
+            RunMark::Ok | RunMark::Found => "ok",
             mark => mark.name(),
         }
     }
@@ -67,7 +63,7 @@ impl RunMark {
 /// counts.
 pub fn combine(one: RunMark, other: RunMark) -> RunMark {
     match (one, other) {
-        (RunMark::Idle, RunMark::Held) | (RunMark::Held, RunMark::Idle) => RunMark::Held,
+        (RunMark::HardlyTested, RunMark::Ok) | (RunMark::Ok, RunMark::HardlyTested) => RunMark::Ok,
         (one, other) => one.max(other),
     }
 }

@@ -29,7 +29,7 @@ pub fn lines(regressions: &[RegressionLine], failures: &[FailureSummary]) -> Vec
     let mut lines = Vec::new();
     let mut not_run: BTreeMap<&str, usize> = BTreeMap::new();
     for regression in others(regressions, failures) {
-        if regression.outcome() == RetryOutcome::NotRun {
+        if regression.outcome == RetryOutcome::NotRun {
             *not_run.entry(&regression.why).or_default() += 1;
         } else {
             let Identity { system, symptom, .. } = &regression.identity;
@@ -56,7 +56,7 @@ pub fn counts(regressions: &[RegressionLine], failures: &[FailureSummary]) -> Ve
 
     let mut counts = Vec::new();
     for (result, word) in words {
-        let count = others(regressions, failures).filter(|regression| regression.outcome() == result).count();
+        let count = others(regressions, failures).filter(|regression| regression.outcome == result).count();
         if count > 0 {
             counts.push(format!("{count} {word}"));
         }
@@ -70,7 +70,7 @@ pub fn others<'a>(
     failures: &'a [FailureSummary],
 ) -> impl Iterator<Item = &'a RegressionLine> {
     regressions.iter().filter(move |regression| {
-        regression.outcome() != RetryOutcome::Fails
+        regression.outcome != RetryOutcome::Fails
             && !failures.iter().any(|failure| is_return_of(failure, &regression.name))
     })
 }
@@ -90,7 +90,7 @@ pub fn in_words(regression: &RegressionLine) -> String {
 /// The result of a regression's retry as a word, and the reason.
 pub fn words(regression: &RegressionLine) -> (&'static str, &str) {
     let why = regression.why.as_str();
-    match regression.outcome() {
+    match regression.outcome {
         RetryOutcome::Fails => ("still there", why),
         // `FailsOtherwise` means that the saved plan shows another failure, or now fails even without its faults. Only
         // a crash or a failed test has an `error`.

@@ -227,7 +227,7 @@ impl RequestedFaults {
 /// Gives the folder of a search a copy of the failures that it has found or tried, for `temblor merge`.
 pub(crate) fn export(context: &CampaignContext<'_>, retries: &[RegressionLine], found: &[String]) -> Result<()> {
     // `retries` has a line for each saved failure. `NotRun` marks those of other shards, or outside this campaign.
-    let tried = retries.iter().filter(|line| line.outcome() != RetryOutcome::NotRun).map(|line| &line.name);
+    let tried = retries.iter().filter(|line| line.outcome != RetryOutcome::NotRun).map(|line| &line.name);
     let names = Vec::from_iter(found.iter().chain(tried).map(String::as_str));
     copy(&context.definition.regressions, &context.folder.below("regressions"), |name| names.contains(&name))
 }

@@ -105,11 +105,11 @@ impl Regression {
 
         // An error can't undo a failure that was seen. Any other result becomes unclear, as does a lack of time.
         match (policies[0].line(), outcome) {
-            (line, Err(error)) if line.outcome() != RetryOutcome::Fails => {
-                RegressionLine { today: RetryOutcome::Unclear, why: format!("{error:#}"), ..line }
+            (line, Err(error)) if line.outcome != RetryOutcome::Fails => {
+                RegressionLine { outcome: RetryOutcome::Unclear, why: format!("{error:#}"), ..line }
             }
-            (line, _) if line.outcome() == RetryOutcome::Untried => {
-                RegressionLine { today: RetryOutcome::Unclear, ..line }
+            (line, _) if line.outcome == RetryOutcome::Untried => {
+                RegressionLine { outcome: RetryOutcome::Unclear, ..line }
             }
             (line, _) => line,
         }

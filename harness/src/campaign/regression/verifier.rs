@@ -56,7 +56,7 @@ impl Verifier<'_> {
         let (word, why) = earlier::words(&line);
         let mut verified =
             Verified { name, exit: Exit::Violation, word, why: why.to_owned(), command: policy.command() };
-        match line.outcome() {
+        match line.outcome {
             RetryOutcome::Fails => outcome = outcome.and(policy.save(self.folder)),
             RetryOutcome::FailsOtherwise => verified.why += &format!(": {}", line.why),
             RetryOutcome::Fixed if outcome.is_ok() => {

@@ -130,7 +130,7 @@ fn reproduction(failure: &FailureSummary, triage: &TriageState) -> Option<String
 /// The regressions that are not among the failures. Those that change the exit code come first.
 fn regressions(summary: &Summary) -> String {
     let mut regressions = summary.regressions.clone();
-    regressions.stable_sort_by_key(|line| matches!(line.outcome(), RetryOutcome::Fixed | RetryOutcome::NotSeen));
+    regressions.stable_sort_by_key(|line| matches!(line.outcome, RetryOutcome::Fixed | RetryOutcome::NotSeen));
     let mut lines = earlier::lines(&regressions, &summary.failures);
     if let more @ 1.. = lines.len().saturating_sub(SHOWN_MAX) {
         lines.truncate(SHOWN_MAX);

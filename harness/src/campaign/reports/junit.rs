@@ -92,7 +92,7 @@ fn other_cases(summary: &Summary) -> Vec<(String, Option<(&'static str, String)>
         cases.push((format!("canary in {}", canary.executor), (!canary.found).then_some(("error", why))));
     }
     for regression in &summary.regressions {
-        let problem = match regression.outcome() {
+        let problem = match regression.outcome {
             // The regression is listed among the failures.
             RetryOutcome::Fails => continue,
             RetryOutcome::Unclear | RetryOutcome::FailsOtherwise => Some(("error", in_words(regression))),

@@ -169,10 +169,7 @@ pub(super) fn next_steps(summary: &Summary, folder: &Path) -> String {
 
     // The regressions that are neither confirmed nor cleared.
     let open = Vec::from_iter(
-        summary
-            .regressions
-            .iter()
-            .filter(|line| matches!(line.outcome(), RetryOutcome::Unclear | RetryOutcome::Untried)),
+        summary.regressions.iter().filter(|line| matches!(line.outcome, RetryOutcome::Unclear | RetryOutcome::Untried)),
     );
     // `runs` counts the runs by result. Those without a verdict or a started system matter only with a failing exit
     // code.

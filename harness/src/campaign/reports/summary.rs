@@ -138,7 +138,7 @@ pub struct Here {
 impl CellSummary {
     /// The result of the cell's runs, for a table: `1 of 4 failed`, `ok 4/4`, or just `ok` for a single run.
     pub fn result(&self) -> String {
-        // A mark's `sign` is `ok` for `Held` and `Found`, and otherwise its `name`.
+        // A mark's `sign` is `ok` for `Ok` and `Found`, and otherwise its `name`.
         self.result_as(self.mark.sign())
     }
 
@@ -385,14 +385,14 @@ fn regressions(entries: &Entries, shards: &[Shard]) -> Vec<RegressionLine> {
     // The most informative line is sorted last, and wins: a
     // result, or else a reason other than "another shard".
     let mut all = Vec::from_iter(entries.regressions());
-    all.stable_sort_by_key(|(line, state)| (line.outcome() != RetryOutcome::NotRun, *state != RetryState::OtherShard));
+    all.stable_sort_by_key(|(line, state)| (line.outcome != RetryOutcome::NotRun, *state != RetryState::OtherShard));
 
     let has_all_shards = shards.len() > 1 && shards.len() as u64 == shards[0].of;
     last_by_name(all.into_iter().map(|(line, state)| {
         let mut line = line.clone();
         if state == RetryState::OtherShard && has_all_shards {
             // Unlike `NotRun`, `Untried` means that this campaign should have run the plan.
-            line.today = RetryOutcome::Untried;
+            line.outcome = RetryOutcome::Untried;
             line.why = "no shard ran it; all shards need the same regressions".to_owned();
         }
         (line.name.clone(), line)

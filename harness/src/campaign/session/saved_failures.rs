@@ -106,12 +106,12 @@ pub(super) fn try_regressions(
         let mut line = policy.line();
         // `Unclear`: the plan could not be run or judged. `Untried`: time ran out, or the user interrupted. `NotRun`:
         // it was skipped on purpose.
-        let lacks_result = matches!(line.outcome(), RetryOutcome::Unclear | RetryOutcome::Untried);
+        let lacks_result = matches!(line.outcome, RetryOutcome::Unclear | RetryOutcome::Untried);
         if lacks_result && context.is_interrupted() {
             line = unrun_line(regression, RetryOutcome::Untried, INTERRUPTED);
         } else if lacks_result && !reported.is_empty() && retries.fails_fast {
             line = unrun_line(regression, RetryOutcome::NotRun, FAILED_FAST);
-        } else if line.outcome() != RetryOutcome::Untried {
+        } else if line.outcome != RetryOutcome::Untried {
             (retries.progress)(&format!("regression {}: {}", line.name, earlier::in_words(&line)));
         } else if let Ok(needed) = &time_needed {
             line.why += &advice(context.definition, *needed);
@@ -131,7 +131,7 @@ fn record_retry(
     line: RegressionLine,
 ) -> Result<()> {
     // `FailsOtherwise`: the plan now shows a different failure, which may hide the saved one.
-    let is_violation = matches!(line.outcome(), RetryOutcome::Fails | RetryOutcome::FailsOtherwise);
+    let is_violation = matches!(line.outcome, RetryOutcome::Fails | RetryOutcome::FailsOtherwise);
     let state = if policy.has_failed_to_start { RetryState::NeverStarted } else { RetryState::Other };
     journal.append_entry(&Entry::regression(line, state))?;
 
@@ -212,7 +212,7 @@ fn is_settled(name: &str, lines: &[Line]) -> bool {
     lines.iter().any(|line| match line {
         Line::Regression(known) => {
             known.name == name
-                && !matches!(known.outcome(), RetryOutcome::NotRun | RetryOutcome::Untried | RetryOutcome::Unclear)
+                && !matches!(known.outcome, RetryOutcome::NotRun | RetryOutcome::Untried | RetryOutcome::Unclear)
         }
         Line::Triage(triage) => triage.regression.as_deref() == Some(name),
         _ => false,
@@ -290,7 +290,7 @@ fn unrun_line(regression: &Regression, result: RetryOutcome, why: &str) -> Regre
     RegressionLine {
         name: regression.name(),
         identity: regression.identity(),
-        today: result,
+        outcome: result,
         is_changed: false,
         why: why.to_owned(),
     }
@@ -416,7 +416,7 @@ fn save_from_retry(
 fn reopen(context: &CampaignContext<'_>, failure: &FailureSummary, retry_lines: &[RegressionLine]) -> Result<()> {
     let known = retry_lines.iter().find(|line| failure.regression.as_ref() == Some(&line.name));
     let Some(RegressionLine { name, .. }) =
-        known.filter(|line| line.outcome() != RetryOutcome::Fails && failure.count > 0)
+        known.filter(|line| line.outcome != RetryOutcome::Fails && failure.count > 0)
     else {
         return Ok(());
     };

@@ -216,7 +216,7 @@ fn groups<'a>(runs: &[Runs<'a>], entries: &'a Entries, regressions: &'a [Regress
 /// The cases and the failing regressions with their identities, in the order in which they start or join groups.
 fn ordered_occurrences<'a>(cases: Vec<Case<'a>>, regressions: &'a [RegressionLine]) -> Vec<(Identity, Occurrence<'a>)> {
     let failing =
-        regressions.iter().filter(|line| matches!(line.outcome(), RetryOutcome::Fails | RetryOutcome::FailsOtherwise));
+        regressions.iter().filter(|line| matches!(line.outcome, RetryOutcome::Fails | RetryOutcome::FailsOtherwise));
     let mut occurrences =
         Vec::from_iter(failing.map(|line| (regression_identity(line, &cases), Occurrence::Regression(line))));
 
@@ -398,7 +398,7 @@ impl RegressionLine {
     /// The different failure that the regression's plan shows now, which is then the only symptom in `shows`.
     pub(crate) fn other_symptom(&self) -> Option<&Symptom> {
         let Identity { symptom, shows, .. } = &self.identity;
-        if self.outcome() != RetryOutcome::FailsOtherwise || shows.len() != 1 {
+        if self.outcome != RetryOutcome::FailsOtherwise || shows.len() != 1 {
             return None;
         }
         shows.first().filter(|other| symptom.cause().compare(&other.cause()) == Likeness::Different)

@@ -27,7 +27,7 @@ use crate::campaign::records::folder::{CampaignFolder, before};
 use crate::campaign::records::identity::{Identity, Symptom, Tries, is_same_system, with_error};
 use crate::campaign::records::journal::{self, Journal};
 use crate::campaign::records::line_state::{Replays, Shrinking, TriageState};
-use crate::campaign::records::record::{FailureLine, RetryOutcome, Today, TriageLine, has_causes};
+use crate::campaign::records::record::{FailureLine, RetryOutcome, TriageLine, has_causes};
 use crate::campaign::records::shape::shape;
 use crate::campaign::regression::regressions::{self, Regression};
 use crate::campaign::regression::remembered::{Scope, scope};
@@ -61,7 +61,7 @@ pub struct Triaged {
 }
 
 /// The result of retrying each regression in this campaign, by its name.
-pub type Earlier = BTreeMap<String, Today>;
+pub type RetryResults = BTreeMap<String, RetryOutcome>;
 
 /// Triages the failure of the run with this number, which must have a folder.
 ///
@@ -72,7 +72,7 @@ pub fn triage(
     run_number: u64,
     cell: &Cell,
     failed: &FailureLine,
-    retry_results: &Earlier,
+    retry_results: &RetryResults,
 ) -> Result<Triaged> {
     triage_of_cause(context, (run_number, cell), &failed.cause(), retry_results, None).map(|(triaged, _)| triaged)
 }
@@ -83,7 +83,7 @@ pub(crate) fn triage_of_cause(
     context: &CampaignContext<'_>,
     (run_number, cell): (u64, &Cell),
     cause: &Cause,
-    retry_results: &Earlier,
+    retry_results: &RetryResults,
     deadline: Option<Instant>,
 ) -> Result<(Triaged, TriageState)> {
     let folder = context.folder.below(&CampaignFolder::run(run_number));
@@ -181,7 +181,7 @@ fn pick_free_name(
     context: &CampaignContext<'_>,
     cell: &Cell,
     regression: &mut Regression,
-    retry_results: &Earlier,
+    retry_results: &RetryResults,
 ) -> Result<()> {
     // A fixed or hidden failure keeps its file, so that its plan is tried again. But a hidden failure with the same
     // error is this very one.
@@ -311,7 +311,7 @@ fn find_saved(
     context: &CampaignContext<'_>,
     cell: &Cell,
     new: &Regression,
-    retry_results: &Earlier,
+    retry_results: &RetryResults,
 ) -> Result<Option<Regression>> {
     let all = regressions::load_for(&context.definition.cells, &context.definition.regressions)?;
     let identity = Identity { system: cell.system_label(), ..new.identity() };
@@ -326,7 +326,7 @@ fn is_same_failure(
     cell: &Cell,
     saved: &Regression,
     new: &Identity,
-    retry_results: &Earlier,
+    retry_results: &RetryResults,
 ) -> bool {
     let name = saved.name();
     let mut identity = Identity { system: cell.system_label(), ..saved.identity() };

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use super::{Earlier, find_saved, pick_free_name};
+use super::{RetryResults, find_saved, pick_free_name};
 use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::with_error;
@@ -36,7 +36,8 @@ pub(super) fn save(
     regression.under = [cell.fault_list()].into();
 
     let entries = journal::read_entries(&context.folder.journal())?;
-    let retry_results = Earlier::from_iter(entries.regressions().map(|(line, _)| (line.name.clone(), line.outcome())));
+    let retry_results =
+        RetryResults::from_iter(entries.regressions().map(|(line, _)| (line.name.clone(), line.outcome)));
     if find_saved(context, cell, &regression, &retry_results)?.is_some() {
         return Ok(None);
     }

@@ -20,7 +20,7 @@ use super::{complain, note};
 use crate::campaign::folder::{CampaignFolder, Invocation};
 use crate::campaign::journal::{self, Journal};
 use crate::campaign::quota::Quota;
-use crate::campaign::record::{Line, Today};
+use crate::campaign::record::{Line, RetryOutcome};
 use crate::campaign::records::counts::Counts;
 use crate::campaign::records::entry::{Entries, Entry, total};
 use crate::campaign::search;
@@ -192,7 +192,7 @@ impl ShardResult {
     fn completeness(&self) -> (bool, u64, Option<String>) {
         // An item of `runs()` is one run, or a sum of similar ones. The mark `Failed` is for a run that could not be
         // executed, not for a violation.
-        let run_count = total(self.entries.runs().iter().filter(|runs| runs.line.mark != RunMark::Failed));
+        let run_count = total(self.entries.runs().iter().filter(|runs| runs.line.mark != RunMark::DidNotRun));
         let date = self.lines().rev().find_map(|line| match line {
             Line::Began(began) => Some(began.date.clone()),
             _ => None,
@@ -330,7 +330,7 @@ impl ShardFacts {
 }
 
 impl Failure {
-    /// The failure that a line records, if any. A regression's `today` is the result of retrying it.
+    /// The failure that a line records, if any.
     fn of(line: &Line) -> Option<Self> {
         match line {
             Line::Run(run) => match run.outcome() {
@@ -338,7 +338,7 @@ impl Failure {
                 RunOutcome::NoVerdict(Doubt::CrashedAtStart) => Some(Self::CrashAtStart),
                 _ => None,
             },
-            Line::Regression(saved) if matches!(saved.today, Today::Fails | Today::FailsOtherwise) => {
+            Line::Regression(saved) if matches!(saved.outcome, RetryOutcome::Fails | RetryOutcome::FailsOtherwise) => {
                 Some(Self::Violation)
             }
             _ => None,

@@ -156,7 +156,7 @@ impl RetryPolicy {
             _ => self.absence_in_words(result),
         };
         let is_changed = self.build == Build::Changed;
-        RegressionLine { name: self.regression.name(), identity, today: result, is_changed, why }
+        RegressionLine { name: self.regression.name(), identity, outcome: result, is_changed, why }
     }
 
     /// Describes the returned failure, and in which plan it came if that isn't the regression's own.

@@ -30,13 +30,13 @@ fn definition() -> Definition {
 fn run(definition: &Definition, seed: u64, k: u64) -> RunLine {
     let chance = |purpose: u64, of: u64| mix(seed, &[k, purpose]) % of;
     let mut run = RunLine::failed(k, cell_of(definition, k), &Plan { seed: k, ..Plan::default() }, "");
-    run.mark = RunMark::Held;
+    run.mark = RunMark::Ok;
     run.took_ms = chance(1, 50);
     run.bites = [("pause".to_owned(), chance(2, 3))].into();
     run.recovery_us = [("pause".to_owned(), chance(3, 900))].into();
     match chance(4, 100) {
-        drawn if drawn < seed % 8 * 6 => give_mark(&mut run, RunMark::Undecided, MarkReason::NeverStarted, "no port"),
-        50..60 => give_mark(&mut run, RunMark::Idle, MarkReason::Other, format!("little happened in run {k}")),
+        drawn if drawn < seed % 8 * 6 => give_mark(&mut run, RunMark::NoVerdict, MarkReason::NeverStarted, "no port"),
+        50..60 => give_mark(&mut run, RunMark::HardlyTested, MarkReason::Other, format!("little happened in run {k}")),
         60..70 if seed.is_multiple_of(2) => {
             let failure = json!({ "property": "validity", "shape": "missing", "sentence": format!("m{k} is lost") });
             run.mark = RunMark::Violation;
@@ -131,9 +131,9 @@ fn other_shards_do_not_hide_one_whose_system_stopped_starting() {
             all.push(Line::Began(Began { shard: shard.to_string(), ..Began::default() }));
             for k in (0..RUNS).filter(|k| shard.has(*k)) {
                 let mut run = RunLine::failed(k, cell_of(&definition, k), &Plan::default(), "");
-                run.mark = RunMark::Held;
+                run.mark = RunMark::Ok;
                 if failed.contains(&k) {
-                    give_mark(&mut run, RunMark::Undecided, MarkReason::NeverStarted, "no port");
+                    give_mark(&mut run, RunMark::NoVerdict, MarkReason::NeverStarted, "no port");
                 }
                 all.push(Line::Run(Box::new(run)));
             }
@@ -149,8 +149,8 @@ fn repetitions_make_up_for_late_attempts_in_one_run_of_ten() {
     let exit = |late_attempts| {
         let lines = (0..RUNS).map(|k| {
             let mut late = RunLine::failed(k, cell_of(&definition, k), &Plan::default(), "");
-            let mut run = RunLine { mark: RunMark::Held, ..late.clone() };
-            give_mark(&mut late, RunMark::Undecided, MarkReason::LateHost, "n1 waited for a processor");
+            let mut run = RunLine { mark: RunMark::Ok, ..late.clone() };
+            give_mark(&mut late, RunMark::NoVerdict, MarkReason::LateHost, "n1 waited for a processor");
             if k < late_attempts {
                 run.replace_attempt(&late);
             }

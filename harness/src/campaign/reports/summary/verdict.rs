@@ -38,13 +38,13 @@ impl Summary {
 
         // Regressions without a result.
         let unclear =
-            Vec::from_iter(self.regressions.iter().filter(|regression| regression.outcome() == RetryOutcome::Unclear));
+            Vec::from_iter(self.regressions.iter().filter(|regression| regression.outcome == RetryOutcome::Unclear));
         for alike in unclear.chunk_by(|one, other| one.why == other.why) {
             let names = listed(alike.iter().map(|regression| regression.name.as_str()));
             add_reason(Exit::Inconclusive, format!("{names} could not be tried again: {}", alike[0].why));
         }
         let untried = others(&self.regressions, &self.failures)
-            .filter(|regression| regression.outcome() == RetryOutcome::Untried)
+            .filter(|regression| regression.outcome == RetryOutcome::Untried)
             .count();
         if untried > 0 {
             let those = counted(untried, "regression was", "regressions were");

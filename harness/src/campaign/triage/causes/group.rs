@@ -251,7 +251,7 @@ impl<'g> Group<'g> {
         let folder = triage.and_then(|triage| triage.folder.as_ref()).or(run.folder.as_ref());
         // If the regression's plan has passed, and no error identifies it, this is only perhaps that failure again.
         let maybe_returned =
-            known_regression.filter(|line| line.outcome() == RetryOutcome::NotSeen && line.identity.error().is_none());
+            known_regression.filter(|line| line.outcome == RetryOutcome::NotSeen && line.identity.error().is_none());
         FailureSummary {
             system: run.system.clone(),
             scenarios: distinct(scenarios),
@@ -291,7 +291,7 @@ impl<'g> Group<'g> {
 
     /// The regression that this failure is: one whose plan still fails, or else a matching one that is not fixed.
     fn known_regression<'a>(&'a self, regressions: &'a [RegressionLine]) -> Option<&'a RegressionLine> {
-        if let Some(member) = self.regressions.iter().find(|line| line.outcome() == RetryOutcome::Fails) {
+        if let Some(member) = self.regressions.iter().find(|line| line.outcome == RetryOutcome::Fails) {
             return Some(member);
         }
         if let Some(shared) = regressions.iter().find(|line| self.shares_regression(line)) {
@@ -306,7 +306,7 @@ impl<'g> Group<'g> {
     /// Whether an exploration found this group, and this failing regression already had a plan for its cause. One
     /// regression can hold the plans of several causes, but is a member of only one of their groups.
     fn shares_regression(&self, line: &RegressionLine) -> bool {
-        line.outcome() == RetryOutcome::Fails
+        line.outcome == RetryOutcome::Fails
             && self.cases.iter().all(|case| case.new_explored_cause().is_none())
             && self.cases.iter().any(|case| case.explored_cause().is_some() && case.is_saved_as(&line.name))
     }
@@ -317,11 +317,11 @@ impl<'g> Group<'g> {
         // compares the systems and causes of two identities.
         let saved = &line.identity;
         if saved.error().is_some() {
-            return line.outcome() != RetryOutcome::Fixed && saved.is_cause_of(&self.identity);
+            return line.outcome != RetryOutcome::Fixed && saved.is_cause_of(&self.identity);
         }
 
         let lacks_result = matches!(
-            line.outcome(),
+            line.outcome,
             RetryOutcome::NotSeen | RetryOutcome::NotRun | RetryOutcome::Untried | RetryOutcome::Unclear
         );
         if !lacks_result {
