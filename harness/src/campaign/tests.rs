@@ -3,9 +3,10 @@
 use std::path::Path;
 
 use expect_test::expect;
-use serde_json::json;
+use serde_json::{Value, json};
 use temblor_checkers::verdict::NEVER_STARTED;
 
+use crate::campaign::records::migration;
 use crate::campaign::records::outline::Outline;
 use crate::campaign::records::record::{Line, TriageLine};
 use crate::campaign::reports::junit;
@@ -24,6 +25,11 @@ const WHY: &str = "nodes answered 1 of 99 requests";
 
 /// Two runs; the second one came to this mark. A canary that was `found` or missed.
 fn summary(mark: &str, found: bool) -> Summary {
+    summary_with(mark, found, None)
+}
+
+/// Like [`summary`], with a further line in the journal.
+fn summary_with(mark: &str, found: bool, further: Option<Value>) -> Summary {
     let Ok(definition) = Definition::new("trial", FILE, Path::new(".")) else { panic!("the file is sound") };
     let run = |k: u64, under: &str, mark: &str| {
         let failure = json!({ "property": "fifo-order", "shape": "gap", "sentence": "n1 delivered m2 | <b>, 100% early:\nnever m1" });
@@ -40,8 +46,13 @@ fn summary(mark: &str, found: bool) -> Summary {
         run(0, "none", "held"),
         run(1, "kill", mark),
     ];
-    let lines: Vec<Line> = lines.into_iter().map(|line| serde_json::from_value(line).expect("a line")).collect();
-    Summary::new(&Outline::of(&definition), 7, &lines, &[Shard { number: 1, of: 1 }])
+    let entries = lines.into_iter().chain(further).map(stored).collect();
+    Summary::new(&Outline::of(&definition), 7, &entries, &[Shard { number: 1, of: 1 }])
+}
+
+/// A line of a journal of any release.
+fn stored(line: Value) -> Line {
+    migration::line(line.to_string().as_bytes()).expect("a line")
 }
 
 #[test]
@@ -89,8 +100,12 @@ fn each_cell_says_what_it_reached_and_the_campaign_what_it_never_did() {
     // The first run is from a release that recorded none of this.
     let lines: [Line; 4] =
         [(0, "none", None), (1, "kill", Some(3)), (2, "none", Some(0)), (3, "kill", Some(1))].map(run);
-    let summary =
-        Summary::new(&Outline { runs: Some(4), ..Outline::of(&definition) }, 7, &lines, &[Shard { number: 1, of: 1 }]);
+    let summary = Summary::new(
+        &Outline { runs: Some(4), ..Outline::of(&definition) },
+        7,
+        &lines.iter().cloned().collect(),
+        &[Shard { number: 1, of: 1 }],
+    );
     expect![[r#"
         OK: 4 of 4 runs: 4 OK. Seed 7.
 
@@ -200,10 +215,10 @@ fn of_runs(runs: &[(&str, &str)]) -> Summary {
         let line = json!({ "line": "run", "k": k, "scenario": "shop", "system": "fifo", "under": under, "nodes": 5,
             "executor": "sim", "workload": "", "seed": k, "plan": "", "mark": mark, "why": why, "ops": 9,
             "exercised": {}, "bites": {}, "took_ms": 4, "at_ms": 5 });
-        serde_json::from_value::<Line>(line).expect("a line")
+        stored(line)
     });
     let outline = Outline { runs: None, ..Outline::of(&definition) };
-    Summary::new(&outline, 7, &Vec::from_iter(lines), &[Shard { number: 1, of: 1 }])
+    Summary::new(&outline, 7, &lines.collect(), &[Shard { number: 1, of: 1 }])
 }
 
 #[test]
@@ -244,7 +259,6 @@ fn more_time_is_only_advised_where_it_can_help() {
 
 #[test]
 fn shrinking_is_only_advised_where_it_can_help() {
-    let mut failure = summary("violation", true).failures.remove(0);
     for (note, flags) in [
         ("not replayed yet; not shrunk yet", Some("")),
         ("shrunk to 2 operations and 1 fault; shrinking stopped early", Some("")),
@@ -253,8 +267,10 @@ fn shrinking_is_only_advised_where_it_can_help() {
         ("no smaller plan failed", None),
         ("not reproduced in 7 replays on real processes; so it was not shrunk", None),
     ] {
-        note.clone_into(&mut failure.unshrunk);
-        let commands = report::commands(&failure, Path::new("c"));
+        let triage =
+            json!({ "line": "triage", "k": 1, "shape": "gap", "size": [2, 1], "sentence": "", "unshrunk": note });
+        let summary = summary_with("violation", true, Some(triage));
+        let commands = report::commands(&summary, &summary.failures[0], Path::new("c"));
         let advised = commands.iter().find_map(|command| command.strip_prefix("temblor shrink c/runs/000001"));
         assert_eq!(advised, flags, "{note}");
     }

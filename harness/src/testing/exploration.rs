@@ -8,7 +8,7 @@ use anyhow::{Context, Result, anyhow};
 
 use super::Check;
 use crate::campaign::reached::Reached;
-use crate::campaign::report::{closing, commands_in, data_directory};
+use crate::campaign::report::{closing, commands, data_directory};
 use crate::campaign::summary::Summary;
 use crate::host::files::read_within;
 use crate::runner::sources::explore::CRASH_REPORT;
@@ -92,7 +92,7 @@ fn failure(summary: &Summary, folder: &Path) -> anyhow::Error {
     let account = failure.folder.as_ref().and_then(|run| read_within(&folder.join(run), CRASH_REPORT).ok());
     let account = account.unwrap_or_else(|| failure.sentence.clone());
     let data = data_directory(failure, folder).unwrap_or_default();
-    let commands = commands_in(summary, failure, folder).join("\n");
+    let commands = commands(summary, failure, folder).join("\n");
     anyhow!(
         "VIOLATION of {}, which {} promises\n\n{account}\n{commands}\ndata directory: {data}",
         failure.property,

@@ -86,7 +86,7 @@ fn summary(runs: &[&Example], is_search: bool) -> Summary {
 
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("runs.jsonl");
-    let (mut journal, _) = Journal::open(&path).unwrap();
+    let mut journal = Journal::open(&path).unwrap();
     for (k, Example { record, .. }) in (0..).zip(runs) {
         let mut line =
             Draft::in_memory(k, cell, &Plan::default(), &record.judged, record.facts(), record.path()).into_line();
@@ -95,7 +95,7 @@ fn summary(runs: &[&Example], is_search: bool) -> Summary {
     }
 
     let entries = journal::read_entries(&path).unwrap();
-    Summary::of_entries(&Outline::of(&definition), 1, &entries, &[Shard::default()])
+    Summary::new(&Outline::of(&definition), 1, &entries, &[Shard::default()])
 }
 
 fn result_of_check(runs: &[&Example]) -> &'static str {

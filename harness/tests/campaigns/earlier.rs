@@ -86,8 +86,10 @@ fn real(length_us: u64) -> String {
 #[apply(trial!)]
 fn the_name_of_a_failure_stays_when_it_turns_out_to_need_its_faults() {
     let name = |shape: &str, needs_faults| {
-        let kept: Regression = serde_json::from_str(&real(1)).unwrap();
-        Regression { shape: shape.to_owned(), needs_faults, ..kept }.name()
+        let mut kept: Regression = serde_json::from_str(&real(1)).unwrap();
+        kept.shape = shape.to_owned();
+        kept.needs_faults = needs_faults;
+        kept.name()
     };
     assert_eq!(name("gap", false), name("gap: faults", true));
     assert_ne!(name("gap", false), name("gap", true), "the files of earlier releases keep their names");

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
+use crate::campaign::records::entries::{Entries, Runs};
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::journal::Journal;
 pub use crate::campaign::records::record::DroppedLine;
@@ -21,7 +22,7 @@ use crate::campaign::records::record::{Line, RunLine, TriageLine};
 use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::file;
 use crate::campaign::settings::file::DISK;
-use crate::campaign::triage::causes::failures;
+use crate::campaign::triage::causes::distinct_failures;
 use crate::host::files::read_within;
 use crate::host::size::shown;
 use crate::host::sort::StableSort;
@@ -144,9 +145,11 @@ impl Quota {
         let mut protected = self.first_of_each_kind();
 
         let runs: Vec<&RunLine> = self.kept.values().map(|kept| &kept.run).collect();
-        let triages: Vec<Line> = self.kept.values().flat_map(|kept| kept.triages.clone()).map(Line::Triage).collect();
+        let each_once = Vec::from_iter(runs.iter().map(|line| Runs { line, count: 1 }));
+        let triages: Entries = self.kept.values().flat_map(|kept| kept.triages.clone()).map(Line::Triage).collect();
         // Group the runs by distinct failure, without saved failures of earlier campaigns, and keep each example.
-        protected.extend(failures(&runs, &triages, &[]).iter().filter_map(|failure| failure.runs.first()));
+        let failures = distinct_failures(&each_once, &triages, &[]).failures;
+        protected.extend(failures.iter().filter_map(|failure| failure.runs.first()));
 
         // The reports also name a run for each process exit that a fault excuses, each reason for a missing verdict,
         // and each failure that the user expects.

@@ -11,7 +11,6 @@ use std::time::Instant;
 use anyhow::Result;
 
 use super::WorkerPool;
-use crate::campaign::records::entry::Entry;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::split_error;
 use crate::campaign::records::line_state::Replays;
@@ -20,7 +19,7 @@ use crate::campaign::records::record::{FailureLine, Line, RunLine, TriageLine};
 use crate::campaign::regression::situations;
 use crate::campaign::regression::state::RegressionState;
 use crate::campaign::settings::cells::Cell;
-use crate::campaign::triage::{Triaged, UNREPLAYED, triage_of_cause};
+use crate::campaign::triage::{Triaged, UNREPLAYED, triage};
 use crate::host::terminal::{is_followed, progress};
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
@@ -63,12 +62,12 @@ impl WorkerPool<'_> {
         let lock = cell.system.real().map(|_| self.lock_regressions());
         let deadline = if cell.search.is_some() { self.deadline() } else { None };
         let begun = Instant::now();
-        let triaged = triage_of_cause(self.context, (run_number, cell), cause, &self.retry_results, deadline);
+        let triaged = triage(self.context, run_number, cell, cause, &self.retry_results, deadline);
         if self.context.is_interrupted() {
             // The next invocation repeats the triage.
             return Ok(());
         }
-        let (Triaged { mut line, regression }, mut triage_state) = triaged?;
+        let Triaged { mut line, regression } = triaged?;
 
         // Save the failure as a regression.
         let lock = lock.unwrap_or_else(|| self.lock_regressions());
@@ -97,17 +96,17 @@ impl WorkerPool<'_> {
         if let Some(cause) = situation.filter(|_| is_new_situation && cell.explore.is_some())
             && state.follow_ups.was_requested(&name)
         {
-            triage_state.replays = Replays::Pending;
+            line.state.replays = Replays::Pending;
             // The field `unshrunk` holds the note on replays and shrinking that the reports show.
-            line.unshrunk = format!("{UNREPLAYED}{}", triage_state.shrinking_note);
+            line.unshrunk = format!("{UNREPLAYED}{}", line.state.shrinking_note);
             state.follow_ups.request(format!("{name}: {cause}"));
         }
 
         // Record the triage. If this run lacks a fault that its failure is known to need, it may show a second bug,
         // and is queued for isolation.
-        triage_state.is_first_in_situation = is_new_situation;
-        line.unshrunk += triage_state.situation_note();
-        state.append(&Entry::triage(line.clone(), triage_state))?;
+        line.state.is_first_in_situation = is_new_situation;
+        line.unshrunk += line.state.situation_note();
+        state.append(&Line::Triage(line.clone()))?;
         state.request_outlier_isolation();
         drop((state, lock));
 

@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::{PoolState, Running, WorkerPool};
-use crate::campaign::records::entry::{Entries, Entry};
+use crate::campaign::records::entries::Entries;
+use crate::campaign::records::record::Line;
 use crate::campaign::regression::regressions::Regression;
 use crate::campaign::regression::rerun::TRIES_MAX;
 use crate::campaign::triage::causes::outliers;
@@ -201,10 +202,10 @@ impl WorkerPool<'_> {
     ) -> Result<()> {
         let begun = Instant::now();
         let entries = self.state().journal.entries().clone();
-        let save = |regression: Option<&Regression>, entry: &Entry| {
+        let save = |regression: Option<&Regression>, line: &Line| {
             let _lock = self.lock_regressions();
             regression.map(|regression| regression.write(&self.context.definition.regressions)).transpose()?;
-            self.state().append(entry)
+            self.state().append(line)
         };
         let result = follow_up(self.context, stage, &entries, &save, time.map(|time| begun + time), &slot.pool);
 

@@ -36,10 +36,9 @@ use self::kept_examples::KeptExamples;
 use self::ordered_starts::OrderedStarts;
 use self::repeats::Repeats;
 pub use crate::campaign::records::context::CampaignContext;
-use crate::campaign::records::entry::{Entries, total};
+use crate::campaign::records::entries::{Entries, total};
 pub use crate::campaign::records::folder::SCRATCH;
 use crate::campaign::records::journal::Journal;
-use crate::campaign::records::migration;
 use crate::campaign::records::record::{Line, RunLine};
 use crate::campaign::records::run_numbers::RunNumbers;
 use crate::campaign::records::status::RunMark;
@@ -215,20 +214,9 @@ pub struct PoolResult {
 }
 
 impl<'a> WorkerPool<'a> {
-    /// A new pool of at most `width` threads, which skips the runs in these lines of the journal. `time` is the length
+    /// A new pool of at most `width` threads, which skips the runs in these entries of the journal. `time` is the length
     /// of the time budget, and its deadline.
-    pub fn new(
-        context: &'a CampaignContext<'a>,
-        journal: Journal,
-        lines: &[Line],
-        width: usize,
-        time: Option<(Duration, Instant)>,
-    ) -> Self {
-        Self::from_entries(context, journal, &migration::entries(lines), width, time)
-    }
-
-    /// Like [`WorkerPool::new`], for a journal with this content.
-    pub(crate) fn from_entries(
+    pub(crate) fn new(
         context: &'a CampaignContext<'a>,
         journal: Journal,
         entries: &Entries,
@@ -236,7 +224,7 @@ impl<'a> WorkerPool<'a> {
         time: Option<(Duration, Instant)>,
     ) -> Self {
         let begun = Instant::now();
-        let retry_results = entries.regressions().map(|(line, _)| (line.name.clone(), line.outcome)).collect();
+        let retry_results = entries.regressions().map(|line| (line.name.clone(), line.outcome)).collect();
         let rotation = Rotation::new(context.definition, context.shard);
         let cell_progress = initial_progress(context, &rotation, &entries.counts().finished);
         Self {

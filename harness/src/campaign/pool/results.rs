@@ -9,7 +9,7 @@ use anyhow::{Result, anyhow};
 
 use super::{FAILURES_MAX, PoolState, WorkerPool, is_kept};
 use crate::campaign::records::counts;
-use crate::campaign::records::entry::{Entry, Runs};
+use crate::campaign::records::entries::{Entry, Runs};
 use crate::campaign::records::record::{Line, RunLine};
 use crate::campaign::records::status::RunMark;
 use crate::campaign::search::Searcher;
@@ -42,7 +42,7 @@ impl WorkerPool<'_> {
             reached.expected_causes.set_run(folder);
             state.kept_examples.add_exits(reached.excused_exits.keys());
         }
-        state.append(&Entry::plain(Line::Run(Box::new(line.clone()))))?;
+        state.append(&Line::Run(Box::new(line.clone())))?;
         state.count_run(cell_index, &line);
 
         // Searches and explorations have a status line instead of progress messages.
@@ -97,9 +97,9 @@ impl WorkerPool<'_> {
 
 impl PoolState {
     /// Appends a line to the journal. If the campaign now exceeds its disk quota, files are removed.
-    pub(super) fn append(&mut self, entry: &Entry) -> Result<()> {
+    pub(super) fn append(&mut self, line: &Line) -> Result<()> {
         let was_full = self.journal.is_full();
-        self.journal.append_entry(entry)?;
+        self.journal.append(line)?;
         if self.journal.is_full() && !was_full {
             progress(&format!(
                 "runs.jsonl has {} runs; further runs that hold are only counted, in {}",
@@ -109,7 +109,7 @@ impl PoolState {
         }
 
         let Some(quota) = &mut self.quota else { return Ok(()) };
-        quota.observe(&entry.line);
+        quota.observe(line);
         quota.enforce(&mut self.journal).map(drop)
     }
 

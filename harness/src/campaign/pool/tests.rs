@@ -49,8 +49,9 @@ impl Campaign {
         self.definition.budget = Budget::Runs(runs);
         let context =
             CampaignContext { definition: &self.definition, seed: 1, folder: &self.folder, shard, interrupts };
-        let (journal, lines) = Journal::open(&self.folder.journal()).unwrap();
-        WorkerPool::new(&context, journal, &lines, 2, None).work(2).unwrap();
+        let journal = Journal::open(&self.folder.journal()).unwrap();
+        let entries = journal.entries().clone();
+        WorkerPool::new(&context, journal, &entries, 2, None).work(2).unwrap();
         let lines = journal::read(&self.folder.journal()).unwrap().into_iter();
         let mut runs =
             Vec::from_iter(lines.filter_map(|line| if let Line::Run(run) = line { Some(*run) } else { None }));

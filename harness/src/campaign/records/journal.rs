@@ -7,9 +7,6 @@
 //! A night in virtual time has millions of runs. Beyond 100,000, a run that no report needs by itself
 //! (`RunLine::is_countable`) gets no line, and is only added to `counts.json`. That file is saved every few seconds, so
 //! the last of those runs are repeated after a kill.
-//!
-//! Lines about the triage or retry of a failure give their result as text. An `Entry` is a [`Line`] with that result as
-//! data, which `migration` derives if the file lacks it.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, ErrorKind, Read as _, Seek, SeekFrom, Write};
@@ -21,7 +18,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use nix::fcntl::{Flock, FlockArg, OFlag};
 
 use super::counts::{Counts, LINES_MAX};
-use super::entry::{Entries, Entry};
+use super::entries::Entries;
 use super::migration;
 use super::record::{Line, RunLine};
 use crate::host::exit::usage;
@@ -59,17 +56,11 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Opens the journal at `path`, and returns its lines.
+    /// Opens the journal at `path`, and locks it.
     ///
     /// # Errors
     /// Another invocation has locked the file, it can't be written, or a complete line is invalid.
-    pub fn open(path: &Path) -> Result<(Self, Vec<Line>)> {
-        let journal = Self::lock(path)?;
-        Ok((journal, read(path)?))
-    }
-
-    /// Like [`Journal::open`], without holding all lines in memory.
-    pub(crate) fn lock(path: &Path) -> Result<Self> {
+    pub fn open(path: &Path) -> Result<Self> {
         let failed = || format!("failed to open {}", path.display());
         let mut options = OpenOptions::new();
         // Opening must not block if the path is not a regular file, which `regular` then rejects.
@@ -81,12 +72,12 @@ impl Journal {
 
         let mut entries = Entries::default();
         let mut lines_left = LINES_MAX;
-        let complete_bytes = read_from(&file, path, &mut |entry| {
-            if matches!(entry.line, Line::Run(_)) {
+        let complete_bytes = read_from(&file, path, &mut |line| {
+            if matches!(line, Line::Run(_)) {
                 lines_left = lines_left.saturating_sub(1);
             }
             // A file may have a countable run twice. Unlike `add`, this skips the second one.
-            entries.add_once(entry);
+            entries.add_once(line);
             Ok(())
         })?;
         let counts = Counts::read(path)?;
@@ -121,24 +112,18 @@ impl Journal {
     /// # Errors
     /// The line can't be written. Earlier lines stay intact.
     pub fn append(&mut self, line: &Line) -> Result<()> {
-        self.add(migration::with_state(line.clone()), &serde_json::to_vec(line)?, Syncing::Now)
-    }
-
-    /// Like [`Journal::append`], for a line whose state is already known.
-    pub(crate) fn append_entry(&mut self, entry: &Entry) -> Result<()> {
-        self.add(entry.clone(), &serde_json::to_vec(entry)?, Syncing::Now)
+        self.add(line.clone(), Syncing::Now)
     }
 
     /// Merges another shard's journal into this one: the lines that `keep` accepts, and its `counts`.
     pub(crate) fn append_journal(&mut self, path: &Path, counts: &Counts, keep: impl Fn(&Line) -> bool) -> Result<()> {
         let invocations_before = self.entries.invocations();
-        for_each(path, &mut |entry| {
-            let is_known = matches!(&entry.line, Line::Run(run) if self.has_counted(run));
-            if is_known || !keep(&entry.line) {
+        for_each(path, &mut |line| {
+            let is_known = matches!(&line, Line::Run(run) if self.has_counted(run));
+            if is_known || !keep(&line) {
                 return Ok(());
             }
-            let text = serde_json::to_vec(&entry)?;
-            self.add(entry, &text, Syncing::Later)
+            self.add(line, Syncing::Later)
         })?;
 
         // The invocations of the other journal are numbered after those of this one.
@@ -157,12 +142,12 @@ impl Journal {
         run.is_countable() && self.entries.counts().finished.contains(run.number())
     }
 
-    /// Adds an entry, either to the counts or as a line with this text.
-    fn add(&mut self, entry: Entry, text: &[u8], syncing: Syncing) -> Result<()> {
-        match &entry.line {
+    /// Adds a line, either to the counts or to the file.
+    fn add(&mut self, line: Line, syncing: Syncing) -> Result<()> {
+        match &line {
             Line::Run(run) if self.is_full() && run.is_countable() => {
                 self.count_without_line(run);
-                self.entries.add(entry);
+                self.entries.add(line);
                 return self.save_counts_if_due();
             }
             Line::Run(_) => self.lines_left = self.lines_left.saturating_sub(1),
@@ -171,8 +156,10 @@ impl Journal {
             _ => {}
         }
 
-        self.write(&[text, b"\n"].concat(), syncing)?;
-        self.entries.add(entry);
+        let mut text = serde_json::to_vec(&line)?;
+        text.push(b'\n');
+        self.write(&text, syncing)?;
+        self.entries.add(line);
         Ok(())
     }
 
@@ -242,8 +229,8 @@ impl Drop for Journal {
 /// The file can't be read, or a complete line is invalid.
 pub fn read(path: &Path) -> Result<Vec<Line>> {
     let mut lines = Vec::new();
-    for_each(path, &mut |entry| {
-        lines.push(entry.line);
+    for_each(path, &mut |line| {
+        lines.push(line);
         Ok(())
     })?;
     Ok(lines)
@@ -252,8 +239,8 @@ pub fn read(path: &Path) -> Result<Vec<Line>> {
 /// The content of a journal, with its counts.
 pub(crate) fn read_entries(path: &Path) -> Result<Entries> {
     let mut entries = Entries::default();
-    for_each(path, &mut |entry| {
-        entries.add_once(entry);
+    for_each(path, &mut |line| {
+        entries.add_once(line);
         Ok(())
     })?;
     entries.counts_mut().add_all(&Counts::read(path)?, 0);
@@ -261,13 +248,13 @@ pub(crate) fn read_entries(path: &Path) -> Result<Entries> {
 }
 
 /// Calls `visit` with each complete line of the journal at `path`.
-pub(crate) fn for_each(path: &Path, visit: &mut dyn FnMut(Entry) -> Result<()>) -> Result<()> {
+pub(crate) fn for_each(path: &Path, visit: &mut dyn FnMut(Line) -> Result<()>) -> Result<()> {
     let file = open_regular(path).with_context(|| format!("failed to open {}", path.display()))?;
     read_from(&file, path, visit).map(drop)
 }
 
 /// Calls `visit` with each complete line, and returns their total length in bytes.
-fn read_from(mut file: &File, path: &Path, visit: &mut dyn FnMut(Entry) -> Result<()>) -> Result<u64> {
+fn read_from(mut file: &File, path: &Path, visit: &mut dyn FnMut(Line) -> Result<()>) -> Result<u64> {
     let failed = || format!("failed to read {}", path.display());
     file.seek(SeekFrom::Start(0)).with_context(failed)?;
 
@@ -290,9 +277,9 @@ fn read_from(mut file: &File, path: &Path, visit: &mut dyn FnMut(Entry) -> Resul
             return Ok(complete_bytes);
         }
 
-        let entry = migration::entry(&bytes)
+        let line = migration::line(&bytes)
             .map_err(|error| anyhow!("{}, line {number}: not a campaign record: {error}", path.display()))?;
-        visit(entry)?;
+        visit(line)?;
         number += 1;
         complete_bytes += length;
     }
@@ -314,15 +301,16 @@ mod tests {
     fn a_torn_line_is_cut_off_and_the_rest_is_kept() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("runs.jsonl");
-        let (mut journal, lines) = Journal::open(&path).unwrap();
-        assert!(lines.is_empty());
+        let mut journal = Journal::open(&path).unwrap();
+        assert!(journal.entries().lines().is_empty());
         journal.append(&line("one")).unwrap();
         journal.append(&line("two")).unwrap();
         drop(journal);
         let bytes = fs::read(&path).unwrap();
         for cut in 0..bytes.len() {
             fs::write(&path, &bytes[..cut]).unwrap();
-            let (mut journal, lines) = Journal::open(&path).unwrap();
+            let mut journal = Journal::open(&path).unwrap();
+            let lines = journal.entries().lines().to_vec();
             journal.append(&line("three")).unwrap();
             drop(journal);
             assert_eq!(read(&path).unwrap().len(), lines.len() + 1, "cut at {cut}");

@@ -54,13 +54,14 @@ impl MarkReason {
 }
 
 /// Why a saved failure has no result, as far as that changes a campaign's result or its advice.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum RetryState {
     /// Another shard has to run the saved plan.
     OtherShard,
     /// The system did not start in one of its tries.
     NeverStarted,
+    #[default]
     Other,
 }
 
@@ -141,6 +142,14 @@ pub(crate) const ANOTHER_BUG: &str = "another bug";
 pub(crate) const NO_LONGER_WAIT: &str = "not tried with a longer wait";
 
 impl TriageState {
+    /// The state of a failure that needs no note. `reproduced_by` is the executor that shrank it in virtual time.
+    pub fn without_note(reproduced_by: Option<&str>) -> Self {
+        match reproduced_by {
+            Some(_) => Self { shrinking: Shrinking::Finished, ..Self::default() },
+            None => Self { replays: Replays::Reproduced, shrinking: Shrinking::Skipped, ..Self::default() },
+        }
+    }
+
     /// What a longer wait has shown, if one was tried.
     pub fn result_of_longer_wait(&self) -> Option<&str> {
         let note = self.longer_wait.trim_end_matches("; ");

@@ -9,15 +9,16 @@ mod sentences;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use serde::{Deserialize, Serializer};
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::Value;
 use temblor_workloads::faults;
 use toml::Spanned;
 
-pub(super) use self::sentences::entry as with_state;
-pub(crate) use self::sentences::{entries, error, read_note, signature, triage_state};
-use super::entry::Entry;
+pub(crate) use self::sentences::Recovered;
+pub(super) use self::sentences::read_note;
+use self::sentences::{mark_reason, retry_state, triage_state};
 use super::identity::{Identity, Symptom, Trouble};
+use super::line_state::RetryState;
 use super::record::{Line, RegressionLine, RetryOutcome};
 use super::shape::trouble;
 use super::status::RunMark;
@@ -81,30 +82,30 @@ fn as_in_first_release(mut cell: Cell) -> Option<Cell> {
     Some(cell)
 }
 
-/// Parses a line of any release's journal, with its state.
-pub(crate) fn entry(bytes: &[u8]) -> serde_json::Result<Entry> {
-    let line = line(bytes)?;
-    let state = match line {
-        Line::Triage(_) | Line::Regression(_) => serde_json::from_slice::<Value>(bytes)?.get("state").cloned(),
-        _ => None,
-    };
-    Ok(match (line, state) {
-        (Line::Triage(line), Some(state)) => Entry::triage(line, serde_json::from_value(state)?),
-        (Line::Regression(line), Some(state)) => Entry::regression(line, serde_json::from_value(state)?),
-        (line, _) => sentences::entry(line),
-    })
-}
-
-/// Parses a line, and fills in what 621c35f did not store: the kinds of fault of a triage, and a regression's identity.
-fn line(bytes: &[u8]) -> serde_json::Result<Line> {
-    match serde_json::from_slice(bytes) {
-        Ok(Line::Triage(mut triage)) if serde_json::from_slice::<Value>(bytes)?.get("needs").is_none() => {
-            triage.needs = needs(&triage.shape);
-            Ok(Line::Triage(triage))
+/// Parses a line of any release's journal, and fills in what that release did not store.
+pub(crate) fn line(bytes: &[u8]) -> serde_json::Result<Line> {
+    let mut line = serde_json::from_slice(bytes)
+        .or_else(|error| serde_json::from_slice(bytes).map(regression).map_err(|_| error))?;
+    let lacks = |key: &str| serde_json::from_slice::<Value>(bytes).map(|fields| fields.get(key).is_none());
+    match &mut line {
+        Line::Triage(triage) => {
+            if lacks("needs")? {
+                triage.needs = needs(&triage.shape);
+            }
+            if lacks("state")? {
+                triage.state = triage_state(&triage.unshrunk, triage.reproduced.is_some());
+            }
         }
-        Err(error) => serde_json::from_slice(bytes).map(regression).map_err(|_| error),
-        line => line,
+        Line::Regression(regression) if lacks("state")? => regression.state = retry_state(&regression.why),
+        // Since 0.6, each run that proves nothing has a reason.
+        Line::Run(run) if run.reason().is_none() && run.proves_nothing() => {
+            if let Some(reason) = mark_reason(&run.why) {
+                run.reached.get_or_insert_default().reason = Some(reason);
+            }
+        }
+        _ => {}
     }
+    Ok(line)
 }
 
 /// The kinds of trouble that a shape names: `gap: kill, a lost frame`.
@@ -128,21 +129,12 @@ fn regression(MarkedRegression { name, system, property, mark, why }: MarkedRegr
         is_small: false,
     };
     let why = why.trim_start_matches("still there: ").to_owned();
-    Line::Regression(RegressionLine { name, identity, outcome: result, is_changed: false, why })
-}
-
-/// Writes the regressions of a summary with the fields of 621c35f too, which scripts may read.
-pub(crate) fn with_marks<S: Serializer>(lines: &[RegressionLine], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(lines.iter().map(|line| {
-        let mut fields = json!(line);
-        fields["system"] = json!(line.identity.system);
-        fields["property"] = json!(line.identity.symptom.property);
-        fields["mark"] = json!(match line.outcome {
-            RetryOutcome::Fails | RetryOutcome::FailsOtherwise => RunMark::Violation,
-            RetryOutcome::Fixed | RetryOutcome::NotSeen => RunMark::Ok,
-            RetryOutcome::Unclear => RunMark::DidNotRun,
-            RetryOutcome::NotRun | RetryOutcome::Untried => RunMark::NoVerdict,
-        });
-        fields
-    }))
+    Line::Regression(RegressionLine {
+        name,
+        identity,
+        outcome: result,
+        is_changed: false,
+        why,
+        state: RetryState::Other,
+    })
 }

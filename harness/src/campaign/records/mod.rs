@@ -3,7 +3,7 @@
 pub(crate) mod context;
 pub(crate) mod counts;
 pub(crate) mod draft;
-pub(crate) mod entry;
+pub(crate) mod entries;
 pub(crate) mod expected_causes;
 pub(crate) mod failure_summary;
 pub mod folder;

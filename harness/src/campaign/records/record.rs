@@ -7,6 +7,7 @@ use temblor_checkers::verdict::Verdict;
 use temblor_workloads::plan::Plan;
 
 use super::identity::{Identity, Symptom, Trouble, split_error};
+use super::line_state::{RetryState, TriageState};
 use super::migration;
 use super::reached::{Reached, RunItem};
 use crate::campaign::records::status::RunMark;
@@ -86,6 +87,9 @@ pub struct RegressionLine {
     pub is_changed: bool,
     /// The result in words: how the plan breaks the promise now, or the reason for another result.
     pub why: String,
+    /// Why there is no result, if there is none.
+    #[serde(default)]
+    pub(crate) state: RetryState,
 }
 
 /// The result of retrying a regression in this campaign.
@@ -210,6 +214,9 @@ pub struct TriageLine {
     /// Whether the last campaign broke this promise too, but along with another. A fix has then merely uncovered it.
     #[serde(default)]
     pub was_hidden: bool,
+    /// How far the triage has got.
+    #[serde(default)]
+    pub(crate) state: TriageState,
 }
 
 fn is_zero(count: &u32) -> bool {

@@ -19,7 +19,7 @@ use temblor_workloads::validity::{Flaw, check};
 
 use super::situations;
 use crate::campaign::records::identity::{Identity, Symptom, Tries, split_error, with_error};
-use crate::campaign::records::migration;
+use crate::campaign::records::migration::Recovered;
 use crate::campaign::records::shape::needs;
 use crate::campaign::regression::fingerprint::{self, Build};
 use crate::campaign::settings::cells::Cell;
@@ -84,6 +84,9 @@ pub struct Regression {
     pub before: u32,
     /// The smallest plan that reproduces it.
     pub plan: Plan,
+    /// What the file of an earlier release only says in its sentence.
+    #[serde(skip)]
+    pub(crate) recovered: Recovered,
 }
 
 impl Regression {
@@ -115,6 +118,7 @@ impl Regression {
             under: BTreeSet::new(),
             before: 0,
             plan,
+            recovered: Recovered::default(),
         };
         // Fill in `executor`, `judged_by`, `bug` and `node`, and record in the plan how nodes are started.
         regression.set_settings(&cell.settings().on(executor), base);
@@ -159,12 +163,10 @@ impl Regression {
     pub fn identity(&self) -> Identity {
         let plan = &self.plan;
         let (_, stored_error) = split_error(&self.shape);
-        // Release 0.5 stored the wrong part of some tests' errors. `migration::error` recovers it from the sentence.
-        let error =
-            stored_error.map(|stored| migration::error(&self.property, &self.violation, &self.sentence, stored));
+        let error = self.recovered.error.as_deref().or(stored_error);
         Identity {
             system: self.what(),
-            symptom: Symptom { property: self.property.clone(), shape: with_error(&self.violation, error.as_deref()) },
+            symptom: Symptom { property: self.property.clone(), shape: with_error(&self.violation, error) },
             shows: self.symptoms.clone(),
             // `needs` has the kinds of faults in the plan, and `is_small` says whether the plan counts as shrunk.
             needs: needs(plan),
@@ -390,6 +392,9 @@ pub fn read(path: &Path) -> Result<Regression> {
     if regression.property.contains('/') {
         return Err(wrong(format!("{:?} is not a property", regression.property)));
     }
+
+    let Regression { property, violation, sentence, shape, .. } = &regression;
+    regression.recovered = Recovered::of(property, violation, sentence, split_error(shape).1);
 
     let folder = path.parent().unwrap_or(Path::new("."));
     // Convert a description's path from relative to `folder` to relative to the current folder.

@@ -8,12 +8,9 @@ use anyhow::{Context, Result};
 use temblor_workloads::plan::Plan;
 
 use super::regressions::Regression;
-use super::retry_policy::{RetryEffort, RetryPolicy};
-use super::retry_runner::{Deadlines, RetryRunner};
-use super::state::RegressionState;
+use super::retry_policy::RetryEffort;
 use super::try_result::{CleanTryCondition, TryJudge, TryResult};
 use crate::campaign::records::identity::{Symptom, Tries};
-use crate::campaign::records::record::{RegressionLine, RetryOutcome};
 use crate::executor::processes::Interrupts;
 use crate::host::terminal::progress;
 use crate::host::text::harmless;
@@ -90,31 +87,6 @@ pub(crate) struct Examination {
 }
 
 impl Regression {
-    /// Runs the saved plan until it fails, has passed `times` times, or the time is over. `scratch` is for the nodes'
-    /// files.
-    pub fn retry(&self, launch: Result<Launch>, scratch: &Path, times: u32, time: &TimeLeft) -> RegressionLine {
-        let launch = launch.map_err(|error| format!("{error:#}"));
-        let settings = |regression: &Self| regression.settings(launch.clone().map_err(anyhow::Error::msg)?, None);
-        let effort = RetryEffort { passes: Some(times), ..self.effort() };
-        let mut policies = [RetryPolicy::new(self.clone(), None, &settings, RegressionState::default(), effort)];
-        let outcome = self.interrupts().and_then(|interrupts| {
-            let deadlines = Deadlines { required: time.until, optional: time.until, end: None };
-            RetryRunner { deadlines, ..RetryRunner::unlimited(&Runner::run, scratch, &interrupts) }
-                .run_tries(&mut policies)
-        });
-
-        // An error can't undo a failure that was seen. Any other result becomes unclear, as does a lack of time.
-        match (policies[0].line(), outcome) {
-            (line, Err(error)) if line.outcome != RetryOutcome::Fails => {
-                RegressionLine { outcome: RetryOutcome::Unclear, why: format!("{error:#}"), ..line }
-            }
-            (line, _) if line.outcome == RetryOutcome::Untried => {
-                RegressionLine { outcome: RetryOutcome::Unclear, ..line }
-            }
-            (line, _) => line,
-        }
-    }
-
     /// The tries that it takes to call the failure fixed. New plans are only needed as substitutes for a saved plan
     /// that tests nothing any more, and then half as many as `temblor regressions verify` tries.
     pub(crate) fn effort(&self) -> RetryEffort {

@@ -25,7 +25,6 @@ use super::rerun::fault_free;
 use super::situations::{self, plan_hash};
 use super::state::RegressionState;
 use super::try_result::{CleanTryCondition, ReturnedFailure};
-use crate::campaign::records::migration;
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::effects::described;
 use crate::runner::engine::settings::{RunSettings, Runner};
@@ -206,10 +205,7 @@ impl RetryPolicy {
 
         // A signature has the details by which a failed test or assertion is recognized in another run. Earlier
         // releases saved none, so it is then derived from the sentence that describes the violation.
-        let signature = earlier
-            .signature
-            .clone()
-            .or_else(|| migration::signature(&regression.property, &regression.violation, &regression.sentence));
+        let signature = earlier.signature.clone().or_else(|| regression.recovered.signature.clone());
         let mut policy = Self {
             cause: Cause { signature, ..regression.cause() },
             regression,

@@ -47,8 +47,7 @@ pub(crate) struct RegressionState {
     /// By the seed of a plan: how often each kind of background requests succeeded when it failed.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub background: BTreeMap<u64, BTreeMap<String, u64>>,
-    /// The signature of a failed test or assertion. It is stored here because `Regression` is a public type that can't
-    /// get new fields.
+    /// The signature of a failed test or assertion. Earlier releases would refuse a regression file with this key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub signature: Option<Signature>,
 }

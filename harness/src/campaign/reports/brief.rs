@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use super::report::{
-    closing_line, commands_in, failed_item_lines, first_at_same_step, headline_at, next_steps, violated_promise,
+    closing_line, commands, failed_item_lines, first_at_same_step, headline_at, next_steps, violated_promise,
 };
 use super::summary::{FailureSummary, Summary};
 use super::{coverage, explored, other_wordings};
@@ -99,7 +99,7 @@ fn failure(summary: &Summary, position: usize, folder: &Path) -> String {
     for line in lines {
         let _ = writeln!(text, "  {}", wrap(&harmless(&line), 4));
     }
-    text.extend(commands_in(summary, failure, folder).first().map(|explain| format!("  {explain}\n")));
+    text.extend(commands(summary, failure, folder).first().map(|explain| format!("  {explain}\n")));
     text
 }
 

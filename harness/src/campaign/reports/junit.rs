@@ -42,7 +42,7 @@ pub fn junit(summary: &Summary, folder: &Path) -> String {
         let first = failure.runs.first().map_or(String::new(), |run| format!("seed {}, run {run}\n", failure.seed));
         let data = super::report::data_directory(failure, folder).map(|data| format!("data directory: {data}"));
         let command =
-            Vec::from_iter(super::report::commands_in(summary, failure, folder).into_iter().chain(data)).join("\n");
+            Vec::from_iter(super::report::commands(summary, failure, folder).into_iter().chain(data)).join("\n");
         let text = format!("{}\n{}\n{first}{command}", headline(failure), details(failure));
         // The regression's name stays the same from one campaign to the next, so CI can follow the test.
         let name = failure.regression.clone().unwrap_or_else(|| format!("{} ({})", failure.property, failure.shape));

@@ -11,7 +11,7 @@ use super::explored;
 use super::matrix::Matrix;
 use super::other_wordings;
 use super::report::{
-    closing_line, commands_in, failed_item_lines, first_at_same_step, headline_at, kept_as as regression_note,
+    closing_line, commands, failed_item_lines, first_at_same_step, headline_at, kept_as as regression_note,
     triage_note, violated_promise,
 };
 use super::summary::{CellSummary, Summary};
@@ -123,7 +123,7 @@ fn failure(summary: &Summary, position: usize, folder: &Path) -> Html {
                 p { a href=(format!("./{run_folder}/report.html")) { "Why it is wrong" } }
             }
         }
-        @for command in commands_in(summary, failure, folder) { p { code { (safe_text(&command)) } } }
+        @for command in commands(summary, failure, folder) { p { code { (safe_text(&command)) } } }
         (other_wordings::markup(summary, position, folder))
     }
 }

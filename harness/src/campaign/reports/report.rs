@@ -17,12 +17,12 @@ use super::explored;
 use super::matrix::Matrix;
 use super::summary::{CellSummary, FailureSummary, Summary};
 use crate::campaign::pool::disk_quota;
-use crate::campaign::records::entry::Entries;
+use crate::campaign::records::entries::Entries;
 use crate::campaign::records::folder::regressions_of;
 use crate::campaign::records::line_state::{MarkReason, RetryState, TriageState};
 use crate::campaign::records::record::{Line, RetryOutcome};
 use crate::campaign::records::status::RunMark;
-use crate::campaign::records::{journal, migration, reached};
+use crate::campaign::records::{journal, reached};
 use crate::campaign::regression::earlier;
 use crate::campaign::regression::regressions::NEEDS_FAULTS;
 use crate::campaign::reports::summary::UNSTARTED;
@@ -203,7 +203,7 @@ pub(super) fn next_steps(summary: &Summary, folder: &Path) -> String {
 }
 
 fn retry_never_started(entries: &Entries, regression: &str) -> bool {
-    entries.regressions().any(|(line, state)| line.name == regression && state == RetryState::NeverStarted)
+    entries.regressions().any(|line| line.name == regression && line.state == RetryState::NeverStarted)
 }
 
 /// The verdict in capitals, followed by the failures or else by what was tested.
@@ -367,13 +367,7 @@ pub fn kept_as(failure: &FailureSummary) -> Option<String> {
 }
 
 /// The commands that show and repeat a failure. `folder` is that of the campaign, as seen from where it began.
-pub fn commands(failure: &FailureSummary, folder: &Path) -> Vec<String> {
-    // Without a summary, the triage's state is parsed from the failure's note. `true` includes `temblor replay`.
-    suggested_commands(failure, folder, &migration::triage_state(&failure.unshrunk, failure.reproduced.is_some()), true)
-}
-
-/// Like [`commands`], for a failure of this summary.
-pub(crate) fn commands_in(summary: &Summary, failure: &FailureSummary, folder: &Path) -> Vec<String> {
+pub(crate) fn commands(summary: &Summary, failure: &FailureSummary, folder: &Path) -> Vec<String> {
     suggested_commands(failure, folder, &summary.triage_of(failure), true)
 }
 

@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use super::report::{closing, commands_in, details, earlier, news, plain};
+use super::report::{closing, commands, details, earlier, news, plain};
 use super::summary::Summary;
 use crate::host::text::harmless;
 
@@ -41,8 +41,7 @@ pub fn annotations(summary: &Summary, folder: &Path) -> String {
     let shown = if more > 0 { ANNOTATIONS_MAX - 1 } else { summary.failures.len() };
     for failure in &summary.failures[..shown] {
         let title = format!("{} violated {} ({})", failure.system, failure.property, news(failure));
-        let show =
-            commands_in(summary, failure, folder).first().map_or(String::new(), |command| format!("\n{command}"));
+        let show = commands(summary, failure, folder).first().map_or(String::new(), |command| format!("\n{command}"));
         let message = format!("{}\n{}{show}", failure.sentence, details(failure));
         let _ = writeln!(text, "::error title={}::{}", property(&title), data(&message));
     }

@@ -11,17 +11,17 @@ mod verdict;
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
+use serde_json::json;
 
 use self::cells::{any_workload, matrix, without_run};
 use self::failed_starts::Schedule;
 use super::coverage::unreached;
 use crate::campaign::pool::disk_quota::DroppedLine;
-use crate::campaign::records::entry::{Entries, Runs, total};
+use crate::campaign::records::entries::{Entries, Runs, total};
 pub use crate::campaign::records::failure_summary::FailureSummary;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::line_state::{MarkReason, RetryState, TriageState};
-use crate::campaign::records::migration;
 use crate::campaign::records::outline::Outline;
 use crate::campaign::records::reached::{Reached, Unreached};
 use crate::campaign::records::record::dropped;
@@ -76,7 +76,7 @@ pub struct Summary {
     /// The planted bugs that the campaign had to find.
     pub canaries: Vec<CanaryLine>,
     /// Failures of earlier campaigns.
-    #[serde(serialize_with = "crate::campaign::records::migration::with_marks")]
+    #[serde(serialize_with = "with_marks")]
     pub regressions: Vec<RegressionLine>,
     /// The combinations that were skipped, because they are outside a system's fault model.
     pub left_out: Vec<String>,
@@ -200,13 +200,8 @@ impl CellSummary {
 }
 
 impl Summary {
-    /// Computes the summary from the lines of a campaign's shards.
-    pub fn new(outline: &Outline, seed: u64, lines: &[Line], shards: &[Shard]) -> Self {
-        Self::of_entries(outline, seed, &migration::entries(lines), shards)
-    }
-
-    /// Like [`Summary::new`], for entries: lines with the typed state behind their sentences.
-    pub(crate) fn of_entries(outline: &Outline, seed: u64, entries: &Entries, shards: &[Shard]) -> Self {
+    /// Computes the summary from the journal of a campaign's shards.
+    pub(crate) fn new(outline: &Outline, seed: u64, entries: &Entries, shards: &[Shard]) -> Self {
         let lines = entries.lines();
         // Each element is a journal line with the number of runs that it stands for.
         let all = entries.runs();
@@ -295,9 +290,8 @@ impl Summary {
         let mut triages = self.matrix.iter().flat_map(|cell| &cell.reached).flat_map(|reached| &reached.triages);
         match triages.find(|triage| Some(triage.failure) == position) {
             Some(triage) => triage.state.clone(),
-            // No state is stored if the note on shrinking (`unshrunk`) is empty, or an earlier release wrote the
-            // summary. Derive it from the note's text.
-            None => migration::triage_state(&failure.unshrunk, failure.reproduced.is_some()),
+            // No state is stored if the note on shrinking (`unshrunk`) is empty.
+            None => TriageState::without_note(failure.reproduced.as_deref()),
         }
     }
 
@@ -385,17 +379,35 @@ fn regressions(entries: &Entries, shards: &[Shard]) -> Vec<RegressionLine> {
     // The most informative line is sorted last, and wins: a
     // result, or else a reason other than "another shard".
     let mut all = Vec::from_iter(entries.regressions());
-    all.stable_sort_by_key(|(line, state)| (line.outcome != RetryOutcome::NotRun, *state != RetryState::OtherShard));
+    all.stable_sort_by_key(|line| (line.outcome != RetryOutcome::NotRun, line.state != RetryState::OtherShard));
 
     let has_all_shards = shards.len() > 1 && shards.len() as u64 == shards[0].of;
-    last_by_name(all.into_iter().map(|(line, state)| {
+    last_by_name(all.into_iter().map(|line| {
         let mut line = line.clone();
-        if state == RetryState::OtherShard && has_all_shards {
+        if line.state == RetryState::OtherShard && has_all_shards {
             // Unlike `NotRun`, `Untried` means that this campaign should have run the plan.
             line.outcome = RetryOutcome::Untried;
             line.why = "no shard ran it; all shards need the same regressions".to_owned();
         }
         (line.name.clone(), line)
+    }))
+}
+
+/// Writes the regressions of a summary without the journal's `state`, and with the first release's fields, which
+/// scripts may read.
+fn with_marks<S: Serializer>(lines: &[RegressionLine], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(lines.iter().map(|line| {
+        let mut fields = json!(line);
+        fields.as_object_mut().expect("a line is an object").remove("state");
+        fields["system"] = json!(line.identity.system);
+        fields["property"] = json!(line.identity.symptom.property);
+        fields["mark"] = json!(match line.outcome {
+            RetryOutcome::Fails | RetryOutcome::FailsOtherwise => RunMark::Violation,
+            RetryOutcome::Fixed | RetryOutcome::NotSeen => RunMark::Ok,
+            RetryOutcome::Unclear => RunMark::DidNotRun,
+            RetryOutcome::NotRun | RetryOutcome::Untried => RunMark::NoVerdict,
+        });
+        fields
     }))
 }
 

@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use super::learned::{self, FILE_MAX, Learned, OF_SHARD};
 use super::report::{FILE, ITEMS, SearchReport};
-use crate::campaign::records::entry::Entries;
+use crate::campaign::records::entries::Entries;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::host::files::{read_text, read_within};
 use crate::runner::sources::worklist::Row;

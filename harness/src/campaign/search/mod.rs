@@ -29,7 +29,7 @@ use anyhow::Result;
 use temblor_workloads::faults::{class_of, name_of as fault_name};
 use temblor_workloads::plan::{Crash, Fault, Kind, Plan};
 
-use crate::campaign::records::entry::Entries;
+use crate::campaign::records::entries::Entries;
 use crate::campaign::records::folder::{self, CampaignFolder};
 use crate::campaign::records::reached::RunItem;
 use crate::campaign::records::record::RunLine;

@@ -21,7 +21,7 @@ use super::learned::{Learned, OF_SHARD};
 use super::source::memory_name;
 use super::status::clock;
 use super::{InvalidDraw, Searcher, State, omissions};
-use crate::campaign::records::entry::{Entries, Runs};
+use crate::campaign::records::entries::{Entries, Runs};
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::record::Line;
 use crate::campaign::records::status::RunMark;

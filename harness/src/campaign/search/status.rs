@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::campaign::records::entry::Runs;
+use crate::campaign::records::entries::Runs;
 use crate::campaign::records::reached::in_brief;
 use crate::host::terminal::{can_show_status, progress, status};
 use crate::host::text::counted;

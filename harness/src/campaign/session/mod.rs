@@ -19,7 +19,7 @@ use crate::campaign::journal::{self, Journal};
 use crate::campaign::pool::{CampaignContext, WorkerPool, run_bytes};
 use crate::campaign::quota::Quota;
 use crate::campaign::record::{Began, Ended, Line};
-use crate::campaign::records::entry::Entries;
+use crate::campaign::records::entries::Entries;
 use crate::campaign::records::run_numbers::RunNumbers;
 use crate::campaign::regression::retry_runner::RetryRunner;
 use crate::campaign::search::Searcher;
@@ -46,7 +46,7 @@ const SEARCH_WIDTH_MAX: usize = 128;
 pub(crate) fn run(context: &CampaignContext<'_>, announce: impl FnOnce()) -> Result<(Entries, Option<anyhow::Error>)> {
     let CampaignContext { definition, folder, shard, .. } = context;
     // If another process holds the journal, nothing in the folder may be touched.
-    let journal = Journal::lock(&folder.journal())?;
+    let journal = Journal::open(&folder.journal())?;
     let searcher = Searcher::open(definition, folder, *shard)?;
     folder.make_scratch()?;
     announce();
@@ -110,7 +110,7 @@ fn run_steps(context: &CampaignContext<'_>, searcher: Option<&Searcher>, mut jou
     let entries = journal.entries().clone();
     let lines = entries.lines();
     let time = time.zip(retry_share).map(|(time, retry_share)| time.saturating_sub(begun.elapsed().min(retry_share)));
-    let pool = WorkerPool::from_entries(context, journal, &entries, width, time.zip(until))
+    let pool = WorkerPool::new(context, journal, &entries, width, time.zip(until))
         .with_quota(Quota::open(context.folder, lines)?)
         .with_searcher(searcher)
         .with_pace(first_width(context.definition, usual), usual)

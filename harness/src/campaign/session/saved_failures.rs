@@ -19,7 +19,7 @@ use crate::campaign::journal::Journal;
 use crate::campaign::outline::Outline;
 use crate::campaign::pool::CampaignContext;
 use crate::campaign::record::{Line, RegressionLine, RetryOutcome};
-use crate::campaign::records::entry::{Entries, Entry};
+use crate::campaign::records::entries::Entries;
 use crate::campaign::records::line_state::RetryState;
 use crate::campaign::regression::remembered::{self, Scope};
 use crate::campaign::regression::retry_policy::{RetryEffort, RetryPolicy};
@@ -132,8 +132,7 @@ fn record_retry(
 ) -> Result<()> {
     // `FailsOtherwise`: the plan now shows a different failure, which may hide the saved one.
     let is_violation = matches!(line.outcome, RetryOutcome::Fails | RetryOutcome::FailsOtherwise);
-    let state = if policy.has_failed_to_start { RetryState::NeverStarted } else { RetryState::Other };
-    journal.append_entry(&Entry::regression(line, state))?;
+    journal.append(&Line::Regression(line))?;
 
     // The regressions may be read-only, and the verdict stands without these files.
     let saved = policy.save(&context.definition.regressions);
@@ -174,7 +173,7 @@ fn due<'a>(
         }
         match nearest {
             Some((Scope::Applies, cell)) if is_own => due.push((regression, cell)),
-            _ => journal.append_entry(&skipped_entry(context, &regression, nearest))?,
+            _ => journal.append(&Line::Regression(skipped_line(context, &regression, nearest)))?,
         }
     }
 
@@ -184,7 +183,11 @@ fn due<'a>(
 }
 
 /// The journal entry of a regression that this shard does not try. `nearest` is the best cell of its system, if any.
-fn skipped_entry(context: &CampaignContext<'_>, regression: &Regression, nearest: Option<(Scope, &Cell)>) -> Entry {
+fn skipped_line(
+    context: &CampaignContext<'_>,
+    regression: &Regression,
+    nearest: Option<(Scope, &Cell)>,
+) -> RegressionLine {
     let mut line = match (nearest, regression.system()) {
         (Some((scope, _)), _) => unrun_line(regression, RetryOutcome::NotRun, why_not(scope)),
         // The folder of a search has only failures of its own system.
@@ -203,8 +206,10 @@ fn skipped_entry(context: &CampaignContext<'_>, regression: &Regression, nearest
         line.identity.system += ", out of scope";
     }
 
-    let state = if matches!(nearest, Some((Scope::Applies, _))) { RetryState::OtherShard } else { RetryState::Other };
-    Entry::regression(line, state)
+    if matches!(nearest, Some((Scope::Applies, _))) {
+        line.state = RetryState::OtherShard;
+    }
+    line
 }
 
 /// Whether this campaign tried or found a failure before it was resumed.
@@ -293,12 +298,13 @@ fn unrun_line(regression: &Regression, result: RetryOutcome, why: &str) -> Regre
         outcome: result,
         is_changed: false,
         why: why.to_owned(),
+        state: RetryState::Other,
     }
 }
 
 /// Updates the regressions after the last run. The first `earlier_lines` of the journal are from earlier invocations.
 pub(super) fn update_regressions(context: &CampaignContext<'_>, entries: &Entries, earlier_lines: usize) -> Result<()> {
-    let summary = Summary::of_entries(&Outline::of(context.definition), context.seed, entries, &[context.shard]);
+    let summary = Summary::new(&Outline::of(context.definition), context.seed, entries, &[context.shard]);
     let written = Vec::from_iter(entries.lines()[earlier_lines..].iter().filter_map(|line| match line {
         Line::Triage(triage) if triage.is_new => triage.regression.as_ref(),
         _ => None,
@@ -382,6 +388,7 @@ fn save_from_retry(
         violation: failure.shape.clone(),
         shape: symptom.shape.clone(),
         sentence: failure.sentence.clone(),
+        recovered: Default::default(),
         // Reset the old failure's program hash, failure rate, symptoms, need for faults, and count of earlier fixes.
         program: None,
         found: None,

@@ -187,7 +187,7 @@ impl Project {
             lines.extend(journal::read(&folder.journal()).unwrap());
             remembered::copy(&folder.below("regressions"), &self.saved(), |_| of > 1).unwrap();
         }
-        Exit::of_code(Summary::new(&Outline::of(&definition), 1, &lines, &shards).exit)
+        Exit::of_code(Summary::new(&Outline::of(&definition), 1, &lines.iter().cloned().collect(), &shards).exit)
     }
 
     fn session(&self, definition: &Definition, shard: Shard, retries: &RetryRunner<'_>) -> CampaignFolder {
@@ -207,7 +207,7 @@ impl Project {
         let folder = CampaignFolder::create(definition.regressions.parent().unwrap(), "", &invocation).unwrap();
         let context =
             CampaignContext { definition, seed: 1, folder: &folder, shard, interrupts: retries.interrupts.clone() };
-        let (mut journal, _) = Journal::open(&folder.journal()).unwrap();
+        let mut journal = Journal::open(&folder.journal()).unwrap();
         try_regressions(&context, &mut journal, &[], retries).unwrap();
         let held =
             RunLine { mark: RunMark::Ok, ..RunLine::failed(shard.number, &definition.cells[0], &Plan::default(), "") };

@@ -13,14 +13,14 @@ mod group;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::campaign::records::entry::{Entries, Runs};
+use crate::campaign::records::entries::{Entries, Runs};
 use crate::campaign::records::failure_summary::FailureSummary;
 use crate::campaign::records::identity::{Identity, Symptom, Trouble, split_error};
 use crate::campaign::records::line_state::TriageState;
-use crate::campaign::records::migration::{self, UNRECORDED};
+use crate::campaign::records::migration::UNRECORDED;
 use crate::campaign::records::reached::{FailedItems, FailureTriage, Wording};
 use crate::campaign::records::record::dropped;
-use crate::campaign::records::record::{FailureLine, Line, RegressionLine, RetryOutcome, RunLine, TriageLine};
+use crate::campaign::records::record::{FailureLine, RegressionLine, RetryOutcome, RunLine, TriageLine};
 use crate::host::sort::StableSort;
 use crate::runner::engine::cause::{Cause, Likeness};
 use crate::store::ranking::is_outage;
@@ -36,8 +36,6 @@ struct Case<'a> {
     /// The failure that this case is about. A run may have several.
     cause: Cause,
     triage: Option<&'a TriageLine>,
-    /// How far the triage has got.
-    state: Option<&'a TriageState>,
     /// Whether the run's folder was removed, or never kept.
     is_dropped: bool,
 }
@@ -56,13 +54,6 @@ struct Group<'a> {
     regressions: Vec<&'a RegressionLine>,
 }
 
-/// The distinct failures: new ones first, then those that resemble a regression whose plan passed, and last those that
-/// only their old plan shows. Each part ends with its crashes and outages, and is otherwise in the order of the runs.
-pub fn failures(runs: &[&RunLine], lines: &[Line], regressions: &[RegressionLine]) -> Vec<FailureSummary> {
-    let runs = Vec::from_iter(runs.iter().map(|line| Runs { line, count: 1 }));
-    distinct_failures(&runs, &migration::entries(lines), regressions).failures
-}
-
 /// The distinct failures of a campaign, and further facts that refer to them by their positions.
 #[derive(Default)]
 pub(crate) struct DistinctFailures {
@@ -79,13 +70,13 @@ pub(crate) struct Example<'a> {
     pub run: &'a RunLine,
     pub cause: Cause,
     pub line: &'a TriageLine,
-    pub state: &'a TriageState,
     /// Set only by `outliers`: the classes of faults that explain the known bug. If the run fails without them, it has
     /// another bug.
     pub explaining_classes: Vec<String>,
 }
 
-/// Like [`failures`], with the items that showed them, their further wordings, and how far their triage has got.
+/// The distinct failures: new ones first, then those that resemble a regression whose plan passed, and last those that
+/// only their old plan shows. Each part ends with its crashes and outages, and is otherwise in the order of the runs.
 pub(crate) fn distinct_failures(
     runs: &[Runs<'_>],
     entries: &Entries,
@@ -93,8 +84,8 @@ pub(crate) fn distinct_failures(
 ) -> DistinctFailures {
     let groups = groups(runs, entries, regressions);
     let mut all = Vec::from_iter(groups.iter().map(|group| (group.summary(regressions), group)));
-    // The order is that of `failures`. `back` names a regression that the failure resembles, and a count of zero means
-    // that only a saved plan showed it.
+    // `back` names a regression that the failure resembles, and a count of zero means that only
+    // a saved plan showed it.
     all.stable_sort_by_key(|(failure, _)| {
         let first_run = failure.runs.iter().min().copied();
         (!failure.is_new, failure.back.is_none(), failure.count == 0, is_outage(&failure.property), first_run)
@@ -111,16 +102,16 @@ pub(crate) fn distinct_failures(
         distinct.wordings.extend(group.wordings(position, &failure.sentence));
         // `unshrunk` is a note on why the failure was not shrunk, and what is known instead.
         if !failure.unshrunk.is_empty()
-            && let Some(Case { run, state: Some(state), .. }) = group.cases.first()
+            && let Some(Case { run, triage: Some(triage), .. }) = group.cases.first()
         {
-            distinct.triages.push(FailureTriage { failure: position, run: run.number(), state: (*state).clone() });
+            distinct.triages.push(FailureTriage { failure: position, run: run.number(), state: triage.state.clone() });
         }
         distinct.failures.push(failure);
     }
 
     // Add the failures that only appeared while another was replayed.
-    for (line, state) in entries.triages() {
-        for other in &state.replay_failures {
+    for line in entries.triages() {
+        for other in &line.state.replay_failures {
             // A later run may have had it too.
             if distinct.failures.iter().all(|listed| listed.regression.as_ref() != Some(&other.regression)) {
                 distinct.failures.push(group::of_replay(line.run_number(), other));
@@ -156,7 +147,7 @@ pub(crate) fn examples(entries: &Entries) -> Vec<Example<'_>> {
 /// The next outlier of each failure: a run that may fail without a fault that the failure was shown to need, and so may
 /// have another bug.
 pub(crate) fn outliers(entries: &Entries) -> Vec<Example<'_>> {
-    if entries.triages().all(|(_, state)| state.needed_faults.is_empty()) {
+    if entries.triages().all(|triage| triage.state.needed_faults.is_empty()) {
         return Vec::new();
     }
 
@@ -175,9 +166,9 @@ fn cases<'a>(runs: &[Runs<'a>], entries: &'a Entries) -> Vec<Case<'a>> {
     // A run's failures differ by the error at the end of their `shape`. A later line about the same failure replaces
     // the earlier one.
     let mut triages = BTreeMap::new();
-    for (triage, state) in entries.triages() {
+    for triage in entries.triages() {
         let (_, error) = split_error(&triage.shape);
-        triages.insert((triage.run_number(), error.map(str::to_owned)), (triage, state));
+        triages.insert((triage.run_number(), error.map(str::to_owned)), triage);
     }
     // The disk quota removes either a run's whole folder (`is_whole`), or only its nodes' data.
     let dropped: BTreeSet<u64> =
@@ -188,8 +179,8 @@ fn cases<'a>(runs: &[Runs<'a>], entries: &'a Entries) -> Vec<Case<'a>> {
         let Some(failure) = &run.failure else { continue };
         let is_dropped = dropped.contains(&run.number()) || run.is_repeat();
         for cause in run.causes() {
-            let (triage, state) = triages.get(&(run.number(), cause.error.clone())).copied().unzip();
-            cases.push(Case { run, count, failure, cause, triage, state, is_dropped });
+            let triage = triages.get(&(run.number(), cause.error.clone())).copied();
+            cases.push(Case { run, count, failure, cause, triage, is_dropped });
         }
     }
     cases
@@ -339,14 +330,13 @@ impl Occurrence<'_> {
 }
 
 impl<'a> Case<'a> {
+    /// How far the case's triage has got.
+    fn state(&self) -> Option<&'a TriageState> {
+        Some(&self.triage?.state)
+    }
+
     fn into_example(self) -> Option<Example<'a>> {
-        Some(Example {
-            run: self.run,
-            cause: self.cause,
-            line: self.triage?,
-            state: self.state?,
-            explaining_classes: Vec::new(),
-        })
+        Some(Example { run: self.run, cause: self.cause, line: self.triage?, explaining_classes: Vec::new() })
     }
 
     /// Whether a fault of each of these classes had an effect.
@@ -360,7 +350,7 @@ impl<'a> Case<'a> {
 
     /// Whether the most suspicious faults of the run have been tried alone.
     fn is_isolated(&self) -> bool {
-        self.state.is_some_and(|state| state.is_isolated)
+        self.state().is_some_and(|state| state.is_isolated)
     }
 
     /// The name that an exploration gave this failure. `None` for a crash, since crashes differ only by their errors.
@@ -371,7 +361,7 @@ impl<'a> Case<'a> {
 
     /// The explored cause, if the regression had no saved plan for it before this run (`is_first_in_situation`).
     fn new_explored_cause(&self) -> Option<&str> {
-        if self.state?.is_first_in_situation { self.explored_cause() } else { None }
+        if self.state()?.is_first_in_situation { self.explored_cause() } else { None }
     }
 
     /// Whether the run's causes were recorded, as they are for real systems and the user's programs.

@@ -22,9 +22,10 @@ use super::causes::{Example, examples, outliers};
 use super::longer_wait::{LongerWait, depends_on_wait};
 use super::{failure_rate_note, is_shrunk_later, other_failure, replays};
 use crate::campaign::records::context::CampaignContext;
-use crate::campaign::records::entry::{Entries, Entry};
+use crate::campaign::records::entries::Entries;
 use crate::campaign::records::journal::Journal;
-use crate::campaign::records::line_state::{NO_LONGER_WAIT, Replays, Shrinking, TriageState};
+use crate::campaign::records::line_state::{NO_LONGER_WAIT, Replays, Shrinking};
+use crate::campaign::records::record::Line;
 use crate::campaign::records::record::{RunLine, TriageLine};
 use crate::campaign::regression::regressions::{self, Regression};
 use crate::campaign::regression::rerun::{Examination, TimeLeft};
@@ -65,10 +66,8 @@ struct PendingFailure<'a> {
     /// The journal's line for the failed run.
     run: &'a RunLine,
     cause: Cause,
-    /// What the reports show of the failure.
+    /// What the reports show of the failure, and which stages are done.
     line: TriageLine,
-    /// Which stages are done, and their notes.
-    state: TriageState,
     /// The saved failure. Its `found` has the counts of the replays, once any has had a verdict. `percent()` is the
     /// share that failed.
     regression: Regression,
@@ -80,7 +79,7 @@ struct PendingFailure<'a> {
 }
 
 /// Writes a regression and appends its line to the journal, under a lock that protects both.
-pub(crate) type Save<'s> = dyn Fn(Option<&Regression>, &Entry) -> Result<()> + Sync + 's;
+pub(crate) type Save<'s> = dyn Fn(Option<&Regression>, &Line) -> Result<()> + Sync + 's;
 
 /// Runs all stages of [`follow_up`], after the campaign's last run.
 pub(crate) fn follow_up_rest(
@@ -90,12 +89,12 @@ pub(crate) fn follow_up_rest(
     pool: &Pool,
 ) -> Result<()> {
     let journal = Mutex::new(journal);
-    let save = |regression: Option<&Regression>, entry: &Entry| {
+    let save = |regression: Option<&Regression>, line: &Line| {
         let mut journal = journal.lock().expect("a panic ends the process");
         if let Some(regression) = regression {
             regression.write(&context.definition.regressions)?;
         }
-        journal.append_entry(entry)
+        journal.append(line)
     };
 
     for stage in Stage::ALL {
@@ -120,7 +119,7 @@ pub(crate) fn follow_up(
     // With a deadline, the next two stages catch up on replays, since earlier failures may have used up their time.
     if stage == Stage::Replay || stage < Stage::ShrinkOutages && until.is_some() {
         let (replayed, mut new): (Vec<_>, Vec<_>) =
-            pending.into_iter().partition(|failure| failure.state.is_replayed || failure.is_outlier);
+            pending.into_iter().partition(|failure| failure.line.state.is_replayed || failure.is_outlier);
         new.sort_by_key(|failure| is_outage(&failure.cause.property));
         in_batches(&mut new, pool, &|failure, pool, _| {
             if failure.measure_failure_rate(until, pool)? { failure.save(save) } else { Ok(()) }
@@ -155,7 +154,7 @@ fn pending_failures<'a>(
     let saved = regressions::load_for(&context.definition.cells, &context.definition.regressions)?;
     let mut pending = Vec::new();
     for example in examples(entries) {
-        let state = example.state;
+        let state = &example.line.state;
         // The failure still waits for its replays, or has had them and waits to be shrunk.
         if state.replays == Replays::Pending || state.is_replayed && state.shrinking == Shrinking::Pending {
             pending.extend(PendingFailure::new(context, example, &saved));
@@ -195,18 +194,9 @@ fn in_batches(pending: &mut [PendingFailure<'_>], pool: &Pool, work: &Work<'_>) 
 impl<'a> PendingFailure<'a> {
     /// Pairs an example with its regression; `None` if that is not among the `saved` ones.
     fn new(context: &'a CampaignContext<'a>, example: Example<'a>, saved: &[Regression]) -> Option<Self> {
-        let Example { run, cause, line, state, explaining_classes } = example;
+        let Example { run, cause, line, explaining_classes } = example;
         let regression = saved.iter().find(|regression| line.regression == Some(regression.name()))?.clone();
-        Some(Self {
-            context,
-            run,
-            cause,
-            line: line.clone(),
-            state: state.clone(),
-            regression,
-            is_outlier: false,
-            explaining_classes,
-        })
+        Some(Self { context, run, cause, line: line.clone(), regression, is_outlier: false, explaining_classes })
     }
 
     fn cell(&self) -> &'a Cell {
@@ -221,29 +211,29 @@ impl<'a> PendingFailure<'a> {
     /// Saves the progress so far. An outlier only gets a line, because the regression belongs to the example.
     fn save(&mut self, save: &Save<'_>) -> Result<()> {
         if self.is_outlier {
-            return save(None, &Entry::triage(self.line.clone(), self.state.clone()));
+            return save(None, &Line::Triage(self.line.clone()));
         }
 
         // Bring the line up to date with the regression's plan and failure rate, and rebuild its note for the reports.
         // The last part says so if the failure had no saved plan for this run's situation.
-        self.state.is_replayed = true;
+        self.line.state.is_replayed = true;
         self.line.learn(&self.regression);
-        self.state.replays = replays(&self.regression);
+        self.line.state.replays = replays(&self.regression);
         self.line.unshrunk = failure_rate_note(&self.regression)
             + &self.control_note()
-            + &self.state.longer_wait
-            + &self.state.shrinking_note
-            + self.state.situation_note();
-        save(Some(&self.regression), &Entry::triage(self.line.clone(), self.state.clone()))
+            + &self.line.state.longer_wait
+            + &self.line.state.shrinking_note
+            + self.line.state.situation_note();
+        save(Some(&self.regression), &Line::Triage(self.line.clone()))
     }
 
     /// Whether this stage shrinks the failure. Its failure rate must be known, and it is isolated only once. Only a
     /// search with a time limit and a budget for shrinking shrinks at all (`is_shrunk_later`).
     fn can_shrink(&self, stage: Stage) -> bool {
-        if stage == Stage::Isolate && self.state.is_isolated {
+        if stage == Stage::Isolate && self.line.state.is_isolated {
             return false;
         }
-        let has_rate = (self.state.is_replayed || self.is_outlier) && self.regression.found.is_some();
+        let has_rate = (self.line.state.is_replayed || self.is_outlier) && self.regression.found.is_some();
         has_rate && is_shrunk_later(self.context, self.cell())
     }
 
@@ -324,7 +314,7 @@ impl<'a> PendingFailure<'a> {
             return Ok(None);
         };
         for (cause, replay) in &examination.others {
-            self.state.replay_failures.extend(other_failure::save(
+            self.line.state.replay_failures.extend(other_failure::save(
                 self.context,
                 self.run.number(),
                 cell,
@@ -346,7 +336,7 @@ impl<'a> PendingFailure<'a> {
         let is_wanted = cell.search.is_some() && self.regression.found.is_some() && depends_on_wait(&self.cause);
         // Data that no replica has is not late, but gone.
         let is_loss = self.regression.symptoms.iter().any(|symptom| symptom.property == "acknowledged-survives");
-        is_wanted && !is_loss && self.state.longer_wait.is_empty()
+        is_wanted && !is_loss && self.line.state.longer_wait.is_empty()
     }
 
     /// Finds out whether the system was slow or stuck. Returns whether it has tried.
@@ -368,7 +358,7 @@ impl<'a> PendingFailure<'a> {
             goes_on: &|| !self.context.is_interrupted(),
         };
         let finding = self.failed_run().and_then(|failed_run| wait.run(&failed_run));
-        self.state.longer_wait = finding.unwrap_or_else(|error| format!("{NO_LONGER_WAIT}: {error:#}")) + "; ";
+        self.line.state.longer_wait = finding.unwrap_or_else(|error| format!("{NO_LONGER_WAIT}: {error:#}")) + "; ";
         Ok(true)
     }
 }

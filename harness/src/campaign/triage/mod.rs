@@ -20,14 +20,13 @@ use anyhow::Result;
 use temblor_workloads::chance::of_bytes;
 use temblor_workloads::plan::Plan;
 
-use self::follow_up::follow_up_rest;
 use self::virtual_plan::{Obstacle, VirtualPlan, smallest};
 use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::folder::{CampaignFolder, before};
 use crate::campaign::records::identity::{Identity, Symptom, Tries, is_same_system, with_error};
-use crate::campaign::records::journal::{self, Journal};
+use crate::campaign::records::journal;
 use crate::campaign::records::line_state::{Replays, Shrinking, TriageState};
-use crate::campaign::records::record::{FailureLine, RetryOutcome, TriageLine, has_causes};
+use crate::campaign::records::record::{RetryOutcome, TriageLine, has_causes};
 use crate::campaign::records::shape::shape;
 use crate::campaign::regression::regressions::{self, Regression};
 use crate::campaign::regression::remembered::{Scope, scope};
@@ -38,7 +37,6 @@ use crate::executor::processes::Interrupts;
 use crate::host::text::counted;
 use crate::report::violations::limit_of;
 use crate::runner::engine::cause::Cause;
-use crate::runner::engine::pool::Pool;
 use crate::runner::engine::shrink::Limit;
 use crate::runner::replay::PastRun;
 use crate::runner::trial::Failure;
@@ -63,29 +61,15 @@ pub struct Triaged {
 /// The result of retrying each regression in this campaign, by its name.
 pub type RetryResults = BTreeMap<String, RetryOutcome>;
 
-/// Triages the failure of the run with this number, which must have a folder.
-///
-/// # Errors
-/// The run's folder can't be read or written.
-pub fn triage(
+/// Triages one failure of the run with this number, which must have a folder. No plan is tried after the `deadline`.
+pub(crate) fn triage(
     context: &CampaignContext<'_>,
     run_number: u64,
     cell: &Cell,
-    failed: &FailureLine,
-    retry_results: &RetryResults,
-) -> Result<Triaged> {
-    triage_of_cause(context, (run_number, cell), &failed.cause(), retry_results, None).map(|(triaged, _)| triaged)
-}
-
-/// Like [`triage`] for one `Cause`: a single failure of the run, with its property, shape and any error message. Also
-/// returns the state for the journal. No plan is tried after the `deadline`.
-pub(crate) fn triage_of_cause(
-    context: &CampaignContext<'_>,
-    (run_number, cell): (u64, &Cell),
     cause: &Cause,
     retry_results: &RetryResults,
     deadline: Option<Instant>,
-) -> Result<(Triaged, TriageState)> {
+) -> Result<Triaged> {
     let folder = context.folder.below(&CampaignFolder::run(run_number));
     let past = PastRun::open(&folder)?;
     let scratch = context.scratch()?;
@@ -95,7 +79,6 @@ pub(crate) fn triage_of_cause(
         sentence: cause.sentence.clone(),
         ..TriageLine::default()
     };
-    let mut state = TriageState::default();
 
     let limit =
         Limit { plans: Some(context.definition.shrink), until: deadline, interrupts: context.interrupts.clone() };
@@ -105,20 +88,20 @@ pub(crate) fn triage_of_cause(
             // Only finished shrinking shows that the remaining faults are needed.
             if deadline.is_none_or(|deadline| Instant::now() < deadline) {
                 regression.needs_faults = !regression.plan.faults.is_empty();
-                state.set_shrinking(Shrinking::Finished, "");
+                line.state.set_shrinking(Shrinking::Finished, "");
             } else {
-                state.set_shrinking(Shrinking::Unfinished, UNFINISHED);
+                line.state.set_shrinking(Shrinking::Unfinished, UNFINISHED);
             }
             // The field `unshrunk` holds the note on replays and shrinking that the reports show.
-            line.unshrunk.clone_from(&state.shrinking_note);
+            line.unshrunk.clone_from(&line.state.shrinking_note);
             regression
         }
         VirtualPlan::None(obstacle) => {
             // Save the whole plan, unless this failure has a regression already.
             let regression = new_regression(context, cell, cause, Executor::Processes, past.plan.clone());
             let regression = find_saved(context, cell, &regression, retry_results)?.unwrap_or(regression);
-            state = state_on_processes(&regression, &obstacle, is_shrunk_later(context, cell));
-            line.unshrunk = failure_rate_note(&regression) + &state.shrinking_note;
+            line.state = state_on_processes(&regression, &obstacle, is_shrunk_later(context, cell));
+            line.unshrunk = failure_rate_note(&regression) + &line.state.shrinking_note;
             regression
         }
     };
@@ -127,7 +110,7 @@ pub(crate) fn triage_of_cause(
     line.learn(&regression);
     line.sentence.extend(limit_of(&folder).map(|limit| format!("; {limit}")));
     line.was_hidden = was_hidden(context, cell, &cause.property);
-    Ok((Triaged { line, regression }, state))
+    Ok(Triaged { line, regression })
 }
 
 /// Runs the smallest plan once more to keep its files, describes that run in `line`, and returns the plan's regression.
@@ -284,14 +267,6 @@ pub(crate) fn failure_rate_note(Regression { found, plan, .. }: &Regression) -> 
     }
 }
 
-/// Replays the new failures that only real processes show, while there is time, to learn how often they occur.
-///
-/// # Errors
-/// The journal or the regressions can't be read or written.
-pub fn try_again(context: &CampaignContext<'_>, journal: &mut Journal, until: Option<Instant>) -> Result<()> {
-    follow_up_rest(context, journal, until, &Pool::of_width(1, Executor::Processes))
-}
-
 /// Whether a regression can stand for a cell's failures: it has the cell's system and options, under any workload. It
 /// may have been found under other faults.
 fn is_of_system(context: &CampaignContext<'_>, regression: &Regression, cell: &Cell) -> bool {
@@ -351,7 +326,7 @@ fn is_same_failure(
     // An earlier release saved it without its error, but this campaign's retry may have shown that.
     if identity.error().is_none() && saved.property == new.symptom.property && new.error().is_some() {
         let entries = journal::read_entries(&context.folder.journal()).unwrap_or_default();
-        if let Some((line, _)) = entries.regressions().filter(|(line, _)| line.name == name).last() {
+        if let Some(line) = entries.regressions().filter(|line| line.name == name).last() {
             identity = line.identity.clone();
         }
     }

@@ -36,8 +36,7 @@ pub(super) fn save(
     regression.under = [cell.fault_list()].into();
 
     let entries = journal::read_entries(&context.folder.journal())?;
-    let retry_results =
-        RetryResults::from_iter(entries.regressions().map(|(line, _)| (line.name.clone(), line.outcome)));
+    let retry_results = RetryResults::from_iter(entries.regressions().map(|line| (line.name.clone(), line.outcome)));
     if find_saved(context, cell, &regression, &retry_results)?.is_some() {
         return Ok(None);
     }

@@ -37,7 +37,7 @@ fn followed(path: OsString) -> PathBuf {
 /// What `campaign.json` would say, for a campaign that has not written it.
 fn summary_so_far(path: &Path) -> Result<Value> {
     let (folder, _, Invocation { outline, seed, shard, .. }) = CampaignFolder::open(path)?;
-    let mut summary = Summary::of_entries(&outline, seed, &journal::read_entries(&folder.journal())?, &[shard]);
+    let mut summary = Summary::new(&outline, seed, &journal::read_entries(&folder.journal())?, &[shard]);
     summary.add_saved_runs(&folder);
     Ok(serde_json::to_value(summary)?)
 }

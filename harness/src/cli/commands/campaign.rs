@@ -124,7 +124,7 @@ pub fn run_campaign(
     }
 
     // The finished runs are reported even after an error.
-    let mut summary = Summary::of_entries(&invocation.outline, invocation.seed, &entries, &[invocation.shard]);
+    let mut summary = Summary::new(&invocation.outline, invocation.seed, &entries, &[invocation.shard]);
     summary.add_saved_runs(folder);
     let publish_error = publish(&summary, folder, args.json, Detail::of(args.verbose));
     if !summary.regressions.is_empty() || summary.failures.iter().any(|failure| failure.regression.is_some()) {

@@ -22,7 +22,7 @@ use crate::campaign::journal::{self, Journal};
 use crate::campaign::quota::Quota;
 use crate::campaign::record::{Line, RetryOutcome};
 use crate::campaign::records::counts::Counts;
-use crate::campaign::records::entry::{Entries, Entry, total};
+use crate::campaign::records::entries::{Entries, total};
 use crate::campaign::search;
 use crate::campaign::search::merge::ShardFolder;
 use crate::campaign::shard::Shard;
@@ -50,8 +50,8 @@ struct ShardResult {
     entries: Entries,
     /// The failures that come from other results of the shard, each with its campaign's folder.
     adopted_from: BTreeMap<LineSubject, CampaignFolder>,
-    /// The journal entries of those failures.
-    adopted_entries: Vec<Entry>,
+    /// The journal lines of those failures.
+    adopted_lines: Vec<Line>,
 }
 
 /// The facts that are kept of every [`ShardResult`], even of one that loses to a better result of its shard.
@@ -94,7 +94,7 @@ pub fn merge(args: &MergeArgs) -> Result<Exit> {
     let entries = journal.entries();
 
     let shards: Vec<Shard> = (1..=shard_count).map(|number| Shard { number, of: shard_count }).collect();
-    let mut summary = Summary::of_entries(&invocation.outline, invocation.seed, entries, &shards);
+    let mut summary = Summary::new(&invocation.outline, invocation.seed, entries, &shards);
     // Link each failure that only a regression showed to the folder of that retry.
     summary.add_saved_runs(&folder);
     let exit = add_shard_problems(&mut summary, &shards, &results);
@@ -130,7 +130,7 @@ pub fn merge(args: &MergeArgs) -> Result<Exit> {
 
 /// Copies the journals and runs of all shards into one folder, within its disk quota. Returns the joined journal.
 fn join_results(results: &[ShardResult], folder: &CampaignFolder) -> Result<Journal> {
-    let mut journal = Journal::lock(&folder.journal())?;
+    let mut journal = Journal::open(&folder.journal())?;
     for result in results {
         result.copy_journal(&mut journal)?;
         result.copy_runs(folder)?;
@@ -174,7 +174,7 @@ impl ShardResult {
             invocation,
             entries,
             adopted_from: BTreeMap::new(),
-            adopted_entries: Vec::new(),
+            adopted_lines: Vec::new(),
         })
     }
 
@@ -203,11 +203,11 @@ impl ShardResult {
     /// The runs and regressions with a failure that the user does not expect.
     fn failures(&self) -> Result<BTreeMap<LineSubject, Failure>> {
         let mut failures = BTreeMap::new();
-        journal::for_each(&self.folder.journal(), &mut |Entry { line, .. }| {
+        journal::for_each(&self.folder.journal(), &mut |line| {
             failures.extend(failure_in(&line));
             Ok(())
         })?;
-        failures.extend(self.adopted_entries.iter().filter_map(|entry| failure_in(&entry.line)));
+        failures.extend(self.adopted_lines.iter().filter_map(failure_in));
         Ok(failures)
     }
 
@@ -231,11 +231,10 @@ impl ShardResult {
         ));
 
         // Their lines replace any that were adopted from a third result.
-        self.adopted_entries
-            .retain(|entry| LineSubject::of(&entry.line).is_none_or(|subject| !to_adopt.contains(&subject)));
-        journal::for_each(&other.folder.journal(), &mut |entry| {
-            if LineSubject::of(&entry.line).is_some_and(|subject| to_adopt.contains(&subject)) {
-                self.adopted_entries.push(entry);
+        self.adopted_lines.retain(|line| LineSubject::of(line).is_none_or(|subject| !to_adopt.contains(&subject)));
+        journal::for_each(&other.folder.journal(), &mut |line| {
+            if LineSubject::of(&line).is_some_and(|subject| to_adopt.contains(&subject)) {
+                self.adopted_lines.push(line);
             }
             Ok(())
         })?;
@@ -249,22 +248,22 @@ impl ShardResult {
         merged.append_journal(&self.folder.journal(), &counts, |line| {
             LineSubject::of(line).is_none_or(|subject| !self.adopted_from.contains_key(&subject))
         })?;
-        self.adopted_entries.iter().try_for_each(|entry| merged.append_entry(entry))
+        self.adopted_lines.iter().try_for_each(|line| merged.append(line))
     }
 
     /// A very long journal omits the lines of some runs, and only sums them up in `counts.json`. Returns those sums
     /// without the runs that adopted ones replace, which would otherwise count twice.
     fn counts_without_adopted(&self) -> Result<Counts> {
         let path = self.folder.journal();
-        let adopted_runs = self.adopted_entries.iter().filter_map(|entry| match &entry.line {
+        let adopted_runs = self.adopted_lines.iter().filter_map(|line| match line {
             Line::Run(run) => Some((run.k, &**run)),
             _ => None,
         });
         let mut without_line = BTreeMap::from_iter(adopted_runs);
         let mut counts = Counts::read(&path)?;
         if !without_line.is_empty() {
-            journal::for_each(&path, &mut |entry| {
-                if let Line::Run(run) = &entry.line {
+            journal::for_each(&path, &mut |line| {
+                if let Line::Run(run) = &line {
                     without_line.remove(&run.k);
                 }
                 Ok(())
@@ -302,9 +301,9 @@ impl ShardFacts {
         let was_killed = !matches!(last, Some(Line::Ended(_)));
 
         let mut regression_names = BTreeSet::new();
-        for (triage, state) in result.entries.triages() {
+        for triage in result.entries.triages() {
             regression_names.extend(triage.regression.clone());
-            regression_names.extend(state.replay_failures.iter().map(|failure| failure.regression.clone()));
+            regression_names.extend(triage.state.replay_failures.iter().map(|failure| failure.regression.clone()));
         }
         Self { folder: result.folder.clone(), was_killed, regression_names, failures: failed_runs(&result.entries) }
     }

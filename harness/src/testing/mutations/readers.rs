@@ -403,8 +403,8 @@ fn read_campaign_file(root: &Path) -> Result<()> {
 fn summary(root: &Path) -> Result<Summary> {
     let (folder, text, invocation) = CampaignFolder::open(&root.join("campaign"))?;
     CampaignFolder::define(&text, &invocation)?;
-    let lines = journal::read(&folder.journal())?;
-    Ok(Summary::new(&invocation.outline, invocation.seed, &lines, &[invocation.shard]))
+    let entries = journal::read_entries(&folder.journal())?;
+    Ok(Summary::new(&invocation.outline, invocation.seed, &entries, &[invocation.shard]))
 }
 
 /// A campaign's result in every output format.

@@ -12,7 +12,7 @@ fn left(disk: &str) -> (Vec<&'static str>, Option<String>) {
         "base": "", "seed": 1, "shard": { "number": 1, "of": 1 }, "canary": false, "keep": "all", "regressions": "" });
     let text = format!("disk = '{disk}'\n[[scenario]]\nalgorithms = ['fifo']\n");
     let folder = CampaignFolder::create(results.path(), &text, &serde_json::from_value(invocation).unwrap()).unwrap();
-    let (mut journal, _) = Journal::open(&folder.journal()).unwrap();
+    let mut journal = Journal::open(&folder.journal()).unwrap();
     for (k, property) in (0..).zip([Some("agreement"), None, Some("agreement"), Some("agreement"), Some("validity")]) {
         let run = CampaignFolder::run(k);
         folder.make(&format!("{run}/nodes/n1")).unwrap();

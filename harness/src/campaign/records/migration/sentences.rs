@@ -1,14 +1,12 @@
-//! Recovers typed state from the sentences of releases up to 0.5, which stored no other. The public functions that take
-//! plain lines use it too.
+//! Recovers typed state from the sentences of releases up to 0.5, which stored no other. It is called only where a
+//! file is opened.
 //!
 //! The phrases are copies on purpose: they have to keep matching what those releases wrote.
 
 use serde::{Deserialize, Deserializer};
 use temblor_checkers::steps::Details;
 
-use crate::campaign::records::entry::{Entries, Entry};
 use crate::campaign::records::line_state::{MarkReason, Replays, RetryState, Shrinking, TriageState};
-use crate::campaign::records::record::Line;
 use crate::runner::engine::cause::Signature;
 use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
@@ -20,38 +18,25 @@ const UNREPRODUCED: &str = "not reproduced in ";
 const UNSHRUNK: &str = "not shrunk yet";
 const UNFINISHED: &str = "shrinking stopped early";
 
-/// The entries for lines that came without their state.
-pub(crate) fn entries(lines: &[Line]) -> Entries {
-    lines.iter().cloned().map(entry).collect()
+/// What the sentence of a saved failure shows, and its file may lack.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Recovered {
+    /// The error, if release 0.5 stored a wrong one.
+    pub error: Option<String>,
+    /// The details by which a failed test or assertion is recognized in another run.
+    pub signature: Option<Signature>,
 }
 
-/// A line with the state that its sentences show.
-pub(crate) fn entry(line: Line) -> Entry {
-    match line {
-        Line::Triage(triage) => {
-            let state = triage_state(&triage.unshrunk, triage.reproduced.is_some());
-            Entry::triage(triage, state)
-        }
-        Line::Regression(regression) => {
-            let state = retry_state(&regression.why);
-            Entry::regression(regression, state)
-        }
-        Line::Run(mut run) => {
-            // Since 0.6, each run that proves nothing has a reason.
-            if run.reason().is_none()
-                && run.proves_nothing()
-                && let Some(reason) = mark_reason(&run.why)
-            {
-                run.reached.get_or_insert_default().reason = Some(reason);
-            }
-            Entry::plain(Line::Run(run))
-        }
-        line => Entry::plain(line),
+impl Recovered {
+    /// Reads a failure with this witness. `stored_error` is the error in its file.
+    pub fn of(property: &str, shape: &str, sentence: &str, stored_error: Option<&str>) -> Self {
+        let error = stored_error.and_then(|stored| corrected_error(property, shape, sentence, stored));
+        Self { error, signature: signature(property, shape, sentence) }
     }
 }
 
 /// The reason behind the sentence of a run that proves nothing.
-fn mark_reason(why: &str) -> Option<MarkReason> {
+pub(super) fn mark_reason(why: &str) -> Option<MarkReason> {
     match why {
         "a recording without faults" => Some(MarkReason::Recording),
         "clients sent no requests after the first fault" => Some(MarkReason::TooLate),
@@ -61,7 +46,7 @@ fn mark_reason(why: &str) -> Option<MarkReason> {
 }
 
 /// The state behind the sentence of a retry.
-fn retry_state(why: &str) -> RetryState {
+pub(super) fn retry_state(why: &str) -> RetryState {
     match why {
         "another shard runs it" => RetryState::OtherShard,
         _ if why.contains(NEVER_STARTED) => RetryState::NeverStarted,
@@ -70,7 +55,7 @@ fn retry_state(why: &str) -> RetryState {
 }
 
 /// The state of a failure with this note. `is_virtual` says whether virtual time has reproduced it.
-pub(crate) fn triage_state(note: &str, is_virtual: bool) -> TriageState {
+pub(super) fn triage_state(note: &str, is_virtual: bool) -> TriageState {
     let without_situation = note.strip_suffix("; the first in its situation");
     let is_first_in_situation = without_situation.is_some();
     let note = without_situation.unwrap_or(note);
@@ -110,7 +95,7 @@ pub(crate) fn read_note<'de, D: Deserializer<'de>>(from: D) -> Result<String, D:
 }
 
 /// The signature of a saved test failure or assertion, from the shape and the sentence of its witness.
-pub(crate) fn signature(property: &str, shape: &str, sentence: &str) -> Option<Signature> {
+fn signature(property: &str, shape: &str, sentence: &str) -> Option<Signature> {
     match property {
         ASSERTIONS_HOLD => {
             let mut details = Details::default();
@@ -122,14 +107,11 @@ pub(crate) fn signature(property: &str, shape: &str, sentence: &str) -> Option<S
     }
 }
 
-/// The error of a saved failure. If the name of a test's case looked like a quote or a status, release 0.5 stored the
-/// wrong part of the sentence. The error is then taken from the sentence again.
-pub(crate) fn error(property: &str, shape: &str, sentence: &str, stored: &str) -> String {
-    if property == TESTS_PASS && signature_of_test(sentence).test_error() == stored {
-        signature_of_test(without_case(shape, sentence)).test_error()
-    } else {
-        stored.to_owned()
-    }
+/// If the name of a test's case looked like a quote or a status, release 0.5 stored the wrong part of the sentence as
+/// the error. The error is then taken from the sentence again.
+fn corrected_error(property: &str, shape: &str, sentence: &str, stored: &str) -> Option<String> {
+    let is_from_sentence = property == TESTS_PASS && signature_of_test(sentence).test_error() == stored;
+    is_from_sentence.then(|| signature_of_test(without_case(shape, sentence)).test_error())
 }
 
 /// The sentence about a test without the name of its case. That name begins the sentence, and ends the shape.

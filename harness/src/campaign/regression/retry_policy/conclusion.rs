@@ -11,6 +11,7 @@ use anyhow::Result;
 
 use super::{Build, Priority, Purpose, RetryPolicy, SavedPlan, Try};
 use crate::campaign::records::identity::Symptom;
+use crate::campaign::records::line_state::RetryState;
 use crate::campaign::records::record::{RegressionLine, RetryOutcome};
 use crate::campaign::regression::situations;
 use crate::campaign::regression::state::RegressionState;
@@ -156,7 +157,8 @@ impl RetryPolicy {
             _ => self.absence_in_words(result),
         };
         let is_changed = self.build == Build::Changed;
-        RegressionLine { name: self.regression.name(), identity, outcome: result, is_changed, why }
+        let state = if self.has_failed_to_start { RetryState::NeverStarted } else { RetryState::Other };
+        RegressionLine { name: self.regression.name(), identity, outcome: result, is_changed, why, state }
     }
 
     /// Describes the returned failure, and in which plan it came if that isn't the regression's own.

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use super::{
-    closing_line, commands_in, details, failed_item_lines, first_at_same_step, headline_at, kept_as, regressions_option,
+    closing_line, commands, details, failed_item_lines, first_at_same_step, headline_at, kept_as, regressions_option,
 };
 use crate::campaign::records::expected_causes;
 use crate::campaign::regression::earlier;
@@ -71,7 +71,7 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
             );
         }
         text.extend(failed_item_lines(summary, position, usize::MAX).map(|line| format!("- {}\n\n", plain(&line))));
-        let commands = commands_in(summary, failure, folder);
+        let commands = commands(summary, failure, folder);
         if !commands.is_empty() {
             let commands = commands.join("\n");
             let _ = writeln!(text, "``{0}sh\n{commands}\n``{0}\n", backticks(&commands));

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{CellSummary, counts};
-use crate::campaign::records::entry::Runs;
+use crate::campaign::records::entries::Runs;
 use crate::campaign::records::line_state::MarkReason;
 use crate::campaign::records::outline::Outline;
 use crate::campaign::records::reached::Reached;

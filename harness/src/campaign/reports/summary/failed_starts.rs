@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::campaign::records::entry::Runs;
+use crate::campaign::records::entries::Runs;
 use crate::campaign::records::identity::without_workload;
 use crate::campaign::records::outline::Outline;
 use crate::campaign::records::run_numbers::RunNumbers;

@@ -77,27 +77,31 @@ fn counted_runs_give_the_same_summary_as_their_lines() {
         let shards = Vec::from_iter((1..=1 + seed % 3).map(|number| Shard { number, of: 1 + seed % 3 }));
         let whole = tempfile::tempdir().unwrap();
         let path = whole.path().join("runs.jsonl");
-        let (mut merged, mut all) = (Journal::lock(&path).unwrap(), Vec::new());
+        let (mut merged, mut all) = (Journal::open(&path).unwrap(), Vec::new());
         merged.limit_lines(50);
         for shard in &shards {
             let (folder, lines) = (tempfile::tempdir().unwrap(), lines(&definition, seed, *shard));
             let path = folder.path().join("runs.jsonl");
             // The second session opens the counts of the first.
             for (part, lines_left) in lines.chunks(lines.len() / 2 + 1).zip([30, 0]) {
-                let mut journal = Journal::lock(&path).unwrap();
+                let mut journal = Journal::open(&path).unwrap();
                 journal.limit_lines(lines_left);
                 part.iter().for_each(|line| journal.append(line).unwrap());
             }
             let entries = journal::read_entries(&path).unwrap();
-            let counted = Summary::of_entries(&outline, 1, &entries, &[*shard]);
-            assert_eq!(comparable(counted), comparable(Summary::new(&outline, 1, &lines, &[*shard])), "seed {seed}");
+            let counted = Summary::new(&outline, 1, &entries, &[*shard]);
+            assert_eq!(
+                comparable(counted),
+                comparable(Summary::new(&outline, 1, &lines.iter().cloned().collect(), &[*shard])),
+                "seed {seed}"
+            );
             merged.append_journal(&path, &Counts::read(&path).unwrap(), |_| true).unwrap();
             all.extend(lines);
         }
-        let expected = comparable(Summary::new(&outline, 1, &all, &shards));
+        let expected = comparable(Summary::new(&outline, 1, &all.iter().cloned().collect(), &shards));
         assert_eq!(expected.finished, RUNS);
         for entries in [merged.entries(), &journal::read_entries(&path).unwrap()] {
-            assert_eq!(comparable(Summary::of_entries(&outline, 1, entries, &shards)), expected, "seed {seed}");
+            assert_eq!(comparable(Summary::new(&outline, 1, entries, &shards)), expected, "seed {seed}");
         }
         let without_line = all.len() - journal::read(&path).unwrap().len();
         assert!(counts::in_words(whole.path()).unwrap().starts_with(&format!("{without_line} runs have no line")));
@@ -109,12 +113,12 @@ fn while_each_run_has_a_line_the_hash_of_the_plans_is_that_of_the_lines() {
     let (definition, folder) = (definition(), tempfile::tempdir().unwrap());
     let (outline, shards) = (Outline::of(&definition), [Shard::default()]);
     let lines = lines(&definition, 1, shards[0]);
-    let mut journal = Journal::lock(&folder.path().join("runs.jsonl")).unwrap();
+    let mut journal = Journal::open(&folder.path().join("runs.jsonl")).unwrap();
     lines.iter().for_each(|line| journal.append(line).unwrap());
     assert!(journal.entries().lines().len() < lines.len() / 4);
     assert_eq!(
-        Summary::of_entries(&outline, 1, journal.entries(), &shards),
-        Summary::new(&outline, 1, &lines, &shards)
+        Summary::new(&outline, 1, journal.entries(), &shards),
+        Summary::new(&outline, 1, &lines.iter().cloned().collect(), &shards)
     );
     assert_eq!(counts::in_words(folder.path()), None);
 }
@@ -138,7 +142,7 @@ fn other_shards_do_not_hide_one_whose_system_stopped_starting() {
                 all.push(Line::Run(Box::new(run)));
             }
         }
-        Summary::new(&Outline::of(&definition), 1, &all, &shards).exit
+        Summary::new(&Outline::of(&definition), 1, &all.iter().cloned().collect(), &shards).exit
     };
     assert_eq!([exit(4), exit(5)], [0, 4]);
 }
@@ -156,7 +160,7 @@ fn repetitions_make_up_for_late_attempts_in_one_run_of_ten() {
             }
             Line::Run(Box::new(run))
         });
-        Summary::new(&Outline::of(&definition), 1, &Vec::from_iter(lines), &[Shard::default()]).exit
+        Summary::new(&Outline::of(&definition), 1, &lines.collect(), &[Shard::default()]).exit
     };
     assert_eq!([exit(24), exit(25)], [0, 3]);
 }

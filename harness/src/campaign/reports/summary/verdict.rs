@@ -1,11 +1,11 @@
 //! Decides the exit code of a campaign, and the reasons for it.
 //!
-//! `Summary::of_entries` calls `decide` last. It reads the summary's counts, failures, regressions and matrix, and
+//! `Summary::new` calls `decide` last. It reads the summary's counts, failures, regressions and matrix, and
 //! fills in its `reasons`. Each reason comes with an exit code, and the worst one counts.
 
 use super::failed_starts::{Schedule, start_problems};
 use super::{CellSummary, Summary, UNTESTED, any_workload};
-use crate::campaign::records::entry::Runs;
+use crate::campaign::records::entries::Runs;
 use crate::campaign::records::line_state::MarkReason;
 use crate::campaign::records::record::RetryOutcome;
 use crate::campaign::records::status::RunMark;

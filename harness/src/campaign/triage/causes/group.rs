@@ -55,8 +55,7 @@ impl ExampleRank {
         let is_unshrunk = case.has_recorded_causes() && case.triage.is_none_or(|triage| triage.reproduced.is_none());
         Self {
             lacks_files: case.is_dropped,
-            // A case's `state` is the progress of its triage.
-            is_unreplayed: !case.state.is_some_and(|state| state.is_replayed),
+            is_unreplayed: !case.state().is_some_and(|state| state.is_replayed),
             explored_size: is_explored.then_some((is_first_start, case.run.ops)),
             failure_percent: Reverse(case.triage.map_or(0, |triage| triage.percent)),
             unshrunk: is_unshrunk.then(|| UnshrunkRank {
@@ -108,13 +107,13 @@ impl<'g> Group<'g> {
 
     /// The classes of the faults that each shrunk run was shown to need.
     fn needed_fault_sets(&self) -> impl Iterator<Item = &[String]> {
-        self.cases.iter().filter_map(|case| Some(&case.state?.needed_faults[..])).filter(|faults| !faults.is_empty())
+        self.cases.iter().filter_map(|case| Some(&case.state()?.needed_faults[..])).filter(|faults| !faults.is_empty())
     }
 
     /// Whether a run lacks a fault of each set that another run was proven to need.
     fn lacks_needed_fault(&self, case: &Case<'_>) -> bool {
         let others =
-            self.cases.iter().filter(|other| other.run.number() != case.run.number()).filter_map(|other| other.state);
+            self.cases.iter().filter(|other| other.run.number() != case.run.number()).filter_map(|other| other.state());
         others.map(|state| &state.needed_faults).all(|faults| faults.is_empty() || !case.has_all(faults))
     }
 
@@ -122,7 +121,7 @@ impl<'g> Group<'g> {
     fn outlier_notes(&self) -> String {
         let mut notes = String::new();
         for case in &self.cases {
-            let Some(state) = case.state else { continue };
+            let Some(state) = case.state() else { continue };
             // The example is replayed before it is isolated, but an outlier is not.
             let is_outlier = state.is_isolated && !state.is_replayed;
             // `failed_with` has the faults of the smaller plans that still failed.
@@ -200,7 +199,7 @@ impl<'g> Group<'g> {
                 shown_with: None,
             });
             // Only for a known failure is a situation worth marking as new.
-            entry.is_new |= is_known && case.state.is_some_and(|state| state.is_first_in_situation);
+            entry.is_new |= is_known && case.state().is_some_and(|state| state.is_first_in_situation);
             entry.items.insert(item.text.clone());
         }
         all.into_values().collect()
@@ -283,9 +282,9 @@ impl<'g> Group<'g> {
 
     /// The note on replaying and shrinking the example and the outliers.
     fn triage_note(&self, example: &Case<'_>) -> String {
-        let (Some(triage), Some(state)) = (example.triage, example.state) else { return String::new() };
+        let Some(triage) = example.triage else { return String::new() };
         // `unshrunk` says why no smaller plan was tried. Cut off its situation, which the reports list separately.
-        let note = triage.unshrunk.strip_suffix(state.situation_note()).unwrap_or(&triage.unshrunk);
+        let note = triage.unshrunk.strip_suffix(triage.state.situation_note()).unwrap_or(&triage.unshrunk);
         note.to_owned() + &self.outlier_notes() + &self.untried_outliers_note(example)
     }
 

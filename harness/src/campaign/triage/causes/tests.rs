@@ -1,7 +1,8 @@
 use serde_json::json;
 
 use super::*;
-use crate::campaign::records::entry::Entry;
+use crate::campaign::records::migration;
+use crate::campaign::records::record::Line;
 use crate::campaign::reports::report::news;
 use crate::store::crashes::FIRST_START;
 
@@ -23,16 +24,12 @@ fn found(rows: &[Row<'_>], regressions: &[RegressionLine]) -> Vec<String> {
                 "percent": if *k < 100 { 100 } else { k % 5 * 25 }, "symptoms": symptoms, "needs": needs }),
         ]
     });
-    let lines: Vec<Line> = lines.map(|line| serde_json::from_value(line).expect("a line")).collect();
-    let runs = lines.iter().filter_map(|line| match line {
-        Line::Run(run) => Some(run.as_ref()),
-        _ => None,
-    });
+    let entries: Entries = lines.map(stored).collect();
     let outline = |failure: FailureSummary| {
         let news = news(&failure);
         format!("{news}: {} and {:?} in {:?}", failure.property, failure.also, failure.runs)
     };
-    failures(&runs.collect::<Vec<_>>(), &lines, regressions).into_iter().map(outline).collect()
+    distinct_failures(&entries.runs(), &entries, regressions).failures.into_iter().map(outline).collect()
 }
 
 /// The failure of an earlier campaign, and what became of it.
@@ -41,6 +38,11 @@ fn earlier(today: &str, property: &str, shape: &str, needs: &[&str], is_small: b
         "needs": needs, "is_small": is_small });
     let line = json!({ "name": property, "identity": identity, "today": today, "why": "" });
     serde_json::from_value(line).expect("a line")
+}
+
+/// A line of a journal of any release.
+fn stored(line: serde_json::Value) -> Line {
+    migration::line(line.to_string().as_bytes()).expect("a line")
 }
 
 fn each_once(runs: &[RunLine]) -> Vec<Runs<'_>> {
@@ -76,12 +78,12 @@ fn crashes_differ_by_their_errors_and_list_their_items() {
             "at_ms": 1, "failure": causes[0],
             "reached": { "causes": causes, "item": { "situation": situation, "text": format!("crash {k}") } } });
         runs.push(serde_json::from_value(run).expect("a run"));
-        let (shape, unshrunk) = ("exit; error: torn".to_owned(), unshrunk.to_owned());
-        lines.push(Line::Triage(TriageLine { k, shape, unshrunk, ..TriageLine::default() }));
+        lines.push(stored(json!({ "line": "triage", "k": k, "shape": "exit; error: torn", "size": [0, 0],
+            "sentence": "", "needs": [], "unshrunk": unshrunk })));
     }
     let known = [earlier("not-seen", "recovers", "never-ready; error: torn", &[], false)];
     let DistinctFailures { failures: all, items, .. } =
-        distinct_failures(&each_once(&runs), &migration::entries(&lines), &known);
+        distinct_failures(&each_once(&runs), &Entries::from_iter(lines), &known);
     assert_eq!(Vec::from_iter(all.iter().map(|of| (news(of), of.count))), [("new", 1), ("known", 3)]);
     assert_eq!(
         Vec::from_iter(items.iter().map(|of| of.in_words(1))),
@@ -102,7 +104,7 @@ fn an_explored_crash_is_one_failure_and_its_example_is_not_the_first_start() {
             "at_ms": 1, "failure": cause, "reached": { "causes": [cause], "explored": { "cause": shape } } });
         serde_json::from_value::<RunLine>(run).expect("a run")
     });
-    let all = failures(&Vec::from_iter(&runs), &[], &[]);
+    let all = distinct_failures(&each_once(&runs), &Entries::default(), &[]).failures;
     assert_eq!(Vec::from_iter(all.into_iter().map(|of| of.runs)), [[2, 1]]);
 }
 
@@ -129,7 +131,7 @@ fn each_wording_of_a_failure_has_a_witness() {
     // The run from which the example was shrunk is not another bug.
     let sentence = "a watch on n1 skipped revision 2, a put".to_owned();
     let shrunk = TriageLine { k: 0, shape: "gap".to_owned(), sentence: sentence.clone(), ..TriageLine::default() };
-    let found = distinct_failures(&each_once(&runs[..1]), &migration::entries(&[Line::Triage(shrunk)]), &[]);
+    let found = distinct_failures(&each_once(&runs[..1]), &Entries::from_iter([Line::Triage(shrunk)]), &[]);
     assert_eq!(found.failures[0].sentence, sentence);
     assert!(found.wordings.is_empty(), "{:?}", found.wordings);
 }
@@ -144,9 +146,9 @@ fn note_on(classes: &[&[&str]], faults: usize, state: &TriageState) -> String {
             "at_ms": 1, "failure": cause, "reached": { "causes": [cause] } });
         serde_json::from_value::<RunLine>(run).expect("a run")
     }));
-    let line = TriageLine { k: 0, shape: "stuck".to_owned(), size: (1, faults), ..TriageLine::default() };
-    let mut entries = Entries::default();
-    entries.add(Entry::triage(line, TriageState { is_replayed: true, ..state.clone() }));
+    let state = TriageState { is_replayed: true, ..state.clone() };
+    let line = TriageLine { k: 0, shape: "stuck".to_owned(), size: (1, faults), state, ..TriageLine::default() };
+    let entries = Entries::from_iter([Line::Triage(line)]);
 
     let found = distinct_failures(&each_once(&runs), &entries, &[]).failures;
     assert_eq!(found.len(), 1);

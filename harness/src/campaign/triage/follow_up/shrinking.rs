@@ -39,13 +39,13 @@ impl PendingFailure<'_> {
     /// Shrinks the failure in the slots of this pool, and records how far that got. An error only becomes a note.
     pub(super) fn shrink(&mut self, stage: Stage, budget: Budget, pool: &Pool) {
         match self.try_shrink(stage, budget, pool) {
-            Ok((shrinking, note)) => self.state.set_shrinking(shrinking, note),
-            Err(error) => self.state.set_shrinking(Shrinking::Skipped, format!("not shrunk: {error:#}")),
+            Ok((shrinking, note)) => self.line.state.set_shrinking(shrinking, note),
+            Err(error) => self.line.state.set_shrinking(Shrinking::Skipped, format!("not shrunk: {error:#}")),
         }
 
         // An outlier gets one attempt.
         if self.is_outlier && !self.context.is_interrupted() {
-            self.state.is_isolated = true;
+            self.line.state.is_isolated = true;
         }
     }
 
@@ -69,8 +69,8 @@ impl PendingFailure<'_> {
         let search = RealSearch::new(&runner, scratch.path(), &failed_run, self.cause.clone(), budget, save_plan)?;
         let mut search = search.beside_others(pool);
         // Pass on what earlier stages have found out: a plan that needs all its faults, and the faults that sufficed.
-        search.proven_plan = if self.state.needed_faults.is_empty() { None } else { self.shown_plan() };
-        search.failed_with = self.state.failed_with.clone().into();
+        search.proven_plan = if self.line.state.needed_faults.is_empty() { None } else { self.shown_plan() };
+        search.failed_with = self.line.state.failed_with.clone().into();
         let first = match self.first_plan(&mut search, &checkpoint, &failed_run, &runner.settings.system) {
             ControlFlow::Continue(plan) => plan,
             ControlFlow::Break(result) => return Ok(result),
@@ -82,8 +82,8 @@ impl PendingFailure<'_> {
         let Smallest { plan, lacked_time, failing_run: smallest_run, needs, is_proven, .. } =
             on_processes(&mut search, first, depth);
         // Isolation counts as done unless it was interrupted, or time ran out before any run had ended.
-        self.state.is_isolated |= (search.tried > 0 || !lacked_time) && !self.context.is_interrupted();
-        self.state.failed_with = search.failed_with.take();
+        self.line.state.is_isolated |= (search.tried > 0 || !lacked_time) && !self.context.is_interrupted();
+        self.line.state.failed_with = search.failed_with.take();
         let is_done =
             depth != Depth::Suspects && !lacked_time && search.error.is_none() && !self.context.is_interrupted();
 
@@ -98,7 +98,7 @@ impl PendingFailure<'_> {
         };
 
         // Store the plan and its counts with that run, and make it the one that the reports show.
-        let progress = Progress { is_finished: is_done, is_proven, failed_with: self.state.failed_with.clone() };
+        let progress = Progress { is_finished: is_done, is_proven, failed_with: self.line.state.failed_with.clone() };
         Shrunk::write(&smallest_run, &plan, &self.cause.property, &progress)
             .context("failed to write the smallest plan")?;
         // The control was of the larger plan, but a failure that needs no fault there needs none here.
@@ -114,7 +114,7 @@ impl PendingFailure<'_> {
         let tries = Tries { failed: 1 + reruns.failed as u32, of: 1 + reruns.judged as u32 };
         let verb = if plan == failed_run.plan { "its plan has" } else { "shrunk to" };
         let mut note = format!("{verb} {}", size_and_rate(&plan, tries));
-        self.state.needed_faults.clear();
+        self.line.state.needed_faults.clear();
         if is_proven {
             note += &self.note_needed_faults(&plan);
         }
@@ -169,7 +169,7 @@ impl PendingFailure<'_> {
         // one suspect.
         let tries_of_saved = search.tried;
         if let Some(plan) = search.failing_neighbour(failed_run) {
-            checkpoint.save(&plan, &Progress::unconfirmed(&self.state.failed_with));
+            checkpoint.save(&plan, &Progress::unconfirmed(&self.line.state.failed_with));
             return ControlFlow::Continue(plan);
         }
         // The reports append this note to the one that says that the replays did not fail.
@@ -184,7 +184,7 @@ impl PendingFailure<'_> {
     fn depth(&self, stage: Stage) -> Depth {
         match stage {
             Stage::Isolate => Depth::Suspects,
-            _ if self.state.is_isolated => Depth::Rest,
+            _ if self.line.state.is_isolated => Depth::Rest,
             _ => Depth::Full,
         }
     }
@@ -192,7 +192,8 @@ impl PendingFailure<'_> {
     /// Records that the failure needs the faults of this plan, and returns a clause for the reports.
     fn note_needed_faults(&mut self, plan: &Plan) -> String {
         let names = Vec::from_iter(plan.faults.iter().map(|fault| faults::name_of(&fault.fault)));
-        self.state.needed_faults = names.iter().filter_map(|name| Some(faults::find(name)?.class.to_owned())).collect();
+        self.line.state.needed_faults =
+            names.iter().filter_map(|name| Some(faults::find(name)?.class.to_owned())).collect();
         format!("; {NEEDS} {}", names.join(" and the "))
     }
 
@@ -229,7 +230,7 @@ impl PendingFailure<'_> {
 
     /// The result of shrinking that made no progress. It keeps the note on an earlier result.
     fn postponed(&self) -> (Shrinking, String) {
-        let note = if self.line.folder.is_some() { self.state.shrinking_note.as_str() } else { UNSHRUNK };
+        let note = if self.line.folder.is_some() { self.line.state.shrinking_note.as_str() } else { UNSHRUNK };
         (Shrinking::Pending, note.to_owned())
     }
 

@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use super::ShardFacts;
 use crate::campaign::folder::{CampaignFolder, Invocation};
-use crate::campaign::records::entry::Entries;
+use crate::campaign::records::entries::Entries;
 use crate::campaign::regression::remembered;
 use crate::campaign::regressions;
 use crate::campaign::summary::Summary;
@@ -46,8 +46,8 @@ pub(super) fn remove_duplicates(
 ) -> Result<()> {
     // A duplicate is a regression that a triage in this journal created, and that the summary does not use. Regressions
     // from replaced results stay, because the summary may lack their failures.
-    let created = entries.triages().filter(|(triage, _)| triage.is_new);
-    let mut duplicates = BTreeSet::from_iter(created.filter_map(|(triage, _)| triage.regression.clone()));
+    let created = entries.triages().filter(|triage| triage.is_new);
+    let mut duplicates = BTreeSet::from_iter(created.filter_map(|triage| triage.regression.clone()));
     let needed = BTreeSet::from_iter(summary.failures.iter().filter_map(|failure| failure.regression.clone()));
     duplicates.retain(|name| !needed.contains(name) && summary.regressions.iter().all(|known| known.name != *name));
     let Some(name) = invocation.regressions.file_name().filter(|_| !duplicates.is_empty()) else { return Ok(()) };

@@ -1,7 +1,7 @@
 use super::Likeness::{Different, Same, Similar};
 use super::masking::without_data;
 use super::{Cause, causes};
-use crate::campaign::records::migration;
+use crate::campaign::records::migration::Recovered;
 use crate::store::ranking::violations;
 use crate::store::record::examples::Example;
 
@@ -98,7 +98,8 @@ fn a_sentence_of_an_earlier_release_gives_the_same_signature() {
         Example::of_assertion("unreachable", "a torn page"),
     ] {
         let now = cause(&example);
-        assert_eq!(migration::signature(&now.property, &now.shape, &now.sentence), now.signature, "{}", now.sentence);
+        let recovered = Recovered::of(&now.property, &now.shape, &now.sentence, None);
+        assert_eq!(recovered.signature, now.signature, "{}", now.sentence);
     }
     assert_eq!(cause(&Example::of_failed_test("signal 6", LOST)).error.unwrap(), "signal 6 t.py: * rows are lost:");
 }
@@ -109,7 +110,8 @@ fn an_error_that_an_earlier_release_cut_out_of_a_case_name_is_corrected() {
     let shape = format!("suite: {case}");
     let sentence =
         format!(r#"{case} of the test suite failed (code 1) on client1 after the heal: "assert row was lost""#);
-    let error = |stored| migration::error("tests-pass", &shape, &sentence, stored);
+    let error =
+        |stored: &str| Recovered::of("tests-pass", &shape, &sentence, Some(stored)).error.unwrap_or(stored.to_owned());
     assert_eq!(error(r#"v"}] of the test suite failed (code *) on * after the"#), "assert row was lost");
     assert_eq!(error("assert row was lost"), "assert row was lost");
     assert_eq!(error("another error"), "another error");

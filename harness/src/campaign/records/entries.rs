@@ -1,40 +1,16 @@
-//! The lines of a journal together with their typed state.
-//!
-//! The public types of triage and regression lines can't get new fields, so their state is kept beside them. In
-//! `runs.jsonl` it is the key `state`.
+//! The content of a journal in memory: its lines, and the sums of the runs that no report needs.
 
-use serde::Serialize;
 use temblor_workloads::chance::{mix, of_bytes};
 
 use super::counts::{Counts, LINES_MAX};
-use super::line_state::{RetryState, TriageState};
 use super::record::{Line, RegressionLine, RunLine, TriageLine};
 use crate::campaign::settings::shard::Shard;
 use crate::host::sort::StableSort;
-
-/// One line of a journal.
-#[derive(Clone, Debug, Serialize)]
-pub(crate) struct Entry {
-    #[serde(flatten)]
-    pub line: Line,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    state: Option<State>,
-}
-
-/// The typed state of a triage line or a regression line.
-#[derive(Clone, Debug, Serialize)]
-#[serde(untagged)]
-enum State {
-    Triage(TriageState),
-    Retry(RetryState),
-}
 
 /// The content of a journal, in a size that does not depend on the number of OK runs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Entries {
     lines: Vec<Line>,
-    /// The state of each line, in the same order.
-    states: Vec<Option<State>>,
     /// The numbers, plans and times of all runs, and the sums of those that are not among the lines.
     counts: Counts,
     /// The number and the plan's hash of each run, up to the most that have a line.
@@ -51,42 +27,26 @@ pub(crate) struct Runs<'a> {
     pub count: u64,
 }
 
-impl Entry {
-    /// A line that is neither a triage nor a regression.
-    pub fn plain(line: Line) -> Self {
-        Self { line, state: None }
-    }
-
-    pub fn triage(line: TriageLine, state: TriageState) -> Self {
-        Self { line: Line::Triage(line), state: Some(State::Triage(state)) }
-    }
-
-    pub fn regression(line: RegressionLine, state: RetryState) -> Self {
-        Self { line: Line::Regression(line), state: Some(State::Retry(state)) }
-    }
-}
-
 impl Entries {
     /// Adds a line. A run that no report needs is only counted.
-    pub fn add(&mut self, entry: Entry) {
-        match entry.line {
+    pub fn add(&mut self, line: Line) {
+        match line {
             Line::Run(run) if run.is_countable() => {
                 self.observe(&run);
                 self.counts.groups.add(self.shard_of(run.number()), *run);
             }
-            _ => self.keep_line(entry),
+            _ => self.keep_line(line),
         }
     }
 
     /// Like [`Entries::add`], for a line of a file, which may have a run twice.
-    pub fn add_once(&mut self, entry: Entry) {
-        if !matches!(&entry.line, Line::Run(run) if run.is_countable() && self.counts.finished.contains(run.number())) {
-            self.add(entry);
+    pub fn add_once(&mut self, line: Line) {
+        if !matches!(&line, Line::Run(run) if run.is_countable() && self.counts.finished.contains(run.number())) {
+            self.add(line);
         }
     }
 
-    /// Stores a line with its state.
-    fn keep_line(&mut self, Entry { line, state }: Entry) {
+    fn keep_line(&mut self, line: Line) {
         match &line {
             Line::Began(began) => {
                 self.invocations += 1;
@@ -96,7 +56,6 @@ impl Entries {
             _ => {}
         }
         self.lines.push(line);
-        self.states.push(state);
     }
 
     /// Records a run's number, plan and time.
@@ -157,28 +116,28 @@ impl Entries {
         plans.iter().fold(0, |hash, (run_number, plan)| mix(hash, &[*run_number, *plan]))
     }
 
-    /// The triage lines with their states, oldest first.
-    pub fn triages(&self) -> impl Iterator<Item = (&TriageLine, &TriageState)> {
-        self.lines.iter().zip(&self.states).filter_map(|entry| match entry {
-            (Line::Triage(line), Some(State::Triage(state))) => Some((line, state)),
+    /// The triage lines, oldest first.
+    pub fn triages(&self) -> impl Iterator<Item = &TriageLine> {
+        self.lines.iter().filter_map(|line| match line {
+            Line::Triage(triage) => Some(triage),
             _ => None,
         })
     }
 
-    /// The regression lines with their states, oldest first.
-    pub fn regressions(&self) -> impl Iterator<Item = (&RegressionLine, RetryState)> {
-        self.lines.iter().zip(&self.states).filter_map(|entry| match entry {
-            (Line::Regression(line), Some(State::Retry(state))) => Some((line, *state)),
+    /// The regression lines, oldest first.
+    pub fn regressions(&self) -> impl Iterator<Item = &RegressionLine> {
+        self.lines.iter().filter_map(|line| match line {
+            Line::Regression(regression) => Some(regression),
             _ => None,
         })
     }
 }
 
 /// Keeps every line, since these are in memory anyway.
-impl FromIterator<Entry> for Entries {
-    fn from_iter<I: IntoIterator<Item = Entry>>(entries: I) -> Self {
+impl FromIterator<Line> for Entries {
+    fn from_iter<I: IntoIterator<Item = Line>>(lines: I) -> Self {
         let mut all = Self::default();
-        entries.into_iter().for_each(|entry| all.keep_line(entry));
+        lines.into_iter().for_each(|line| all.keep_line(line));
         all
     }
 }
