@@ -60,7 +60,7 @@ impl Check {
             ));
         }
         std::fs::remove_dir_all(&group).context("failed to remove the exploration's directory")?;
-        let reached = Reached::sum(summary.matrix.iter().map(|cell| &cell.reached));
+        let reached = Reached::sum(summary.matrix.iter().filter_map(|cell| cell.reached()));
         let explored = reached.and_then(|reached| reached.explored).unwrap_or_default();
         Ok(Explored { states: explored.states, with_lost_data: explored.with_loss })
     }

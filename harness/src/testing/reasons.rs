@@ -90,7 +90,7 @@ fn summary(runs: &[&Example], is_search: bool) -> Summary {
     for (k, Example { record, .. }) in (0..).zip(runs) {
         let mut line =
             Draft::in_memory(k, cell, &Plan::default(), &record.judged, record.facts(), record.path()).into_line();
-        line.reached.get_or_insert_default().causes = causes_in(record, &cell.system);
+        line.details_mut().causes = causes_in(record, &cell.system);
         journal.append(&Line::Run(Box::new(line))).unwrap();
     }
 

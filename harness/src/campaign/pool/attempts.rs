@@ -209,7 +209,7 @@ impl WorkerPool<'_> {
         let may_lack_cpu = attempt.outcome == RunOutcome::NoVerdict(Doubt::NeverStarted) && !attempt.is_final;
         if may_lack_cpu && load.since_last_sample() >= FULL_PERCENT {
             attempt.was_host_busy = true;
-            draft.line.reached.get_or_insert_default().was_host_busy = true;
+            draft.line.details_mut().was_host_busy = true;
         }
 
         let has_started = !RunOutcome::of(&record.judged).never_started();

@@ -119,14 +119,14 @@ fn batch_line(
         }
     }
     let explored = Some(counts);
-    line.reached = Some(Reached {
+    line.details_mut().reached = Reached {
         expected: all_expected,
         faults,
         excused_exits,
         explored,
         fail_unexercised: cell.fails_unexercised,
         ..Reached::default()
-    });
+    };
 
     let untested = |why| Class::new(RunOutcome::untested(Gap::Everything), why);
     let class = match kept {
@@ -149,9 +149,9 @@ fn batch_line(
 
 /// Adds the failure of a batch's kept run to its line.
 fn add_failure(line: &mut RunLine, group: FailureGroup) {
-    let reached = line.reached.get_or_insert_default();
-    reached.causes.extend(group.violation.clone());
-    reached.explored.get_or_insert_default().cause = Some(group.name);
+    let details = line.details_mut();
+    details.causes.extend(group.violation.clone());
+    details.reached.explored.get_or_insert_default().cause = Some(group.name);
     line.failure = group.violation.map(|Cause { property, shape, sentence, .. }| {
         let symptoms = [Symptom { property: property.clone(), shape: shape.clone() }].into();
         FailureLine { property, shape, sentence, symptoms }

@@ -21,7 +21,7 @@ impl KeptExamples {
     /// Adds the entries and causes of a run's expected failures. Returns whether any had no example yet.
     pub fn add_expected(&mut self, line: &RunLine) -> bool {
         let matched_entries =
-            line.reached.iter().flat_map(|reached| &reached.expected).filter(|(_, count)| **count > 0);
+            line.reached().into_iter().flat_map(|reached| &reached.expected).filter(|(_, count)| **count > 0);
         let mut is_new = false;
         for (label, _) in matched_entries {
             is_new |= self.labels.insert(label.clone());

@@ -54,7 +54,7 @@ impl WorkerPool<'_> {
         if self.state().repeats.admit(run, total_thread_time) {
             return false;
         }
-        run.reached.get_or_insert_default().unexamined_repeats = 1;
+        run.details_mut().caveats.unexamined_repeats = 1;
         true
     }
 }

@@ -9,7 +9,8 @@ use anyhow::{Result, anyhow};
 
 use super::{FAILURES_MAX, PoolState, WorkerPool, is_kept};
 use crate::campaign::records::counts;
-use crate::campaign::records::entries::{Entry, Runs};
+use crate::campaign::records::details::RunDetails;
+use crate::campaign::records::entries::Runs;
 use crate::campaign::records::record::{Line, RunLine};
 use crate::campaign::records::status::RunMark;
 use crate::campaign::search::Searcher;
@@ -27,7 +28,7 @@ impl WorkerPool<'_> {
     pub(super) fn record_result(&self, mut line: RunLine) -> Result<()> {
         let cell_index = self.rotation.cell(line.number());
         if let Some(version) = self.context.definition.cells[cell_index].tested_version() {
-            line.reached.get_or_insert_default().versions.insert(version);
+            line.details_mut().caveats.versions.insert(version);
         }
 
         // Record a kept run's folder as the example of its expected failures, and of the process exits that a fault
@@ -35,7 +36,7 @@ impl WorkerPool<'_> {
         // for many runs, and names their folders itself.
         let mut state = self.state();
         if let Some(folder) = &line.folder
-            && let Some(reached) = &mut line.reached
+            && let Some(RunDetails { reached, .. }) = &mut line.details
             && reached.explored.is_none()
         {
             reached.excused_exits.set_run(folder);

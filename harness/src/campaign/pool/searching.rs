@@ -138,11 +138,10 @@ impl WorkerPool<'_> {
             // One line stands for all plans of this run, so it takes over the counts of the plan that it replaces.
             if let Some(replaced) = last_line.take() {
                 line.replace_attempt(&replaced);
-                let new_behaviours = replaced.reached.and_then(|reached| reached.new_behaviours).unwrap_or(0);
-                line.reached
-                    .iter_mut()
-                    .flat_map(|reached| &mut reached.new_behaviours)
-                    .for_each(|sum| *sum += new_behaviours);
+                let new_behaviours = replaced.reached().and_then(|reached| reached.new_behaviours).unwrap_or(0);
+                if let Some(sum) = &mut line.details_mut().reached.new_behaviours {
+                    *sum += new_behaviours;
+                }
             }
             last_line = Some(line);
             if next != Next::ReplacePlan {

@@ -72,7 +72,7 @@ impl Counts {
         self.plans = self.plans.wrapping_add(mix(run.number(), &[of_bytes(run.plan.as_bytes())]));
         let timeline = self.invocations.entry(invocation).or_default();
         timeline.latest_ms = timeline.latest_ms.max(run.at_ms);
-        let new = run.reached.as_ref().and_then(|reached| reached.new_behaviours).filter(|new| *new > 0);
+        let new = run.reached().and_then(|reached| reached.new_behaviours).filter(|new| *new > 0);
         timeline.new.extend(new.map(|new| (timeline.latest_ms, run.number(), new)));
         timeline.thin_out();
     }

@@ -7,6 +7,7 @@ use temblor_checkers::steps::TypedVerdict;
 use temblor_checkers::verdict::Verdict;
 use temblor_workloads::plan::Plan;
 
+use super::details::RunDetails;
 use super::expected_causes::ExpectedCauses;
 use super::identity::Symptom;
 use super::line_state::MarkReason;
@@ -128,10 +129,10 @@ impl Draft {
             RunOutcome::Ok | RunOutcome::Failed | RunOutcome::Expected => None,
         };
         if reason.is_some() {
-            let reached = line.reached.get_or_insert_default();
-            reached.reason = reason;
-            reached.untested_runs = u64::from(outcome.gap() == Some(Gap::Promises));
-            reached.expected.extend(declared_by.map(|label| (label, 1)));
+            let details = line.details_mut();
+            details.reason = reason;
+            details.caveats.untested_runs = u64::from(outcome.gap() == Some(Gap::Promises));
+            details.reached.expected.extend(declared_by.map(|label| (label, 1)));
         }
 
         let is_found = has_planted_bug && outcome == RunOutcome::Ok;
@@ -142,16 +143,16 @@ impl Draft {
     /// was excused, and whether a property that was never exercised fails the campaign.
     fn add_facts(&mut self, cell: &Cell, verdict: &Verdict, facts: &RunFacts) {
         let line = &mut self.line;
-        line.reached = Reached::of_run(facts);
-        if let Some(copies) = line.reached.as_mut().and_then(|reached| reached.copies.as_mut()) {
+        line.details = Reached::of_run(facts).map(|reached| RunDetails { reached, ..RunDetails::default() });
+        if let Some(copies) = line.details.as_mut().and_then(|details| details.reached.copies.as_mut()) {
             copies.checked_parts = line.exercised.get(temblor_checkers::copies::PROPERTY).copied();
         }
         if excused_losses::of_run(verdict).is_some() {
             // The field counts runs, and this is one.
-            line.reached.get_or_insert_default().excused_losses = Some(1);
+            line.details_mut().reached.excused_losses = Some(1);
         }
         if cell.fails_unexercised {
-            line.reached.get_or_insert_default().fail_unexercised = true;
+            line.details_mut().reached.fail_unexercised = true;
         }
     }
 
@@ -174,21 +175,21 @@ impl Draft {
             for (judged, witness) in &sorted.others {
                 let is_alike = judged.property == failure.property && witness.shape == failure.shape;
                 if is_alike && witness.consequence_of.is_none() && wordings.insert(wording(&witness.sentence)) {
-                    line.reached.get_or_insert_default().other_witnesses.push(witness.sentence.clone());
+                    line.details.get_or_insert_default().other_witnesses.push(witness.sentence.clone());
                 }
             }
         }
         if !sorted.expected_counts.is_empty() {
-            line.reached.get_or_insert_default().expected = sorted.expected_counts;
+            line.details_mut().reached.expected = sorted.expected_counts;
         }
     }
 
     /// Records the run's distinct failures.
     fn find_causes(&mut self, cell: &Cell, run: &RunRecord) {
         if self.line.failure.is_some() {
-            self.line.reached.get_or_insert_default().causes = causes_in(run, &cell.system);
+            self.line.details_mut().causes = causes_in(run, &cell.system);
         } else if self.class.outcome == RunOutcome::Expected {
-            let reached = self.line.reached.get_or_insert_default();
+            let reached = &mut self.line.details_mut().reached;
             reached.expected_causes = ExpectedCauses::of_run(run, &reached.expected);
         }
     }

@@ -100,7 +100,7 @@ pub(crate) fn line(bytes: &[u8]) -> serde_json::Result<Line> {
         // Since 0.6, each run that proves nothing has a reason.
         Line::Run(run) if run.reason().is_none() && run.proves_nothing() => {
             if let Some(reason) = mark_reason(&run.why) {
-                run.reached.get_or_insert_default().reason = Some(reason);
+                run.details_mut().reason = Some(reason);
             }
         }
         _ => {}

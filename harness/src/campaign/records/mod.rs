@@ -2,6 +2,7 @@
 
 pub(crate) mod context;
 pub(crate) mod counts;
+pub(crate) mod details;
 pub(crate) mod draft;
 pub(crate) mod entries;
 pub(crate) mod expected_causes;

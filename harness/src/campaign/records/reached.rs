@@ -1,19 +1,13 @@
 //! What the runs of a campaign reached: elections, restarts, actions and named events. A cell that is OK but reached
 //! none of them proves little about the code behind them.
-//!
-//! The public types of a journal line and of a summary's cell can't get new fields, so [`Reached`] also carries their
-//! later additions. Those are marked "Of one run" or "Of a cell of the summary", and most are not added up.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use temblor_workloads::draw::items::RemoteCall;
 
 use super::expected_causes::ExpectedCauses;
-use super::line_state::{MarkReason, TriageState};
 use crate::host::text::counted;
-use crate::runner::engine::cause::Cause;
-use crate::runner::engine::undecided::NoVerdictRuns;
 use crate::runner::sources::explore::{ExplorationCounts, add_all};
 use crate::store::excused_exits::ExcusedExits;
 use crate::store::load_failures::LoadFailures;
@@ -29,7 +23,6 @@ const ROUNDS_TO_SUSPECT: u64 = 5;
 /// The counts of one run, or their sums.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Reached {
     /// The changes of the leader; `None` if the system names no leaders.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -92,112 +85,10 @@ pub struct Reached {
     /// What an exploration of crash states has done.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) explored: Option<ExplorationCounts>,
-    /// Of one run: the item of the worklist that it tried.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) item: Option<RunItem>,
-    /// Of one run of a real system or the user's program: its distinct failures.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) causes: Vec<Cause>,
-    /// Of a cell of the summary: the items that showed each failure.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) failed_items: Vec<FailedItems>,
-    /// Of one run: the witnesses of its failure that are worded differently from the first.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) other_witnesses: Vec<String>,
-    /// Of a cell of the summary: a witness for each further wording of a failure.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) wordings: Vec<Wording>,
-    /// The versions of the real system under test.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub(crate) versions: BTreeSet<String>,
-    /// The runs that repeated a failure, and were neither kept nor shrunk.
-    #[serde(skip_serializing_if = "is_zero")]
-    pub(crate) unexamined_repeats: u64,
-    /// The runs that are "OK, but untested".
-    #[serde(skip_serializing_if = "is_zero")]
-    pub(crate) untested_runs: u64,
-    /// Of one run: why each earlier attempt at it was discarded.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) repeated_because: Vec<String>,
-    /// Of one run: whether the host was busy while it failed to start.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) was_host_busy: bool,
-    /// Of a cell of the summary, or of a series: the runs without a verdict.
-    #[serde(skip_serializing_if = "NoVerdictRuns::is_empty")]
-    pub(crate) undecided: NoVerdictRuns,
-    /// Of one run, or of a cell of the summary: why it proves nothing.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) reason: Option<MarkReason>,
-    /// Of a cell of the summary: the failures that are not simply shrunk in virtual time.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) triages: Vec<FailureTriage>,
-}
-
-fn is_zero(count: &u64) -> bool {
-    *count == 0
-}
-
-/// How far the triage of a failure in the summary has got.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct FailureTriage {
-    /// The position of the failure in the summary.
-    pub failure: usize,
-    /// The run that shows it best.
-    pub run: u64,
-    pub state: TriageState,
-}
-
-/// A witness of a failure that is worded differently from its example, and so may be of another bug.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Wording {
-    /// The position of the failure in the summary.
-    pub failure: usize,
-    pub sentence: String,
-    /// The first run with this wording, and how many have it.
-    pub run: u64,
-    pub count: u64,
-}
-
-/// An item of the worklist.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RunItem {
-    /// The node's situation: `is far behind`.
-    pub situation: String,
-    /// The fault and its step: `crash before create member/snap/*.snap`.
-    pub text: String,
-    /// The step, if it is aimed at one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub step: Option<String>,
-    /// Whether the run had only known failures that also occur without that fault.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_blocked: bool,
-    /// For a chain: how many of its items the run began.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub episodes: Option<usize>,
-    /// For a failed chain: the position of this item, in whose episode the violation showed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub episode: Option<usize>,
-}
-
-/// The items that showed one failure in one situation.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct FailedItems {
-    /// The position of the failure in the summary.
-    pub failure: usize,
-    pub situation: String,
-    /// Whether the failure is known, but not in this situation.
-    pub is_new: bool,
-    /// The run that shows it best there.
-    pub run: u64,
-    pub items: BTreeSet<String>,
-    /// The position of an earlier failure at the same step, with which it is shown.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub shown_with: Option<usize>,
 }
 
 /// An action or a named event that no run of a system reached.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Unreached {
     /// The system, with all its workloads.
     pub system: String,
@@ -245,12 +136,14 @@ impl Reached {
     }
 
     /// The sum; `None` if there is nothing to add. Earlier releases recorded no counts.
-    pub(crate) fn sum<'a>(all: impl Iterator<Item = &'a Option<Self>>) -> Option<Self> {
-        all.flatten().fold(None, |sum: Option<Self>, one| Some(sum.unwrap_or_default().plus(one)))
+    pub(crate) fn sum<'a>(all: impl Iterator<Item = &'a Self>) -> Option<Self> {
+        let mut sum: Option<Self> = None;
+        all.for_each(|one| sum.get_or_insert_default().add(one));
+        sum
     }
 
     /// Adds the counts of another run or sum.
-    pub(super) fn plus(mut self, other: &Self) -> Self {
+    pub(super) fn add(&mut self, other: &Self) {
         self.elections = self.elections.into_iter().chain(other.elections).reduce(u64::saturating_add);
         self.exits = self.exits.into_iter().chain(other.exits).reduce(u64::saturating_add);
         self.fail_unexercised |= other.fail_unexercised;
@@ -258,8 +151,6 @@ impl Reached {
             *self.excused_losses.get_or_insert(0) += runs;
         }
         self.restarts = self.restarts.saturating_add(other.restarts);
-        self.unexamined_repeats = self.unexamined_repeats.saturating_add(other.unexamined_repeats);
-        self.untested_runs = self.untested_runs.saturating_add(other.untested_runs);
         self.skipped_faults = self.skipped_faults.saturating_add(other.skipped_faults);
         self.new_behaviours = self.new_behaviours.into_iter().chain(other.new_behaviours).reduce(u64::saturating_add);
         self.always_evaluated =
@@ -277,8 +168,6 @@ impl Reached {
         self.logged_errors.add_all(&other.logged_errors);
         self.excused_exits.add_all(&other.excused_exits);
         self.expected_causes.add_all(&other.expected_causes);
-        self.versions.extend(other.versions.iter().cloned());
-        self.undecided.add_all(&other.undecided);
 
         add_all(&mut self.actions, &other.actions);
         add_all(&mut self.events, &other.events);
@@ -288,7 +177,6 @@ impl Reached {
         if let Some(explored) = &other.explored {
             self.explored.get_or_insert_default().add(explored);
         }
-        self
     }
 
     /// Whether there are counts by name: of actions, events, assertions or background requests.

@@ -6,10 +6,11 @@ use serde::{Deserialize, Serialize};
 use temblor_checkers::verdict::Verdict;
 use temblor_workloads::plan::Plan;
 
+use super::details::{RunDetails, RunItem};
 use super::identity::{Identity, Symptom, Trouble, split_error};
 use super::line_state::{RetryState, TriageState};
 use super::migration;
-use super::reached::{Reached, RunItem};
+use super::reached::Reached;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
 pub use crate::campaign::settings::cells::in_scenario;
@@ -151,8 +152,8 @@ pub struct RunLine {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub recovery_us: BTreeMap<String, u64>,
     /// The run's coverage and further optional facts, such as its causes and the reason for its mark.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reached: Option<Reached>,
+    #[serde(rename = "reached", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) details: Option<RunDetails>,
     /// How often the run was repeated because of the host or of temblor.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub again: u32,
@@ -229,9 +230,19 @@ impl RunLine {
         self.k
     }
 
+    /// What the run reached, if it recorded any details.
+    pub(crate) fn reached(&self) -> Option<&Reached> {
+        Some(&self.details.as_ref()?.reached)
+    }
+
+    /// The run's details, which are added if it has none.
+    pub(crate) fn details_mut(&mut self) -> &mut RunDetails {
+        self.details.get_or_insert_default()
+    }
+
     /// A key for each distinct exit of a process that a fault has excused.
     pub(crate) fn excused_exits(&self) -> impl Iterator<Item = String> {
-        self.reached.iter().flat_map(|reached| reached.excused_exits.keys())
+        self.reached().into_iter().flat_map(|reached| reached.excused_exits.keys())
     }
 
     /// The record of a run that failed to start or could not be judged.
@@ -253,7 +264,7 @@ impl RunLine {
             exercised: BTreeMap::new(),
             bites: BTreeMap::new(),
             recovery_us: BTreeMap::new(),
-            reached: None,
+            details: None,
             again: 0,
             folder: None,
             took_ms: 0,
@@ -263,12 +274,12 @@ impl RunLine {
 
     /// A key for each distinct failure, if all of them are expected.
     pub(crate) fn expected_causes(&self) -> impl Iterator<Item = &String> {
-        self.reached.iter().flat_map(|reached| reached.expected_causes.keys())
+        self.reached().into_iter().flat_map(|reached| reached.expected_causes.keys())
     }
 
     /// The distinct failures that `Draft::find_causes` has recorded.
     pub(crate) fn recorded_causes(&self) -> &[Cause] {
-        self.reached.as_ref().map_or(&[], |reached| &reached.causes)
+        self.details.as_ref().map_or(&[], |details| &details.causes)
     }
 
     /// The run's distinct failures: the recorded ones, or else just its first failure.
@@ -281,12 +292,12 @@ impl RunLine {
 
     /// The item of a search's worklist that the run tried.
     pub(crate) fn item(&self) -> Option<&RunItem> {
-        self.reached.as_ref()?.item.as_ref()
+        self.details.as_ref()?.item.as_ref()
     }
 
     /// The cause that an exploration of crash states has given this failure, if the run is its example.
     pub(crate) fn explored_cause(&self) -> Option<&str> {
-        self.reached.as_ref()?.explored.as_ref()?.cause.as_deref()
+        self.reached()?.explored.as_ref()?.cause.as_deref()
     }
 
     /// The run's row (system) and column (faults) in the matrix of results.

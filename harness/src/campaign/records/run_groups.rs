@@ -49,7 +49,7 @@ impl Key {
             names: [&run.scenario, &run.system, &run.under, &run.workload].map(String::clone),
             mark: run.mark,
             reason: run.reason(),
-            is_searched: run.reached.as_ref().is_some_and(|reached| reached.new_behaviours.is_some()),
+            is_searched: run.reached().is_some_and(|reached| reached.new_behaviours.is_some()),
             has_item: run.item().is_some(),
             causes: run.causes().iter().map(|cause| (Symptom::of_cause(cause), wording(&cause.sentence))).collect(),
             symptoms: run.failure.iter().flat_map(|failure| failure.symptoms.clone()).collect(),
@@ -60,7 +60,7 @@ impl Key {
 impl RunLine {
     /// Whether no report needs the run itself: it has no files, and it was OK or hardly tested, or repeated a failure.
     pub(crate) fn is_countable(&self) -> bool {
-        let is_explored = self.reached.as_ref().is_some_and(|reached| reached.explored.is_some());
+        let is_explored = self.reached().is_some_and(|reached| reached.explored.is_some());
         let is_plain =
             matches!(self.mark, RunMark::Ok | RunMark::HardlyTested) || self.is_expected() || self.is_repeat();
         is_plain && self.folder.is_none() && !is_explored
@@ -77,8 +77,8 @@ impl RunLine {
             let longest = self.recovery_us.entry(fault.clone()).or_default();
             *longest = (*longest).max(*us);
         }
-        if let Some(reached) = &other.reached {
-            self.reached = Some(self.reached.take().unwrap_or_default().plus(reached));
+        if let Some(details) = &other.details {
+            self.details_mut().add_counts(details);
         }
     }
 }

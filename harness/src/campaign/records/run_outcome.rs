@@ -9,7 +9,7 @@ use crate::runner::engine::undecided::NoVerdict;
 impl RunLine {
     /// Why the run has no verdict, if it has none.
     pub(crate) fn undecided(&self) -> Option<NoVerdict> {
-        let was_host_busy = self.reached.as_ref().is_some_and(|reached| reached.was_host_busy);
+        let was_host_busy = self.details.as_ref().is_some_and(|details| details.was_host_busy);
         match self.outcome() {
             RunOutcome::NoVerdict(doubt) if self.mark == RunMark::NoVerdict => {
                 Some(NoVerdict { was_host_busy, ..NoVerdict::new(doubt, &self.why) })
@@ -22,14 +22,14 @@ impl RunLine {
     /// reason: a system that livelocks only sometimes looks like a late host.
     pub(crate) fn replace_attempt(&mut self, earlier: &Self) {
         self.again += earlier.again + 1;
-        let reached = self.reached.get_or_insert_default();
-        let reasons = earlier.reached.iter().flat_map(|replaced| replaced.repeated_because.clone());
-        reached.repeated_because.splice(..0, reasons.chain([earlier.why.clone()]));
-        if let Some(replaced) = &earlier.reached {
-            reached.undecided.add_all(&replaced.undecided);
+        let details = self.details_mut();
+        let reasons = earlier.details.iter().flat_map(|replaced| replaced.repeated_because.clone());
+        details.repeated_because.splice(..0, reasons.chain([earlier.why.clone()]));
+        if let Some(replaced) = &earlier.details {
+            details.undecided.add_all(&replaced.undecided);
         }
         if let Some(NoVerdict { doubt: doubt @ (Doubt::Host | Doubt::Unchecked), why, .. }) = earlier.undecided() {
-            reached.undecided.add(NoVerdict::new(doubt, &format!("repeated, because {why}")), None);
+            details.undecided.add(NoVerdict::new(doubt, &format!("repeated, because {why}")), None);
         }
     }
 
@@ -40,18 +40,19 @@ impl RunLine {
 
     /// Why the run proves nothing, if it does.
     pub(crate) fn reason(&self) -> Option<MarkReason> {
-        self.reached.as_ref()?.reason
+        self.details.as_ref()?.reason
     }
 
     /// Whether the run has violations, and all of them are expected.
     pub(crate) fn is_expected(&self) -> bool {
-        let has_expected = self.reached.iter().flat_map(|reached| reached.expected.values()).any(|count| *count > 0);
+        let has_expected =
+            self.reached().into_iter().flat_map(|reached| reached.expected.values()).any(|count| *count > 0);
         self.mark == RunMark::Violation && self.failure.is_none() && has_expected
     }
 
     /// Whether the run repeated a failure, and was neither kept nor shrunk.
     pub(crate) fn is_repeat(&self) -> bool {
-        self.failure.is_some() && self.reached.as_ref().is_some_and(|reached| reached.unexamined_repeats > 0)
+        self.failure.is_some() && self.details.as_ref().is_some_and(|details| details.caveats.unexamined_repeats > 0)
     }
 
     /// What the run proved. Whether a planted bug was found is counted separately.
@@ -62,7 +63,7 @@ impl RunLine {
             RunMark::Ok | RunMark::Found | RunMark::Missed => RunOutcome::Ok,
             RunMark::HardlyTested => RunOutcome::untested(Gap::Everything),
             // A batch of an exploration stands for many states, and none of them may lack a verdict.
-            RunMark::NoVerdict if self.reached.as_ref().is_some_and(|reached| reached.explored.is_some()) => {
+            RunMark::NoVerdict if self.reached().is_some_and(|reached| reached.explored.is_some()) => {
                 RunOutcome::NoVerdict(Doubt::Unchecked)
             }
             RunMark::NoVerdict => RunOutcome::NoVerdict(self.reason().map_or(Doubt::Unchecked, MarkReason::doubt)),

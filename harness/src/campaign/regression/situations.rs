@@ -8,8 +8,8 @@ use anyhow::{Context, Result, anyhow};
 use temblor_workloads::plan::Plan;
 
 use super::regressions::{Regression, files};
+use crate::campaign::records::details::FailedItems;
 use crate::campaign::records::folder::name as name_of;
-use crate::campaign::records::reached::FailedItems;
 use crate::campaign::records::reached::situation_clause;
 use crate::campaign::records::record::hash;
 use crate::host::files::{PLAN_MAX, read_text, replace};

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use super::summary::{CellSummary, Summary};
 use crate::campaign::records::counts;
+use crate::campaign::records::details::Caveats;
 use crate::campaign::records::expected_causes::{self, ExpectedCauses};
 use crate::campaign::records::identity::{is_same_system, without_workload};
 use crate::campaign::records::reached::{Reached, UNEVALUATED, Unreached, expected};
@@ -23,7 +24,14 @@ const BRIEF_MAX: usize = 2;
 
 /// The sum of what all cells of a campaign reached.
 fn total(summary: &Summary) -> Reached {
-    Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default()
+    Reached::sum(summary.matrix.iter().filter_map(|cell| cell.reached())).unwrap_or_default()
+}
+
+/// The sum of the caveats of all cells.
+fn total_caveats(summary: &Summary) -> Caveats {
+    let mut all = Caveats::default();
+    summary.matrix.iter().flat_map(|cell| &cell.details).for_each(|details| all.add(&details.caveats));
+    all
 }
 
 /// A sentence for each expected failure of a campaign: how often it occurred, or that it did not.
@@ -44,7 +52,9 @@ pub(super) fn excused_exits(summary: &Summary) -> ExcusedExits {
 
 /// The runs of a campaign that have no verdict.
 pub(super) fn undecided(summary: &Summary) -> NoVerdictRuns {
-    total(summary).undecided
+    let mut all = NoVerdictRuns::default();
+    summary.matrix.iter().flat_map(|cell| &cell.details).for_each(|details| all.add_all(&details.undecided));
+    all
 }
 
 /// The causes of the expected failures in a campaign.
@@ -81,12 +91,12 @@ pub(super) fn versions(summary: &Summary) -> Vec<String> {
 
 /// The versions of real systems that were tested, each with its system.
 pub(super) fn version_names(summary: &Summary) -> Vec<String> {
-    total(summary).versions.iter().map(ToString::to_string).collect()
+    total_caveats(summary).versions.into_iter().collect()
 }
 
 /// Sentences about the runs of which only counts are left. `folder` is that of the campaign.
 pub(super) fn only_counted(summary: &Summary, folder: &Path) -> Vec<String> {
-    let repeats = total(summary).unexamined_repeats;
+    let repeats = total_caveats(summary).unexamined_repeats;
     let repeats = (repeats > 0).then(|| {
         format!(
             "to save time, {} neither kept nor shrunk",
@@ -99,7 +109,7 @@ pub(super) fn only_counted(summary: &Summary, folder: &Path) -> Vec<String> {
 /// A reason for each system whose assertions have checked nothing.
 pub(super) fn unevaluated(cells: &[CellSummary]) -> impl Iterator<Item = String> {
     let mut systems: BTreeMap<&str, bool> = BTreeMap::new();
-    for (cell, count) in cells.iter().filter_map(|cell| Some((cell, cell.reached.as_ref()?.always_evaluated?))) {
+    for (cell, count) in cells.iter().filter_map(|cell| Some((cell, cell.reached()?.always_evaluated?))) {
         *systems.entry(&cell.system).or_default() |= count > 0;
     }
     systems.into_iter().filter(|(_, has_any)| !has_any).map(|(system, _)| format!("{system}: {UNEVALUATED}"))
@@ -128,13 +138,13 @@ pub(super) fn caveats(summary: &Summary) -> Vec<String> {
 
 /// A line about the runs whose missing elements only dequeues without a reply excuse.
 pub(super) fn unproven_queues(summary: &Summary) -> Option<String> {
-    excused_losses::of_runs(summary.matrix.iter().filter_map(|cell| cell.reached.as_ref()?.excused_losses).sum())
+    excused_losses::of_runs(summary.matrix.iter().filter_map(|cell| cell.reached()?.excused_losses).sum())
 }
 
 /// What these runs never reached.
 pub(super) fn unreached(runs: &[&RunLine]) -> Vec<Unreached> {
     let mut is_reached: BTreeMap<(String, &str, &str), bool> = BTreeMap::new();
-    for (run, reached) in runs.iter().filter_map(|run| Some((run, run.reached.as_ref()?))) {
+    for (run, reached) in runs.iter().filter_map(|run| Some((run, run.reached()?))) {
         let system = without_workload(&run.system, &run.workload);
         for (kind, counts) in
             [("action", &reached.actions), ("event", &reached.events), ("assertion", &reached.assertions)]
@@ -150,14 +160,13 @@ pub(super) fn unreached(runs: &[&RunLine]) -> Vec<Unreached> {
 
 /// A line for each cell that reached something.
 pub(super) fn of_cells(cells: &[CellSummary]) -> Vec<String> {
-    let notable =
-        cells.iter().filter_map(|cell| Some((cell, cell.reached.as_ref().filter(|reached| reached.is_notable())?)));
+    let notable = cells.iter().filter_map(|cell| Some((cell, cell.reached().filter(|reached| reached.is_notable())?)));
     let are_few = notable.clone().count() <= LISTED_CELLS_MAX;
     let (shown, others): (Vec<_>, Vec<_>) = notable.partition(|(_, reached)| are_few || reached.has_names());
     let line = |(cell, reached): &(&CellSummary, &Reached)| {
         format!("{} under {}: {}", cell.system, cell.under, reached.in_words())
     };
-    let rest = Reached::sum(others.iter().map(|(cell, _)| &cell.reached));
+    let rest = Reached::sum(others.iter().map(|(_, reached)| *reached));
     let rest =
         rest.map(|sum| format!("{} combinations in total (see index.html for each): {}", others.len(), sum.in_words()));
     shown.iter().map(line).chain(rest).collect()
@@ -186,7 +195,7 @@ pub(super) fn never(summary: &Summary) -> Vec<String> {
         }
         systems.push(&cell.system);
         let cells = summary.matrix.iter().filter(|other| is_same_system(&other.system, &cell.system));
-        let reached = Reached::sum(cells.map(|other| &other.reached)).unwrap_or_default();
+        let reached = Reached::sum(cells.filter_map(|other| other.reached())).unwrap_or_default();
         let has_others = summary.matrix.iter().any(|other| !is_same_system(&other.system, &cell.system));
         let prefix = if has_others { format!("{}: ", cell.system) } else { String::new() };
         let doubts = reached.failing_background_kinds().into_iter().chain(reached.suspicious_agreement());

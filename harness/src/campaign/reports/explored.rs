@@ -21,11 +21,11 @@ pub(super) fn of_all(summary: &Summary) -> Option<ExplorationCounts> {
     if summary.matrix.iter().any(|cell| exploration(cell).is_none()) {
         return None;
     }
-    Reached::sum(summary.matrix.iter().map(|cell| &cell.reached))?.explored
+    Reached::sum(summary.matrix.iter().filter_map(|cell| cell.reached()))?.explored
 }
 
 fn exploration(cell: &CellSummary) -> Option<&ExplorationCounts> {
-    cell.reached.as_ref()?.explored.as_ref()
+    cell.reached()?.explored.as_ref()
 }
 
 /// A title and some lines for each cell that was explored.

@@ -8,8 +8,8 @@ use maud::{Html, html};
 
 use super::report::{code, plain};
 use super::summary::Summary;
+use crate::campaign::records::details::Wording;
 use crate::campaign::records::folder::CampaignFolder;
-use crate::campaign::records::reached::Wording;
 use crate::host::text::{counted, quoted_path};
 use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::html::run::REPORT;
@@ -23,7 +23,7 @@ const EXPLAINED_MAX: usize = 5;
 
 /// The other wordings of the failure at this position.
 pub(super) fn of(summary: &Summary, failure: usize) -> impl Iterator<Item = &Wording> {
-    let all = summary.matrix.iter().flat_map(|cell| &cell.reached).flat_map(|reached| &reached.wordings);
+    let all = summary.matrix.iter().flat_map(|cell| &cell.details).flat_map(|details| &details.wordings);
     all.filter(move |wording| wording.failure == failure)
 }
 

@@ -193,7 +193,7 @@ fn cell(summary: &Summary, cell: &CellSummary) -> Html {
 
 /// What each cell reached, and what none did.
 fn coverage(summary: &Summary) -> Html {
-    let cells = summary.matrix.iter().filter_map(|cell| Some((cell, cell.reached.as_ref()?)));
+    let cells = summary.matrix.iter().filter_map(|cell| Some((cell, cell.reached()?)));
     html! {
         @if cells.clone().any(|(_, counts)| counts.is_notable()) {
             section {

@@ -110,7 +110,7 @@ pub(crate) fn data_directory(failure: &FailureSummary, folder: &Path) -> Option<
 
 /// A line for each situation of the failure at this position, with at most this many items.
 pub(super) fn failed_item_lines(summary: &Summary, failure: usize, most: usize) -> impl Iterator<Item = String> {
-    let all = summary.matrix.iter().flat_map(|cell| &cell.reached).flat_map(|reached| &reached.failed_items);
+    let all = summary.matrix.iter().flat_map(|cell| &cell.details).flat_map(|details| &details.failed_items);
     all.filter(move |items| items.failure == failure).map(move |items| items.in_words(most))
 }
 
@@ -125,7 +125,7 @@ fn coverage(summary: &Summary) -> String {
 
 /// The position of the earlier failure that this one is shown below, because both appeared at the same step.
 pub(super) fn first_at_same_step(summary: &Summary, failure: usize) -> Option<usize> {
-    let all = summary.matrix.iter().flat_map(|cell| &cell.reached).flat_map(|reached| &reached.failed_items);
+    let all = summary.matrix.iter().flat_map(|cell| &cell.details).flat_map(|details| &details.failed_items);
     all.filter(|items| items.failure == failure).find_map(|items| items.shown_with)
 }
 

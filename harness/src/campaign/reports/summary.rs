@@ -18,6 +18,7 @@ use self::cells::{any_workload, matrix, without_run};
 use self::failed_starts::Schedule;
 use super::coverage::unreached;
 use crate::campaign::pool::disk_quota::DroppedLine;
+use crate::campaign::records::details::CellDetails;
 use crate::campaign::records::entries::{Entries, Runs, total};
 pub use crate::campaign::records::failure_summary::FailureSummary;
 use crate::campaign::records::folder::CampaignFolder;
@@ -108,9 +109,9 @@ pub struct CellSummary {
     pub bites: BTreeMap<String, u64>,
     /// How often each promised property could have failed.
     pub exercised: BTreeMap<String, u64>,
-    /// What its runs reached, if they recorded that.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reached: Option<Reached>,
+    /// What its runs reached, if they recorded that, and further facts.
+    #[serde(rename = "reached", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) details: Option<CellDetails>,
 }
 
 /// The place and time of a campaign, which differ from machine to machine.
@@ -136,6 +137,11 @@ pub struct Here {
 }
 
 impl CellSummary {
+    /// What the cell's runs reached, if it has any details.
+    pub(crate) fn reached(&self) -> Option<&Reached> {
+        Some(&self.details.as_ref()?.reached)
+    }
+
     /// The result of the cell's runs, for a table: `1 of 4 failed`, `ok 4/4`, or just `ok` for a single run.
     pub fn result(&self) -> String {
         // A mark's `sign` is `ok` for `Ok` and `Found`, and otherwise its `name`.
@@ -179,7 +185,7 @@ impl CellSummary {
     }
 
     fn untested_runs(&self) -> u64 {
-        self.reached.as_ref().map_or(0, |reached| reached.untested_runs)
+        self.details.as_ref().map_or(0, |details| details.caveats.untested_runs)
     }
 
     /// Whether it proves nothing because all its runs are untested.
@@ -190,7 +196,7 @@ impl CellSummary {
 
     /// Why the cell proves nothing, if that has a reason of its own.
     pub(crate) fn reason(&self) -> Option<MarkReason> {
-        self.reached.as_ref()?.reason
+        self.details.as_ref()?.reason
     }
 
     /// Whether the cell passed: all properties held, or the planted bug was found.
@@ -240,18 +246,18 @@ impl Summary {
         let place_of =
             |run_number: u64| runs.iter().find(|run| run.number() == run_number).map(|run| outline.place(run));
         for items in items {
-            if let Some(reached) = summary.reached_at(place_of(items.run)) {
-                reached.failed_items.push(items);
+            if let Some(details) = summary.details_at(place_of(items.run)) {
+                details.failed_items.push(items);
             }
         }
         for wording in wordings {
-            if let Some(reached) = summary.reached_at(place_of(wording.run)) {
-                reached.wordings.push(wording);
+            if let Some(details) = summary.details_at(place_of(wording.run)) {
+                details.wordings.push(wording);
             }
         }
         for triage in triages {
-            if let Some(reached) = summary.reached_at(place_of(triage.run)) {
-                reached.triages.push(triage);
+            if let Some(details) = summary.details_at(place_of(triage.run)) {
+                details.triages.push(triage);
             }
         }
         for run in &runs {
@@ -274,20 +280,20 @@ impl Summary {
             (cell_place != place, any_workload(cell_place) != any_workload(place))
         });
         if let Some(cell) = closest {
-            cell.reached.get_or_insert_default().undecided.add(why, run.folder.clone());
+            cell.details.get_or_insert_default().undecided.add(why, run.folder.clone());
         }
     }
 
-    /// The record of further facts of the cell in this row and column.
-    fn reached_at(&mut self, place: Option<(&str, &str)>) -> Option<&mut Reached> {
+    /// The details of the cell in this row and column.
+    fn details_at(&mut self, place: Option<(&str, &str)>) -> Option<&mut CellDetails> {
         let cell = self.matrix.iter_mut().find(|cell| place == Some((&cell.system, &cell.under)))?;
-        Some(cell.reached.get_or_insert_default())
+        Some(cell.details.get_or_insert_default())
     }
 
     /// How far one of the summary's failures has been replayed and shrunk.
     pub(crate) fn triage_of(&self, failure: &FailureSummary) -> TriageState {
         let position = self.failures.iter().position(|known| known == failure);
-        let mut triages = self.matrix.iter().flat_map(|cell| &cell.reached).flat_map(|reached| &reached.triages);
+        let mut triages = self.matrix.iter().flat_map(|cell| &cell.details).flat_map(|details| &details.triages);
         match triages.find(|triage| Some(triage.failure) == position) {
             Some(triage) => triage.state.clone(),
             // No state is stored if the note on shrinking (`unshrunk`) is empty.

@@ -29,9 +29,9 @@ use anyhow::Result;
 use temblor_workloads::faults::{class_of, name_of as fault_name};
 use temblor_workloads::plan::{Crash, Fault, Kind, Plan};
 
+use crate::campaign::records::details::RunItem;
 use crate::campaign::records::entries::Entries;
 use crate::campaign::records::folder::{self, CampaignFolder};
-use crate::campaign::records::reached::RunItem;
 use crate::campaign::records::record::RunLine;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::Definition;
@@ -186,7 +186,7 @@ impl Searcher {
         let mut state = self.state();
         if let Some(item) = planned.item(observed.as_ref()) {
             let is_blocked = state.knowledge.is_blocked(request.cell, planned, item.episode.unwrap_or(0), line);
-            line.reached.get_or_insert_default().item = Some(RunItem { is_blocked, ..item });
+            line.details_mut().item = Some(RunItem { is_blocked, ..item });
         }
         state.knowledge.add_occurrence(request.cell, planned, line);
         state.end(request, planned, Some((&*line, observed.as_ref().unwrap_or(&Observed::default()))));
@@ -200,7 +200,7 @@ impl Searcher {
         state.planned.extend(plan.faults.iter().flat_map(fault_names).map(|name| (cell.system.name(), name)));
         state.has_started = true;
         let faults = effects(cell, plan, &observed, line);
-        let reached = line.reached.get_or_insert_default();
+        let reached = &mut line.details_mut().reached;
         reached.faults = faults;
         reached.new_behaviours = Some(state.knowledge.memory(cell).learn(&planned.generated, observed));
     }

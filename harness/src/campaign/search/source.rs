@@ -17,7 +17,7 @@ use super::learned::Learned;
 use super::occurrences::{FailureOccurrences, Faults};
 use super::ownership::Ownership;
 use super::{InvalidDraw, chains};
-use crate::campaign::records::reached::RunItem;
+use crate::campaign::records::details::RunItem;
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;

@@ -34,7 +34,7 @@ impl Status {
     pub(crate) fn add(&mut self, Runs { line: run, count }: Runs<'_>) {
         self.runs += count;
         self.faults = run.bites.values().copied().fold(self.faults, u64::saturating_add);
-        let new = run.reached.as_ref().and_then(|reached| reached.new_behaviours).unwrap_or(0);
+        let new = run.reached().and_then(|reached| reached.new_behaviours).unwrap_or(0);
         self.new_behaviours = self.new_behaviours.saturating_add(new);
         if run.is_expected() {
             self.expected += count;

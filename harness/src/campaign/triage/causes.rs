@@ -13,12 +13,12 @@ mod group;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use crate::campaign::records::details::{FailedItems, FailureTriage, Wording};
 use crate::campaign::records::entries::{Entries, Runs};
 use crate::campaign::records::failure_summary::FailureSummary;
 use crate::campaign::records::identity::{Identity, Symptom, Trouble, split_error};
 use crate::campaign::records::line_state::TriageState;
 use crate::campaign::records::migration::UNRECORDED;
-use crate::campaign::records::reached::{FailedItems, FailureTriage, Wording};
 use crate::campaign::records::record::dropped;
 use crate::campaign::records::record::{FailureLine, RegressionLine, RetryOutcome, RunLine, TriageLine};
 use crate::host::sort::StableSort;

@@ -20,7 +20,8 @@ pub(super) struct Checkpoint<'a> {
 impl<'a> Checkpoint<'a> {
     pub fn new(run: &RunLine, cause: &Cause, past: &'a PastRun) -> Self {
         // An expected failure is not among the causes, but `explain` may show it first.
-        let has_expected = run.reached.iter().flat_map(|reached| reached.expected.values()).any(|count| *count > 0);
+        let has_expected =
+            run.reached().into_iter().flat_map(|reached| reached.expected.values()).any(|count| *count > 0);
         let is_first = !has_expected && run.causes().first().is_some_and(|first| first.is_same_failure(cause));
         Self { past: is_first.then_some(past), property: cause.property.clone() }
     }

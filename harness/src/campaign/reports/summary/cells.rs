@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{CellSummary, counts};
+use crate::campaign::records::details::CellDetails;
 use crate::campaign::records::entries::Runs;
 use crate::campaign::records::line_state::MarkReason;
 use crate::campaign::records::outline::Outline;
-use crate::campaign::records::reached::Reached;
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::run_numbers::RunNumbers;
 use crate::campaign::records::status::{RunMark, combine};
@@ -70,10 +70,10 @@ pub(super) fn matrix(outline: &Outline, runs: &[Runs<'_>], shards: &[Shard]) -> 
 
 /// Adds up the runs of a cell. `example` explains why the cell proves nothing, if so.
 fn sum_up((system, under): Place<'_>, mark: RunMark, all: &[Runs<'_>], example: Option<&RunLine>) -> CellSummary {
-    let mut reached = Reached::sum(all.iter().map(|runs| &runs.line.reached));
-    if let Some(reached) = &mut reached {
-        // The coverage record also carries the kind of reason; `why` below has it in words.
-        reached.reason = example.and_then(RunLine::reason).filter(|reason| *reason != MarkReason::Other);
+    let mut details = CellDetails::of_runs(all.iter().flat_map(|runs| &runs.line.details));
+    if let Some(details) = &mut details {
+        // `why` below has the reason in words.
+        details.reason = example.and_then(RunLine::reason).filter(|reason| *reason != MarkReason::Other);
     }
     CellSummary {
         system: system.to_owned(),
@@ -83,7 +83,7 @@ fn sum_up((system, under): Place<'_>, mark: RunMark, all: &[Runs<'_>], example: 
         runs: counts(all),
         bites: sum_by_name(all.iter().map(|runs| &runs.line.bites)),
         exercised: sum_by_name(all.iter().map(|runs| &runs.line.exercised)),
-        reached,
+        details,
     }
 }
 
@@ -158,7 +158,7 @@ fn searched_places<'a>(outline: &'a Outline, all: &[Runs<'a>]) -> BTreeSet<[&'a 
     let mut places = BTreeSet::new();
     for run in all.iter().map(|runs| runs.line) {
         // Only a search sets `new_behaviours`. A system's name includes the workload only if it has several.
-        let is_searched = run.reached.as_ref().is_some_and(|reached| reached.new_behaviours.is_some());
+        let is_searched = run.reached().is_some_and(|reached| reached.new_behaviours.is_some());
         if is_searched
             && mark_in_cell(run, true) != RunMark::HardlyTested
             && run.system.contains(&format!(" ({}", run.workload))

@@ -41,7 +41,7 @@ fn run(definition: &Definition, seed: u64, k: u64) -> RunLine {
             let failure = json!({ "property": "validity", "shape": "missing", "sentence": format!("m{k} is lost") });
             run.mark = RunMark::Violation;
             run.failure = serde_json::from_value(failure).unwrap();
-            run.reached.get_or_insert_default().unexamined_repeats = u64::from(k > 60);
+            run.details_mut().caveats.unexamined_repeats = u64::from(k > 60);
         }
         _ => {}
     }
@@ -66,7 +66,7 @@ fn comparable(mut summary: Summary) -> Summary {
 fn give_mark(run: &mut RunLine, mark: RunMark, reason: MarkReason, why: impl Into<String>) {
     run.mark = mark;
     run.why = why.into();
-    run.reached.get_or_insert_default().reason = Some(reason);
+    run.details_mut().reason = Some(reason);
 }
 
 #[test]

@@ -121,7 +121,7 @@ impl Summary {
         let mut reasons = self.untested(is_interrupted);
         reasons.extend(self.faults_without_effect());
         reasons.extend(unevaluated(&self.matrix));
-        if self.matrix.iter().flat_map(|cell| &cell.reached).any(|reached| reached.fail_unexercised) {
+        if self.matrix.iter().filter_map(|cell| cell.reached()).any(|reached| reached.fail_unexercised) {
             reasons.extend(unexercised(&self.matrix));
         }
         reasons
@@ -173,13 +173,13 @@ impl Summary {
     fn faults_without_effect(&self) -> impl Iterator<Item = String> {
         self.matrix.iter().flat_map(|cell| {
             let without_effect =
-                cell.reached.iter().flat_map(|reached| &reached.faults).filter(|(_, count)| **count == 0);
+                cell.reached().into_iter().flat_map(|reached| &reached.faults).filter(|(_, count)| **count == 0);
             let place = any_workload((&cell.system, &cell.under));
             let of_all_workloads = self
                 .matrix
                 .iter()
                 .filter(move |other| any_workload((&other.system, &other.under)) == place)
-                .flat_map(|other| &other.reached);
+                .filter_map(|other| other.reached());
             without_effect
                 .filter(move |(name, _)| {
                     of_all_workloads.clone().all(|reached| reached.faults.get(*name).is_none_or(|count| *count == 0))
@@ -198,7 +198,7 @@ impl Summary {
 fn tally_of(runs: &[Runs<'_>]) -> Tally {
     let mut tally = Tally::new(Tolerance::SEARCH);
     runs.iter().for_each(|runs| tally.add_many(&runs.line.outcome(), runs.count));
-    let repeated = runs.iter().flat_map(|runs| &runs.line.reached).map(|reached| &reached.undecided);
+    let repeated = runs.iter().flat_map(|runs| &runs.line.details).map(|details| &details.undecided);
     tally.late_attempts = repeated.map(|attempts| attempts.count(Doubt::Host)).fold(0, u64::saturating_add);
     tally
 }

@@ -97,7 +97,7 @@ impl Worklist {
                 outcome = Ok(Outcome::Held);
             }
             // The run may have missed the harm: a client may be connected but stuck, or a queue empty at its crash.
-            let is_unproven = line.reached.as_ref().is_some_and(|reached| reached.excused_losses.is_some());
+            let is_unproven = line.reached().is_some_and(|reached| reached.excused_losses.is_some());
             if outcome == Ok(Outcome::Held) && is_unproven && !item.is_recording() {
                 outcome = Err(Miss::NotProven);
             }

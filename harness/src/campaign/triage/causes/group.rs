@@ -8,11 +8,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Case, Group, is_same};
+use crate::campaign::records::details::{FailedItems, RunItem, Wording};
 use crate::campaign::records::failure_summary::FailureSummary;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::{Identity, Symptom, split_error, without_workload};
 use crate::campaign::records::line_state::{ANOTHER_BUG, ReplayFailure, Shrinking};
-use crate::campaign::records::reached::{FailedItems, RunItem, Wording};
 use crate::campaign::records::record::{RegressionLine, RetryOutcome};
 use crate::host::sort::StableSort;
 use crate::runner::engine::cause::wording;
@@ -214,7 +214,7 @@ impl<'g> Group<'g> {
 
         let mut all: BTreeMap<String, Wording> = BTreeMap::new();
         for case in cases {
-            let others = case.run.reached.iter().flat_map(|reached| &reached.other_witnesses);
+            let others = case.run.details.iter().flat_map(|details| &details.other_witnesses);
             for sentence in [&case.cause.sentence].into_iter().chain(others) {
                 let first = Wording { failure, sentence: sentence.clone(), run: case.run.number(), count: 0 };
                 // `wording` strips numbers, names and data. A case may stand for several runs (`count`).

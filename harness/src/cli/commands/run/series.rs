@@ -233,7 +233,7 @@ impl<'a> Series<'a> {
             self.no_verdict_runs.add(why, Some(run.record.path().display().to_string()));
         }
         self.tally.add(&class.outcome);
-        self.total_coverage = Reached::sum([&self.total_coverage, &run.reached].into_iter());
+        self.total_coverage = Reached::sum(self.total_coverage.iter().chain(&run.reached));
     }
 
     /// Reports an attempt that was repeated. If the host was late, its files are kept: the cause may be a livelock in
