@@ -3,127 +3,67 @@
 //! A violation is a failure; a run that did not start or could not be judged is an error. The message is in the text
 //! too, because GitLab shows no attributes.
 
-use std::fmt::Write as _;
+use std::io;
 use std::path::Path;
 
+use quick_xml::Writer;
+use quick_xml::events::{BytesDecl, BytesText, Event};
+
 use super::coverage;
-use super::report::{closing_line, details, headline};
+use super::report::{closing_line, commands, data_directory, details, headline};
 use super::summary::{CellSummary, Summary};
-use crate::campaign::records::record::{RetryOutcome, in_scenario};
+use crate::campaign::records::failure_summary::FailureSummary;
+use crate::campaign::records::record::RetryOutcome;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::regression::earlier::in_words;
 use crate::campaign::search::report::SearchReport;
+use crate::campaign::settings::cells::in_scenario;
 use crate::host::text::harmless;
+
+/// A `<testcase>`.
+struct Case {
+    class: String,
+    name: String,
+    /// Why the case does not pass, with a text whose first line is the message.
+    problem: Option<(Problem, String)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Problem {
+    Failure,
+    Error,
+    Skipped,
+}
+
+impl Problem {
+    fn element(self) -> &'static str {
+        match self {
+            Self::Failure => "failure",
+            Self::Error => "error",
+            Self::Skipped => "skipped",
+        }
+    }
+}
 
 /// The whole file; `folder` is that of the campaign.
 pub fn junit(summary: &Summary, folder: &Path) -> String {
-    // Each cell, each distinct failure and each of `other_cases` is a test case.
-    let mut cases = String::new();
-    let mut tests = 0;
-    let mut failed = 0;
-    let mut errors = 0;
-    let mut skipped = 0;
     // One bug may break many cells, but is one failed test. So cells with a violation are left to their failures.
-    for cell in summary.matrix.iter().filter(|cell| cell.mark != RunMark::Violation || summary.failures.is_empty()) {
-        tests += 1;
-        let (kind, text) = outcome_of(cell);
-        match kind {
-            Some("failure") => failed += 1,
-            Some("error") => errors += 1,
-            Some(_) => skipped += 1,
-            None => {}
-        }
-        write_case(&mut cases, &cell.system, &cell.under, kind.map(|kind| (kind, text.as_str())));
-    }
+    let cells = summary.matrix.iter().filter(|cell| cell.mark != RunMark::Violation || summary.failures.is_empty());
+    let mut cases = Vec::from_iter(cells.map(case_of_cell));
+    cases.extend(summary.failures.iter().map(|failure| case_of_failure(summary, failure, folder)));
+    cases.extend(cases_of_campaign(summary, folder));
 
-    for failure in &summary.failures {
-        tests += 1;
-        failed += 1;
-        let first = failure.runs.first().map_or(String::new(), |run| format!("seed {}, run {run}\n", failure.seed));
-        let data = super::report::data_directory(failure, folder).map(|data| format!("data directory: {data}"));
-        let command =
-            Vec::from_iter(super::report::commands(summary, failure, folder).into_iter().chain(data)).join("\n");
-        let text = format!("{}\n{}\n{first}{command}", headline(failure), details(failure));
-        // The regression's name stays the same from one campaign to the next, so CI can follow the test.
-        let name = failure.regression.clone().unwrap_or_else(|| format!("{} ({})", failure.property, failure.shape));
-        write_case(
-            &mut cases,
-            &in_scenario(&failure.scenarios.join(", "), &failure.system),
-            &name,
-            Some(("failure", &text)),
-        );
-    }
-
-    let mut other_cases = other_cases(summary);
-    for (what, number) in SearchReport::read(folder).unwrap_or_default().cut().iter().zip(1..) {
-        other_cases.push((
-            format!("cut short {number}"),
-            Some(("skipped", format!("cut short when the search ended: {what}"))),
-        ));
-    }
-    for (name, problem) in &other_cases {
-        tests += 1;
-        match problem {
-            Some(("skipped", _)) => skipped += 1,
-            Some(_) => errors += 1,
-            None => {}
-        }
-        write_case(&mut cases, "campaign", name, problem.as_ref().map(|(kind, text)| (*kind, text.as_str())));
-    }
-
-    let seconds = summary.here.took_ms as f64 / 1_000.0;
-    let counts = format!(
-        "tests=\"{tests}\" failures=\"{failed}\" errors=\"{errors}\" skipped=\"{skipped}\" time=\"{seconds:.3}\""
-    );
-    let name = escaped(&summary.name);
-    let overall = escaped(&(coverage::kept_runs(summary, folder) + &closing_line(summary, folder)));
-    format!(
-        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites name=\"temblor\" {counts}>\n  \
-         <testsuite name=\"{name}\" {counts}>\n{cases}    <system-out>{overall}</system-out>\n  </testsuite>\n</testsuites>\n"
-    )
+    let overall = coverage::kept_runs(summary, folder) + &closing_line(summary, folder);
+    let mut writer = Writer::new_with_indent(Vec::new(), ' ', 2);
+    write_document(&mut writer, summary, &cases, &overall).expect("writing to memory can't fail");
+    String::from_utf8(writer.into_inner()).expect("only text was written") + "\n"
 }
 
-/// The other test cases: canaries, regressions that did not fail, untested promises, and the campaign as a whole. Each
-/// has its name and, unless it passes, the XML element for its problem with a text.
-fn other_cases(summary: &Summary) -> Vec<(String, Option<(&'static str, String)>)> {
-    let mut cases = Vec::new();
-    for canary in &summary.canaries {
-        let why = format!("temblor missed the planted bug {}", canary.bug);
-        cases.push((format!("canary in {}", canary.executor), (!canary.found).then_some(("error", why))));
-    }
-    for regression in &summary.regressions {
-        let problem = match regression.outcome {
-            // The regression is listed among the failures.
-            RetryOutcome::Fails => continue,
-            RetryOutcome::Unclear | RetryOutcome::FailsOtherwise => Some(("error", in_words(regression))),
-            RetryOutcome::NotRun | RetryOutcome::Untried => Some(("skipped", regression.why.clone())),
-            RetryOutcome::Fixed | RetryOutcome::NotSeen => None,
-        };
-        // CI services follow a test case by its name, so this wording must not change.
-        cases.push((format!("earlier failure {}", regression.name), problem));
-    }
-    for (system, promises) in coverage::promises(&summary.matrix) {
-        for property in promises.unexercised() {
-            cases.push((format!("{property} in {system}"), Some(("skipped", format!("no run exercised {property}")))));
-        }
-    }
-    if let Some(caveat) = coverage::unproven_queues(summary) {
-        cases.push(("losses of queues".to_owned(), Some(("skipped", caveat))));
-    }
-    let overall = match summary.outcome.as_str() {
-        "clean" | "violation" => None,
-        _ => Some(("error", summary.reasons.join("; "))),
-    };
-    cases.push(("as a whole".to_owned(), overall));
-    cases
-}
-
-/// The XML element for a cell's problem, if it has one, and the text for that.
-fn outcome_of(cell: &CellSummary) -> (Option<&'static str>, String) {
-    let kind = match cell.mark {
+fn case_of_cell(cell: &CellSummary) -> Case {
+    let problem = match cell.mark {
         RunMark::Ok | RunMark::Found => None,
-        RunMark::Violation => Some("failure"),
-        RunMark::NoVerdict | RunMark::DidNotRun | RunMark::HardlyTested | RunMark::Missed => Some("error"),
+        RunMark::Violation => Some(Problem::Failure),
+        RunMark::NoVerdict | RunMark::DidNotRun | RunMark::HardlyTested | RunMark::Missed => Some(Problem::Error),
     };
     let text = match cell.mark {
         RunMark::Violation => cell.result(),
@@ -134,39 +74,103 @@ fn outcome_of(cell: &CellSummary) -> (Option<&'static str>, String) {
             format!("{}: {}{why}", mark.name(), runs.join(", "))
         }
     };
-    (kind, text)
+    Case { class: cell.system.clone(), name: cell.under.clone(), problem: problem.map(|problem| (problem, text)) }
 }
 
-/// Appends a `<testcase>`. `problem` is the name of the element within it, and that element's text.
-fn write_case(cases: &mut String, class: &str, name: &str, problem: Option<(&str, &str)>) {
-    let class = escaped(class);
-    let name = escaped(name);
-    let Some((kind, text)) = problem else {
-        let _ = writeln!(cases, "    <testcase classname=\"{class}\" name=\"{name}\"/>");
-        return;
-    };
-    let first = escaped(text.lines().next().unwrap_or(""));
-    let text = escaped(text);
-    let _ = writeln!(
-        cases,
-        "    <testcase classname=\"{class}\" name=\"{name}\">\n      \
-         <{kind} message=\"{first}\">{text}</{kind}>\n    </testcase>"
-    );
+fn case_of_failure(summary: &Summary, failure: &FailureSummary, folder: &Path) -> Case {
+    let first = failure.runs.first().map_or(String::new(), |run| format!("seed {}, run {run}\n", failure.seed));
+    let mut next_steps = commands(summary, failure, folder);
+    next_steps.extend(data_directory(failure, folder).map(|data| format!("data directory: {data}")));
+    let text = format!("{}\n{}\n{first}{}", headline(failure), details(failure), next_steps.join("\n"));
+    Case {
+        class: in_scenario(&failure.scenarios.join(", "), &failure.system),
+        // The regression's name stays the same from one campaign to the next, so CI can follow the test.
+        name: failure.regression.clone().unwrap_or_else(|| format!("{} ({})", failure.property, failure.shape)),
+        problem: Some((Problem::Failure, text)),
+    }
 }
 
-/// Text for XML 1.0; forbidden characters become escapes.
-fn escaped(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for c in harmless(text).chars() {
-        match c {
-            '&' => escaped.push_str("&amp;"),
-            '<' => escaped.push_str("&lt;"),
-            '>' => escaped.push_str("&gt;"),
-            '"' => escaped.push_str("&quot;"),
-            '\'' => escaped.push_str("&apos;"),
-            '\u{fffe}' | '\u{ffff}' => escaped.extend(c.escape_default()),
-            c => escaped.push(c),
+/// The other test cases: canaries, regressions that did not fail, untested promises, the campaign as a whole, and what
+/// a search has cut short.
+fn cases_of_campaign(summary: &Summary, folder: &Path) -> Vec<Case> {
+    let mut cases = Vec::new();
+    let mut add = |name, problem| cases.push(Case { class: "campaign".to_owned(), name, problem });
+    for canary in &summary.canaries {
+        let why = format!("temblor missed the planted bug {}", canary.bug);
+        add(format!("canary in {}", canary.executor), (!canary.found).then_some((Problem::Error, why)));
+    }
+    for regression in &summary.regressions {
+        let problem = match regression.outcome {
+            // The regression is listed among the failures.
+            RetryOutcome::Fails => continue,
+            RetryOutcome::Unclear | RetryOutcome::FailsOtherwise => Some((Problem::Error, in_words(regression))),
+            RetryOutcome::NotRun | RetryOutcome::Untried => Some((Problem::Skipped, regression.why.clone())),
+            RetryOutcome::Fixed | RetryOutcome::NotSeen => None,
+        };
+        // CI services follow a test case by its name, so this wording must not change.
+        add(format!("earlier failure {}", regression.name), problem);
+    }
+    for (system, promises) in coverage::promises(&summary.matrix) {
+        for property in promises.unexercised() {
+            add(format!("{property} in {system}"), Some((Problem::Skipped, format!("no run exercised {property}"))));
         }
     }
-    escaped
+    if let Some(caveat) = coverage::unproven_queues(summary) {
+        add("losses of queues".to_owned(), Some((Problem::Skipped, caveat)));
+    }
+
+    let overall = match summary.outcome.as_str() {
+        "clean" | "violation" => None,
+        _ => Some((Problem::Error, summary.reasons.join("; "))),
+    };
+    add("as a whole".to_owned(), overall);
+    for (what, number) in SearchReport::read(folder).unwrap_or_default().cut().iter().zip(1..) {
+        let why = format!("cut short when the search ended: {what}");
+        add(format!("cut short {number}"), Some((Problem::Skipped, why)));
+    }
+    cases
+}
+
+/// Writes one suite with these cases. `overall` is its output.
+fn write_document(writer: &mut Writer<Vec<u8>>, summary: &Summary, cases: &[Case], overall: &str) -> io::Result<()> {
+    let count = |wanted| cases.iter().flat_map(|case| &case.problem).filter(|(problem, _)| *problem == wanted).count();
+    let totals = [
+        ("tests", cases.len().to_string()),
+        ("failures", count(Problem::Failure).to_string()),
+        ("errors", count(Problem::Error).to_string()),
+        ("skipped", count(Problem::Skipped).to_string()),
+        ("time", format!("{:.3}", summary.here.took_ms as f64 / 1_000.0)),
+    ];
+    let totals = totals.each_ref().map(|(name, value)| (*name, value.as_str()));
+
+    writer.write_event(Event::Decl(BytesDecl::new("1.0", Some("UTF-8"), None)))?;
+    let suites = writer.create_element("testsuites").with_attribute(("name", "temblor")).with_attributes(totals);
+    suites.write_inner_content(|writer| {
+        let suite = writer.create_element("testsuite").with_attribute(("name", &*printable(&summary.name)));
+        suite.with_attributes(totals).write_inner_content(|writer| {
+            cases.iter().try_for_each(|case| write_case(writer, case))?;
+            writer.create_element("system-out").write_text_content(BytesText::new(&printable(overall)))?;
+            Ok(())
+        })?;
+        Ok(())
+    })?;
+    Ok(())
+}
+
+fn write_case(writer: &mut Writer<Vec<u8>>, case: &Case) -> io::Result<()> {
+    let names = [("classname", &*printable(&case.class)), ("name", &*printable(&case.name))];
+    let element = writer.create_element("testcase").with_attributes(names);
+    let Some((problem, text)) = &case.problem else { return element.write_empty().map(drop) };
+
+    let message = printable(text.lines().next().unwrap_or(""));
+    element.write_inner_content(|writer| {
+        let element = writer.create_element(problem.element()).with_attribute(("message", &*message));
+        element.write_text_content(BytesText::new(&printable(text))).map(drop)
+    })?;
+    Ok(())
+}
+
+/// Text in which the characters that XML 1.0 forbids, even as references, are escapes.
+fn printable(text: &str) -> String {
+    harmless(text).replace('\u{fffe}', r"\u{fffe}").replace('\u{ffff}', r"\u{ffff}")
 }
