@@ -1,6 +1,6 @@
 //! Converts the histories of Jepsen, Maelstrom, Knossos, Elle and Porcupine to temblor's format.
 //!
-//! The steps are: decode the text (`encoding.rs`), parse it into ops (`syntax.rs`), pair those into requests
+//! The steps are: decode the text, parse it into ops (`syntax.rs`), pair those into requests
 //! (`requests.rs`), and let a model translate each request into temblor's ops (`models.rs`).
 //!
 //! Such a history does not say what its ops mean or what was promised, so the import makes two passes. The first offers
@@ -34,6 +34,7 @@ pub use streams::{AsJson, Foreign, Source};
 
 use crate::check::check;
 use crate::edn::{Dialect, Parser};
+use crate::encoding::decode;
 use crate::excerpt::excerpt;
 use crate::options::Options;
 use crate::verdict::Outcome;
@@ -114,7 +115,7 @@ pub fn import<R: Read>(
     settings: &Settings,
     out: &mut impl Write,
 ) -> Result<Option<Imported>, ImportError> {
-    let mut open = || open().map(Utf8::new);
+    let mut open = || open().and_then(decode);
     let mut head = Vec::new();
     open()?.take(syntax::HEAD_BYTES).read_to_end(&mut head)?;
     let Some(syntax) = Syntax::of(&head) else { return reject_model_flags(settings).map(|()| None) };

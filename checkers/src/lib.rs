@@ -35,6 +35,8 @@ mod checksum;
 pub mod copies;
 mod delivery;
 mod edn;
+#[doc(hidden)]
+pub mod encoding;
 mod excerpt;
 pub mod faults;
 mod flight;

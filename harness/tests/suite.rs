@@ -23,6 +23,7 @@ mod descriptors;
 mod diff;
 mod disks;
 mod doctor;
+mod encodings;
 mod exit_codes;
 mod explain;
 mod exports;

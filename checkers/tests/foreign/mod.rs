@@ -10,7 +10,8 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use temblor_checkers::check::check;
-use temblor_checkers::foreign::{Imported, Settings, Utf8, import, value};
+use temblor_checkers::encoding::decode;
+use temblor_checkers::foreign::{Imported, Settings, import, value};
 use temblor_checkers::options::Options;
 use temblor_checkers::verdict::{Judgement, Outcome, Standing, Verdict};
 
@@ -28,7 +29,7 @@ fn judged(file: &[u8], settings: &Settings) -> Result<(Verdict, Option<Imported>
     let mut converted = Vec::new();
     let imported = import(|| Ok(file), settings, &mut converted).map_err(|error| error.to_string())?;
     let text = if imported.is_some() { &converted } else { file };
-    Ok((check(|| Ok(Utf8::new(text)), &Options::default()).map_err(|error| error.to_string())?, imported))
+    Ok((check(|| decode(text), &Options::default()).map_err(|error| error.to_string())?, imported))
 }
 
 fn answer(case: &str) -> String {

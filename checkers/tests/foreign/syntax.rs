@@ -4,7 +4,8 @@ use std::io::Read;
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use temblor_checkers::foreign::{Settings, Utf8, value};
+use temblor_checkers::encoding::decode_strict;
+use temblor_checkers::foreign::{Settings, value};
 use temblor_checkers::verdict::Outcome;
 
 use super::judged;
@@ -57,12 +58,23 @@ fn every_syntax_and_encoding_gives_the_same_witness_with_its_own_lines() {
     for (at, (.., expected)) in SYNTAXES.iter().enumerate() {
         let text = written(at);
         let marked = format!("\u{feff}{}", text.trim_start_matches('\u{feff}'));
-        for file in [text.clone().into_bytes(), utf16(&marked, u16::to_le_bytes), utf16(&text, u16::to_be_bytes)] {
+        for file in [text.clone().into_bytes(), utf16(&marked, u16::to_le_bytes), utf16(&marked, u16::to_be_bytes)] {
             let (verdict, imported) = judged(&file, &Settings::default()).unwrap_or_else(|why| panic!("{why}\n{text}"));
             let witness = verdict.properties.iter().find_map(|property| property.witnesses.first()).expect(&text);
             let lines = imported.expect("it is foreign").lines;
             let found: Vec<u64> = witness.steps.iter().map(|step| lines[step.index as usize]).collect();
             assert_eq!((witness.shape.as_str(), &found[..]), ("stale", &expected[..]), "{text}");
+        }
+    }
+}
+
+#[test]
+fn every_syntax_is_refused_in_utf16_without_a_mark() {
+    for at in 0..SYNTAXES.len() {
+        let text = written(at).replace('\u{feff}', "");
+        for order in [u16::to_le_bytes, u16::to_be_bytes] {
+            let error = judged(&utf16(&text, order), &Settings::default()).unwrap_err();
+            assert!(error.contains("UTF-16 without a byte order mark"), "{error}\n{text}");
         }
     }
 }
@@ -120,9 +132,8 @@ fn a_read_that_is_longer_than_a_line_and_than_the_buffer_is_judged_whole() {
 fn a_character_in_utf16_may_lie_across_two_pieces() {
     let text = format!("{}{}", "a".repeat(32_766), "😀a".repeat(4));
     for shift in 0..3 {
-        let mut read = String::new();
-        Utf8::new(&utf16(&text[shift..], u16::to_le_bytes)[..]).read_to_string(&mut read).unwrap();
-        assert!(read == text[shift..]);
+        let bytes = utf16(&format!("\u{feff}{}", &text[shift..]), u16::to_le_bytes);
+        assert!(decode_strict(&bytes).unwrap() == text[shift..]);
     }
 }
 

@@ -2,12 +2,13 @@
 //! stays until the new one is complete.
 
 use std::fs::{self, File, Permissions};
-use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::io::{self, ErrorKind, Read, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use nix::fcntl::OFlag;
+use temblor_checkers::encoding::decode_strict;
 use tempfile::NamedTempFile;
 
 use crate::host::exit::usage;
@@ -56,9 +57,9 @@ pub fn is_there(path: &Path) -> anyhow::Result<bool> {
 /// The text of a regular file that has at most `max_bytes` bytes.
 ///
 /// # Errors
-/// The file is larger, is not UTF-8, or can't be read.
+/// The file is larger, is not valid text, or can't be read.
 pub fn read_text(path: &Path, max_bytes: u64) -> io::Result<String> {
-    read_utf8(open_regular(path)?, max_bytes)
+    decode_strict(&bytes(open_regular(path)?, max_bytes)?)
 }
 
 /// The text of a file that the user named; pipes are allowed.
@@ -66,7 +67,7 @@ pub fn read_text(path: &Path, max_bytes: u64) -> io::Result<String> {
 /// # Errors
 /// As with [`read_text`].
 pub fn read_named(path: &Path, max_bytes: u64) -> io::Result<String> {
-    read_utf8(File::open(path)?, max_bytes)
+    decode_strict(&bytes(File::open(path)?, max_bytes)?)
 }
 
 /// The text of a record in an untrusted folder.
@@ -74,18 +75,14 @@ pub fn read_named(path: &Path, max_bytes: u64) -> io::Result<String> {
 /// # Errors
 /// As with [`open_within`] and [`read_text`].
 pub fn read_within(folder: &Path, name: &str) -> io::Result<String> {
-    read_utf8(open_within(folder, name)?, RECORD_MAX)
-}
-
-fn read_utf8(file: File, max_bytes: u64) -> io::Result<String> {
-    String::from_utf8(bytes(file, max_bytes)?).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
+    decode_strict(&bytes(open_within(folder, name)?, RECORD_MAX)?)
 }
 
 /// Reads a file of at most `max_bytes` bytes.
 ///
 /// # Errors
 /// The file is larger, or can't be read.
-pub fn bytes(file: File, max_bytes: u64) -> io::Result<Vec<u8>> {
+pub fn bytes(file: impl Read, max_bytes: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     file.take(max_bytes + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > max_bytes {

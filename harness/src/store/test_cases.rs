@@ -9,6 +9,7 @@ use std::path::Path;
 
 use quick_xml::Reader;
 use quick_xml::events::{BytesStart, Event};
+use temblor_checkers::encoding::decode_lossy;
 
 use super::case_lines::{CaseLine, LineEnd};
 use super::failure_kinds::FailureKind;
@@ -154,7 +155,7 @@ impl Junit {
         self.bytes += bytes.len() as u64;
 
         // Runners copy their tests' output into a report, whether it is valid there or not.
-        let xml = String::from_utf8_lossy(&bytes);
+        let xml = decode_lossy(&bytes[..]).map_err(|error| error.to_string())?;
         let mut reader = Reader::from_str(&xml);
         reader.config_mut().allow_dangling_amp = true;
         reader.config_mut().expand_empty_elements = true;
@@ -357,6 +358,16 @@ mod tests {
             end => format!("{}: {end:?}\n", case.name),
         });
         format!("{}{result:?}\n", String::from_iter(lines))
+    }
+
+    #[test]
+    fn a_report_in_utf16_needs_its_mark() {
+        let xml = "<testsuite><testcase name='café'/></testsuite>";
+        let utf16 = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+        let mut junit = Junit::default();
+        assert!(junit.parse(&utf16(xml)[..]).unwrap_err().contains("UTF-16 without a byte order mark"));
+        assert_eq!(junit.parse(&utf16(&format!("\u{feff}{xml}"))[..]), Ok(true));
+        assert_eq!(Vec::from_iter(junit.cases.iter().map(|case| &*case.name)), ["café"]);
     }
 
     #[test]

@@ -34,7 +34,7 @@ pub(crate) fn relocated(folder: &CampaignFolder, text: &str, invocation: &Invoca
         return None;
     }
 
-    let mut file = toml::Value::Table(text.trim_start_matches('\u{feff}').parse().ok()?);
+    let mut file = toml::Value::Table(text.parse().ok()?);
     let has_changed = moved.rewrite(&mut file);
     let text = if has_changed { toml::to_string(&file).ok()? } else { text.to_owned() };
     let regressions = moved.apply(&normalized(&invocation.regressions));

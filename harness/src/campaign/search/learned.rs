@@ -167,8 +167,7 @@ pub(super) fn read_with_advice(path: &Path, advice: &str) -> Result<Learned> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Learned::default()),
         read => read.map_err(|error| wrong(error.to_string()))?,
     };
-    let learned: Learned =
-        serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| wrong(error.to_string()))?;
+    let learned: Learned = serde_json::from_str(&text).map_err(|error| wrong(error.to_string()))?;
 
     if learned.format != FORMAT {
         return Err(wrong(format!("it has format {}, but this temblor reads format {FORMAT}", learned.format)));

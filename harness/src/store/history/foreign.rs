@@ -8,6 +8,7 @@ use std::io::{BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use temblor_checkers::encoding::decode_lossy;
 use temblor_checkers::foreign::{ImportError, Imported, Settings, import};
 
 use super::unpacked;
@@ -70,9 +71,8 @@ pub fn add_run(settings: &mut Settings, history: &Path) {
     let Some(run) = history.parent().filter(|_| NAMES.iter().any(|known| name.starts_with(known))) else { return };
     // Without these files the verdict states other assumptions, so it is no error if they can't be read.
     let text = |name, bytes_max| {
-        let mut bytes = Vec::new();
-        unpacked(&open_regular(&file(run, name)?).ok()?).ok()?.take(bytes_max).read_to_end(&mut bytes).ok()?;
-        Some(String::from_utf8_lossy(&bytes).into_owned())
+        let file = open_regular(&file(run, name)?).ok()?;
+        decode_lossy(unpacked(&file).ok()?.take(bytes_max)).ok()
     };
     settings.log = text("jepsen.log", LOG_MAX).unwrap_or_default();
     settings.results = text("results.edn", RESULTS_MAX).unwrap_or_default();

@@ -11,10 +11,12 @@ use std::{env, thread};
 
 use anyhow::Result;
 use serde_json::Value;
+use temblor_checkers::encoding::decode_strict;
 
 use super::notes::{Level, Notes};
 use super::texts::one_line;
 use crate::host::exit::usage;
+use crate::host::files::read_text;
 use crate::host::programs;
 use crate::host::text::abridged;
 
@@ -83,7 +85,7 @@ pub(crate) fn resolved(from: &Path, variables: &[String], notes: &mut Notes) -> 
             "it was not read. To merge files, pass the output of `docker compose config --format json` to --from";
         notes.add(Level::Dropped, &override_file.file_name().unwrap_or_default().to_string_lossy(), text);
     }
-    compose.resolve(notes).map_err(refused)
+    compose.check_env_files().and_then(|()| compose.resolve(notes)).map_err(refused)
 }
 
 impl Compose<'_> {
@@ -91,6 +93,29 @@ impl Compose<'_> {
     fn is_usable(&self) -> bool {
         self.call(&["version", "--short"])
             .is_ok_and(|version| !version.stdout.trim_start_matches('v').starts_with("1."))
+    }
+
+    /// Refuses an env file that is not valid text. Compose would replace its invalid bytes without a word.
+    fn check_env_files(&self) -> Result<(), String> {
+        let mut paths = BTreeSet::from([self.file.with_file_name(".env")]);
+        // Older versions can't list these files.
+        if let Ok(output) = self.call_on_file(&[&["--profile", "*"][..], &AS_JSON, &["--no-env-resolution"]].concat())
+            && let Ok(json) = serde_json::from_str::<Value>(&output.stdout)
+            && let Some(services) = json["services"].as_object()
+        {
+            let entries = services.values().filter_map(|service| service["env_file"].as_array()).flatten();
+            paths.extend(entries.filter_map(|entry| entry["path"].as_str()).map(PathBuf::from));
+        }
+
+        for path in paths {
+            // Compose decides whether a file may be missing.
+            if let Err(error) = read_text(&path, BYTES_MAX)
+                && error.kind() == io::ErrorKind::InvalidData
+            {
+                return Err(format!("failed to read {}: {error}", path.display()));
+            }
+        }
+        Ok(())
     }
 
     fn resolve(&self, notes: &mut Notes) -> Result<Resolved, String> {
@@ -172,7 +197,8 @@ fn run_with_timeout(mut command: Command) -> io::Result<(bool, Output)> {
     };
 
     stdout.rewind().and_then(|()| stderr.rewind())?;
-    Ok((status.success(), Output { stdout: read_limited(stdout)?, stderr: read_limited(stderr)? }))
+    let text = |file| read_limited(file).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    Ok((status.success(), Output { stdout: text(stdout)?, stderr: text(stderr)? }))
 }
 
 fn read(path: &Path) -> Result<String, String> {
@@ -180,15 +206,15 @@ fn read(path: &Path) -> Result<String, String> {
     if !fs::metadata(path).map_err(failed)?.is_file() {
         return Err("this is not a file; pass the Compose file itself".to_owned());
     }
-    File::open(path).and_then(read_limited).map_err(failed)
+    File::open(path).and_then(read_limited).and_then(|bytes| decode_strict(&bytes)).map_err(failed)
 }
 
-fn read_limited(file: File) -> io::Result<String> {
+fn read_limited(file: File) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     if file.take(BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > BYTES_MAX {
         return Err(io::Error::other(format!("the input is larger than the limit of {} MB", BYTES_MAX >> 20)));
     }
-    Ok(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').to_owned())
+    Ok(bytes)
 }
 
 /// The name and the value of an `--env`.

@@ -5,7 +5,7 @@ use std::io::{self, BufRead as _, BufReader, Read};
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
-use temblor_checkers::foreign::Utf8;
+use temblor_checkers::encoding::decode;
 
 use crate::host::files::open_regular;
 use crate::store::decompression::unpacked_from;
@@ -17,7 +17,7 @@ const LINE_MAX: usize = 1 << 30;
 
 /// Reads a log line by line, into one buffer.
 pub(super) struct Lines {
-    input: BufReader<Utf8<Box<dyn Read>>>,
+    input: BufReader<Box<dyn Read>>,
     /// The current line, without its ending.
     pub bytes: Vec<u8>,
     /// The number of the current line, from 1.
@@ -47,7 +47,8 @@ impl Lines {
         } else {
             Box::new(open_regular(path)?)
         };
-        let input = BufReader::with_capacity(1 << 16, Utf8::new(unpacked_from(input)?));
+        let text: Box<dyn Read> = Box::new(decode(unpacked_from(input)?)?);
+        let input = BufReader::with_capacity(1 << 16, text);
         Ok(Self { input, bytes: Vec::new(), number: 0, has_line_feeds: false, is_after_return: false })
     }
 
@@ -93,6 +94,11 @@ impl Lines {
         self.has_line_feeds |= !self.is_after_return;
         Ok(Some(if length > KEPT_MAX { LineEnd::Shortened } else { LineEnd::Complete }))
     }
+}
+
+/// Whether a line has NULs between its characters, as in UTF-16 or UTF-32. A power failure leaves longer runs of them.
+pub(super) fn has_wide_characters(line: &str) -> bool {
+    line.trim_matches('\0').contains('\0') && !line.contains("\0\0\0\0")
 }
 
 /// Whether a path can be read only once.

@@ -21,12 +21,12 @@ mod test_runs;
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{self, BufRead as _, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use temblor_checkers::check::check;
-use temblor_checkers::foreign::Utf8;
+use temblor_checkers::encoding::{EncodingError, decode};
 use temblor_checkers::messaging::{Messaging, Redelivery, Subscriptions, Wildcards};
 use temblor_checkers::options::Options;
 use temblor_checkers::verdict::{Outcome, Verdict};
@@ -155,14 +155,23 @@ pub(crate) fn are_of_course(paths: &[PathBuf]) -> bool {
         let _ = inputs.add(path);
     }
 
-    let files = inputs.logs.iter().flat_map(|log| &log.paths).filter(|path| path.is_file());
-    files.filter_map(|path| first_line(path)).any(|line| line.split('\r').next().and_then(parse_course_line).is_some())
+    let mut files = inputs.logs.iter().flat_map(|log| &log.paths).filter(|path| path.is_file());
+    files.any(|path| match first_line(path) {
+        Ok(line) => line.split('\r').next().and_then(parse_course_line).is_some(),
+        // These can't be a history. Reading them as logs tells the user what is wrong.
+        Err(error) => is_encoding_error(&error) && (paths.len() > 1 || path.extension() == Some("output".as_ref())),
+    })
 }
 
 /// The beginning of a file's first line, after decompression.
-fn first_line(path: &Path) -> Option<String> {
-    let file = unpacked_from(open_regular(path).ok()?).ok()?;
-    BufReader::new(Utf8::new(file).take(100)).lines().next()?.ok()
+fn first_line(path: &Path) -> io::Result<String> {
+    let mut head = Vec::new();
+    decode(unpacked_from(open_regular(path)?)?)?.take(100).read_to_end(&mut head)?;
+    head.lines().next().unwrap_or(Ok(String::new()))
+}
+
+fn is_encoding_error(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<EncodingError>())
 }
 
 /// Writes the history to a file without a name. Of several test runs, one decides the result and is written: the first

@@ -17,14 +17,15 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
+use temblor_checkers::encoding::EncodingError;
 
 pub(super) use self::nodes::LogNode;
 use self::nodes::reader_for;
-use super::Settings;
 use super::excerpts::{self, Timeline, WrappedLine};
 use super::inputs::{Inputs, Log, distinct, number_in};
 use super::leader_hints::LeaderHints;
-use super::lines::Lines;
+use super::lines::{Lines, has_wide_characters};
+use super::{Settings, first_line, is_encoding_error};
 use crate::host::exit::usage;
 use crate::host::terminal::progress;
 use crate::host::text::counted;
@@ -319,8 +320,10 @@ impl<'a> Reading<'a> {
 
         let failed = || format!("failed to read {}", path.display());
         let mut lines = Lines::open(path).with_context(failed)?;
+        let earlier_events = self.event_count;
         let mut lines_without_event = 0;
         let mut first_without_event = None;
+        let mut wide_lines = 0;
         // `end` says whether the line is complete, was shortened, or lacks its newline.
         while let Some(end) = lines.advance().with_context(failed)? {
             cursor.line = lines.number;
@@ -347,18 +350,19 @@ impl<'a> Reading<'a> {
                 if is_excerpt {
                     self.look_for_hidden_events(text, cursor);
                 }
+                if self.event_count == earlier_events && has_wide_characters(text) {
+                    wide_lines += 1;
+                }
                 lines_without_event += 1;
                 first_without_event.get_or_insert(cursor.line);
             }
             self.apply_cuts_at_line(cursor);
+            self.show_progress(cursor);
+        }
 
-            if cursor.line.is_multiple_of(1_024) && self.progress_shown_at.elapsed() >= PROGRESS_INTERVAL {
-                self.progress_shown_at = Instant::now();
-                progress(&format!(
-                    "reading {}: {} lines, {} events so far",
-                    cursor.file, cursor.line, self.event_count
-                ));
-            }
+        // The decoder only recognises UTF-16 without a mark by lines that begin in ASCII.
+        if self.event_count == earlier_events && wide_lines > 0 && 2 * wide_lines >= lines_without_event {
+            return Err(EncodingError::Unmarked).with_context(failed);
         }
 
         if let Some(first) = first_without_event
@@ -368,6 +372,13 @@ impl<'a> Reading<'a> {
             self.notes.push(format!("{lines} from {}:{first} on", cursor.file));
         }
         Ok(lines_without_event)
+    }
+
+    fn show_progress(&mut self, cursor: &Cursor) {
+        if cursor.line.is_multiple_of(1_024) && self.progress_shown_at.elapsed() >= PROGRESS_INTERVAL {
+            self.progress_shown_at = Instant::now();
+            progress(&format!("reading {}: {} lines, {} events so far", cursor.file, cursor.line, self.event_count));
+        }
     }
 
     /// The current test run, with all nodes that are known by now.
@@ -403,7 +414,7 @@ impl<'a> Reading<'a> {
             return;
         }
         if let Err(error) = self.note_left_out_events(path)
-            && path.to_string_lossy().contains(".log")
+            && (path.to_string_lossy().contains(".log") || first_line(path).is_err_and(|why| is_encoding_error(&why)))
         {
             for (key, _) in self.patterns {
                 self.unused

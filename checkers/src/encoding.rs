@@ -1,0 +1,207 @@
+//! Turns the bytes of a user's file into text.
+//!
+//! A byte order mark selects UTF-8 or UTF-16, and a file without one is UTF-8. Nothing is guessed. `encoding_rs_io`
+//! does the decoding, and this module refuses the two kinds of input that it would pass on garbled.
+
+use std::io::{self, Read};
+
+use encoding_rs_io::DecodeReaderBytesBuilder;
+
+/// How many bytes it takes to recognise an [`EncodingError`].
+const WINDOW_BYTES: usize = 7;
+
+/// Why the bytes of a file can't be read as text. It arrives inside an [`io::Error`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum EncodingError {
+    /// As UTF-8, such a text has NULs between its letters, so all of its events would be missed.
+    #[error("the text is in UTF-16 without a byte order mark, or in UTF-32; save it as UTF-8")]
+    Unmarked,
+    /// The decoder replaces an incomplete character with U+FFFD, which could make different values equal.
+    #[error("the text is in UTF-16, and has a broken character (U+FFFD); repair it, or save it as UTF-8")]
+    BrokenUtf16,
+}
+
+/// Passes decoded text on, up to the first [`EncodingError`].
+struct Checked<R> {
+    text: R,
+    is_utf16: bool,
+    /// The latest bytes. The text begins as if after a line break.
+    window: [u8; WINDOW_BYTES],
+    error: Option<EncodingError>,
+}
+
+/// The text of `input` in UTF-8, without its byte order mark. Invalid UTF-8 passes unchanged: a log may have any bytes.
+///
+/// # Errors
+/// The input can't be read. Reading the text may also fail with an [`EncodingError`].
+pub fn decode<R: Read>(mut input: R) -> io::Result<impl Read> {
+    // The library doesn't say which mark it has found.
+    let mut mark = Vec::new();
+    input.by_ref().take(2).read_to_end(&mut mark)?;
+    let is_utf16 = matches!(mark[..], [0xFF, 0xFE] | [0xFE, 0xFF]);
+
+    let bytes = io::Cursor::new(mark).chain(input);
+    let text = DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(bytes);
+    Ok(Checked { text, is_utf16, window: [b'\n'; WINDOW_BYTES], error: None })
+}
+
+/// The text of a file in which every character counts, such as a description or a plan.
+///
+/// # Errors
+/// The text is not valid in its encoding. The message has the line and the column.
+pub fn decode_strict(bytes: &[u8]) -> io::Result<String> {
+    let mut text = Vec::with_capacity(bytes.len());
+    if let Err(error) = decode(bytes)?.read_to_end(&mut text) {
+        return Err(located(&text, &error.to_string()));
+    }
+    String::from_utf8(text).map_err(|error| {
+        let (valid, rest) = error.as_bytes().split_at(error.utf8_error().valid_up_to());
+        located(valid, &format!("byte 0x{:02x} is not valid UTF-8; save the file as UTF-8", rest[0]))
+    })
+}
+
+/// The text of a program's output, with U+FFFD in place of invalid UTF-8.
+///
+/// # Errors
+/// The input can't be read, or has an [`EncodingError`].
+pub fn decode_lossy(input: impl Read) -> io::Result<String> {
+    let mut text = Vec::new();
+    decode(input)?.read_to_end(&mut text)?;
+    Ok(String::from_utf8_lossy(&text).into_owned())
+}
+
+/// An error at the character that follows `before`.
+fn located(before: &[u8], what: &str) -> io::Error {
+    let line = memchr::memchr_iter(b'\n', before).count() + 1;
+    let line_start = memchr::memrchr(b'\n', before).map_or(0, |at| at + 1);
+    let column = before[line_start..].utf8_chunks().flat_map(|chunk| chunk.valid().chars()).count() + 1;
+    io::Error::new(io::ErrorKind::InvalidData, format!("line {line}, column {column}: {what}"))
+}
+
+impl<R: Read> Read for Checked<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if let Some(error) = self.error {
+            return Err(error.into());
+        }
+        let count = self.text.read(buffer)?;
+
+        // In UTF-8, every error ends with a NUL. Without one, only the last bytes matter, for the next read.
+        let is_plain = !self.is_utf16 && memchr::memchr(0, &buffer[..count]).is_none();
+        let first = if is_plain { count.saturating_sub(WINDOW_BYTES) } else { 0 };
+        for (at, byte) in buffer[..count].iter().enumerate().skip(first) {
+            self.window.copy_within(1.., 0);
+            self.window[WINDOW_BYTES - 1] = *byte;
+            self.error = self.error_in_window();
+            if let Some(error) = self.error {
+                // The text before the error comes first, so that the caller knows its place.
+                return if at > 0 { Ok(at) } else { Err(error.into()) };
+            }
+        }
+        Ok(count)
+    }
+}
+
+impl<R> Checked<R> {
+    fn error_in_window(&self) -> Option<EncodingError> {
+        match self.window {
+            // A line begins with ASCII characters that have a NUL each. A run of NULs or a C string never looks so.
+            [b'\n', b' '..=b'~', 0, b'\t'..=b'~', 0, b'\t'..=b'~', 0]
+            | [_, b'\n', 0, b' '..=b'~', 0, b'\t'..=b'~', 0]
+            // The mark of UTF-32 in big-endian order. The other order decodes to the line above.
+            | [_, b'\n', 0, 0, 0xFE, 0xFF, 0] => Some(EncodingError::Unmarked),
+            [.., 0xEF, 0xBF, 0xBD] if self.is_utf16 => Some(EncodingError::BrokenUtf16),
+            _ => None,
+        }
+    }
+}
+
+impl From<EncodingError> for io::Error {
+    fn from(error: EncodingError) -> Self {
+        Self::new(io::ErrorKind::InvalidData, error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BYTE_ORDERS: [fn(u16) -> [u8; 2]; 2] = [u16::to_le_bytes, u16::to_be_bytes];
+
+    fn utf16(text: &str, order: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(order).collect()
+    }
+
+    /// Decodes bytes that arrive in two pieces, cut at each place in turn. All must give the same result.
+    fn decoded(bytes: &[u8]) -> Result<Vec<u8>, EncodingError> {
+        let cut_at = |at: usize| {
+            let mut text = Vec::new();
+            let result = decode(bytes[..at].chain(&bytes[at..])).unwrap().read_to_end(&mut text);
+            result.map(|_| text).map_err(|error| error.downcast().unwrap())
+        };
+        for at in 1..bytes.len() {
+            assert_eq!(cut_at(at), cut_at(0), "cut at {at}");
+        }
+        cut_at(0)
+    }
+
+    #[test]
+    fn a_mark_selects_the_encoding_and_is_removed() {
+        for text in ["", "a", "café 😀\r\nb\n"] {
+            let marked = format!("\u{feff}{text}");
+            assert_eq!(decoded(marked.as_bytes()), Ok(text.into()));
+            for order in BYTE_ORDERS {
+                assert_eq!(decoded(&utf16(&marked, order)), Ok(text.into()));
+            }
+        }
+    }
+
+    #[test]
+    fn other_bytes_pass_unchanged() {
+        let logs: [&[u8]; 6] = [
+            b"caf\xe9 \xef\xbf\xbd\n",
+            b"\0\0\0\0\0\0\0\0got 1\n",
+            b"got 1\n\0\0\0\0\0\0\0\0got 2\ngo\0\0\0\0\n\0\0\0",
+            b"got 1\n\0\n\0\n\0got 2\n\0",
+            b"payload h\0e\0l\0l\0o\0\ngot 1\n",
+            b"\xff",
+        ];
+        for log in logs {
+            assert_eq!(decoded(log), Ok(log.into()));
+        }
+    }
+
+    #[test]
+    fn utf16_without_a_mark_and_utf32_are_refused() {
+        for order in BYTE_ORDERS {
+            for text in ["b 1\n", "\r\ngot 1", "é\ngot 1\n"] {
+                assert_eq!(decoded(&utf16(text, order)), Err(EncodingError::Unmarked), "{text}");
+            }
+            let appended = [&b"the first line\n"[..], &utf16("got 1\r\n", order)].concat();
+            assert_eq!(decoded(&appended), Err(EncodingError::Unmarked));
+        }
+        for order in [u32::to_le_bytes, u32::to_be_bytes] {
+            let bytes = Vec::from_iter("\u{feff}got 1\n".chars().map(u32::from).flat_map(order));
+            assert_eq!(decoded(&bytes), Err(EncodingError::Unmarked));
+        }
+    }
+
+    #[test]
+    fn an_incomplete_character_in_utf16_is_refused() {
+        for order in BYTE_ORDERS {
+            let whole = utf16("\u{feff}id 😀", order);
+            for length in whole.len() - 3..whole.len() {
+                assert_eq!(decoded(&whole[..length]), Err(EncodingError::BrokenUtf16), "{length}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_strict_error_has_its_line_and_column() {
+        let error = |bytes: &[u8]| decode_strict(bytes).unwrap_err().to_string();
+        assert_eq!(
+            error(b"\xef\xbb\xbfa\n\xc3\xa9 caf\xe9\n"),
+            "line 2, column 6: byte 0xe9 is not valid UTF-8; save the file as UTF-8"
+        );
+        assert!(error(b"\xff\xfea\0\n\0b\0\0\xd8c\0").starts_with("line 2, column 2: the text is in UTF-16, and"));
+    }
+}
