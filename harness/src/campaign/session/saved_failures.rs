@@ -128,10 +128,13 @@ fn record_retry(
     context: &CampaignContext<'_>,
     journal: &mut Journal,
     policy: &RetryPolicy,
-    line: RegressionLine,
+    mut line: RegressionLine,
 ) -> Result<()> {
     // `FailsOtherwise`: the plan now shows a different failure, which may hide the saved one.
     let is_violation = matches!(line.outcome, RetryOutcome::Fails | RetryOutcome::FailsOtherwise);
+    if policy.has_failed_to_start {
+        line.state = RetryState::NeverStarted;
+    }
     journal.append(&Line::Regression(line))?;
 
     // The regressions may be read-only, and the verdict stands without these files.

@@ -157,8 +157,14 @@ impl RetryPolicy {
             _ => self.absence_in_words(result),
         };
         let is_changed = self.build == Build::Changed;
-        let state = if self.has_failed_to_start { RetryState::NeverStarted } else { RetryState::Other };
-        RegressionLine { name: self.regression.name(), identity, outcome: result, is_changed, why, state }
+        RegressionLine {
+            name: self.regression.name(),
+            identity,
+            outcome: result,
+            is_changed,
+            why,
+            state: RetryState::Other,
+        }
     }
 
     /// Describes the returned failure, and in which plan it came if that isn't the regression's own.

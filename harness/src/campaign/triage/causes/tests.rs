@@ -25,11 +25,15 @@ fn found(rows: &[Row<'_>], regressions: &[RegressionLine]) -> Vec<String> {
         ]
     });
     let entries: Entries = lines.map(stored).collect();
+    let runs = Vec::from_iter(entries.lines().iter().filter_map(|line| match line {
+        Line::Run(line) => Some(Runs { line, count: 1 }),
+        _ => None,
+    }));
     let outline = |failure: FailureSummary| {
         let news = news(&failure);
         format!("{news}: {} and {:?} in {:?}", failure.property, failure.also, failure.runs)
     };
-    distinct_failures(&entries.runs(), &entries, regressions).failures.into_iter().map(outline).collect()
+    distinct_failures(&runs, &entries, regressions).failures.into_iter().map(outline).collect()
 }
 
 /// The failure of an earlier campaign, and what became of it.
