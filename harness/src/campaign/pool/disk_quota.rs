@@ -17,7 +17,7 @@ use anyhow::{Context, Result};
 use crate::campaign::records::entries::{Entries, Runs};
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::journal::Journal;
-pub use crate::campaign::records::record::DroppedLine;
+use crate::campaign::records::record::DroppedLine;
 use crate::campaign::records::record::{Line, RunLine, TriageLine};
 use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::file;
@@ -79,15 +79,13 @@ impl Quota {
     pub(crate) fn observe(&mut self, line: &Line) {
         let run_number = match line {
             Line::Run(run) if run.folder.is_some() => {
-                self.kept.insert(
-                    run.number(),
-                    KeptRun { run: (**run).clone(), triages: Vec::new(), bytes: 0, data_bytes: 0 },
-                );
-                run.number()
+                self.kept
+                    .insert(run.number, KeptRun { run: (**run).clone(), triages: Vec::new(), bytes: 0, data_bytes: 0 });
+                run.number
             }
             Line::Triage(triage) => {
-                self.kept.entry(triage.run_number()).and_modify(|kept| kept.triages.push(triage.clone()));
-                triage.run_number()
+                self.kept.entry(triage.run_number).and_modify(|kept| kept.triages.push(triage.clone()));
+                triage.run_number
             }
             _ => return,
         };
@@ -114,7 +112,7 @@ impl Quota {
             let bytes = if is_whole { self.kept[&run_number].bytes } else { self.kept[&run_number].data_bytes };
             kept_bytes = kept_bytes.saturating_sub(bytes);
 
-            let dropped = DroppedLine { k: run_number, is_whole, bytes, kept_bytes, bound_bytes: self.bound_bytes };
+            let dropped = DroppedLine { run_number, is_whole, bytes, kept_bytes, bound_bytes: self.bound_bytes };
             let line = Line::Dropped(dropped.clone());
             journal.append(&line)?;
             self.remove(&dropped)?;
@@ -130,13 +128,12 @@ impl Quota {
         // A run stays until each of its failures has had its triage.
         runs.retain(|kept| kept.triages.len() >= kept.run.causes().len());
         // Marks are ordered from a pass to a violation. Among equals, the latest run goes first.
-        runs.stable_sort_by_key(|kept| (protected.contains(&kept.run.number()), kept.run.mark));
+        runs.stable_sort_by_key(|kept| (protected.contains(&kept.run.number), kept.run.mark));
 
         let with_data = runs.iter().filter(|kept| kept.data_bytes > 0);
-        let mut order =
-            Vec::from_iter(with_data.map(|kept| Removal { run_number: kept.run.number(), is_whole: false }));
-        let unprotected = runs.iter().filter(|kept| !protected.contains(&kept.run.number()));
-        order.extend(unprotected.map(|kept| Removal { run_number: kept.run.number(), is_whole: true }));
+        let mut order = Vec::from_iter(with_data.map(|kept| Removal { run_number: kept.run.number, is_whole: false }));
+        let unprotected = runs.iter().filter(|kept| !protected.contains(&kept.run.number));
+        order.extend(unprotected.map(|kept| Removal { run_number: kept.run.number, is_whole: true }));
         order
     }
 
@@ -155,13 +152,13 @@ impl Quota {
         // and each failure that the user expects.
         let mut keys_with_example = BTreeSet::new();
         let with_new_exit = runs.iter().filter(|run| insert_all(&mut keys_with_example, run.excused_exits()));
-        protected.extend(with_new_exit.map(|run| run.number()));
+        protected.extend(with_new_exit.map(|run| run.number));
         let with_new_reason =
             runs.iter().filter(|run| run.undecided().is_some_and(|why| keys_with_example.insert(why.key())));
-        protected.extend(with_new_reason.map(|run| run.number()).take(KEPT_EXITS_MAX));
+        protected.extend(with_new_reason.map(|run| run.number).take(KEPT_EXITS_MAX));
         let with_new_cause =
             runs.iter().filter(|run| insert_all(&mut keys_with_example, run.expected_causes().cloned()));
-        protected.extend(with_new_cause.map(|run| run.number()).take(KEPT_EXITS_MAX));
+        protected.extend(with_new_cause.map(|run| run.number).take(KEPT_EXITS_MAX));
         protected
     }
 
@@ -183,7 +180,7 @@ impl Quota {
             let needs = triages.last().map(|triage| (&triage.needs, triage.reproduced.is_some()));
             let cell = if failure.is_none() { Some(run.place()) } else { None };
             if kinds.insert((&run.system, run.mark, failure, needs, cell)) {
-                first.insert(run.number());
+                first.insert(run.number);
             }
         }
         first
@@ -191,13 +188,13 @@ impl Quota {
 
     /// Carries out a removal that the journal has recorded.
     fn remove(&mut self, dropped: &DroppedLine) -> Result<()> {
-        let run = CampaignFolder::run(dropped.run_number());
+        let run = CampaignFolder::run(dropped.run_number);
         if dropped.is_whole {
-            self.kept.remove(&dropped.run_number());
+            self.kept.remove(&dropped.run_number);
             return self.folder.remove(&run);
         }
 
-        if let Some(kept) = self.kept.get_mut(&dropped.run_number()) {
+        if let Some(kept) = self.kept.get_mut(&dropped.run_number) {
             kept.bytes = kept.bytes.saturating_sub(kept.data_bytes);
             kept.data_bytes = 0;
         }
@@ -243,8 +240,8 @@ fn size(folder: &Path) -> u64 {
 /// A sentence on the files that a campaign has removed; `None` if there are none.
 pub(crate) fn in_words(dropped: &[DroppedLine]) -> Option<String> {
     let last = dropped.last()?;
-    let whole: BTreeSet<u64> = dropped.iter().filter(|line| line.is_whole).map(|line| line.run_number()).collect();
-    let data_only = dropped.iter().filter(|line| !whole.contains(&line.run_number())).count();
+    let whole: BTreeSet<u64> = dropped.iter().filter(|line| line.is_whole).map(|line| line.run_number).collect();
+    let data_only = dropped.iter().filter(|line| !whole.contains(&line.run_number)).count();
 
     let mut parts = Vec::new();
     for (count, what) in [(data_only, "the nodes' data"), (whole.len(), "the whole directory")] {

@@ -37,7 +37,7 @@ impl WorkerPool<'_> {
     /// Triages each failure of a run that has no triage among these lines of the journal.
     pub(crate) fn triage_run(&self, run: &RunLine, cell: &Cell, lines: &[Line]) -> Result<()> {
         let lacks_triage = |cause: &&Cause| {
-            !lines.iter().any(|line| matches!(line, Line::Triage(triage) if triage.is_about(run.number(), cause)))
+            !lines.iter().any(|line| matches!(line, Line::Triage(triage) if triage.is_about(run.number, cause)))
         };
         // A regression keeps one plan for each situation in which it appeared. In a search, that is the situation of
         // the run's item, unless the run had only failures that need no fault (`is_blocked`). An exploration has no
@@ -48,7 +48,7 @@ impl WorkerPool<'_> {
         run.causes()
             .iter()
             .filter(lacks_triage)
-            .try_for_each(|cause| self.triage_cause(run.number(), cell, cause, situation))
+            .try_for_each(|cause| self.triage_cause(run.number, cell, cause, situation))
     }
 
     pub(super) fn lock_regressions(&self) -> MutexGuard<'_, ()> {

@@ -158,7 +158,7 @@ impl PoolState {
     /// another bug.
     pub(super) fn request_outlier_isolation(&mut self) {
         for outlier in outliers(self.journal.entries()) {
-            if self.follow_ups.requested.insert(format!("run {}", outlier.run.number())) {
+            if self.follow_ups.requested.insert(format!("run {}", outlier.run.number)) {
                 self.follow_ups.due.insert(Stage::Isolate);
             }
         }

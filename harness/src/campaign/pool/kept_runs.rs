@@ -26,7 +26,7 @@ impl WorkerPool<'_> {
     ) -> Result<RunLine> {
         let mut line = draft.into_line();
         let Some(files) = files else { return Ok(line) };
-        let cell = self.cell_of(line.number());
+        let cell = self.cell_of(line.number);
 
         // In `sim`, a repeat was recognised before it got any files.
         let is_repeat = cell.executor != Executor::Sim && self.skip_repeat(cell, &mut line, slot);
@@ -37,11 +37,11 @@ impl WorkerPool<'_> {
         // Once the journal is full, a run that passes is only counted, and has no line that could name its folder.
         let keeps_all = self.context.definition.keep == Keep::All && !self.state().journal.is_full();
         if is_wanted || keeps_all || self.state().kept_examples.lacks_exit_of(&line) {
-            line.folder = Some(CampaignFolder::run(line.number()));
+            line.folder = Some(CampaignFolder::run(line.number));
             // The verdict stands without these files.
-            self.move_into_campaign(line.number(), &files).unwrap_or_else(|error| note(&format!("warning: {error:#}")));
+            self.move_into_campaign(line.number, &files).unwrap_or_else(|error| note(&format!("warning: {error:#}")));
         } else {
-            self.context.folder.remove_run(line.number())?;
+            self.context.folder.remove_run(line.number)?;
         }
         Ok(line)
     }

@@ -37,7 +37,6 @@ use self::ordered_starts::OrderedStarts;
 use self::repeats::Repeats;
 pub use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::entries::{Entries, total};
-pub use crate::campaign::records::folder::SCRATCH;
 use crate::campaign::records::journal::Journal;
 use crate::campaign::records::record::{Line, RunLine};
 use crate::campaign::records::run_numbers::RunNumbers;
@@ -478,7 +477,7 @@ impl<'a> WorkerPool<'a> {
 /// The numbers of the finished runs in these lines of a journal.
 pub fn done(lines: &[Line]) -> BTreeSet<u64> {
     let runs = lines.iter().filter_map(|line| match line {
-        Line::Run(run) => Some(run.number()),
+        Line::Run(run) => Some(run.number),
         _ => None,
     });
     runs.collect()

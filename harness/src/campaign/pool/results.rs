@@ -26,7 +26,7 @@ const FILE_INTERVAL: Duration = Duration::from_secs(60);
 impl WorkerPool<'_> {
     /// Records and reports the result of a run.
     pub(super) fn record_result(&self, mut line: RunLine) -> Result<()> {
-        let cell_index = self.rotation.cell(line.number());
+        let cell_index = self.rotation.cell(line.number);
         if let Some(version) = self.context.definition.cells[cell_index].tested_version() {
             line.details_mut().caveats.versions.insert(version);
         }
@@ -86,7 +86,7 @@ impl WorkerPool<'_> {
             let setup = format!("{system} under {faults}, {} nodes, {}", line.nodes, line.executor);
             progress(&format!(
                 "{done}{of_total} done; run {}: {setup}: {}, {}",
-                line.number(),
+                line.number,
                 line.mark.label(),
                 line.why
             ));
@@ -128,7 +128,7 @@ impl PoolState {
         }
         self.failed_in_a_row = if line.mark == RunMark::DidNotRun { self.failed_in_a_row + 1 } else { 0 };
         self.status.add(Runs { line, count: 1 });
-        self.starts.add(line.number(), line.outcome(), self.running.keys().copied(), &self.earlier_run_numbers);
+        self.starts.add(line.number, line.outcome(), self.running.keys().copied(), &self.earlier_run_numbers);
     }
 
     /// Whether more runs would show nothing new: no system has ever started, or the only one no longer starts.

@@ -55,7 +55,7 @@ impl Campaign {
         let lines = journal::read(&self.folder.journal()).unwrap().into_iter();
         let mut runs =
             Vec::from_iter(lines.filter_map(|line| if let Line::Run(run) = line { Some(*run) } else { None }));
-        runs.sort_by_key(|run| run.k);
+        runs.sort_by_key(|run| run.number);
         runs
     }
 
@@ -65,7 +65,7 @@ impl Campaign {
 }
 
 fn numbers(runs: &[RunLine]) -> Vec<u64> {
-    runs.iter().map(|run| run.k).collect()
+    runs.iter().map(|run| run.number).collect()
 }
 
 #[test]
@@ -102,5 +102,5 @@ fn a_violation_keeps_its_files_and_is_examined() {
     assert_eq!(run.mark, RunMark::Violation);
     assert!(campaign.folder.below(&run.folder.unwrap()).join("history.jsonl").is_file());
     let lines = journal::read(&campaign.folder.journal()).unwrap();
-    assert!(matches!(lines.last(), Some(Line::Triage(triage)) if triage.k == 0 && triage.is_new), "{lines:?}");
+    assert!(matches!(lines.last(), Some(Line::Triage(triage)) if triage.run_number == 0 && triage.is_new), "{lines:?}");
 }

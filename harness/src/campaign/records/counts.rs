@@ -69,11 +69,11 @@ impl Timeline {
 impl Counts {
     /// Adds a run's plan and its time.
     pub fn observe(&mut self, invocation: usize, run: &RunLine) {
-        self.plans = self.plans.wrapping_add(mix(run.number(), &[of_bytes(run.plan.as_bytes())]));
+        self.plans = self.plans.wrapping_add(mix(run.number, &[of_bytes(run.plan.as_bytes())]));
         let timeline = self.invocations.entry(invocation).or_default();
         timeline.latest_ms = timeline.latest_ms.max(run.at_ms);
         let new = run.reached().and_then(|reached| reached.new_behaviours).filter(|new| *new > 0);
-        timeline.new.extend(new.map(|new| (timeline.latest_ms, run.number(), new)));
+        timeline.new.extend(new.map(|new| (timeline.latest_ms, run.number, new)));
         timeline.thin_out();
     }
 
@@ -93,7 +93,7 @@ impl Counts {
     /// Removes the counted run that has the same number as this one.
     pub fn remove(&mut self, run: &RunLine) {
         self.groups.remove_one_like(run);
-        self.plans = self.plans.wrapping_sub(mix(run.number(), &[of_bytes(run.plan.as_bytes())]));
+        self.plans = self.plans.wrapping_sub(mix(run.number, &[of_bytes(run.plan.as_bytes())]));
     }
 
     /// Reads the counts beside a journal. They are empty if the journal has a line for each run.

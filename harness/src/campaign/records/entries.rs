@@ -33,7 +33,7 @@ impl Entries {
         match line {
             Line::Run(run) if run.is_countable() => {
                 self.observe(&run);
-                self.counts.groups.add(self.shard_of(run.number()), *run);
+                self.counts.groups.add(self.shard_of(run.number), *run);
             }
             _ => self.keep_line(line),
         }
@@ -41,7 +41,7 @@ impl Entries {
 
     /// Like [`Entries::add`], for a line of a file, which may have a run twice.
     pub fn add_once(&mut self, line: Line) {
-        if !matches!(&line, Line::Run(run) if run.is_countable() && self.counts.finished.contains(run.number())) {
+        if !matches!(&line, Line::Run(run) if run.is_countable() && self.counts.finished.contains(run.number)) {
             self.add(line);
         }
     }
@@ -61,9 +61,9 @@ impl Entries {
     /// Records a run's number, plan and time.
     fn observe(&mut self, run: &RunLine) {
         self.counts.observe(self.invocations, run);
-        self.counts.finished.insert(self.shard_of(run.number()), run.number());
+        self.counts.finished.insert(self.shard_of(run.number), run.number);
         if (self.plans.len() as u64) < LINES_MAX {
-            self.plans.push((run.number(), of_bytes(run.plan.as_bytes())));
+            self.plans.push((run.number, of_bytes(run.plan.as_bytes())));
         }
     }
 
@@ -97,10 +97,10 @@ impl Entries {
             _ => None,
         });
         let mut all = Vec::from_iter(single);
-        all.stable_sort_by_key(|runs| runs.line.number());
-        all.dedup_by_key(|runs| runs.line.number());
+        all.stable_sort_by_key(|runs| runs.line.number);
+        all.dedup_by_key(|runs| runs.line.number);
         all.extend(self.counts.groups.iter().map(|group| Runs { line: &group.sum, count: group.runs }));
-        all.stable_sort_by_key(|runs| runs.line.number());
+        all.stable_sort_by_key(|runs| runs.line.number);
         all
     }
 

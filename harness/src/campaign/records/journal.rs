@@ -139,7 +139,7 @@ impl Journal {
 
     /// Whether this run needs no line, and has been counted before.
     fn has_counted(&self, run: &RunLine) -> bool {
-        run.is_countable() && self.entries.counts().finished.contains(run.number())
+        run.is_countable() && self.entries.counts().finished.contains(run.number)
     }
 
     /// Adds a line, either to the counts or to the file.
@@ -166,7 +166,7 @@ impl Journal {
     /// Adds a run to the timeline of this invocation, and to the sum of the runs that are like it.
     fn count_without_line(&mut self, run: &RunLine) {
         self.counts.observe(self.entries.invocations(), run);
-        self.counts.groups.add(self.entries.shard_of(run.number()), run.clone());
+        self.counts.groups.add(self.entries.shard_of(run.number), run.clone());
     }
 
     /// Notes that the counts have changed, and saves them if the oldest unsaved change has waited long enough.

@@ -24,7 +24,8 @@ use super::shape::trouble;
 use super::status::RunMark;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::{Definition, Purpose};
-use crate::campaign::settings::file::{self, Mistake};
+use crate::campaign::settings::file;
+use crate::config::diagnostic::Mistake;
 
 /// The shape of an earlier failure in a journal of 621c35f.
 pub(crate) const UNRECORDED: &str = "shape not recorded";

@@ -80,7 +80,7 @@ impl Outline {
             cell.under == run.under
                 && scenario.is_some_and(|name| name.is_empty() || name.strip_suffix(": ") == Some(&run.scenario))
         };
-        let cell = std::iter::once(self.cell(run.number())).chain(&self.cells).find(fits);
+        let cell = std::iter::once(self.cell(run.number)).chain(&self.cells).find(fits);
         cell.map_or((&run.system, &run.under), Combination::place)
     }
 

@@ -13,7 +13,7 @@ use super::migration;
 use super::reached::Reached;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
-pub use crate::campaign::settings::cells::in_scenario;
+use crate::campaign::settings::cells::in_scenario;
 use crate::runner::engine::cause::Cause;
 use crate::runner::trial::Failure;
 use crate::store::ranking::violations;
@@ -117,7 +117,8 @@ pub enum RetryOutcome {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RunLine {
     /// The number of the run, from 0.
-    pub k: u64,
+    #[serde(rename = "k")]
+    pub number: u64,
     /// The name of its scenario; empty if the file gives none.
     #[serde(default)]
     pub scenario: String,
@@ -184,7 +185,8 @@ pub struct FailureLine {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TriageLine {
     /// The number of the run.
-    pub k: u64,
+    #[serde(rename = "k")]
+    pub run_number: u64,
     /// The executor that reproduced it: `sim` or `lockstep`.
     pub reproduced: Option<String>,
     /// The shape, the faults that it needs, and its error, if any. With the property, this identifies the failure.
@@ -225,11 +227,6 @@ fn is_zero(count: &u32) -> bool {
 }
 
 impl RunLine {
-    /// The number of the run, from 0.
-    pub(crate) fn number(&self) -> u64 {
-        self.k
-    }
-
     /// What the run reached, if it recorded any details.
     pub(crate) fn reached(&self) -> Option<&Reached> {
         Some(&self.details.as_ref()?.reached)
@@ -248,7 +245,7 @@ impl RunLine {
     /// The record of a run that failed to start or could not be judged.
     pub fn failed(run_number: u64, cell: &Cell, plan: &Plan, why: &str) -> Self {
         Self {
-            k: run_number,
+            number: run_number,
             scenario: cell.scenario.clone(),
             system: cell.system_label(),
             under: cell.fault_list(),
@@ -313,14 +310,9 @@ pub(crate) fn has_causes(cell: &Cell) -> bool {
 }
 
 impl TriageLine {
-    /// The number of the run that had the failure.
-    pub(crate) fn run_number(&self) -> u64 {
-        self.k
-    }
-
     /// Whether this triage is about this failure of a run. The stored shape ends with the failure's error.
     pub(crate) fn is_about(&self, run_number: u64, cause: &Cause) -> bool {
-        self.k == run_number && split_error(&self.shape).1 == cause.error.as_deref()
+        self.run_number == run_number && split_error(&self.shape).1 == cause.error.as_deref()
     }
 }
 
@@ -352,7 +344,8 @@ pub fn hash(plan: &Plan) -> String {
 #[non_exhaustive]
 pub struct DroppedLine {
     /// The number of the run.
-    pub k: u64,
+    #[serde(rename = "k")]
+    pub run_number: u64,
     /// Whether the run's whole folder was removed, and not only the nodes' data.
     pub is_whole: bool,
     /// The space that this freed.
@@ -361,13 +354,6 @@ pub struct DroppedLine {
     pub kept_bytes: u64,
     /// The campaign's `disk` limit.
     pub bound_bytes: u64,
-}
-
-impl DroppedLine {
-    /// The number of the run that lost its files.
-    pub(crate) fn run_number(&self) -> u64 {
-        self.k
-    }
 }
 
 /// The removals of files among these lines.

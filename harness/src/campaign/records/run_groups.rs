@@ -100,7 +100,7 @@ impl RunGroups {
         };
         // The line of the run with the lowest number stands for the group, so that the order in which runs end doesn't
         // change the reports.
-        if new.sum.number() < group.sum.number() {
+        if new.sum.number < group.sum.number {
             std::mem::swap(&mut group.sum, &mut new.sum);
         }
         group.runs = group.runs.saturating_add(new.runs);
@@ -109,8 +109,7 @@ impl RunGroups {
 
     /// Removes a run of the same cell as this one, if there is any. Its share of the sums is unknown, and stays.
     pub fn remove_one_like(&mut self, run: &RunLine) {
-        let alike =
-            self.0.values_mut().filter(|group| group.shard.has(run.number()) && group.sum.place() == run.place());
+        let alike = self.0.values_mut().filter(|group| group.shard.has(run.number) && group.sum.place() == run.place());
         if let Some(group) = alike.max_by_key(|group| (group.sum.mark != RunMark::Violation, group.runs)) {
             group.runs = group.runs.saturating_sub(1);
         }

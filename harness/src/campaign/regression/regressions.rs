@@ -179,11 +179,6 @@ impl Regression {
         Build::since(self, launch) == Build::Changed
     }
 
-    /// Whether only real processes show the failure, and virtual time does not.
-    pub fn is_real(&self) -> bool {
-        self.needs_real_time()
-    }
-
     /// Whether the failure only shows in real time, where the same plan may pass or fail.
     pub(crate) fn needs_real_time(&self) -> bool {
         self.executor == Executor::Processes.name()

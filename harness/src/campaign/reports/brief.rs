@@ -7,8 +7,9 @@ use std::path::Path;
 use super::report::{
     closing_line, commands, failed_item_lines, first_at_same_step, headline_at, next_steps, violated_promise,
 };
-use super::summary::{FailureSummary, Summary};
+use super::summary::Summary;
 use super::{coverage, explored, other_wordings};
+use crate::campaign::records::failure_summary::FailureSummary;
 use crate::campaign::records::line_state::{ANOTHER_BUG, NEEDS, Replays, Shrinking, TriageState};
 use crate::campaign::records::record::RetryOutcome;
 use crate::campaign::regression::earlier;

@@ -17,18 +17,17 @@ use serde_json::json;
 use self::cells::{any_workload, matrix, without_run};
 use self::failed_starts::Schedule;
 use super::coverage::unreached;
-use crate::campaign::pool::disk_quota::DroppedLine;
 use crate::campaign::records::details::CellDetails;
 use crate::campaign::records::entries::{Entries, Runs, total};
-pub use crate::campaign::records::failure_summary::FailureSummary;
+use crate::campaign::records::failure_summary::FailureSummary;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::line_state::{MarkReason, RetryState, TriageState};
 use crate::campaign::records::outline::Outline;
 use crate::campaign::records::reached::{Reached, Unreached};
+use crate::campaign::records::record::DroppedLine;
 use crate::campaign::records::record::dropped;
 use crate::campaign::records::record::{CanaryLine, Ended, Line, RegressionLine, RetryOutcome, RunLine};
 use crate::campaign::records::status::RunMark;
-pub use crate::campaign::settings::definition::cell_of;
 use crate::campaign::settings::shard::Shard;
 use crate::campaign::triage::causes::{DistinctFailures, distinct_failures};
 use crate::host::exit::Exit;
@@ -243,8 +242,7 @@ impl Summary {
 
         // Each detail of a failure is stored in the cell of the run that showed it: the faults that triggered it, its
         // other wordings, and how far it was replayed and shrunk.
-        let place_of =
-            |run_number: u64| runs.iter().find(|run| run.number() == run_number).map(|run| outline.place(run));
+        let place_of = |run_number: u64| runs.iter().find(|run| run.number == run_number).map(|run| outline.place(run));
         for items in items {
             if let Some(details) = summary.details_at(place_of(items.run)) {
                 details.failed_items.push(items);
@@ -433,7 +431,7 @@ fn here(all: &[Runs<'_>], lines: &[Line], shards: &[Shard]) -> Here {
         }
     }
     for shard in shards {
-        here.shards.insert(shard.to_string(), total(all.iter().filter(|runs| shard.has(runs.line.number()))));
+        here.shards.insert(shard.to_string(), total(all.iter().filter(|runs| shard.has(runs.line.number))));
     }
 
     let runs = Vec::from_iter(all.iter().map(|runs| runs.line));

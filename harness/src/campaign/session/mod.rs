@@ -118,7 +118,7 @@ fn run_steps(context: &CampaignContext<'_>, searcher: Option<&Searcher>, mut jou
     // A killed invocation may have left failed runs without their triage.
     for line in lines {
         if let Line::Run(run) = line {
-            pool.triage_run(run, context.definition.cell_of_run(run.number(), &run.workload), lines)?;
+            pool.triage_run(run, context.definition.cell_of_run(run.number, &run.workload), lines)?;
         }
     }
     pool.end_if(has_returned && fails_fast);

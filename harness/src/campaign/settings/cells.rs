@@ -237,12 +237,8 @@ impl Cell {
         self.faults.join(",")
     }
 
-    /// The system's name for people: `fifo over eager`, with a bug, a workload or a program if there is one to name.
-    pub fn what(&self) -> String {
-        self.system_label()
-    }
-
-    /// The system's name in reports and in the journal.
+    /// The system's name in reports and in the journal: `fifo over eager`, with a bug, a workload or a program if there
+    /// is one to name.
     pub(crate) fn system_label(&self) -> String {
         let bug = match self.system.bug() {
             Some(bug) if self.planted.is_none() => format!(" with {bug}"),

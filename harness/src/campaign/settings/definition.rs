@@ -12,7 +12,8 @@ use temblor_workloads::chance::{mix, of_bytes};
 
 use self::builder::Builder;
 use super::cells::Cell;
-use super::file::{self, CampaignFile, Mistake};
+use super::file::{self, CampaignFile};
+use crate::config::diagnostic::Mistake;
 use crate::config::options::Keep;
 
 /// The budget of a campaign.

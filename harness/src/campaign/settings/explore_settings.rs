@@ -3,7 +3,7 @@
 use toml::Spanned;
 
 use super::cells::Cell;
-use super::file::Mistake;
+use crate::config::diagnostic::Mistake;
 use crate::config::options::Executor;
 use crate::config::search::ExploreTable;
 use crate::runner::sources::explore::Store;

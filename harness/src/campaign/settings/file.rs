@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Deserializer};
 use toml::Spanned;
 
-pub use crate::config::diagnostic::Mistake;
+use crate::config::diagnostic::Mistake;
 use crate::config::durations::deserialize_some as duration;
 use crate::config::node_command::NodeCommand;
 use crate::config::options::{Executor, Keep};

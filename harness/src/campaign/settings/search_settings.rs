@@ -3,7 +3,8 @@
 use temblor_checkers::options::Options;
 
 use super::cells::Cell;
-use super::file::{CampaignFile, Mistake, Scenario};
+use super::file::{CampaignFile, Scenario};
+use crate::config::diagnostic::Mistake;
 use crate::config::options::parse_concurrency;
 use crate::config::search::Search;
 use crate::runner::sources::generator;

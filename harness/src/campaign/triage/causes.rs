@@ -104,7 +104,7 @@ pub(crate) fn distinct_failures(
         if !failure.unshrunk.is_empty()
             && let Some(Case { run, triage: Some(triage), .. }) = group.cases.first()
         {
-            distinct.triages.push(FailureTriage { failure: position, run: run.number(), state: triage.state.clone() });
+            distinct.triages.push(FailureTriage { failure: position, run: run.number, state: triage.state.clone() });
         }
         distinct.failures.push(failure);
     }
@@ -114,7 +114,7 @@ pub(crate) fn distinct_failures(
         for other in &line.state.replay_failures {
             // A later run may have had it too.
             if distinct.failures.iter().all(|listed| listed.regression.as_ref() != Some(&other.regression)) {
-                distinct.failures.push(group::of_replay(line.run_number(), other));
+                distinct.failures.push(group::of_replay(line.run_number, other));
             }
         }
     }
@@ -168,18 +168,18 @@ fn cases<'a>(runs: &[Runs<'a>], entries: &'a Entries) -> Vec<Case<'a>> {
     let mut triages = BTreeMap::new();
     for triage in entries.triages() {
         let (_, error) = split_error(&triage.shape);
-        triages.insert((triage.run_number(), error.map(str::to_owned)), triage);
+        triages.insert((triage.run_number, error.map(str::to_owned)), triage);
     }
     // The disk quota removes either a run's whole folder (`is_whole`), or only its nodes' data.
     let dropped: BTreeSet<u64> =
-        dropped(entries.lines()).iter().filter(|line| line.is_whole).map(|line| line.run_number()).collect();
+        dropped(entries.lines()).iter().filter(|line| line.is_whole).map(|line| line.run_number).collect();
 
     let mut cases = Vec::new();
     for &Runs { line: run, count } in runs {
         let Some(failure) = &run.failure else { continue };
-        let is_dropped = dropped.contains(&run.number()) || run.is_repeat();
+        let is_dropped = dropped.contains(&run.number) || run.is_repeat();
         for cause in run.causes() {
-            let triage = triages.get(&(run.number(), cause.error.clone())).copied();
+            let triage = triages.get(&(run.number, cause.error.clone())).copied();
             cases.push(Case { run, count, failure, cause, triage, is_dropped });
         }
     }
@@ -324,7 +324,7 @@ impl Occurrence<'_> {
             kinds_of_fault: identity.needs.len(),
             is_regression,
             symptoms: if is_unshrunk { identity.shows.len() } else { 0 },
-            run_number: if let Occurrence::Run(case) = self { case.run.number() } else { 0 },
+            run_number: if let Occurrence::Run(case) = self { case.run.number } else { 0 },
         }
     }
 }

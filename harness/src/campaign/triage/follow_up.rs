@@ -200,7 +200,7 @@ impl<'a> PendingFailure<'a> {
     }
 
     fn cell(&self) -> &'a Cell {
-        self.context.definition.cell_of_run(self.run.number(), &self.run.workload)
+        self.context.definition.cell_of_run(self.run.number, &self.run.workload)
     }
 
     /// Opens the folder of the failed run.
@@ -298,7 +298,7 @@ impl<'a> PendingFailure<'a> {
             return Ok(None);
         }
 
-        progress(&format!("run {}: rerunning its plan to see how often it fails", self.run.number()));
+        progress(&format!("run {}: rerunning its plan to see how often it fails", self.run.number));
         let mut tried = self.regression.clone();
         if let Some(plan) = plan {
             tried.plan = tried.with_own_settings(plan);
@@ -316,7 +316,7 @@ impl<'a> PendingFailure<'a> {
         for (cause, replay) in &examination.others {
             self.line.state.replay_failures.extend(other_failure::save(
                 self.context,
-                self.run.number(),
+                self.run.number,
                 cell,
                 cause,
                 replay,
@@ -346,7 +346,7 @@ impl<'a> PendingFailure<'a> {
         }
 
         let cell = self.cell();
-        progress(&format!("run {}: rerunning its plan with a longer wait", self.run.number()));
+        progress(&format!("run {}: rerunning its plan with a longer wait", self.run.number));
         let scratch = self.context.scratch()?;
         let wait = LongerWait {
             settings: cell.settings().on(Executor::Processes),

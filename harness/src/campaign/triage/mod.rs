@@ -74,7 +74,7 @@ pub(crate) fn triage(
     let past = PastRun::open(&folder)?;
     let scratch = context.scratch()?;
     let mut line = TriageLine {
-        k: run_number,
+        run_number,
         shape: with_error(&cause.shape, cause.error.as_deref()),
         sentence: cause.sentence.clone(),
         ..TriageLine::default()
@@ -222,7 +222,7 @@ pub(crate) fn is_shrunk_later(context: &CampaignContext<'_>, cell: &Cell) -> boo
 
 /// The folder for the smallest plan's run, relative to the campaign's. A run with several crashes has one for each.
 fn shrunk_folder(context: &CampaignContext<'_>, line: &TriageLine, cause: &Cause) -> String {
-    let usual = format!("{}/{SHRUNK}", CampaignFolder::run(line.run_number()));
+    let usual = format!("{}/{SHRUNK}", CampaignFolder::run(line.run_number));
     let is_taken = line.folder.as_ref() != Some(&usual) && context.folder.below(&usual).exists();
     match cause.crash_error() {
         Some(error) if is_taken => format!("{usual}-{:08x}", of_bytes(error.as_bytes()) >> 32),

@@ -256,7 +256,7 @@ impl ShardResult {
     fn counts_without_adopted(&self) -> Result<Counts> {
         let path = self.folder.journal();
         let adopted_runs = self.adopted_lines.iter().filter_map(|line| match line {
-            Line::Run(run) => Some((run.k, &**run)),
+            Line::Run(run) => Some((run.number, &**run)),
             _ => None,
         });
         let mut without_line = BTreeMap::from_iter(adopted_runs);
@@ -264,7 +264,7 @@ impl ShardResult {
         if !without_line.is_empty() {
             journal::for_each(&path, &mut |line| {
                 if let Line::Run(run) = &line {
-                    without_line.remove(&run.k);
+                    without_line.remove(&run.number);
                 }
                 Ok(())
             })?;
@@ -272,7 +272,7 @@ impl ShardResult {
 
         // A run that this shard finished but has no line for must be in the sums.
         for run in without_line.into_values() {
-            if counts.finished.contains(run.k) {
+            if counts.finished.contains(run.number) {
                 counts.remove(run);
             }
         }
@@ -348,9 +348,9 @@ impl Failure {
 impl LineSubject {
     fn of(line: &Line) -> Option<Self> {
         match line {
-            Line::Run(run) => Some(Self::Run(run.k)),
-            Line::Triage(triage) => Some(Self::Run(triage.k)),
-            Line::Dropped(dropped) => Some(Self::Run(dropped.k)),
+            Line::Run(run) => Some(Self::Run(run.number)),
+            Line::Triage(triage) => Some(Self::Run(triage.run_number)),
+            Line::Dropped(dropped) => Some(Self::Run(dropped.run_number)),
             Line::Regression(regression) => Some(Self::Regression(regression.name.clone())),
             Line::Began(_) | Line::Canary(_) | Line::Ended(_) => None,
         }
@@ -367,7 +367,7 @@ fn failed_runs(entries: &Entries) -> Vec<(u64, Cause)> {
     let mut failures = Vec::new();
     for runs in entries.runs() {
         if matches!(runs.line.outcome(), RunOutcome::Failed) {
-            failures.extend(runs.line.causes().into_iter().map(|cause| (runs.line.k, cause)));
+            failures.extend(runs.line.causes().into_iter().map(|cause| (runs.line.number, cause)));
         }
     }
     failures

@@ -94,7 +94,7 @@ fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     let name = regression.name();
     let is_new = regression.keep(folder)?;
     let mut state = RegressionState::read(folder, &name).reopened();
-    if regression.is_real() {
+    if regression.needs_real_time() {
         state.learn_from_run(&regression.plan, &past.folder);
         state.learn_signature(&cause);
     }

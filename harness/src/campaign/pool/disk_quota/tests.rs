@@ -24,7 +24,7 @@ fn left(disk: &str) -> (Vec<&'static str>, Option<String>) {
             "exercised": {}, "bites": {}, "took_ms": 1, "at_ms": 1, "failure": failure, "folder": run });
         journal.append(&serde_json::from_value(line).unwrap()).unwrap();
         if failure.is_some() {
-            journal.append(&Line::Triage(TriageLine { k, ..TriageLine::default() })).unwrap();
+            journal.append(&Line::Triage(TriageLine { run_number: k, ..TriageLine::default() })).unwrap();
         }
     }
     let open = || Quota::open(&folder, &journal::read(&folder.journal()).unwrap()).unwrap();

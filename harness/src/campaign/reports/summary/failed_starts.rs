@@ -25,12 +25,12 @@ impl Schedule<'_> {
             |run_number: u64| shard.has(run_number) && rows.contains(self.outline.cell(run_number).row.as_str());
         let mut starts = Starts::default();
         let mut last_failed: Option<u64> = None;
-        for Runs { line, count } in all.iter().filter(|runs| shard.has(runs.line.number())) {
+        for Runs { line, count } in all.iter().filter(|runs| shard.has(runs.line.number)) {
             let outcome = line.outcome();
             // Another run of these rows since the previous failed start has ended the streak.
             if outcome.never_started()
-                && let Some(last) = last_failed.replace(line.number())
-                && self.finished.within(last.saturating_add(1)..line.number(), self.outline.cells.len()).any(is_own)
+                && let Some(last) = last_failed.replace(line.number)
+                && self.finished.within(last.saturating_add(1)..line.number, self.outline.cells.len()).any(is_own)
             {
                 starts.end_streak();
             }

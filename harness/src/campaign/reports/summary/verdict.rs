@@ -209,7 +209,7 @@ fn first_reason(runs: &[Runs<'_>], doubt: Doubt) -> String {
         .iter()
         .map(|runs| runs.line)
         .find(|run| run.outcome() == RunOutcome::NoVerdict(doubt) && run.reason() != Some(MarkReason::NeverStarted));
-    first.map_or(String::new(), |run| format!(" (run {}: {})", run.number(), run.why))
+    first.map_or(String::new(), |run| format!(" (run {}: {})", run.number, run.why))
 }
 
 /// The first of some combinations, and the number of the others.

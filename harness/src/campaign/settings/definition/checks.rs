@@ -6,7 +6,7 @@ use temblor_workloads::faults::FAULTS;
 use temblor_workloads::workloads::WORKLOADS;
 use toml::Spanned;
 
-use crate::campaign::settings::file::Mistake;
+use crate::config::diagnostic::Mistake;
 use crate::config::node_command::NodeCommand;
 use crate::config::options::Executor;
 use crate::host::text::suggested;

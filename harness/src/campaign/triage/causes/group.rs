@@ -113,7 +113,7 @@ impl<'g> Group<'g> {
     /// Whether a run lacks a fault of each set that another run was proven to need.
     fn lacks_needed_fault(&self, case: &Case<'_>) -> bool {
         let others =
-            self.cases.iter().filter(|other| other.run.number() != case.run.number()).filter_map(|other| other.state());
+            self.cases.iter().filter(|other| other.run.number != case.run.number).filter_map(|other| other.state());
         others.map(|state| &state.needed_faults).all(|faults| faults.is_empty() || !case.has_all(faults))
     }
 
@@ -127,7 +127,7 @@ impl<'g> Group<'g> {
             // `failed_with` has the faults of the smaller plans that still failed.
             let has_smaller_failure = !state.failed_with.is_empty();
             if is_outlier && (self.lacks_needed_fault(case) || has_smaller_failure) {
-                notes += &format!("; run {} failed without that, so it may be {ANOTHER_BUG}", case.run.number());
+                notes += &format!("; run {} failed without that, so it may be {ANOTHER_BUG}", case.run.number);
                 if state.shrinking != Shrinking::Pending {
                     notes += &format!(": {}", state.shrinking_note);
                 }
@@ -155,12 +155,12 @@ impl<'g> Group<'g> {
             }
         }
 
-        let Some(first) = outliers.iter().min_by_key(|case| (case.is_dropped, case.run.number())) else {
+        let Some(first) = outliers.iter().min_by_key(|case| (case.is_dropped, case.run.number)) else {
             return String::new();
         };
         let runs = match outliers.iter().map(|case| case.count).sum::<u64>() {
-            1 => format!("run {}", first.run.number()),
-            count => format!("run {} and {} more", first.run.number(), count - 1),
+            1 => format!("run {}", first.run.number),
+            count => format!("run {} and {} more", first.run.number, count - 1),
         };
         format!("; {runs} lacked one of its faults, and may show {ANOTHER_BUG}")
     }
@@ -194,7 +194,7 @@ impl<'g> Group<'g> {
                 failure,
                 situation: item.situation.clone(),
                 is_new: false,
-                run: case.run.number(),
+                run: case.run.number,
                 items: BTreeSet::new(),
                 shown_with: None,
             });
@@ -210,13 +210,13 @@ impl<'g> Group<'g> {
     pub(super) fn wordings(&self, failure: usize, example: &str) -> Vec<Wording> {
         // Crashes and tests are told apart by their errors already.
         let mut cases = Vec::from_iter(self.cases.iter().filter(|case| case.cause.error.is_none()));
-        cases.stable_sort_by_key(|case| (case.is_dropped, case.run.number()));
+        cases.stable_sort_by_key(|case| (case.is_dropped, case.run.number));
 
         let mut all: BTreeMap<String, Wording> = BTreeMap::new();
         for case in cases {
             let others = case.run.details.iter().flat_map(|details| &details.other_witnesses);
             for sentence in [&case.cause.sentence].into_iter().chain(others) {
-                let first = Wording { failure, sentence: sentence.clone(), run: case.run.number(), count: 0 };
+                let first = Wording { failure, sentence: sentence.clone(), run: case.run.number, count: 0 };
                 // `wording` strips numbers, names and data. A case may stand for several runs (`count`).
                 all.entry(wording(sentence)).or_insert(first).count += case.count;
             }
@@ -238,7 +238,7 @@ impl<'g> Group<'g> {
         };
         let Case { run, cause, triage, .. } = example;
 
-        let mut other_runs: Vec<u64> = self.cases[1..].iter().map(|case| case.run.number()).collect();
+        let mut other_runs: Vec<u64> = self.cases[1..].iter().map(|case| case.run.number).collect();
         other_runs.sort_unstable();
         let scenarios = self.cases.iter().map(|case| &case.run.scenario).filter(|name| !name.is_empty());
         // Unlike `cause`, `case.failure` is the run's first violation.
@@ -270,7 +270,7 @@ impl<'g> Group<'g> {
             // Whether the user's program has changed since the failure became known.
             is_changed: known_regression.is_some_and(|line| line.is_changed),
             count: self.cases.iter().map(|case| case.count).sum(),
-            runs: std::iter::once(run.number()).chain(other_runs).take(NAMED_RUNS_MAX).collect(),
+            runs: std::iter::once(run.number).chain(other_runs).take(NAMED_RUNS_MAX).collect(),
             seed: run.seed,
             reproduced: triage.and_then(|triage| triage.reproduced.clone()),
             unshrunk: self.triage_note(example),

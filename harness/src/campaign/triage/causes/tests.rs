@@ -134,7 +134,8 @@ fn each_wording_of_a_failure_has_a_witness() {
 
     // The run from which the example was shrunk is not another bug.
     let sentence = "a watch on n1 skipped revision 2, a put".to_owned();
-    let shrunk = TriageLine { k: 0, shape: "gap".to_owned(), sentence: sentence.clone(), ..TriageLine::default() };
+    let shrunk =
+        TriageLine { run_number: 0, shape: "gap".to_owned(), sentence: sentence.clone(), ..TriageLine::default() };
     let found = distinct_failures(&each_once(&runs[..1]), &Entries::from_iter([Line::Triage(shrunk)]), &[]);
     assert_eq!(found.failures[0].sentence, sentence);
     assert!(found.wordings.is_empty(), "{:?}", found.wordings);
@@ -151,7 +152,8 @@ fn note_on(classes: &[&[&str]], faults: usize, state: &TriageState) -> String {
         serde_json::from_value::<RunLine>(run).expect("a run")
     }));
     let state = TriageState { is_replayed: true, ..state.clone() };
-    let line = TriageLine { k: 0, shape: "stuck".to_owned(), size: (1, faults), state, ..TriageLine::default() };
+    let line =
+        TriageLine { run_number: 0, shape: "stuck".to_owned(), size: (1, faults), state, ..TriageLine::default() };
     let entries = Entries::from_iter([Line::Triage(line)]);
 
     let found = distinct_failures(&each_once(&runs), &entries, &[]).failures;

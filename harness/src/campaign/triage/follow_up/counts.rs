@@ -25,7 +25,7 @@ pub(super) enum Replayed {
 impl PendingFailure<'_> {
     /// The folder of the failed run.
     pub(super) fn folder(&self) -> PathBuf {
-        self.context.folder.below(&CampaignFolder::run(self.run.number()))
+        self.context.folder.below(&CampaignFolder::run(self.run.number))
     }
 
     /// Whether this is the run's first failure. The run's files are about that one, because `explain` opens with it.

@@ -56,7 +56,7 @@ impl PendingFailure<'_> {
             return Ok(self.postponed());
         }
         let depth = self.depth(stage);
-        progress(&format!("run {}: shrinking its plan", self.run.number()));
+        progress(&format!("run {}: shrinking its plan", self.run.number));
 
         // `RealSearch` runs the candidate plans, and calls `save_plan` to save its progress.
         let cell = self.cell();
@@ -145,7 +145,7 @@ impl PendingFailure<'_> {
     ) -> ControlFlow<(Shrinking, String), Plan> {
         let saved = checkpoint.load(system).filter(|plan| search.still_fails(plan));
         if let Some(plan) = saved.or_else(|| self.shown_plan()) {
-            progress(&format!("run {}: resuming from {SHRUNK}", self.run.number()));
+            progress(&format!("run {}: resuming from {SHRUNK}", self.run.number));
             return ControlFlow::Continue(plan);
         }
         if search.lacked_time || self.context.is_interrupted() {
@@ -202,7 +202,7 @@ impl PendingFailure<'_> {
         if self.is_outlier {
             // Save it as a further plan of the regression, so that a fix of the other bug does not close this one.
             let run = self.context.folder.below(self.line.folder.as_deref().unwrap_or_default());
-            let situation = format!("run {} of seed {}", self.run.number(), self.context.seed);
+            let situation = format!("run {} of seed {}", self.run.number, self.context.seed);
             situations::keep(&self.context.definition.regressions, &self.regression.name(), &situation, &run)?;
             return Ok(());
         }
