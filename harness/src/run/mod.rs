@@ -2,6 +2,9 @@
 //!
 //! The [`conductor`] decides, and sends [`commands`] to its executor ([`crate::executor`]) for everything that it can't
 //! do itself. Nothing here does I/O or reads a clock, so tests need no real run.
+//!
+//! The other modules are its parts. Each owns its state, reads the time and the settings from `state`, and writes to
+//! `outputs`.
 
 pub mod client_op;
 pub mod commands;
@@ -17,16 +20,18 @@ pub(crate) mod nemesis;
 pub mod node_output;
 pub(crate) mod nodes;
 pub(crate) mod outcome;
+mod outputs;
 pub(crate) mod phases;
 pub mod recorder;
 pub(crate) mod requests;
-mod routing;
+
 pub mod schedule;
 mod scripts;
 pub mod services;
+mod state;
 mod triggers;
 mod truncate;
 pub(crate) mod user_tests;
 
 #[cfg(test)]
-mod tests;
+mod fixture;

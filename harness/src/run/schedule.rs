@@ -139,6 +139,11 @@ impl Schedule {
         self.queue.push(Reverse((at_ns, self.last_sequence, due)));
     }
 
+    /// Schedules a read, which is sent after the entries that are already due.
+    pub(super) fn push_read(&mut self, now_ns: u64, node: usize, asked: Asked) {
+        self.push(now_ns, ScheduleEntry::Read(node, asked));
+    }
+
     /// Begins the next scene.
     pub(super) fn begin_scene(&mut self, now_ns: u64) {
         let waiting = self.scenes.pop_front();

@@ -1,15 +1,17 @@
 //! Holds the entries of the plan that wait for the next event of some kind. Each wait has a time limit.
 //!
-//! When such an entry comes due, the conductor calls `begin_wait`, which moves it to `triggers`. Events arrive at
-//! `fire_event`, `count_burst` and `trigger_matching_waits`. They move the entry back to the `schedule`, from which it
-//! comes due a second time, and then runs.
+//! When such an entry comes due, the conductor calls `begin_wait`, which holds it back. Its event moves it back to the
+//! schedule, from which it comes due a second time, and then runs.
 
 use std::collections::BTreeMap;
 
-use temblor_workloads::plan::{Anchor, Behaviour, OPERATIONS_DONE, Plan, READY, STARTS, Seen, WRITE, When};
+use temblor_workloads::plan::{Anchor, Behaviour, Call, Plan, Seen, When};
 
-use super::conductor::Conductor;
+use super::nodes::Nodes;
 use super::schedule::{Schedule, ScheduleEntry};
+use super::state::Run;
+use crate::host::pattern::contains;
+use crate::testbed::disk::served::is_meant;
 
 /// The entries that wait for their events.
 #[derive(Debug, Default)]
@@ -72,80 +74,84 @@ impl Triggers {
             false
         });
     }
-}
 
-impl Conductor<'_> {
     /// Lets an entry that has come due wait for its event, if it has to. Returns whether it waits.
-    pub(super) fn begin_wait(&mut self, entry: ScheduleEntry) -> bool {
+    pub fn begin_wait(&mut self, entry: ScheduleEntry, run: &Run<'_>, nodes: &Nodes, schedule: &mut Schedule) -> bool {
         let Some(When::After(Anchor { seen: Seen::Next { event, node, within_us, .. }, delay_us })) =
-            timing_of(self.task.plan, entry)
+            timing_of(run.task.plan, entry)
         else {
             return false;
         };
 
         // The entry has already waited if it comes due for the second time.
-        if !self.schedule.waited.insert(entry) {
+        if !schedule.waited.insert(entry) {
             return false;
         }
 
-        let node = node.as_ref().map(|name| self.cluster().resolve_name(name));
-        let until_ns = self.now_ns + within_us * 1_000;
-        self.triggers
-            .waits
-            .insert(entry, Wait { event: event.clone(), node, until_ns, delay_ns: delay_us * 1_000, bursts: 0 });
+        let node = node.as_ref().map(|name| nodes.resolve_name(name, run));
+        let until_ns = run.now_ns + within_us * 1_000;
+        self.waits.insert(entry, Wait { event: event.clone(), node, until_ns, delay_ns: delay_us * 1_000, bursts: 0 });
         true
     }
 
-    /// Ends the waits for this event.
-    pub(super) fn fire_event(&mut self, event: &str, node: usize) {
-        // Record the event as a step at which a search can strike, unless every run has it.
-        if ![WRITE, STARTS, READY, OPERATIONS_DONE].contains(&event) {
-            self.record_step(node, event, 1);
-        }
-        self.triggers.fire(event, node, self.now_ns, self.task.plan, &mut self.schedule);
-    }
-
     /// Counts a burst of packets at a node, and ends the waits for the n-th burst that it completes.
-    pub(super) fn count_burst(&mut self, node: usize) {
-        self.triggers
-            .waits
+    pub fn count_burst(&mut self, node: usize, run: &Run<'_>, schedule: &mut Schedule) {
+        self.waits
             .values_mut()
             .filter(|wait| wait.node.is_none_or(|awaited| awaited == node))
             .for_each(|wait| wait.bursts += 1);
-        self.end_waits(|wait| Behaviour::parse(&wait.event) == Some(Behaviour::Burst(wait.bursts)));
+        self.end_waits(run.now_ns, run.task.plan, schedule, |wait| {
+            Behaviour::parse(&wait.event) == Some(Behaviour::Burst(wait.bursts))
+        });
     }
 
     /// Ends the wait of the fault with this id, which then never begins.
-    pub(super) fn cancel_wait(&mut self, id: u32) {
-        let faults = &self.task.plan.faults;
-        self.triggers.waits.retain(|entry, _| !matches!(entry, ScheduleEntry::Fault(at) if faults[*at].id == id));
+    pub fn cancel_wait(&mut self, id: u32, run: &Run<'_>) {
+        let faults = &run.task.plan.faults;
+        self.waits.retain(|entry, _| !matches!(entry, ScheduleEntry::Fault(at) if faults[*at].id == id));
     }
 
     /// Ends the waits for the events that `is_awaited` accepts.
-    pub(super) fn trigger_matching_waits(&mut self, node: usize, is_awaited: impl Fn(&str) -> bool) {
-        self.end_waits(|wait| wait.node.is_none_or(|awaited| awaited == node) && is_awaited(&wait.event));
+    fn trigger_matching_waits(
+        &mut self,
+        node: usize,
+        is_awaited: impl Fn(&str) -> bool,
+        run: &Run<'_>,
+        schedule: &mut Schedule,
+    ) {
+        self.end_waits(run.now_ns, run.task.plan, schedule, |wait| {
+            wait.node.is_none_or(|awaited| awaited == node) && is_awaited(&wait.event)
+        });
     }
 
     /// Ends the waits whose time is up, and records the faults that now begin without their event.
-    pub(super) fn end_overdue_waits(&mut self) {
-        let now_ns = self.now_ns;
-        for (entry, wait) in &self.triggers.waits {
+    pub fn end_overdue_waits(&mut self, run: &Run<'_>, schedule: &mut Schedule) {
+        let now_ns = run.now_ns;
+        for (entry, wait) in &self.waits {
             if let ScheduleEntry::Fault(at) = entry
                 && wait.until_ns <= now_ns
             {
-                self.triggers.untriggered.push(self.task.plan.faults[*at].id);
+                self.untriggered.push(run.task.plan.faults[*at].id);
             }
         }
-        self.end_waits(|wait| wait.until_ns <= now_ns);
+        self.end_waits(run.now_ns, run.task.plan, schedule, |wait| wait.until_ns <= now_ns);
     }
 
     /// Gives the waiting entries back to the schedule, which is about to drop and count them.
-    pub(super) fn cancel_trigger_waits(&mut self) {
-        self.end_waits(|_| true);
+    pub fn cancel_all_waits(&mut self, run: &Run<'_>, schedule: &mut Schedule) {
+        self.end_waits(run.now_ns, run.task.plan, schedule, |_| true);
     }
 
-    fn end_waits(&mut self, is_over: impl Fn(&Wait) -> bool) {
-        self.triggers.end_waits(self.now_ns, self.task.plan, &mut self.schedule, is_over);
+    /// Ends the waits for a log line, which they name by its template or by a part of it.
+    pub fn fire_for_line(&mut self, node: usize, line: &str, template: &str, run: &Run<'_>, schedule: &mut Schedule) {
+        let is_awaited = |event: &str| matches!(Behaviour::parse(event), Some(Behaviour::Logs(text)) if text == template || contains(line, text));
+        self.trigger_matching_waits(node, is_awaited, run, schedule);
+    }
+
+    /// Ends the waits for this disk call on this file.
+    pub fn fire_for_disk_call(&mut self, node: usize, call: Call, path: &str, run: &Run<'_>, schedule: &mut Schedule) {
+        let is_awaited = |event: &str| matches!(Behaviour::parse(event), Some(Behaviour::Calls(awaited, file)) if awaited == call && is_meant(file, path));
+        self.trigger_matching_waits(node, is_awaited, run, schedule);
     }
 }
 

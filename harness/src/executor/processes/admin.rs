@@ -103,7 +103,7 @@ impl ProcessExecutor<'_> {
         let Setup { folder, plan, .. } = *self.setup;
         let real = self.launch_of(node).real.as_ref().expect("a valid plan has commands for real systems only");
         // `is_new` is only for a node's first start. The `view` has the membership changes so far.
-        let cluster = (Membership { names: &plan.nodes, node, is_new: false }, self.conductor.view());
+        let cluster = (Membership { names: &plan.nodes, node, is_new: false }, self.conductor.nodes().members());
         let mut program = real.admin_command(command, cluster, peer, &folder.data(&plan.nodes[node]))?;
         program.environment.insert(super::sandbox::WORKLOAD.to_owned(), plan.workload.clone());
         Ok(Request::Run { job, program })
@@ -113,7 +113,7 @@ impl ProcessExecutor<'_> {
     fn test_command(&self, job: CommandId, execution: Execution<'_>, node: usize) -> io::Result<Request> {
         let Setup { folder, plan, .. } = *self.setup;
         let real = self.launch_of(node).real.as_ref().expect("only real systems have tests");
-        let cluster = (Membership { names: &plan.nodes, node, is_new: false }, self.conductor.view());
+        let cluster = (Membership { names: &plan.nodes, node, is_new: false }, self.conductor.nodes().members());
         let (program, folder) = real.test_command(execution, cluster, &folder.data(&plan.nodes[node]))?;
         Ok(Request::Test { job, program, folder })
     }

@@ -30,7 +30,7 @@ impl ProcessExecutor<'_> {
         // The plan can ask for all calls to be proxied and recorded, even without a fault.
         let records = self.setup.plan.surroundings.proxy_calls;
         let needs_all_links = records || scripts_may_request;
-        let links = self.conductor.links_with_calls(needs_all_links);
+        let links = self.conductor.run().links_with_calls(needs_all_links);
         if links.is_empty() {
             return Ok(());
         }

@@ -97,7 +97,7 @@ impl ProcessExecutor<'_> {
             let disk = self.disks.of(node).expect("it has been copied");
             // `AfterFault` records no crash points, so it only gets a final copy.
             let (points, last, memory) = disk.take_points().unwrap_or_else(|| (CrashPoints::default(), disk.copy(), 0));
-            let members = self.launched.with_servers(self.conductor.view());
+            let members = self.launched.with_servers(self.conductor.nodes().members());
             *captured = Some(Captured { node, members, first, last, points, memory });
         }
     }

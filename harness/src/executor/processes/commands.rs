@@ -195,7 +195,7 @@ impl<'a> ProcessExecutor<'a> {
 
     /// How to launch the version of the system that a node has now, which changes with an upgrade.
     pub(super) fn launch_of(&self, node: usize) -> &'a Launch {
-        self.setup.launch.of_version(self.conductor.is_upgraded(node))
+        self.setup.launch.of_version(self.conductor.nodes()[node].is_upgraded)
     }
 
     /// Starts the process of a node, with its existing data directory, and sends it `init`.
@@ -240,7 +240,7 @@ impl<'a> ProcessExecutor<'a> {
         let name = &plan.nodes[node];
         let paths = NodePaths { node, data: folder.data(name), stderr: folder.stderr(name) };
 
-        let view = self.launched.with_servers(self.conductor.view());
+        let view = self.launched.with_servers(self.conductor.nodes().members());
         let sandbox = Sandbox::prepare(&self.network, &self.disks, self.setup, launch, &view, node)?;
         let power_failures = self.node_handles[node].power_failures;
         let sandbox =

@@ -88,7 +88,7 @@ impl Continuation<'_> {
         if let Some(Past { inputs, crash, .. }) = &self.past {
             let earlier_power_failures = conductor.replay(inputs);
             // The recorded run did not crash here, so make up the inputs that the crash would have caused.
-            let crash = crash.clone().inputs(conductor.now_ns());
+            let crash = crash.clone().inputs(conductor.run().now_ns);
             state.power_failures = Some(earlier_power_failures + conductor.replay(&crash));
             // The count of disk calls began in the past, and must not start over.
             state.is_counting = true;
@@ -99,7 +99,7 @@ impl Continuation<'_> {
             Some(ready_us) => conductor.use_short_timeouts(ready_us),
             None => conductor.restore_timeouts(setup.bound_ms, setup.init_timeout_us),
         }
-        (RunClock::start_at(conductor.now_ns()), state)
+        (RunClock::start_at(conductor.run().now_ns), state)
     }
 }
 

@@ -70,7 +70,7 @@ impl ProcessExecutor<'_> {
 
         let plan = self.setup.plan;
         let real = self.launch_of(node).real.as_ref().expect("only real systems have daemons");
-        let cluster = (Membership { names: &plan.nodes, node, is_new: false }, self.conductor.view());
+        let cluster = (Membership { names: &plan.nodes, node, is_new: false }, self.conductor.nodes().members());
         let data = self.setup.folder.data(&plan.nodes[node]);
         match real.probe_command(daemon, (&id.to_string(), group), cluster, &data) {
             Ok(program) => {

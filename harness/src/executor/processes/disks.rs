@@ -141,7 +141,7 @@ impl ProcessExecutor<'_> {
         }
     }
 
-    /// Ends a fault's wait for a call, and reports whether the call came (`Caught`) or not (`Forgotten`). Returns
+    /// Ends a fault's wait for a call, and reports whether the call came or not. Returns
     /// `false` if the fault was not waiting on a served disk.
     pub(super) fn end_wait_on_disk(&mut self, fault: u32) -> bool {
         let Some(node) = self.disks.waiting_faults.remove(&fault) else { return false };

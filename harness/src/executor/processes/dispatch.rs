@@ -240,7 +240,7 @@ impl ProcessExecutor<'_> {
         let plan = self.setup.plan;
         let Some(body) = envelope::topology(plan) else { return false };
         // Some nodes of a real system only run daemons, and have no program that would reply.
-        if !self.conductor.has_adapter(node) {
+        if !self.conductor.nodes()[node].has_adapter {
             return false;
         }
 
@@ -296,7 +296,7 @@ impl ProcessExecutor<'_> {
         // earlier one.
         let incarnation = self.node_handles[node].begun_ns;
         let body = serde_json::from_str(body).unwrap_or_default();
-        self.services.call(self.clock.now_ns(), Call { service, node, incarnation, body }, &self.conductor);
+        self.services.call(self.clock.now_ns(), Call { service, node, incarnation, body }, self.conductor.run());
     }
 
     /// Gives nodes the replies of services that are due.

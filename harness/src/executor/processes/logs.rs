@@ -41,7 +41,8 @@ impl ProcessExecutor<'_> {
         let Some(real) = &self.launch_of(node).real else { return Vec::new() };
 
         // The node's place in the cluster fills in the placeholders in the description's log settings.
-        let cluster = (Membership { names: &self.setup.plan.nodes, node, is_new: false }, self.conductor.view());
+        let cluster =
+            (Membership { names: &self.setup.plan.nodes, node, is_new: false }, self.conductor.nodes().members());
         let mut logs = real.log_readers(cluster, &folder.data(name), folder.stderr(name));
         for (_, log) in &mut logs {
             log.skip(self.disks.of(node));

@@ -41,7 +41,7 @@ impl ProcessExecutor<'_> {
     fn hints_on_host(&self, node: usize) -> Vec<String> {
         let Some(real) = &self.launch_of(node).real else { return Vec::new() };
         let mut hints = real.confinement_hints();
-        if hints.is_empty() && self.conductor.has_failed_start() {
+        if hints.is_empty() && self.conductor.run().has_failed_start() {
             hints.extend(real.version_hint());
             if real.is_own() && !real.description.shares_localhost() && self.was_refused_on_localhost() {
                 hints.push(SHARED_LOCALHOST_HINT.to_owned());

@@ -275,8 +275,8 @@ pub(crate) async fn run_in(
         && continuation.is_none()
     {
         replay_conductor =
-            replay_conductor.map(|replay_conductor| replay_conductor.with_scripts(setting.clone(), has_clocks));
-        conductor = conductor.with_scripts(setting, has_clocks);
+            replay_conductor.map(|replay_conductor| replay_conductor.accepting_scripts(setting.clone(), has_clocks));
+        conductor = conductor.accepting_scripts(setting, has_clocks);
         let opened = Socket::open(&setup.folder.file("nodes"), sender.clone());
         socket = Some(opened.context("failed to open the control socket (use --out DIR to choose another location)")?);
     }
@@ -337,8 +337,7 @@ fn conductor<'a>(setup: &Setup<'a>, tests: &[Test], file: Option<Box<dyn Write>>
 
     let task = Task { plan, header, bound_ms, init_timeout_us, is_real: launch.real.is_some() };
     Ok(Conductor::new(task, recorder?)
-        .with_guarantees(guarantees.unwrap_or_default())
-        .with_layout(layout.unwrap_or_else(|| Layout::uniform(plan.nodes.len()))))
+        .with_system(layout.unwrap_or_else(|| Layout::uniform(plan.nodes.len())), guarantees.unwrap_or_default()))
 }
 
 impl ProcessExecutor<'_> {
@@ -393,7 +392,7 @@ impl ProcessExecutor<'_> {
                     handled_interrupts = interrupts.count();
                     self.conductor.apply(self.clock.now_ns(), Input::Interrupt(interrupts.name()));
                     if interrupts.is_urgent {
-                        self.conductor.abort();
+                        self.conductor.apply(self.clock.now_ns(), Input::Abort);
                     }
                 }
                 event = self.events.recv() => self.handle_all(event),
@@ -413,7 +412,8 @@ impl ProcessExecutor<'_> {
             self.advance_capture(None);
             // The history is written before anything is sent, so no request can take effect without its `invoke`.
             if !self.conductor.flush() {
-                return self.conductor.abort();
+                self.conductor.apply(self.clock.now_ns(), Input::Abort);
+                return;
             }
             // With nothing to do, `look` moves on to the next phase if this one is over.
             if commands.is_empty() && !self.conductor.look(self.clock.now_ns()) {

@@ -62,9 +62,10 @@ impl ProcessExecutor<'_> {
 
         // A self-check in temblor's own tests: the conductor's inputs must reproduce the history.
         self.check_replay(&mut facts)?;
+
+        let (recorder, mut report) = self.conductor.into_parts();
         // A note that most requests failed is also returned separately, because the verdict may refute it.
-        let error_note = self.conductor.error_note();
-        let (recorder, report) = self.conductor.into_parts();
+        let error_note = report.error_note.take();
         // A run that failed to start has no result, unlike one that only failed to write its files (below).
         if let Some(failure) = report.failure {
             return Err(anyhow!(failure));
@@ -118,9 +119,9 @@ impl ProcessExecutor<'_> {
     fn facts(&self) -> RunFacts {
         let Setup { plan, launch, .. } = *self.setup;
         let mut nodes = BTreeMap::new();
-        for ((name, handle), nonsense) in plan.nodes.iter().zip(&self.node_handles).zip(self.conductor.nonsense()) {
+        for ((name, handle), state) in plan.nodes.iter().zip(&self.node_handles).zip(self.conductor.nodes().iter()) {
             let listen = handle.listen.map(|listen| listen.to_string());
-            nodes.insert(name.clone(), NodeFacts { pid: handle.pid, listen, nonsense });
+            nodes.insert(name.clone(), NodeFacts { pid: handle.pid, listen, nonsense: state.nonsense });
         }
 
         RunFacts {

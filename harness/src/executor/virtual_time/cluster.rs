@@ -1,8 +1,8 @@
 //! The interface between a simulation in virtual time and its nodes.
 //!
-//! A node gets one [`NodeInput`] at a time and returns a [`Reaction`]. It is a function of its inputs, which makes a run
-//! repeatable. The simulation does not care whether a node is an algorithm inside this process, or a program that has
-//! accepted a virtual clock (PROTOCOL.md).
+//! A node gets one [`NodeInput`] at a time and returns a [`Reaction`]. It is a function of its inputs, which makes a
+//! run repeatable. The simulation does not care whether a node is an algorithm inside this process, or a program that
+//! has accepted a virtual clock (PROTOCOL.md).
 
 use std::io;
 use std::sync::Arc;

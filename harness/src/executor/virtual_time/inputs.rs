@@ -322,7 +322,7 @@ impl<C: Cluster> World<'_, C> {
             Emitted::Said(said) => self.report(Input::Output { node, output: said }),
             Emitted::Call(service, body) => {
                 let incarnation = self.node_handles[node].incarnation.into();
-                self.services.call(self.now_ns, Call { service, node, incarnation, body }, &self.conductor);
+                self.services.call(self.now_ns, Call { service, node, incarnation, body }, self.conductor.run());
                 self.queue_service_replies();
             }
         }

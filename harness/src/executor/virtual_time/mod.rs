@@ -23,20 +23,21 @@ use anyhow::{Context, Result, anyhow};
 use temblor_checkers::header::Header;
 use temblor_workloads::plan::Plan;
 
-pub use cluster::{Cluster, Emitted, NodeExit, NodeInput, PeerFrame, Reaction};
-pub use lockstep::Lockstep;
-pub use network::LATENCY_MAX_NS;
-pub use simulated::{Build, Simulated};
-
 use super::create;
 use super::processes::{Ending, Interrupts, RunEnd, Setup};
 use crate::host::exit::{UsageError, usage};
 use crate::run::conductor::{Conductor, Report, Task};
 use crate::run::coverage::behaviours::Sequences;
+use crate::run::inputs::Input;
 use crate::run::recorder::Recorder;
 use crate::store::record::facts::RunFacts;
 use crate::testbed::proxy::trace::Trace;
 use world::World;
+
+pub use cluster::{Cluster, Emitted, NodeExit, NodeInput, PeerFrame, Reaction};
+pub use lockstep::Lockstep;
+pub use network::LATENCY_MAX_NS;
+pub use simulated::{Build, Simulated};
 
 /// How many bytes of the history may wait in memory before they are written.
 const PIECE: usize = 16 << 10;
@@ -185,7 +186,7 @@ fn run_to_end<C: Cluster>(world: &mut World<'_, C>, interrupts: &Interrupts) {
             handled_interrupts = interrupts.count();
             world.interrupt(&interrupts.name());
             if interrupts.is_urgent {
-                world.conductor.abort();
+                world.conductor.apply(world.now_ns, Input::Abort);
             }
         }
         for _ in 0..STEPS_PER_INTERRUPT_CHECK {

@@ -4,11 +4,8 @@
 //! For a real system, they are log lines and disk calls, with their variable parts masked. For any other node, a
 //! behaviour is its last three events: kinds of message, start or crash.
 //!
-//! During a run, the conductor passes log lines to `handle_log_line`, disk calls to `handle_disk_calls` and packets to
-//! `record_packets`. `observed` returns the first occurrence of each behaviour, and the count of each step by node and
-//! scene.
-//!
-//! They are collected in the conductor's `coverage`.
+//! During a run, [`Coverage`] gets the log lines, the disk calls and the packets. `collected` returns the first
+//! occurrence of each behaviour, and the count of each step by node and scene.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -17,13 +14,15 @@ use serde::{Deserialize, Serialize};
 use temblor_workloads::draw::{Spot, Stage};
 use temblor_workloads::plan::{Behaviour, Call};
 use temblor_workloads::setting::ConnectionKind;
+use temblor_workloads::workloads::RequestEnd;
 
-use crate::host::pattern::{contains, folded, is_stack_frame, template, template_of_path};
-use crate::run::conductor::Conductor;
-use crate::run::nodes::state;
+use crate::host::pattern::{folded, is_stack_frame, template_of_path};
+use crate::run::nodes::{Nodes, state};
+use crate::run::outputs::Outputs;
 use crate::run::phases::awaited::Awaited;
+use crate::run::requests::clients::Pending;
+use crate::run::state::Run;
 use crate::systems::daemons::test_commands::When;
-use crate::testbed::disk::served::is_meant;
 
 /// The most behaviours of a run. A log of random words has no end of them.
 const BEHAVIOURS_MAX: usize = 3_000;
@@ -144,85 +143,57 @@ pub(in crate::run) struct Coverage {
     pub calls: super::calls::RemoteCalls,
 }
 
-impl Conductor<'_> {
-    /// Handles a line of a node's logs: triggers the plan's entries that wait for it, and records its template.
-    pub(in crate::run) fn handle_log_line(&mut self, node: usize, line: &str) {
-        let template = template(line);
-        self.trigger_matching_waits(node, |event| match Behaviour::parse(event) {
-            Some(Behaviour::Logs(text)) => text == template || contains(line, text),
-            _ => false,
-        });
-
+impl Coverage {
+    /// Records the template of a log line, unless it is too short to tell anything.
+    pub fn record_line(&mut self, node: usize, line: &str, template: &str, run: &Run<'_>, nodes: &Nodes) {
         if template.chars().filter(|c| c.is_alphabetic()).count() >= LETTERS_MIN && !is_stack_frame(line) {
-            self.record_behaviour(node, Behaviour::Logs(&template).to_string(), 1);
+            self.record_behaviour(node, Behaviour::Logs(template).to_string(), 1, run, nodes);
         }
     }
 
-    /// Handles `times` disk calls on a file: passes them to the tests, triggers and faults, and records their pattern.
-    pub(in crate::run) fn handle_disk_calls(&mut self, node: usize, (call, path): (Call, &str), times: u64) {
-        // Record that the tests on this node used the system at this instant. A disk call shows that only if there are
-        // no servers, or a fault affects this node's disk or clock. Otherwise the files are just the test's own.
-        if self.layout.roles.iter().all(|role| !role.has_daemons) || self.user_tests.has_disk_or_clock_fault(node) {
-            self.user_tests.record_use(node, self.now_ns, self.now_ns);
-        }
-
-        self.trigger_matching_waits(node, |event| match Behaviour::parse(event) {
-            Some(Behaviour::Calls(awaited, file)) => awaited == call && is_meant(file, path),
-            _ => false,
-        });
-        self.nemesis.count_disk_calls(node, call, path, times);
-
+    /// Records the pattern of `times` disk calls on a file.
+    pub fn record_disk_calls(&mut self, node: usize, call: Call, path: &str, times: u64, run: &Run<'_>, nodes: &Nodes) {
         // A behaviour is useful only if a plan can name it.
         let behaviour = Behaviour::Calls(call, &file_pattern(path)).to_string();
         if Behaviour::parse(&behaviour).is_some() {
-            self.record_behaviour(node, behaviour, times);
+            self.record_behaviour(node, behaviour, times, run, nodes);
         }
     }
 
-    /// Whether steps are recorded: until the faults are healed, and only if the first scenes wait for conditions.
-    fn records_steps(&self) -> bool {
-        self.task.is_real
-            && !self.phases.has_heal_begun()
-            // Look at two scenes, because a search's plan may open with one that only waits until the system works.
-            && self.task.plan.scenes.iter().take(2).any(|scene| scene.until.is_some())
+    /// Records whether a real system has served a request of the current scene.
+    pub fn record_service(&mut self, pending: Pending, end: RequestEnd, run: &Run<'_>, nodes: &Nodes) {
+        if pending.msg_id > run.phases.scenes.last_request_before_scene {
+            // The node counts under its name in the plan.
+            let key = (run.phases.scenes.begun, nodes.swapped_with(pending.node));
+            *self.served.entry(key).or_insert(true) &= end == RequestEnd::Served;
+        }
     }
 
-    /// Whether the executor has to report packets, for the steps or for an entry of the plan.
-    pub(crate) fn tracks_bursts(&self) -> bool {
-        self.records_steps() || self.triggers.awaits_packets()
-    }
-
-    /// Records that a node has sent or received packets in this interval. After a silence, they begin a burst.
-    pub(in crate::run) fn record_packets(&mut self, node: usize, first_ns: u64, last_ns: u64) {
-        let latest_ns = self.coverage.last_packet_ns.entry(node).or_default();
+    /// Records that a node has sent or received packets in this interval. Returns whether they begin a burst, as they
+    /// do after a silence.
+    pub fn record_packets(&mut self, node: usize, first_ns: u64, last_ns: u64, run: &Run<'_>, nodes: &Nodes) -> bool {
+        let latest_ns = self.last_packet_ns.entry(node).or_default();
         let begins_burst = first_ns > *latest_ns + SILENCE_NS;
         *latest_ns = last_ns.max(*latest_ns);
 
         if begins_burst {
-            // Every burst counts as the same step, `packets:1`. `count_burst` triggers the plan's entries that wait for
-            // the n-th burst.
-            self.record_step(node, &Behaviour::Burst(1).to_string(), 1);
-            self.count_burst(node);
+            // Every burst counts as the same step, `packets:1`.
+            self.record_step(node, &Behaviour::Burst(1).to_string(), 1, run, nodes);
         }
+        begins_burst
     }
 
     /// Records which node leads the first role of a real system as this fault begins.
-    pub(in crate::run) fn note_leader_at(&mut self, fault: u32) {
-        if self.task.is_real
-            && let Some(leader) = self.cluster().leader_of(0)
+    pub fn note_leader_at(&mut self, fault: u32, run: &Run<'_>, nodes: &Nodes) {
+        if run.task.is_real
+            && let Some(leader) = nodes.leader_of(0)
         {
-            self.coverage.leaders.insert(fault, self.name_in_plan(leader).to_owned());
+            self.leaders.insert(fault, run.name(nodes.swapped_with(leader)).to_owned());
         }
     }
 
-    /// The name by which the plan now refers to a node. A scene may swap two names, so that one means the leader.
-    fn name_in_plan(&self, node: usize) -> &str {
-        // `resolve_name` gives the node that a name stands for now. A swap is its own inverse, so it works both ways.
-        self.name(self.cluster().resolve_name(self.name(node)))
-    }
-
     /// Records a step.
-    pub(in crate::run) fn record_step(&mut self, node: usize, event: &str, times: u64) {
+    pub fn record_step(&mut self, node: usize, event: &str, times: u64, run: &Run<'_>, nodes: &Nodes) {
         // Log lines get the lowest limit and named events (`None`) the highest, so that a verbose log can't crowd out
         // the other steps.
         let limit = match Behaviour::parse(event) {
@@ -231,41 +202,39 @@ impl Conductor<'_> {
             None => 2 * STEPS_MAX,
         };
 
-        if self.records_steps() && self.coverage.steps.len() < limit {
-            let key = (self.phases.scenes_begun(), self.cluster().resolve_name(self.name(node)), event.to_owned());
+        if run.records_steps() && self.steps.len() < limit {
+            let key = (run.phases.scenes.begun, nodes.swapped_with(node), event.to_owned());
             let first =
-                StepCount { first_us: self.now_ns / 1_000, first_incarnation: self.nodes[node].incarnation, times: 0 };
-            self.coverage.steps.entry(key).or_insert(first).times += times;
+                StepCount { first_us: run.now_ns / 1_000, first_incarnation: nodes[node].incarnation, times: 0 };
+            self.steps.entry(key).or_insert(first).times += times;
         }
     }
 
     /// Counts a behaviour as a step, and records its first occurrence if it is new for the node's stage.
-    fn record_behaviour(&mut self, node: usize, behaviour: String, times: u64) {
-        self.record_step(node, &behaviour, times);
-        let state = &self.nodes[node];
+    fn record_behaviour(&mut self, node: usize, behaviour: String, times: u64, run: &Run<'_>, nodes: &Nodes) {
+        self.record_step(node, &behaviour, times, run, nodes);
+        let state = &nodes[node];
         let stage = match (state.stage, state.incarnation) {
             (state::Stage::Ready, _) => Stage::Service,
             // A node that is still joining the cluster counts as recovering, even in its first incarnation.
-            (_, 1) if self.cluster().is_member(node) => Stage::FirstStart,
+            (_, 1) if nodes.is_member(node) => Stage::FirstStart,
             _ => Stage::Recovery,
         };
 
         let key = (stage, behaviour);
         // The current scene's start in the plan and the time since it began, in us.
-        let scene = self.current_scene_times();
-        if let Some(existing) = self.coverage.first_occurrences.get_mut(&key) {
+        let scene = run.current_scene_times();
+        if let Some(existing) = self.first_occurrences.get_mut(&key) {
             existing.spot.times += times;
-        } else if self.coverage.first_occurrences.len() < BEHAVIOURS_MAX {
+        } else if self.first_occurrences.len() < BEHAVIOURS_MAX {
             let mut spot = Spot::default();
             spot.behaviour.clone_from(&key.1);
             spot.stage = stage;
-            spot.node = self.name_in_plan(node).to_owned();
+            spot.node = run.name(nodes.swapped_with(node)).to_owned();
             spot.after_us = scene.map_or(0, |(_, after_us)| after_us);
             spot.times = times;
-            spot.after_start_us = (self.now_ns - state.started_ns) / 1_000;
-            self.coverage
-                .first_occurrences
-                .insert(key, FirstOccurrence { spot, scene_us: scene.map(|(at_us, _)| at_us) });
+            spot.after_start_us = (run.now_ns - state.started_ns) / 1_000;
+            self.first_occurrences.insert(key, FirstOccurrence { spot, scene_us: scene.map(|(at_us, _)| at_us) });
         }
     }
 
@@ -273,12 +242,8 @@ impl Conductor<'_> {
     fn folded_names(&self) -> BTreeMap<&str, String> {
         let mut names = BTreeMap::new();
         for (kind, separator) in [("log:", ':'), ("disk:", ' ')] {
-            let all = self
-                .coverage
-                .first_occurrences
-                .keys()
-                .map(|(_, name)| name.as_str())
-                .filter(|name| name.starts_with(kind));
+            let all =
+                self.first_occurrences.keys().map(|(_, name)| name.as_str()).filter(|name| name.starts_with(kind));
             let parts = Vec::from_iter(all.filter_map(|name| Some((name, name.split_once(separator)?))));
             let texts = folded(&Vec::from_iter(parts.iter().map(|(_, (_, text))| *text)));
 
@@ -289,48 +254,10 @@ impl Conductor<'_> {
         names
     }
 
-    /// What a real system has shown to a search.
-    pub(crate) fn observed(&self) -> Observed {
-        // A search injects faults into the first start only if it knows how long that takes. The time is withheld if
-        // tests or a set-up event have to come before any fault. It is unknown if the plan began without waiting for
-        // the nodes to be ready (`from_first_start`), or never began.
-        let needs_preparation = self.layout.awaits_setup
-            || self.layout.has_launcher
-            || self.layout.has_suite
-            || self.layout.tests.iter().any(|test| test.when == When::Before);
-        let has_plain_start =
-            !self.task.plan.surroundings.from_first_start && self.report.main_phase_ns > 0 && !needs_preparation;
-
-        let names = self.folded_names();
-        let effective = self.recorder.effective_faults.iter().flatten().copied();
-        let served = self.coverage.served.iter().filter(|(_, is_served)| **is_served);
-        Observed {
-            sightings: self.merged_first_occurrences(&names),
-            effective: effective.filter(|id| !self.coverage.incomplete.contains(id)).collect(),
-            start_us: has_plain_start.then_some(self.report.main_phase_ns / 1_000),
-            is_unstarted: self.phases.is_in_first_start(),
-            has_mistake: self.user_tests.has_failed_before_faults() || self.phases.has_never_agreed(),
-            has_unread_writes: self.has_unread_writes(),
-            crashes: self.coverage.crashes.clone(),
-            tests: self.user_tests.passed_cases().clone(),
-            assertions: self.user_tests.checked_assertions().clone(),
-            steps: self.seen_steps(&names),
-            scenes: self.phases.scenes_begun(),
-            expired: self.coverage.expired.clone(),
-            scenes_ns: self.coverage.scenes_ns.clone(),
-            served: served.map(|((scene, node), _)| (*scene, self.name(*node).to_owned())).collect(),
-            harm_ns: None,
-            calls: self.coverage.calls.clone(),
-            connections: self.connections.kinds(&self.layout),
-            met_data: self.connections.faults_that_hit_data.clone(),
-            awaited: self.coverage.awaited.clone(),
-        }
-    }
-
     /// The first occurrences under their folded names. Those that share a name are merged, and their counts added.
     fn merged_first_occurrences(&self, names: &BTreeMap<&str, String>) -> Vec<FirstOccurrence> {
         let mut merged: BTreeMap<(Stage, String), FirstOccurrence> = BTreeMap::new();
-        for ((stage, behaviour), occurrence) in &self.coverage.first_occurrences {
+        for ((stage, behaviour), occurrence) in &self.first_occurrences {
             let name = names.get(behaviour.as_str()).unwrap_or(behaviour);
             let existing = merged
                 .entry((*stage, name.clone()))
@@ -342,19 +269,50 @@ impl Conductor<'_> {
     }
 
     /// The steps under their folded names.
-    fn seen_steps(&self, names: &BTreeMap<&str, String>) -> Vec<SeenStep> {
-        self.coverage
-            .steps
+    fn seen_steps(&self, names: &BTreeMap<&str, String>, run: &Run<'_>) -> Vec<SeenStep> {
+        self.steps
             .iter()
             .map(|((scene, node, event), count)| SeenStep {
                 scene: *scene,
-                node: self.name(*node).to_owned(),
+                node: run.name(*node).to_owned(),
                 event: names.get(event.as_str()).unwrap_or(event).clone(),
                 at_us: count.first_us,
                 times: u32::try_from(count.times).unwrap_or(u32::MAX),
                 incarnation: count.first_incarnation,
             })
             .collect()
+    }
+
+    /// What the coverage and the recorder know of the run. The other fields have their defaults.
+    pub fn collected(&self, run: &Run<'_>, out: &Outputs) -> Observed {
+        // A search injects faults into the first start only if it knows how long that takes. The time is withheld if
+        // tests or a set-up event have to come before any fault. It is unknown if the plan began without waiting for
+        // the nodes to be ready (`from_first_start`), or never began.
+        let needs_preparation = run.layout.awaits_setup
+            || run.layout.has_launcher
+            || run.layout.has_suite
+            || run.layout.tests.iter().any(|test| test.when == When::Before);
+        let has_plain_start =
+            !run.task.plan.surroundings.from_first_start && run.phases.main_phase_ns > 0 && !needs_preparation;
+
+        let names = self.folded_names();
+        let effective = out.recorder.effective_faults.iter().flatten().copied();
+        let served = self.served.iter().filter(|(_, is_served)| **is_served);
+        Observed {
+            sightings: self.merged_first_occurrences(&names),
+            effective: effective.filter(|id| !self.incomplete.contains(id)).collect(),
+            start_us: has_plain_start.then_some(run.phases.main_phase_ns / 1_000),
+            is_unstarted: run.phases.is_in_first_start(),
+            crashes: self.crashes.clone(),
+            steps: self.seen_steps(&names, run),
+            scenes: run.phases.scenes.begun,
+            expired: self.expired.clone(),
+            scenes_ns: self.scenes_ns.clone(),
+            served: served.map(|((scene, node), _)| (*scene, run.name(*node).to_owned())).collect(),
+            calls: self.calls.clone(),
+            awaited: self.awaited.clone(),
+            ..Observed::default()
+        }
     }
 }
 

@@ -7,8 +7,6 @@
 //! During a run, the conductor stores each call with `record_call`, and its reply with `answer`. The search then calls
 //! `steps`. Each occurrence has three numbers, from 1: `nth` among the calls with its name and payload hash, `position`
 //! among those with its name, and `loose_position` among those with its loose name (see [`Numbering`]).
-//!
-//! The calls are kept in the conductor's `coverage.calls`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
@@ -17,10 +15,12 @@ use serde::{Deserialize, Serialize};
 use temblor_workloads::chance::{mix, of_bytes};
 use temblor_workloads::draw::items::{Access, Occurrence, RemoteCall, Step};
 
+use super::behaviours::Coverage;
 use crate::host::pattern::folded;
 use crate::run::commands::Places;
-use crate::run::conductor::Conductor;
+use crate::run::outputs::Outputs;
 use crate::run::schedule::position;
+use crate::run::state::Run;
 use crate::testbed::machines::calls::SeenCall;
 
 /// The most calls of a recording.
@@ -49,38 +49,6 @@ struct RecordedCall {
     circumstances: CallContext,
     /// Once the call has a reply: a hash of what it looked like, and the id of the latest call by then.
     answer: Option<(u64, u64)>,
-}
-
-impl Conductor<'_> {
-    /// The links on which calls are intercepted: `all`, or those between the roles that a call fault of the plan names.
-    /// Whole roles count, because their nodes can swap names during the run.
-    pub(crate) fn links_with_calls(&self, all: bool) -> Places {
-        let plan = self.task.plan;
-        let layout = &self.layout;
-        let mut role_pairs = Vec::new();
-        for planned in plan.faults.iter().filter(|planned| planned.fault.remote_call().is_some()) {
-            for (from, to) in planned.fault.links() {
-                role_pairs.push((layout.role_of(position(plan, from)), layout.role_of(position(plan, to))));
-            }
-        }
-
-        let count = self.nodes.len();
-        let links = (0..count).flat_map(|from| (0..count).map(move |to| (from, to)));
-        links.filter(|(from, to)| all || role_pairs.contains(&(layout.role_of(*from), layout.role_of(*to)))).collect()
-    }
-
-    /// Stores a call, with the current scene, the roles of its ends, and the running tests.
-    pub(in crate::run) fn record_call(&mut self, call: SeenCall) {
-        let role = |node| self.layout.role(node).name.clone();
-        let circumstances = CallContext {
-            scene: self.phases.scenes_begun(),
-            roles: (role(call.route.from), role(call.route.to)),
-            tests: self.user_tests.running_names(),
-        };
-        if self.coverage.calls.add(call, circumstances) {
-            self.report.notes.push(format!("only the first {CALLS_MAX} remote calls were recorded"));
-        }
-    }
 }
 
 impl RemoteCalls {
@@ -228,6 +196,37 @@ impl RecordedCall {
         kind.name = name.to_owned();
         kind.exact = exact;
         kind
+    }
+}
+
+impl Coverage {
+    /// Stores a call, with the current scene, the roles of its ends, and the running tests.
+    pub fn record_call(&mut self, call: SeenCall, tests: Vec<String>, run: &Run<'_>, out: &mut Outputs) {
+        let role = |node| run.layout.role(node).name.clone();
+        let circumstances =
+            CallContext { scene: run.phases.scenes.begun, roles: (role(call.route.from), role(call.route.to)), tests };
+        if self.calls.add(call, circumstances) {
+            out.notes.push(format!("only the first {CALLS_MAX} remote calls were recorded"));
+        }
+    }
+}
+
+impl Run<'_> {
+    /// The links on which calls are intercepted: `all`, or those between the roles that a call fault of the plan names.
+    /// Whole roles count, because their nodes can swap names during the run.
+    pub fn links_with_calls(&self, all: bool) -> Places {
+        let plan = self.task.plan;
+        let layout = &self.layout;
+        let mut role_pairs = Vec::new();
+        for planned in plan.faults.iter().filter(|planned| planned.fault.remote_call().is_some()) {
+            for (from, to) in planned.fault.links() {
+                role_pairs.push((layout.role_of(position(plan, from)), layout.role_of(position(plan, to))));
+            }
+        }
+
+        let count = plan.nodes.len();
+        let links = (0..count).flat_map(|from| (0..count).map(move |to| (from, to)));
+        links.filter(|(from, to)| all || role_pairs.contains(&(layout.role_of(*from), layout.role_of(*to)))).collect()
     }
 }
 

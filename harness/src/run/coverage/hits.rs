@@ -1,6 +1,6 @@
 //! Records which nodes the faults of a run have hit, for the counts by role.
 //!
-//! The recorder passes each op of a fault to `Hits::note`. At the end of the run, `faults_by_role` adds them up for
+//! The recorder passes each op of a fault to `Hits::note`. At the end of the run, `by_role` adds them up for
 //! `run.json`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use temblor_checkers::faults::FaultOp;
 use temblor_checkers::faults::evidence::{self, CrashEvidence, LinkEvidence};
+use temblor_checkers::header::Header;
 use temblor_workloads::faults;
 
-use crate::run::conductor::Conductor;
 use crate::run::recorder::Type;
 use crate::store::role_faults::{RoleCounts, RoleFaults};
 
@@ -27,6 +27,26 @@ struct Hit {
 }
 
 impl Hits {
+    /// How many faults and crashes have hit each role. It is empty for a system with a single role.
+    pub fn by_role(&self, header: &Header) -> RoleFaults {
+        if header.roles.len() < 2 {
+            return RoleFaults::default();
+        }
+
+        let mut counts = BTreeMap::new();
+        for role in &header.roles {
+            let mut role_counts = RoleCounts { may_crash: role.faulty_max > 0, ..RoleCounts::default() };
+            for hit in self.0.values() {
+                if role.nodes.iter().any(|node| hit.nodes.contains(node)) {
+                    role_counts.faults += 1;
+                    role_counts.crashes += u64::from(hit.is_crash);
+                }
+            }
+            counts.insert(role.name.clone(), role_counts);
+        }
+        RoleFaults(counts)
+    }
+
     /// Records any op of a fault.
     pub fn note(&mut self, kind: Type, op: &FaultOp, evidence: &Value) {
         // A power failure that finds nothing unsynced has still crashed its nodes.
@@ -58,27 +78,4 @@ fn ends_of_links(op: &FaultOp, evidence: &Value) -> Vec<String> {
         links.extend(op.cut.iter().chain(&op.links).flatten().cloned());
     }
     links.into_iter().flat_map(|(from, to)| [from, to]).collect()
-}
-
-impl Conductor<'_> {
-    /// How many faults and crashes have hit each role. It is empty for a system with a single role.
-    pub(super) fn faults_by_role(&self) -> RoleFaults {
-        let roles = &self.task.header.roles;
-        if roles.len() < 2 {
-            return RoleFaults::default();
-        }
-
-        let mut counts = BTreeMap::new();
-        for role in roles {
-            let mut role_counts = RoleCounts { may_crash: role.faulty_max > 0, ..RoleCounts::default() };
-            for hit in self.recorder.hits.0.values() {
-                if role.nodes.iter().any(|node| hit.nodes.contains(node)) {
-                    role_counts.faults += 1;
-                    role_counts.crashes += u64::from(hit.is_crash);
-                }
-            }
-            counts.insert(role.name.clone(), role_counts);
-        }
-        RoleFaults(counts)
-    }
 }

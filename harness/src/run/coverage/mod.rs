@@ -4,3 +4,5 @@ pub(crate) mod behaviours;
 pub(crate) mod calls;
 pub(super) mod hits;
 pub(super) mod reached;
+#[cfg(test)]
+mod tests;

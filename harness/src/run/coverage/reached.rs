@@ -1,12 +1,11 @@
 //! Counts a run's elections, restarts, actions and named events. A fault that leads to none of them tests little.
 //!
-//! At the end of the run, `facts` combines these counts with those of the tests, the phases and the nemesis.
+//! At the end of the run, the conductor combines these counts with those of the tests, the phases and the nemesis.
 
 use std::collections::BTreeMap;
 
 use crate::host::text::clipped;
-use crate::run::conductor::Conductor;
-use crate::store::record::facts::{ReachedFacts, RunFacts};
+use crate::store::record::facts::ReachedFacts;
 use crate::systems::daemons::Description;
 
 /// The most names of events to count; a user's node may report any.
@@ -57,6 +56,19 @@ impl Reached {
         }
     }
 
+    /// The restarts, actions and events for `run.json`. What the system declares is listed even if it never happened.
+    pub fn facts(&self, description: Option<&Description>) -> ReachedFacts {
+        let declared_actions = description.map(Description::actions).unwrap_or_default();
+        let declared_events = description.map(Description::event_names).unwrap_or_default();
+        let succeeded = |name: &String| self.actions.get(name).map_or(0, |attempts| attempts.succeeded);
+        ReachedFacts {
+            restarts: self.restarts,
+            actions: declared_actions.iter().map(|action| (action.name.clone(), succeeded(&action.name))).collect(),
+            events: declared_events.iter().map(|name| (name.clone(), 0)).chain(self.events.clone()).collect(),
+            ..ReachedFacts::default()
+        }
+    }
+
     /// Notes about the actions that never succeeded. Another fault can make any attempt fail, so a single one says
     /// little.
     pub fn notes(&self, requested: &[String]) -> impl Iterator<Item = String> {
@@ -69,38 +81,5 @@ impl Reached {
             let why = latest_failure.lines().next_back().unwrap_or_default();
             format!("the action {name} never succeeded: {}", clipped(why, ERROR_MAX))
         })
-    }
-}
-
-impl Conductor<'_> {
-    /// The facts of `run.json` that the conductor knows. What the system declares is listed even if it never happened.
-    pub(crate) fn facts(&self, description: Option<&Description>) -> RunFacts {
-        let declared_actions = description.map(Description::actions).unwrap_or_default();
-        let declared_events = description.map(Description::event_names).unwrap_or_default();
-        let Reached { elections, restarts, actions, events } = &self.reached;
-        let succeeded = |name: &String| actions.get(name).map_or(0, |attempts| attempts.succeeded);
-        let mut reached = ReachedFacts {
-            restarts: *restarts,
-            actions: declared_actions.iter().map(|action| (action.name.clone(), succeeded(&action.name))).collect(),
-            events: declared_events.iter().map(|name| (name.clone(), 0)).chain(events.clone()).collect(),
-            exits: Some(self.exit_count()).filter(|exits| *exits > 0),
-            elections: (!self.leaders.is_empty()).then_some(*elections),
-            background: self.user_tests.background.success_counts(&self.layout),
-            copies: self.compares_replicas().then(|| self.phases.copy_facts()),
-            logged_errors: self.all_logged_errors(),
-            roles: self.faults_by_role(),
-            ..ReachedFacts::default()
-        };
-        self.user_tests.add_reached(&mut reached);
-
-        RunFacts {
-            reached: Some(reached),
-            off_target_faults: [&self.triggers.untriggered[..], &self.coverage.incomplete[..]].concat(),
-            leaders_at_faults: self.coverage.leaders.clone(),
-            unsent_requests: self.requests.waiting().dropped_count as u64,
-            skipped_faults: self.nemesis.skipped_faults(),
-            stops: self.listed_excused_exits(),
-            ..RunFacts::default()
-        }
     }
 }

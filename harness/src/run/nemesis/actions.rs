@@ -49,7 +49,7 @@ impl Action {
         // default.
         let mut described_deadline_ns = None;
         if fault.for_us.is_none() {
-            let limit_ns = cx.layout.role(node).action_limits.get(name).map(|us| us.saturating_mul(1_000));
+            let limit_ns = cx.run.layout.role(node).action_limits.get(name).map(|us| us.saturating_mul(1_000));
             described_deadline_ns = limit_ns.map(|limit_ns| cx.now_ns.saturating_add(limit_ns));
             cx.schedule_in(limit_ns.unwrap_or(LIMIT_NS), ScheduleEntry::Lift(fault.id));
         }
@@ -60,7 +60,7 @@ impl Action {
     pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         if let Some(described_deadline_ns) = self.described_deadline_ns
             && cx.now_ns < described_deadline_ns
-            && !cx.phases.is_plan_abandoned()
+            && !cx.run.phases.is_plan_abandoned()
         {
             cx.schedule.push(described_deadline_ns, ScheduleEntry::Lift(self.id));
             cx.notify(Notice::ProlongHeal(described_deadline_ns));
@@ -103,14 +103,13 @@ impl Action {
 
 /// The planned peer if that is another member, or else the next member of the node's role.
 fn choose_peer(node: usize, planned: Option<&str>, cx: &Context<'_>) -> usize {
-    let cluster = cx.cluster();
-    if let Some(peer) = planned.map(|name| cluster.resolve_name(name))
+    if let Some(peer) = planned.map(|name| cx.nodes.resolve_name(name, cx.run))
         && peer != node
-        && cluster.is_member(peer)
+        && cx.nodes.is_member(peer)
     {
         return peer;
     }
 
-    let members = cluster.members_of_same_role(node);
+    let members = cx.nodes.members_of_same_role(node, cx.run);
     members.iter().find(|other| **other > node).or(members.first()).copied().unwrap_or(node)
 }

@@ -16,9 +16,9 @@ const RESUME_WAIT_NS: u64 = 200_000_000;
 
 impl Nemesis {
     /// Whether the fault at this position in the plan begins now. If it has to wait, it comes due again.
-    pub(super) fn admit(&mut self, at: usize, cx: &mut Context<'_>) -> bool {
-        let fault = &cx.task.plan.faults[at];
-        let is_cancelled = cx.phases.is_healed_by_scene(fault.id);
+    pub fn admit(&mut self, at: usize, cx: &mut Context<'_>) -> bool {
+        let fault = &cx.run.task.plan.faults[at];
+        let is_cancelled = cx.run.phases.scenes.faults.healed.contains(&fault.id);
 
         // While a script has paused the faults, most are recorded as impossible. A change is postponed instead, because
         // later faults depend on it.
@@ -39,8 +39,8 @@ impl Nemesis {
 
     /// Adds a change of members or versions to the queue. Returns whether it must wait behind another of its class.
     fn join_change_queue(&mut self, at: usize, cx: &Context<'_>) -> bool {
-        let faults = &cx.task.plan.faults;
-        if cx.phases.has_heal_begun() || !changes_members_or_version(&faults[at].fault) {
+        let faults = &cx.run.task.plan.faults;
+        if cx.run.phases.has_heal_begun || !changes_members_or_version(&faults[at].fault) {
             return false;
         }
 
@@ -73,7 +73,7 @@ impl Nemesis {
         let Some(Ok(node)) = fault.fault.target().map(|name| cx.resolve(name, fault)) else { return false };
 
         let is_stopped = cx.nodes[node].paused_by.is_some() || self.is_resuming_daemon(node);
-        cx.task.is_real && is_stopped && cx.now_ns < cx.plan_origin_ns + due_us * 1_000 + RESUME_WAIT_NS
+        cx.run.task.is_real && is_stopped && cx.now_ns < cx.run.run_time_ns(0) + due_us * 1_000 + RESUME_WAIT_NS
     }
 }
 
@@ -84,7 +84,7 @@ fn changes_members_or_version(kind: &Kind) -> bool {
 /// Whether the fault's node is down, and may come back before half of the fault's time is over.
 fn awaits_restart(fault: &Fault, cx: &Context<'_>) -> bool {
     // A real system takes seconds to start; in virtual time there is no wait.
-    if !cx.allows_restarts() || cx.task.init_timeout_us == 0 {
+    if !cx.allows_restarts() || cx.run.task.init_timeout_us == 0 {
         return false;
     }
     let When::AtUs(due_us) = fault.when else { return false };
@@ -92,6 +92,6 @@ fn awaits_restart(fault: &Fault, cx: &Context<'_>) -> bool {
 
     // Half of the fault's length, converted from us to ns.
     let max_wait_ns = fault.for_us.map_or(START_WAIT_NS, |for_us| for_us * 500);
-    let waited_ns = cx.now_ns.saturating_sub(cx.plan_origin_ns + due_us * 1_000);
+    let waited_ns = cx.now_ns.saturating_sub(cx.run.run_time_ns(0) + due_us * 1_000);
     (!cx.nodes[node].is_up() || cx.nodes[node].lacks_server) && waited_ns < max_wait_ns
 }

@@ -51,12 +51,12 @@ enum Wait {
 
 impl Nemesis {
     /// Begins the write or the action for which the proxy holds a reply.
-    pub(super) fn on_call_held(&mut self, id: u32, caller: usize, cx: &mut Context<'_>) {
+    pub fn on_call_held(&mut self, id: u32, caller: usize, cx: &mut Context<'_>) {
         let Some(RunningFault::Call(fault)) = self.running.get_mut(id) else { return };
         fault.wait = match &fault.call.hold {
             Some(Hold::Write) => Some(request_write(caller, cx)),
             Some(Hold::Action(name)) => {
-                let action = fault_ids::unused(cx.task.plan, ID_GAP + self.held_call_actions);
+                let action = fault_ids::unused(cx.run.task.plan, ID_GAP + self.held_call_actions);
                 self.held_call_actions += 1;
                 Some(request_action(action, name, caller, cx))
             }
@@ -66,7 +66,7 @@ impl Nemesis {
     }
 
     /// Handles a write that the proxy has seen on another connection.
-    pub(super) fn on_concurrent_write(&mut self, id: u32, cx: &mut Context<'_>) {
+    pub fn on_concurrent_write(&mut self, id: u32, cx: &mut Context<'_>) {
         if let Some(RunningFault::Call(fault)) = self.running.get_mut(id)
             && let Some(Wait::Write { node: None, .. }) = fault.wait
         {
@@ -75,7 +75,7 @@ impl Nemesis {
     }
 
     /// Handles the proxy's result: the call that it hit, or why there was none.
-    pub(super) fn on_call_ended(&mut self, id: u32, result: Result<CallHit, &str>, cx: &mut Context<'_>) {
+    pub fn on_call_ended(&mut self, id: u32, result: Result<CallHit, &str>, cx: &mut Context<'_>) {
         self.running.update(id, cx, &mut |fault, _, cx| {
             let RunningFault::Call(fault) = fault else { return FaultStatus::Running };
             match result.clone() {
@@ -111,9 +111,7 @@ impl CallFault {
     /// Releases the reply if its wait is over.
     pub fn on_timer(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
         match self.wait {
-            Some(Wait::Write { since, .. }) if cx.phases.last_write() > since => {
-                self.release(Some(self.wait_description()), cx)
-            }
+            Some(Wait::Write { since, .. }) if cx.last_write > since => self.release(Some(self.wait_description()), cx),
             Some(Wait::Write { until_ns, .. }) if cx.now_ns >= until_ns => self.release(None, cx),
             Some(Wait::Write { node: Some(node), since, .. }) if !cx.clients.has_open_request_since(node, since) => {
                 self.release(None, cx);
@@ -149,7 +147,7 @@ impl CallFault {
             cx.note(format!("call #{} took effect only in part: {missing_part}", self.id));
         }
 
-        let caller = position(cx.task.plan, &hit.from);
+        let caller = position(cx.run.task.plan, &hit.from);
         let ended = self.op.conclude(Effect::Observed, CallEvidence::new(hit), cx);
         if self.call.caller == Response::Kill {
             Reboot::killing_and_restarting(self.id, caller, cx).into_follow_up()
@@ -162,8 +160,8 @@ impl CallFault {
 /// Asks for a write at the least busy node, preferably not the caller.
 fn request_write(caller: usize, cx: &mut Context<'_>) -> Wait {
     let mut node = None;
-    if !cx.task.plan.operations.is_empty() {
-        let serving = (0..cx.nodes.len()).filter(|node| cx.cluster().takes_requests(*node));
+    if !cx.run.task.plan.operations.is_empty() {
+        let serving = (0..cx.nodes.len()).filter(|node| cx.nodes.takes_requests(*node));
         node = serving.min_by_key(|node| (*node == caller, cx.clients.busy_at(*node)));
     }
 
@@ -175,13 +173,13 @@ fn request_write(caller: usize, cx: &mut Context<'_>) -> Wait {
 
 /// Asks for an action at the leader of the role that has it, or else at a node of that role other than the caller.
 fn request_action(id: u32, name: &str, caller: usize, cx: &mut Context<'_>) -> Wait {
-    let roles = &cx.layout.roles;
+    let roles = &cx.run.layout.roles;
     let role = roles.iter().position(|role| role.actions.iter().any(|action| action == name)).unwrap_or(0);
     let fallback = roles[role].nodes.iter().copied().min_by_key(|node| (!cx.nodes[*node].is_up(), *node == caller));
-    let node = cx.cluster().leader_of(role).or(fallback).unwrap_or(caller);
+    let node = cx.nodes.leader_of(role).or(fallback).unwrap_or(caller);
 
     // A fault has the plan's name for its node, which a scene may have swapped.
-    let node = cx.name(cx.phases.swapped_with(node)).to_owned();
+    let node = cx.name(cx.nodes.swapped_with(node)).to_owned();
     let action = Kind::Action { name: name.to_owned(), node, peer: None };
     cx.notify(Notice::Inject(Box::new(Fault { id, when: When::AtUs(0), for_us: None, on: None, fault: action })));
     Wait::Action(id)

@@ -1,61 +1,48 @@
 //! Defines what the nemesis borrows from the rest of a run, and the notices by which it requests anything else.
 
-use std::collections::BTreeMap;
-
 use temblor_checkers::header::Crashes;
 use temblor_workloads::plan::{Fault, LEADER, STARTS};
 
 use super::{NotApplied, fault_ids};
 use crate::run::commands::{Admin, Command, Outbox};
-use crate::run::conductor::Task;
 use crate::run::machine_commands::CommandTimers;
-use crate::run::nodes::state::{ClusterNode, MemberState};
-use crate::run::nodes::view::ClusterView;
-use crate::run::phases::state::Phases;
+use crate::run::nodes::Nodes;
+use crate::run::nodes::state::MemberState;
 use crate::run::recorder::Recorder;
 use crate::run::requests::clients::Clients;
 use crate::run::schedule::{Schedule, ScheduleEntry};
 use crate::run::scripts::Scripts;
+use crate::run::state::Run;
 use crate::run::triggers::Triggers;
-use crate::systems::daemons::{Layout, MemberView};
 use crate::testbed::machines::control::CommandId;
 
 /// The parts of a run that faults read or change.
 pub(in crate::run) struct Context<'a> {
-    pub(super) now_ns: u64,
-    /// The run's time that corresponds to the plan's time 0, shifted by the waits before scenes, in ns.
-    pub(super) plan_origin_ns: u64,
-    /// Whether a test has asked for a time without faults.
-    pub(super) are_faults_paused: bool,
-    /// The plan, the history's header and the time limits.
-    pub(super) task: Task<'a>,
-    /// The roles of the system, and the role of each node.
-    pub(super) layout: &'a Layout,
-    /// The disk errors from which the system claims to recover.
-    pub(super) recovers_from: &'a [String],
-    pub(super) phases: &'a Phases,
-    /// The latest claim to lead each role, as `(term, node)`.
-    pub(super) leaders: &'a BTreeMap<usize, (u64, usize)>,
-    pub(super) clients: &'a Clients,
-    pub(super) scripts: &'a Scripts,
+    pub now_ns: u64,
 
-    pub(super) nodes: &'a mut [ClusterNode],
-    /// The cluster's membership, as the system's commands see it.
-    pub(super) members: &'a mut MemberView,
-    pub(super) recorder: &'a mut Recorder,
+    /// Whether a test has asked for a time without faults.
+    pub are_faults_paused: bool,
+    /// The number of the latest write that succeeded.
+    pub last_write: u64,
+    pub run: &'a Run<'a>,
+    pub clients: &'a Clients,
+    pub scripts: &'a Scripts,
+
+    pub nodes: &'a mut Nodes,
+    pub recorder: &'a mut Recorder,
     /// The commands for the executor.
-    pub(super) outbox: &'a mut Outbox,
-    pub(super) schedule: &'a mut Schedule,
+    pub outbox: &'a mut Outbox,
+    pub schedule: &'a mut Schedule,
     /// The entries of the plan that wait for an event.
-    pub(super) triggers: &'a mut Triggers,
-    pub(super) command_timers: &'a mut CommandTimers,
+    pub triggers: &'a mut Triggers,
+    pub command_timers: &'a mut CommandTimers,
     /// The requests to the conductor so far.
-    pub(super) notices: Vec<Notice>,
+    pub notices: Vec<Notice>,
 }
 
 /// Something for the conductor to do once the nemesis has returned. It applies notices in their order.
 #[derive(Debug, PartialEq)]
-pub(super) enum Notice {
+pub(in crate::run) enum Notice {
     /// The system may lose data now.
     Disruption,
     /// The heal has to wait for a command until this time, in ns.
@@ -89,34 +76,28 @@ pub(super) enum Notice {
 }
 
 impl<'a> Context<'a> {
-    pub(super) fn cluster(&self) -> ClusterView<'_> {
-        let Self { task, layout, nodes, leaders, phases, .. } = self;
-        ClusterView { task, layout, nodes, leaders, phases }
-    }
-
     pub(super) fn name(&self, node: usize) -> &'a str {
-        &self.task.plan.nodes[node]
+        &self.run.task.plan.nodes[node]
     }
 
     /// The fault of the plan or of a script that has this id, or that is repeated under it.
     pub(super) fn fault_by_id(&self, id: u32) -> Option<&'a Fault> {
-        fault_ids::find(id, self.task.plan, self.phases, self.scripts)
+        fault_ids::find(id, self.run, self.scripts)
     }
 
     /// Whether the system's model lets a crashed node come back.
     pub(super) fn allows_restarts(&self) -> bool {
-        self.task.header.crashes == Crashes::Recover
+        self.run.task.header.crashes == Crashes::Recover
     }
 
     /// The node that a name in a fault stands for. `leader` is the leader of the role at which the fault is aimed.
     pub(super) fn resolve(&self, name: &str, fault: &Fault) -> Result<usize, NotApplied> {
-        let cluster = self.cluster();
         if name != LEADER {
-            return Ok(cluster.resolve_name(name));
+            return Ok(self.nodes.resolve_name(name, self.run));
         }
 
-        let role = fault.on.as_ref().map_or(0, |aim| cluster.role_named(&aim.role));
-        cluster.leader_of(role).ok_or_else(|| NotApplied("no node has claimed to lead".to_owned()))
+        let role = fault.on.as_ref().map_or(0, |aim| self.run.role_named(&aim.role));
+        self.nodes.leader_of(role).ok_or_else(|| NotApplied("no node has claimed to lead".to_owned()))
     }
 
     /// The node of a fault that names one.
@@ -156,12 +137,12 @@ impl<'a> Context<'a> {
     pub(super) fn start_node(&mut self, node: usize) {
         self.nodes[node].begin(self.now_ns);
         self.fire(STARTS, node);
-        self.outbox.push(self.nodes[node].start_command(node, self.task.plan));
+        self.outbox.push(self.nodes[node].start_command(node, self.run.task.plan));
     }
 
     /// Schedules the entries of the plan that wait for this event.
     pub(super) fn fire(&mut self, event: &str, node: usize) {
-        self.triggers.fire(event, node, self.now_ns, self.task.plan, self.schedule);
+        self.triggers.fire(event, node, self.now_ns, self.run.task.plan, self.schedule);
     }
 
     pub(super) fn notify(&mut self, notice: Notice) {

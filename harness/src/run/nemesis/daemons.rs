@@ -185,7 +185,7 @@ impl DaemonFault {
         self.evidence.lasted_us = Some(cx.us_since(hit_ns));
         if self.undo == DaemonOrder::Start {
             cx.notify(Notice::DaemonRestarted);
-            if cx.layout.role(self.node).has_ready {
+            if cx.run.layout.role(self.node).has_ready {
                 self.state = State::Restarted;
                 return self.heal(cx);
             }

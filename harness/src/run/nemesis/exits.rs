@@ -56,7 +56,7 @@ impl Nemesis {
         self.end_shutdown_of(exit.node, cx);
         self.pass_exit_to(ExitOrder::Daemons, exit, cx);
 
-        let is_member = cx.cluster().is_member(exit.node);
+        let is_member = cx.nodes.is_member(exit.node);
         if is_member && let Some(id) = exit.daemon_killed_by {
             let note = format!("{} exited while one of its daemons was killed, and was restarted", cx.name(exit.node));
             cx.notify(Notice::NoteOnce(note));
@@ -80,7 +80,7 @@ impl Nemesis {
 impl NodeExit<'_> {
     /// Whether a member has exited although none of its processes was killed.
     pub(super) fn is_unforced(&self, cx: &Context<'_>) -> bool {
-        self.killed_by.is_none() && self.daemon_killed_by.is_none() && cx.cluster().is_member(self.node)
+        self.killed_by.is_none() && self.daemon_killed_by.is_none() && cx.nodes.is_member(self.node)
     }
 }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use temblor_workloads::plan::{Fault, Plan};
 
-use crate::run::phases::state::Phases;
 use crate::run::scripts::Scripts;
+use crate::run::state::Run;
 
 /// The `nth` id, from 0, that the plan does not use. They count up from its highest one, and wrap around.
 pub(crate) fn unused(plan: &Plan, nth: usize) -> u32 {
@@ -16,8 +16,9 @@ pub(crate) fn unused(plan: &Plan, nth: usize) -> u32 {
 }
 
 /// The fault of the plan or of a script that has this id, or that was repeated under it.
-pub(in crate::run) fn find<'a>(id: u32, plan: &'a Plan, phases: &Phases, scripts: &'a Scripts) -> Option<&'a Fault> {
-    if let Some(at) = phases.repeated_fault(id) {
+pub(in crate::run) fn find<'a>(id: u32, run: &Run<'a>, scripts: &'a Scripts) -> Option<&'a Fault> {
+    let plan = run.task.plan;
+    if let Some(&at) = run.phases.repeated.get(&id) {
         return Some(&plan.faults[at]);
     }
     plan.faults.iter().find(|fault| fault.id == id).or_else(|| scripts.faults.get(&id).map(|fault| &**fault))

@@ -13,7 +13,7 @@ use super::{Nemesis, fault_ids};
 impl Nemesis {
     /// Cuts all links of the faulty nodes.
     pub fn cut_off_faulty(&mut self, cx: &mut Context<'_>) {
-        let plan = cx.task.plan;
+        let plan = cx.run.task.plan;
         let pairs = plan.nodes.iter().flat_map(|from| plan.nodes.iter().map(move |to| (from.clone(), to.clone())));
         let cut = pairs.filter(|(from, to)| from != to && (plan.faulty.contains(from) || plan.faulty.contains(to)));
 

@@ -81,7 +81,7 @@ impl LinkFault {
         let frames = per_link(impacts, |impact| (impact.frames > 0).then_some(impact.frames), cx);
         let closed = per_link(impacts, |impact| (impact.connections > 0).then_some(impact.connections), cx);
         // A real node may take longer to connect again than a cut lasts, and then sends nothing that it could block.
-        let has_cut_connections = self.effect == LinkEffect::Cuts && cx.task.is_real && !closed.is_empty();
+        let has_cut_connections = self.effect == LinkEffect::Cuts && cx.run.task.is_real && !closed.is_empty();
         let had_effect = match self.effect {
             _ if has_cut_connections => true,
             LinkEffect::Resets => !closed.is_empty(),
@@ -143,29 +143,28 @@ pub(super) fn invoke(fault: &Fault, cx: &mut Context<'_>) -> Result<(OpenOp, Pla
 
 /// The links of a fault, now that the leader is known; each only once.
 fn links_of(fault: &Fault, cx: &Context<'_>) -> Result<Places, NotApplied> {
-    let plan = cx.task.plan;
-    let cluster = cx.cluster();
+    let plan = cx.run.task.plan;
 
     // A scene may have swapped the names in a plan's links, but not those that come from the run.
     let mut links = match &fault.fault {
         Kind::Partition { around_leader: Some(group), .. } => {
-            let nodes = (0..plan.nodes.len()).filter(|node| !cluster.is_spared(*node));
+            let nodes = (0..plan.nodes.len()).filter(|node| !cx.run.is_spared(*node));
             let names = Vec::from_iter(nodes.map(|node| plan.nodes[node].clone()));
             let leader = cx.name(cx.resolve(LEADER, fault)?);
             link_positions(&around(&names, leader, group), &|name| position(plan, name))
         }
         kind @ Kind::Bites { .. } => link_positions(&kind.links_of_frames(&plan.nodes), &|name| position(plan, name)),
-        kind => link_positions(kind.links(), &|name| cluster.resolve_name(name)),
+        kind => link_positions(kind.links(), &|name| cx.nodes.resolve_name(name, cx.run)),
     };
 
     // An aim with two roles, such as `db/dcs`, keeps only the links between them.
     if let Some(aim) = &fault.on
         && let Some(peer) = &aim.peer
     {
-        let role = cluster.role_named(&aim.role);
-        let peer_role = cluster.role_named(peer);
+        let role = cx.run.role_named(&aim.role);
+        let peer_role = cx.run.role_named(peer);
         links.retain(|(from, to)| {
-            [(role, peer_role), (peer_role, role)].contains(&(cx.layout.role_of(*from), cx.layout.role_of(*to)))
+            [(role, peer_role), (peer_role, role)].contains(&(cx.run.layout.role_of(*from), cx.run.layout.role_of(*to)))
         });
     }
     Ok(links.into_iter().collect())

@@ -97,8 +97,8 @@ impl Nemesis {
         // error, or until the heal is over if the system claims to recover.
         let is_first_stop = cx.nodes[node].stopped_after_fault.replace(cause) != Some(cause);
         let may_restart_now = match cx.nodes[node].disk_restored_ns {
-            Some(_) => !cx.phases.has_heal_begun() || matches!(cx.phases.current(), Phase::Healing { .. }),
-            None => is_first_stop && !cx.phases.has_heal_begun(),
+            Some(_) => !cx.run.phases.has_heal_begun || matches!(cx.run.phases.current, Phase::Healing { .. }),
+            None => is_first_stop && !cx.run.phases.has_heal_begun,
         };
         let is_error = kind.is_some_and(|kind| !kind.damages());
         if is_error && may_restart_now && cx.allows_restarts() && !self.restarts_after_error(node) {
@@ -172,7 +172,7 @@ impl MachineFault {
         let is_starting = node.stage == Stage::Starting && cx.now_ns - node.started_ns < START_WAIT_NS;
         let awaits_read = matches!(self.scope, Scope::Reads) && self.state == State::Applied && is_starting;
 
-        if awaits_read && !cx.phases.has_heal_begun() {
+        if awaits_read && !cx.run.phases.has_heal_begun {
             cx.schedule_in(POLL_NS, ScheduleEntry::Lift(self.id));
         } else {
             cx.outbox.push(Command::RestoreMachine { fault: self.id, node: self.node });
@@ -196,12 +196,12 @@ impl MachineFault {
     /// Handles the end of the fault, with the evidence of the disk or the clock.
     pub fn on_restored(&mut self, effect: Effect, evidence: &Value, cx: &mut Context<'_>) -> FaultStatus {
         let status = self.op.conclude(effect, evidence, cx);
-        cx.nodes[self.node].recover(RecoveryStep::FaultEnded(self.id.into()), cx.task.header);
+        cx.nodes[self.node].recover(RecoveryStep::FaultEnded(self.id.into()), cx.run.task.header);
         if self.state == State::Applied || !cx.allows_restarts() {
             return status;
         }
 
-        let claims_recovery = cx.recovers_from.contains(&self.op.fields.f);
+        let claims_recovery = cx.run.guarantees.recovers_from.contains(&self.op.fields.f);
         let node = &mut cx.nodes[self.node];
         if claims_recovery && node.impaired_by == Some(self.id) {
             node.disk_restored_ns = Some(cx.now_ns);
@@ -234,6 +234,7 @@ pub(super) fn impair(id: u32, node: usize, cx: &mut Context<'_>) {
     cx.nodes[node].disk_excuse.begin(id.into(), name);
     cx.nodes[node].was_impaired = true;
     cx.nodes[node].impaired_by = Some(id);
+    cx.nodes[node].impairment = if name.is_empty() { "a fault of its disk" } else { name };
     cx.nodes[node].disk_restored_ns = None;
     if cx.fault_by_id(id).is_some_and(|fault| matches!(fault.fault, Kind::DiskFull { .. } | Kind::FsyncError { .. })) {
         cx.nodes[node].write_failed_by = Some(id);

@@ -78,7 +78,7 @@ pub(super) struct Attempt {
 impl MembershipChange {
     pub fn begin(fault: &Fault, others: &RunningFaults, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
         let (node, steps) = match &fault.fault {
-            Kind::Join { node } => (position(cx.task.plan, node), JOIN.to_vec()),
+            Kind::Join { node } => (position(cx.run.task.plan, node), JOIN.to_vec()),
             Kind::Replace { node } => (cx.resolve(node, fault)?, [REPLACE_LOST, JOIN].concat()),
             Kind::Leave { node } if fault.for_us.is_none() => (cx.resolve(node, fault)?, LEAVE.to_vec()),
             Kind::Leave { node } => (cx.resolve(node, fault)?, [LEAVE, &[Step::StayOut], JOIN].concat()),
@@ -156,7 +156,7 @@ impl MembershipChange {
         self.restart_ns = cx.now_ns + RESTART_NS;
         match exit.killed_by {
             Some(id) if id == self.id => ops::complete_kill(id, exit.node, exit.status, cx),
-            None if cx.phases.has_heal_begun() => self.count_exit(exit.how, cx.now_ns),
+            None if cx.run.phases.has_heal_begun => self.count_exit(exit.how, cx.now_ns),
             _ => {}
         }
         FaultStatus::Running
@@ -201,8 +201,8 @@ impl Attempt {
 /// Checks that the cluster can take a change of this node.
 fn check_possible(kind: &Kind, node: usize, others: &RunningFaults, cx: &Context<'_>) -> Result<(), String> {
     let name = cx.name(node);
-    let is_member = cx.cluster().is_member(node);
-    let members = cx.cluster().members_of_same_role(node).len();
+    let is_member = cx.nodes.is_member(node);
+    let members = cx.nodes.members_of_same_role(node, cx.run).len();
 
     match kind {
         Kind::Join { .. } if is_member || others.changes().any(|change| change.node == node) => {
@@ -210,7 +210,7 @@ fn check_possible(kind: &Kind, node: usize, others: &RunningFaults, cx: &Context
         }
         Kind::Join { .. } => Ok(()),
         _ if !is_member => Err(format!("{name} is not a member")),
-        Kind::Leave { .. } if members <= cx.layout.role(node).min_members => {
+        Kind::Leave { .. } if members <= cx.run.layout.role(node).min_members => {
             Err("too few members would be left".to_owned())
         }
         Kind::Replace { .. } if members < 3 => Err("the others would not be a majority".to_owned()),

@@ -1,7 +1,7 @@
 //! The nemesis: begins and ends faults, and records the evidence of each.
 //!
 //! Each family of faults is a state machine in a file of its own, and `running.rs` dispatches to them. They see the
-//! rest of the run only through a [`Context`], and `wiring.rs` connects that to the conductor.
+//! rest of the run only through a [`Context`], which the conductor lends them.
 //!
 //! A fault's op begins with `invoke`. It completes with `ok` if its effect was observed, and otherwise with `info`. A
 //! fault that is impossible, perhaps because its node is down, completes with `fail` and the reason.
@@ -29,7 +29,7 @@ mod stutters;
 mod tests;
 mod upgrade_commands;
 mod versions;
-mod wiring;
+
 mod write_check;
 
 use std::collections::BTreeMap;
@@ -42,7 +42,7 @@ use super::schedule::ScheduleEntry;
 use crate::host::text::counted;
 use actions::Action;
 use calls::CallFault;
-use context::{Context, Notice};
+pub(super) use context::{Context, Notice};
 use daemons::DaemonFault;
 pub(super) use exits::NodeExit;
 use flaps::Flap;
@@ -86,7 +86,7 @@ pub(super) struct NotApplied(pub String);
 
 impl Nemesis {
     /// Begins a fault, or records in the history that it is impossible.
-    fn inject(&mut self, fault: &Fault, cx: &mut Context<'_>) {
+    pub fn inject(&mut self, fault: &Fault, cx: &mut Context<'_>) {
         let result = if cx.are_faults_paused {
             Err(NotApplied("a test has asked for a pause of the faults".to_owned()))
         } else {
@@ -127,7 +127,7 @@ impl Nemesis {
     fn begin(&mut self, fault: &Fault, cx: &mut Context<'_>) -> Result<RunningFault, NotApplied> {
         let others = &mut self.running;
         match &fault.fault {
-            kind if cx.layout.has_suite
+            kind if cx.run.layout.has_suite
                 && (fault.process().is_some() || kind.is_of_clock() || matches!(kind, Kind::Shutdown { .. })) =>
             {
                 Err(NotApplied("the servers of a suite can't have this fault".to_owned()))
@@ -150,6 +150,11 @@ impl Nemesis {
                 LinkFault::begin(fault, cx).map(RunningFault::Links)
             }
         }
+    }
+
+    /// The position in the plan of the next version change that the main phase had no time for.
+    pub fn next_late_change(&mut self, cx: &mut Context<'_>) -> Option<usize> {
+        self.rollout.next_late_change(&self.running, cx)
     }
 
     /// Asks the fault with this id to end. Most faults first have to wait for the executor.
@@ -178,7 +183,7 @@ impl Nemesis {
             return;
         }
 
-        let planned = counted(cx.task.plan.faults.len() + repeated, "planned fault", "planned faults");
+        let planned = counted(cx.run.task.plan.faults.len() + repeated, "planned fault", "planned faults");
         let counts = Vec::from_iter(self.skipped.iter().map(|((name, why), count)| format!("{count} {name} ({why})")));
         cx.note(format!("{} of {planned} did not happen: {}", self.skipped_faults(), counts.join(", ")));
     }

@@ -115,7 +115,7 @@ impl Reboot {
         let kind = &fault.fault;
 
         // A shutdown sends SIGTERM before the kill, and so does the upgrade of a real system.
-        let is_graceful = matches!(kind, Kind::Shutdown { .. }) || kind.changes_version() && cx.task.is_real;
+        let is_graceful = matches!(kind, Kind::Shutdown { .. }) || kind.changes_version() && cx.run.task.is_real;
         if is_graceful
             && let Some(node) = victim
             && others.is_shutting_down(node)
@@ -126,7 +126,7 @@ impl Reboot {
         // Find the nodes to hit. Only a power failure can hit nodes that are all down.
         let mut nodes = nodes_of(fault, cx)?;
         nodes.retain(|node| !cx.nodes[*node].lacks_server);
-        if cx.layout.has_suite && (nodes.is_empty() || victim.is_some_and(|node| cx.nodes[node].lacks_server)) {
+        if cx.run.layout.has_suite && (nodes.is_empty() || victim.is_some_and(|node| cx.nodes[node].lacks_server)) {
             return Err(NotApplied("no server runs there".to_owned()));
         }
         let first_up = nodes.iter().copied().find(|node| cx.nodes[*node].is_up());
@@ -258,7 +258,7 @@ impl Reboot {
         if are_steps_done && self.kind.leaves_down() {
             self.complete(cx);
             // A closed-loop plan can't go on without its node, so that is restarted at once.
-            self.is_healed |= cx.task.plan.surroundings.closed_loop && self.restarts_at_heal;
+            self.is_healed |= cx.run.task.plan.surroundings.closed_loop && self.restarts_at_heal;
         }
         if are_steps_done && self.is_healed {
             self.restart_all(cx);
@@ -285,14 +285,14 @@ impl Reboot {
             let Some(step) = self.steps.pop_front() else { return true };
             match step {
                 // Several kills in a row happen at once.
-                RebootStep::Kill(name) => self.kill(position(cx.task.plan, &name), cx),
+                RebootStep::Kill(name) => self.kill(position(cx.run.task.plan, &name), cx),
                 // Any other step waits until the killed nodes are dead.
                 step if !self.dying.is_empty() => {
                     self.steps.push_front(step);
                     return false;
                 }
                 RebootStep::Start(name) => {
-                    let node = position(cx.task.plan, &name);
+                    let node = position(cx.run.task.plan, &name);
                     if self.down.remove(&node) {
                         self.restart(node, cx);
                     }
@@ -306,7 +306,7 @@ impl Reboot {
                 RebootStep::AwaitWrite(name, wait_us, write) => {
                     self.wait = Some(Wait::Trigger { since_ns: cx.now_ns });
                     cx.schedule_in(wait_us * 1_000, ScheduleEntry::fault_timer(self.id));
-                    let node = position(cx.task.plan, &name);
+                    let node = position(cx.run.task.plan, &name);
                     cx.outbox.push(Command::AwaitWrite { fault: self.id, node, write, wait_us });
                 }
             }
@@ -317,8 +317,8 @@ impl Reboot {
     /// In a rolling restart, an operator waits for each node. Only a plan with scenes has the time for that.
     fn awaits_ready_node(&self, cx: &Context<'_>) -> bool {
         matches!(self.kind, Kind::RollingRestart { .. })
-            && !cx.task.plan.scenes.is_empty()
-            && self.starting.iter().any(|node| !cx.cluster().is_left_out(*node))
+            && !cx.run.task.plan.scenes.is_empty()
+            && self.starting.iter().any(|node| !cx.nodes.is_left_out(*node))
     }
 
     /// Completes the op, unless that has happened.
@@ -368,9 +368,8 @@ fn nodes_of(fault: &Fault, cx: &Context<'_>) -> Result<Vec<usize>, NotApplied> {
         return Ok(named);
     }
 
-    let cluster = cx.cluster();
     Ok(match &fault.on {
-        Some(aim) if !aim.role.is_empty() => cx.layout.roles[cluster.role_named(&aim.role)].nodes.clone(),
-        _ => (0..cx.nodes.len()).filter(|node| !cluster.is_spared(*node)).collect(),
+        Some(aim) if !aim.role.is_empty() => cx.run.layout.roles[cx.run.role_named(&aim.role)].nodes.clone(),
+        _ => (0..cx.nodes.len()).filter(|node| !cx.run.is_spared(*node)).collect(),
     })
 }

@@ -15,7 +15,6 @@ use serde_json::{Value, json};
 use temblor_checkers::header::Header;
 use temblor_checkers::status::ProcessStatus;
 use temblor_workloads::plan::{Fault, Plan};
-use temblor_workloads::workloads;
 
 use super::context::{Context, Notice};
 use super::{Nemesis, NodeExit};
@@ -23,15 +22,16 @@ use crate::run::commands::{Command, Outbox};
 use crate::run::conductor::Task;
 use crate::run::inputs::Input;
 use crate::run::machine_commands::CommandTimers;
-use crate::run::nodes::state::{ClusterNode, Stage};
+use crate::run::nodes::Nodes;
+use crate::run::nodes::state::Stage;
 use crate::run::outcome::{CommandStatus, Outcome};
-use crate::run::phases::state::Phases;
 use crate::run::recorder::Recorder;
 use crate::run::requests::clients::Clients;
 use crate::run::schedule::{Schedule, ScheduleEntry};
 use crate::run::scripts::Scripts;
+use crate::run::state::Run;
 use crate::run::triggers::Triggers;
-use crate::systems::daemons::{Layout, MemberView};
+use crate::systems::daemons::Layout;
 
 /// A nemesis with three ready nodes. Its faults get the ids 1, 2, and so on, and events go to the first one.
 struct Rig {
@@ -40,8 +40,7 @@ struct Rig {
     plan: Plan,
     header: Header,
     layout: Layout,
-    nodes: Vec<ClusterNode>,
-    members: MemberView,
+    nodes: Nodes,
     recorder: Recorder,
     history: SharedBuffer,
     outbox: Outbox,
@@ -81,16 +80,18 @@ impl Rig {
         layout.roles[0].has_ready = true;
         layout.roles[0].adds = true;
         layout.roles[0].promotes = true;
+        let mut states = Nodes::new(3, &layout);
+        for node in states.iter_mut() {
+            node.incarnation = 1;
+            node.stage = Stage::Ready;
+        }
         Self {
             nemesis: Nemesis::default(),
             now_ns: 0,
             plan: Plan { nodes, ..Plan::default() },
             header,
             layout,
-            nodes: (0..3)
-                .map(|_| ClusterNode { incarnation: 1, stage: Stage::Ready, ..ClusterNode::default() })
-                .collect(),
-            members: MemberView::default(),
+            nodes: states,
             recorder,
             history,
             outbox: Outbox::default(),
@@ -110,19 +111,17 @@ impl Rig {
     }
 
     fn call<T>(&mut self, call: impl FnOnce(&mut Nemesis, &mut Context<'_>) -> T) -> T {
+        let task = Task { plan: &self.plan, header: &self.header, bound_ms: 1_000, init_timeout_us: 0, is_real: true };
+        let mut run = Run { now_ns: self.now_ns, layout: self.layout.clone(), ..Run::new(task) };
+        run.guarantees.recovers_from = vec!["disk-full".to_owned()];
         let mut cx = Context {
             now_ns: self.now_ns,
-            plan_origin_ns: 0,
             are_faults_paused: false,
-            task: Task { plan: &self.plan, header: &self.header, bound_ms: 1_000, init_timeout_us: 0, is_real: true },
-            layout: &self.layout,
-            recovers_from: &["disk-full".to_owned()],
-            phases: &Phases::new(&self.plan, workloads::of_plan(&self.plan)),
-            leaders: &BTreeMap::new(),
+            last_write: 0,
+            run: &run,
             clients: &Clients::default(),
             scripts: &Scripts::default(),
             nodes: &mut self.nodes,
-            members: &mut self.members,
             recorder: &mut self.recorder,
             outbox: &mut self.outbox,
             schedule: &mut self.schedule,

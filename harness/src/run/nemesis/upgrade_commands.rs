@@ -52,12 +52,12 @@ impl Nemesis {
     pub fn on_upgrade_timer(&mut self, cx: &mut Context<'_>) {
         let stop_reason = self.rollout.stop_reason(cx);
         let Some(command) = &mut self.rollout.command else { return };
-        if cx.phases.is_plan_abandoned() || stop_reason.is_some() {
+        if cx.run.phases.is_plan_abandoned() || stop_reason.is_some() {
             return self.rollout.stop(stop_reason.unwrap_or_else(|| "the run has ended early".to_owned()), cx);
         }
 
         // The time limit counts only while no fault is running. Until it is up, the heal waits for the command.
-        let limit_ns = cx.layout.upgrade.limit.map_or(cx.task.ready_ns(), |us| us.saturating_mul(1_000));
+        let limit_ns = cx.run.layout.upgrade.limit.map_or(cx.run.task.ready_ns(), |us| us.saturating_mul(1_000));
         if !self.running.is_empty() {
             command.fault_free_since_ns = cx.now_ns;
         } else if cx.now_ns - command.fault_free_since_ns > limit_ns {
@@ -98,18 +98,18 @@ impl Rollout {
 
     /// Begins the last command, if this fault has changed the last node. The command waits for that node.
     pub fn finish_after(&mut self, fault: &Fault, node: usize, cx: &mut Context<'_>) {
-        let all = cx.task.plan.faults.iter().chain(cx.scripts.accepted_faults());
+        let all = cx.run.task.plan.faults.iter().chain(cx.scripts.accepted_faults());
         let changes = Vec::from_iter(all.filter(|other| other.fault.changes_version()));
         let named_nodes = changes.iter().filter_map(|change| cx.target(change).ok());
-        let mut members = named_nodes.flat_map(|node| cx.cluster().members_of_same_role(node));
+        let mut members = named_nodes.flat_map(|node| cx.nodes.members_of_same_role(node, cx.run));
         let is_complete = members.all(|member| cx.nodes[member].is_upgraded == is_upgrade(fault));
 
         // Finishing an upgrade rules out a downgrade, unless a command allows it again.
         let [_, [before_downgrade, _]] = Upgrade::KEYS;
         let mut later = changes.iter().skip_while(|change| change.id != fault.id);
         let downgrades_later =
-            is_upgrade(fault) && !cx.layout.refuses_downgrades && later.any(|change| !is_upgrade(change));
-        let must_allow_downgrade = downgrades_later && cx.layout.upgrade.command(before_downgrade).is_none();
+            is_upgrade(fault) && !cx.run.layout.refuses_downgrades && later.any(|change| !is_upgrade(change));
+        let must_allow_downgrade = downgrades_later && cx.run.layout.upgrade.command(before_downgrade).is_none();
 
         if is_complete && !must_allow_downgrade {
             let [_, finish] = command_keys(fault);
@@ -130,7 +130,7 @@ impl Rollout {
 
     /// Begins the command with this key. Returns whether the description has one.
     fn begin_command(&mut self, key: &'static str, role_node: usize, cx: &mut Context<'_>) -> bool {
-        if cx.layout.upgrade.command(key).is_none() {
+        if cx.run.layout.upgrade.command(key).is_none() {
             return false;
         }
 
@@ -189,8 +189,8 @@ impl Rollout {
 
 impl UpgradeCommand {
     fn run_on_next_member(&mut self, cx: &mut Context<'_>) {
-        let mut candidates = cx.cluster().members_of_same_role(self.role_node);
-        candidates.retain(|node| cx.nodes[*node].stage == Stage::Ready && cx.cluster().is_reachable_member(*node));
+        let mut candidates = cx.nodes.members_of_same_role(self.role_node, cx.run);
+        candidates.retain(|node| cx.nodes[*node].stage == Stage::Ready && cx.nodes.is_reachable_member(*node));
         if candidates.is_empty() {
             return;
         }

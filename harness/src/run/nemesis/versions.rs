@@ -37,7 +37,7 @@ impl Nemesis {
     /// Keeps the changes that still wait when the main phase ends. A run must not pass with half an upgrade because
     /// restarts are slow.
     pub fn keep_version_changes(&mut self, cx: &mut Context<'_>) {
-        let faults = &cx.task.plan.faults;
+        let faults = &cx.run.task.plan.faults;
         self.rollout.late_changes = cx.schedule.take_faults(|at| faults[at].fault.changes_version());
 
         if self.has_late_version_changes() {
@@ -52,7 +52,7 @@ impl Nemesis {
 
     /// Adds a note if a plan with upgrades, and without a downgrade, has left nodes with the old version.
     pub fn note_versions(&mut self, cx: &mut Context<'_>) {
-        let faults = &cx.task.plan.faults;
+        let faults = &cx.run.task.plan.faults;
         let planned_upgrades = faults.iter().filter(|fault| is_upgrade(fault)).count();
         let has_downgrade = faults.iter().any(|fault| matches!(fault.fault, Kind::Downgrade { .. }));
         let upgraded = Vec::from_iter((0..cx.nodes.len()).filter(|node| cx.nodes[*node].is_upgraded));
@@ -93,15 +93,13 @@ impl Rollout {
             return true;
         }
         let Ok(node) = self.next_node(fault, cx) else { return false };
-        cx.nodes[node].stage != Stage::Ready
-            || !cx.cluster().is_reachable_member(node)
-            || running.is_acting_on(node, cx)
+        cx.nodes[node].stage != Stage::Ready || !cx.nodes.is_reachable_member(node) || running.is_acting_on(node, cx)
     }
 
     /// The position in the plan of a late change that can begin now, when all faults are over.
     pub fn next_late_change(&mut self, running: &RunningFaults, cx: &mut Context<'_>) -> Option<usize> {
         let at = self.late_changes.pop_first()?;
-        let fault = &cx.task.plan.faults[at];
+        let fault = &cx.run.task.plan.faults[at];
 
         // A node that blocks its change now is away for good.
         if self.is_blocked(fault, running, cx) {
@@ -126,7 +124,7 @@ impl Rollout {
 
     /// The node of a change, or else the next member of its role that has the other version.
     pub fn next_node(&self, fault: &Fault, cx: &Context<'_>) -> Result<usize, NotApplied> {
-        if cx.layout.refuses_downgrades && !is_upgrade(fault) {
+        if cx.run.layout.refuses_downgrades && !is_upgrade(fault) {
             return Err(NotApplied("only a patch release can go back".to_owned()));
         }
         if let Some(reason) = self.stop_reason(cx) {
@@ -134,7 +132,7 @@ impl Rollout {
         }
 
         let named = cx.target(fault)?;
-        let mut members = cx.cluster().members_of_same_role(named);
+        let mut members = cx.nodes.members_of_same_role(named, cx.run);
 
         // Go through the members in rotation, beginning with the named one.
         members.sort_by_key(|node| *node < named);

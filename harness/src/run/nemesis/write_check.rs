@@ -42,28 +42,27 @@ impl WriteCheck {
 
     pub fn start_timer(&self, cx: &mut Context<'_>) -> FaultStatus {
         // No requests come during the heal, so there is nothing to wait for.
-        let length_ns = if cx.phases.has_heal_begun() { 0 } else { WAIT_NS };
+        let length_ns = if cx.run.phases.has_heal_begun { 0 } else { WAIT_NS };
         cx.schedule_in(length_ns, ScheduleEntry::Lift(self.id));
         FaultStatus::Running
     }
 
     /// Decides the check once its timer is due: ends it, waits longer, or restarts the node.
     pub fn heal(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
-        let cluster = cx.cluster();
         let state = &cx.nodes[self.node];
         let takes_writes =
             state.last_served_write > self.last_request_before && state.last_failed_write <= self.last_request_before;
-        if takes_writes || !cluster.is_reachable_member(self.node) {
+        if takes_writes || !cx.nodes.is_reachable_member(self.node) {
             return FaultStatus::Ended;
         }
 
-        let mut peers = cluster.members_of_same_role(self.node);
+        let mut peers = cx.nodes.members_of_same_role(self.node, cx.run);
         peers.retain(|peer| *peer != self.node);
         let faulty_max = self.faulty_max(cx);
 
         // If too many peers are never coming back, the model never allows the restart.
         let lost_peers = peers.iter().filter(|&&peer| {
-            cluster.is_left_out(peer) || cx.nodes[peer].stage == Stage::Down && !others.keeps_down(peer)
+            cx.nodes.is_left_out(peer) || cx.nodes[peer].stage == Stage::Down && !others.keeps_down(peer)
         });
         if lost_peers.count() >= faulty_max {
             return FaultStatus::Ended;
@@ -71,7 +70,7 @@ impl WriteCheck {
 
         // Wait until the model allows one more node to be down, and no other fault acts on this one.
         let unavailable_peers =
-            peers.iter().filter(|&&peer| !cluster.is_reachable_member(peer) || cx.nodes[peer].stage != Stage::Ready);
+            peers.iter().filter(|&&peer| !cx.nodes.is_reachable_member(peer) || cx.nodes[peer].stage != Stage::Ready);
         if unavailable_peers.count() >= faulty_max || others.is_acting_on(self.node, cx) {
             cx.schedule_in(POLL_NS, ScheduleEntry::Lift(self.id));
             return FaultStatus::Running;
@@ -85,7 +84,7 @@ impl WriteCheck {
 
     /// How many nodes with the role of this one may be down.
     fn faulty_max(&self, cx: &Context<'_>) -> usize {
-        let header = cx.task.header;
+        let header = cx.run.task.header;
         let role = header.roles.iter().find(|role| role.nodes.iter().any(|name| name == cx.name(self.node)));
         role.map_or(header.faulty_max, |role| role.faulty_max) as usize
     }

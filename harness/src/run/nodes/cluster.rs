@@ -1,100 +1,136 @@
-//! Queries about the nodes as a cluster: their roles, their leaders, and which of them take requests.
-//!
-//! The first methods configure a new conductor. The others are called throughout a run, and combine `layout` (the
-//! roles) with each node's membership. `view.rs` has the queries that the nemesis shares.
+//! The nodes as a cluster: which are members, which lead, which take requests, and which node a name in the plan means.
 
-use serde_json::{Value, json};
-use temblor_checkers::guarantees::Guarantees;
-
+use super::Nodes;
 use super::state::MemberState;
-use crate::run::conductor::Conductor;
-use crate::store::event_logs::judges;
+use crate::run::phases::obligations::Obligations;
+use crate::run::schedule::position;
+use crate::run::state::Run;
 use crate::systems::daemons::test_commands::When;
-use crate::systems::daemons::{Layout, MemberView};
 
-impl Conductor<'_> {
-    /// Sets the roles, set-up steps and tests of the cluster.
-    pub(crate) fn with_layout(self, layout: Layout) -> Self {
-        Self { layout, ..self }
+impl Nodes {
+    pub(in crate::run) fn is_member(&self, node: usize) -> bool {
+        self.states[node].membership == MemberState::Member
     }
 
-    /// Sets what the system guarantees.
-    pub(crate) fn with_guarantees(self, guarantees: Guarantees) -> Self {
-        Self { guarantees, ..self }
+    /// The members with the same role as this node.
+    pub(in crate::run) fn members_of_same_role(&self, node: usize, run: &Run<'_>) -> Vec<usize> {
+        run.layout.role(node).nodes.iter().copied().filter(|other| self.is_member(*other)).collect()
     }
 
-    /// The current membership of the cluster.
-    pub(crate) fn view(&self) -> &MemberView {
-        &self.member_view
+    /// Whether a node is a member, and has an adapter.
+    pub(in crate::run) fn serves(&self, node: usize) -> bool {
+        self.is_member(node) && self.states[node].has_adapter
     }
 
-    /// Whether a node has the new version.
-    pub(crate) fn is_upgraded(&self, node: usize) -> bool {
-        self.nodes[node].is_upgraded
+    /// Whether a request can be sent to a node now.
+    pub(in crate::run) fn takes_requests(&self, node: usize) -> bool {
+        self.is_reachable_member(node) && self.serves(node)
+    }
+
+    /// Whether a node is a running member, and not cut off for good.
+    pub(in crate::run) fn is_reachable_member(&self, node: usize) -> bool {
+        self.states[node].is_up() && !self.is_left_out(node) && self.is_member(node)
+    }
+
+    /// Whether the heal has left a node out, and it has not returned.
+    pub(in crate::run) fn is_left_out(&self, node: usize) -> bool {
+        self.states[node].is_left_out
+    }
+
+    /// Whether a node has crashed twice while it was joining, and that decides the verdict.
+    pub(in crate::run) fn has_failed_to_join(&self, node: usize, run: &Run<'_>) -> bool {
+        let is_judged =
+            run.task.header.require.as_ref().is_none_or(|names| names.iter().any(|name| name == "survives"));
+        is_judged && self.states[node].membership == MemberState::Joining && self.states[node].crashes_in_join.len() > 1
+    }
+
+    /// The node that last claimed to lead the role at this position.
+    pub(in crate::run) fn leader_of(&self, role: usize) -> Option<usize> {
+        self.leaders.get(&role).map(|(_, node)| *node)
+    }
+
+    /// The node that a name in an operation or a fault means now.
+    pub(in crate::run) fn resolve_name(&self, name: &str, run: &Run<'_>) -> usize {
+        self.swapped_with(position(run.task.plan, name))
+    }
+
+    /// The node with which this one has swapped names, or else the node itself. A swap is its own inverse.
+    pub(in crate::run) fn swapped_with(&self, node: usize) -> usize {
+        for &(named, leader) in self.swapped.values() {
+            if node == named {
+                return leader;
+            }
+            if node == leader {
+                return named;
+            }
+        }
+        node
+    }
+
+    /// Lets the name of this node mean the current leader of its role, until the heal. The two names change places.
+    pub(in crate::run) fn swap_with_leader(&mut self, node: usize, run: &Run<'_>) {
+        let role = run.layout.role_of(node);
+        if let Some(leader) = self.leader_of(role) {
+            self.swapped.insert(role, (node, leader));
+        }
+    }
+
+    /// The nodes that are members, and have an adapter.
+    pub(in crate::run) fn serving_nodes(&self) -> Vec<usize> {
+        (0..self.states.len()).filter(|node| self.serves(*node)).collect()
+    }
+
+    /// The node that gets the requests for a name in the plan. While that one is not a member, the next one does.
+    pub(in crate::run) fn resolve_request_target(&self, name: &str, run: &Run<'_>) -> usize {
+        let node = self.resolve_name(name, run);
+        let count = self.states.len();
+        (node..node + count).map(|other| other % count).find(|other| self.serves(*other)).unwrap_or(node)
+    }
+
+    /// The faulty nodes that are currently left out.
+    pub(in crate::run) fn absent_nodes(&self) -> Vec<usize> {
+        (0..self.states.len()).filter(|node| self.is_left_out(*node)).collect()
+    }
+
+    /// Leaves the plan's faulty nodes out, and gives all nodes their own names again.
+    pub(in crate::run) fn enter_heal(&mut self, run: &Run<'_>) {
+        self.swapped.clear();
+        for name in &run.task.plan.faulty {
+            self.states[position(run.task.plan, name)].is_left_out = true;
+        }
+    }
+
+    /// Takes the nodes back that the heal has left out. They owed no replies meanwhile, so their timed-out requests are
+    /// forgiven.
+    pub(in crate::run) fn take_back_absent(&mut self) {
+        for node in self.states.iter_mut().filter(|node| node.is_left_out) {
+            node.is_left_out = false;
+            node.missed_requests.clear();
+        }
     }
 
     /// Marks the nodes that owe nothing at first: the spares, and those without an adapter.
-    pub(in crate::run) fn exempt_non_serving_nodes(&mut self) {
-        for node in 0..self.nodes.len() {
-            if self.task.header.spares.iter().any(|name| name == self.name(node)) {
-                self.nodes[node].membership = MemberState::Out;
-                self.member_view.absent.insert(node);
+    pub(in crate::run) fn exempt_non_serving_nodes(&mut self, run: &Run<'_>, obligations: &mut Obligations) {
+        for node in 0..self.states.len() {
+            if run.task.header.spares.iter().any(|name| name == run.name(node)) {
+                self.states[node].membership = MemberState::Out;
+                self.members.absent.insert(node);
             }
-            if !self.cluster().serves(node) {
-                self.obligations.exempt(node);
+            if !self.serves(node) {
+                obligations.exempt(node);
                 // Such a node may still lead. Its claim may end the drain only if a `settled` test then confirms the
                 // state, since a second leader could follow. Claims from logs never may, because the lines that end a
                 // leadership are read too late.
-                if !self.layout.has_event_logs && self.layout.tests.iter().any(|test| test.when == When::Settled) {
-                    self.obligations.add_candidate(node);
+                if !run.layout.has_event_logs && run.layout.tests.iter().any(|test| test.when == When::Settled) {
+                    obligations.add_candidate(node);
                 }
             }
         }
     }
 
-    /// Whether a program on a node answers requests. Other nodes only answer `init`.
-    pub(crate) fn has_adapter(&self, node: usize) -> bool {
-        self.layout.role(node).serves
-    }
-
-    /// Whether no role has an adapter, so that the user's tests make all the load.
-    pub(in crate::run) fn has_only_tests(&self) -> bool {
-        self.layout.roles.iter().all(|role| !role.serves)
-    }
-
-    /// Whether only the passing of time shows that messages have arrived, or that nodes agree on one leader.
-    pub(in crate::run) fn is_settling_unobservable(&self) -> bool {
-        let is_unobservable = self.layout.has_event_logs
-            || self.scripts.has_messages()
-            || ["one-leader-in-the-end", "one-leader-at-a-time", "all-follow-the-leader"]
-                .iter()
-                .any(|property| judges(self.task.header, property));
-        is_unobservable && !self.phases.is_interrupted()
-    }
-
-    /// The nodes that are members, and have an adapter.
-    pub(in crate::run) fn serving_nodes(&self) -> Vec<usize> {
-        (0..self.nodes.len()).filter(|node| self.cluster().serves(*node)).collect()
-    }
-
-    /// The node that gets the requests for a name in the plan. While that one is not a member, the next one does.
-    pub(in crate::run) fn resolve_request_target(&self, name: &str) -> usize {
-        let node = self.cluster().resolve_name(name);
-        let count = self.nodes.len();
-        (node..node + count).map(|other| other % count).find(|other| self.cluster().serves(*other)).unwrap_or(node)
-    }
-
-    /// Adds a `group` to a node's claim to lead, for the history. Each role other than the first holds its own
-    /// elections, and the checker compares terms only within a group.
-    pub(crate) fn claim_of(&self, node: usize, mut claim: Value) -> Value {
-        if let role @ 1.. = self.layout.role_of(node) {
-            let name = &self.layout.roles[role].name;
-            claim["group"] = json!(claim["group"].as_str().map_or(name.clone(), |group| format!("{name}/{group}")));
-        }
-        // Each cluster that a suite starts has its own terms too.
-        if let Some(name) = self.user_tests.suite.cluster_of_server(node) {
-            claim["group"] = json!(claim["group"].as_str().map_or(name.clone(), |group| format!("{name}/{group}")));
-        }
-        claim
+    /// Marks the nodes of a suite as having no server yet, so that no fault hits them. The suite's own machine never
+    /// gets one.
+    pub(in crate::run) fn mark_suite_nodes_serverless(&mut self, run: &Run<'_>) {
+        self.states.iter_mut().for_each(|node| node.lacks_server = run.layout.has_suite);
     }
 }

@@ -1,123 +1,66 @@
-//! Handles a node's output: first records it, then informs everything that waits for it.
-//!
-//! The conductor calls `handle_output` for each message. Indications go to the `recorder`, and then to the drain's
-//! `obligations` and to the entries of the plan that wait for such an event. Replies go to `handle_reply`.
+//! Records what nodes report, and passes deliveries on to the drain's obligations and to the entries of the plan that
+//! wait for them.
 
 use serde_json::{Value, json};
 use temblor_checkers::applied::{self, INSTALLED};
-use temblor_checkers::messaging;
-use temblor_workloads::plan::{LEADER, WRITE};
+use temblor_checkers::messaging::Subscriptions;
+use temblor_checkers::op::MAX_MESSAGE;
+use temblor_workloads::chance::mix;
 
-use crate::run::conductor::Conductor;
-use crate::run::node_output::{Indication, NodeOutput};
+use super::Nodes;
+use crate::run::outputs::Outputs;
+use crate::run::phases::obligations::Obligations;
+use crate::run::schedule::Schedule;
+use crate::run::state::Run;
+use crate::run::user_tests::suite::Suite;
 
 /// The most invalid lines to record for each node; all are counted.
 const INVALID_LINES_SHOWN: u64 = 10;
 
-impl Conductor<'_> {
-    /// Handles a message from a node.
-    pub(in crate::run) fn handle_output(&mut self, node: usize, output: NodeOutput) {
-        let name = self.name(node);
-        if let NodeOutput::Indication(indication) = &output {
-            self.offers.record_report(indication);
-        }
+/// What a report of a node can affect.
+pub(in crate::run) struct Context<'a> {
+    pub run: &'a Run<'a>,
+    pub obligations: &'a mut Obligations,
+    pub schedule: &'a mut Schedule,
+    pub out: &'a mut Outputs,
+}
 
-        // Reports that name a group, such as a topic, are tracked by group.
-        if let NodeOutput::Indication(Indication::Other(kind, value)) = &output
-            && messaging::takes_group(kind)
-            && let Ok(Some(group)) = messaging::group_of(value)
-        {
-            return self.handle_group_report(node, kind, value, &group);
-        }
-
-        match output {
-            NodeOutput::Indication(Indication::Broadcast(message)) => {
-                self.recorder.broadcast(name, message);
-                self.await_broadcast(node, message);
-            }
-            NodeOutput::Indication(Indication::Deliver(message, position)) => {
-                self.recorder.delivery(name, message, position);
-                self.handle_delivery(node, message);
-                if let Some(position) = position {
-                    self.obligations.record_position(message, position);
-                }
-            }
-            NodeOutput::Indication(Indication::Other(kind, value)) if applied::has_index(&kind, &value) => {
-                self.handle_log_index(node, &kind, &value)
-            }
-            NodeOutput::Indication(Indication::Leader(term)) => {
-                self.recorder.node(name, "leader", &self.claim_of(node, json!({ "term": term })));
-                self.handle_leader_claim(node, Some(term));
-            }
-            NodeOutput::Indication(Indication::Other(kind, value)) => {
-                let is_about_election = ["leader", "follows", "vote", "term", "steps-down", "works"].contains(&&*kind);
-                let value = if is_about_election && value.is_object() { self.claim_of(node, value) } else { value };
-                // In a history, `follows` needs a term. Without one, the node steps down in favour of that leader.
-                let lacks_term = kind == "follows"
-                    && value["term"].is_null()
-                    && value["leader"].as_str().is_some_and(|leader| leader != name);
-                let kind = if lacks_term { "steps-down".to_owned() } else { kind };
-                self.recorder.node(name, &kind, &value);
-                self.obligations.record_report(node, &kind, &value);
-
-                // Three kinds have further effects: a claim without a term, a named event, and a report of durable
-                // bytes.
-                if kind == "leader" {
-                    self.handle_leader_claim(node, None);
-                }
-                if let ("event", Some(event)) = (kind.as_str(), value["name"].as_str()) {
-                    self.reached.count_event(event);
-                    self.fire_event(event, node);
-                }
-                if let ("synced", Some((file, bytes))) = (kind.as_str(), parse_sync_report(&value)) {
-                    self.nodes[node].synced.insert(file.to_owned(), bytes);
-                }
-            }
-            NodeOutput::Answer(answer) => {
-                // A successful write triggers the entries of the plan that wait for one.
-                let last_write = self.phases.last_write();
-                self.handle_reply(node, answer);
-                if self.phases.last_write() > last_write {
-                    self.fire_event(WRITE, node);
-                }
-            }
-            NodeOutput::Nonsense { line, why } => self.record_invalid_line(node, &line, &why),
-        }
-    }
-
-    /// Handles an entry, a snapshot or a hash at an index of a replicated log.
-    fn handle_log_index(&mut self, node: usize, kind: &str, value: &Value) {
+impl Nodes {
+    /// Records an entry, a snapshot or a hash at an index of a replicated log. Returns whether the node has caught up
+    /// by installing a snapshot.
+    pub(in crate::run) fn record_log_index(
+        &mut self,
+        node: usize,
+        kind: &str,
+        value: &Value,
+        cx: &mut Context<'_>,
+    ) -> bool {
         let index = value["index"].as_u64().unwrap_or(0);
-        let advances_node = if kind == INSTALLED && self.obligations.has_positions() {
+        let advances_node = if kind == INSTALLED && cx.obligations.has_positions() {
             // An adapter that counts positions means a position here too.
-            self.recorder.node(self.name(node), kind, &json!({ "through": index }));
-            self.obligations.installed_through(node, index)
+            cx.out.recorder.node(cx.run.name(node), kind, &json!({ "through": index }));
+            cx.obligations.installed_through(node, index)
         } else {
-            self.recorder.node(self.name(node), kind, value);
-            kind != applied::STATE && self.obligations.reached_index(node, index)
+            cx.out.recorder.node(cx.run.name(node), kind, value);
+            kind != applied::STATE && cx.obligations.reached_index(node, index)
         };
 
         let message = value["message"].as_u64();
         // A log may go on by itself, so not every entry after the heal can be waited for.
-        if kind == "deliver" && value["script"] != true && (message.is_some() || self.phases.is_before_drain()) {
-            self.obligations.owe_index(index, message);
-            message.into_iter().for_each(|message| self.handle_delivery(node, message));
+        if kind == "deliver" && value["script"] != true && (message.is_some() || cx.run.phases.is_before_drain()) {
+            cx.obligations.owe_index(index, message);
+            message
+                .into_iter()
+                .for_each(|message| self.handle_delivery(node, message, cx.run, cx.obligations, cx.schedule));
         }
 
-        // Report the named event `installed`, on which faults can be triggered. A node that merely loads its own
-        // snapshot at a restart does not advance, and doesn't count.
-        if kind == INSTALLED && advances_node {
-            self.handle_output(
-                node,
-                NodeOutput::Indication(Indication::Other("event".to_owned(), json!({ "name": INSTALLED }))),
-            );
-        }
+        // A node that merely loads its own snapshot at a restart does not advance.
+        kind == INSTALLED && advances_node
     }
 
-    /// Handles a node's claim to lead its role: counts a new election, and triggers what waits for a leader.
-    fn handle_leader_claim(&mut self, node: usize, term: Option<u64>) {
-        self.user_tests.suite.note_leading_server(node);
-        let role = self.layout.role_of(node);
+    /// Records a node's claim to lead its role. Returns the claim's ordinal, and whether it shows a new election.
+    pub(in crate::run) fn record_claim(&mut self, node: usize, term: Option<u64>, run: &Run<'_>) -> (u64, bool) {
+        let role = run.layout.role_of(node);
         let latest = self.leaders.get(&role).copied();
 
         // Claims are ordered by their terms. One without a term counts as the next.
@@ -126,42 +69,114 @@ impl Conductor<'_> {
         // Without terms, a leader that repeats its claim looks like one that was elected again.
         let is_new_election = latest
             .is_none_or(|(latest_ordinal, leader)| ordinal > latest_ordinal && (term.is_some() || leader != node));
-        if is_new_election && !self.phases.is_starting() {
-            self.reached.elections += 1;
-            self.note_possible_data_loss();
-            self.fire_event(LEADER, node);
-        }
-
         self.leaders.insert(role, latest.unwrap_or((ordinal, node)).max((ordinal, node)));
-        self.obligations.record_leader(role, node, ordinal);
-        if role == 0 {
-            self.schedule.led(self.now_ns, ordinal);
-        }
+        (ordinal, is_new_election)
     }
 
     /// Counts a delivery, which meets an obligation and may trigger entries of the plan.
-    pub(super) fn handle_delivery(&mut self, node: usize, message: u64) {
-        self.nodes[node].deliveries += 1;
-        let count = self.nodes[node].deliveries;
-        self.obligations.delivered(node, message);
-        self.schedule.delivered(self.now_ns, node, count, message);
+    pub(in crate::run) fn handle_delivery(
+        &mut self,
+        node: usize,
+        message: u64,
+        run: &Run<'_>,
+        obligations: &mut Obligations,
+        schedule: &mut Schedule,
+    ) {
+        self.states[node].deliveries += 1;
+        let count = self.states[node].deliveries;
+        obligations.delivered(node, message);
+        schedule.delivered(run.now_ns, node, count, message);
     }
 
-    fn record_invalid_line(&mut self, node: usize, line: &str, why: &str) {
-        self.nodes[node].nonsense += 1;
-        let count = self.nodes[node].nonsense;
+    pub(in crate::run) fn record_invalid_line(
+        &mut self,
+        node: usize,
+        line: &str,
+        why: &str,
+        run: &Run<'_>,
+        out: &mut Outputs,
+    ) {
+        self.states[node].nonsense += 1;
+        let count = self.states[node].nonsense;
         if count <= INVALID_LINES_SHOWN {
             let value = json!({ "count": count, "line": line, "why": why });
-            self.recorder.node(self.name(node), "nonsense", &value);
+            out.recorder.node(run.name(node), "nonsense", &value);
         }
         self.report_misbehaviour(
             node,
             format!("wrote a line that is neither a reply nor an indication ({why}): {}", line.escape_debug()),
+            run,
+            out,
         );
+    }
+
+    /// Handles a broadcast, a delivery, a snapshot, a hash or a session that names this group.
+    pub(in crate::run) fn handle_group_report(
+        &mut self,
+        node: usize,
+        kind: &str,
+        value: &Value,
+        group: &str,
+        cx: &mut Context<'_>,
+    ) {
+        cx.out.recorder.node(cx.run.name(node), kind, value);
+
+        // A script may report an event long after it happened, so nothing waits for those.
+        if value["script"] == true {
+            return;
+        }
+
+        let owed_message = match (kind, value["message"].as_u64(), value["index"].as_u64()) {
+            ("broadcast", Some(message), _) => {
+                await_broadcast(node, message, cx.run, cx.obligations);
+                message
+            }
+            ("deliver", Some(message), _) => {
+                self.handle_delivery(node, message, cx.run, cx.obligations, cx.schedule);
+                message
+            }
+            // A log may go on by itself, so not every entry after the heal can be waited for.
+            ("deliver", None, Some(index)) if cx.run.phases.is_before_drain() => {
+                let entry = number_of_entry(group, index);
+                cx.obligations.delivered(node, entry);
+                entry
+            }
+            _ => return,
+        };
+
+        // Nodes that don't subscribe to the group owe nothing, so count them as having delivered the message.
+        for other in 0..self.states.len() {
+            if !cx.run.guarantees.messaging.is_subscribed(cx.run.name(other), group) {
+                cx.obligations.delivered(other, owed_message);
+            }
+        }
     }
 }
 
-/// The content of a sync report: the file, and its durable bytes.
-fn parse_sync_report(value: &Value) -> Option<(&str, u64)> {
-    Some((value.get("file")?.as_str()?, value.get("bytes")?.as_u64()?))
+/// A number that no message has, under which the obligations track an entry of a group's log.
+fn number_of_entry(group: &str, index: u64) -> u64 {
+    let bytes = Vec::from_iter(group.bytes().map(u64::from));
+    MAX_MESSAGE + 1 + (mix(index, &bytes) >> 1)
+}
+
+/// Makes the drain wait for a reported broadcast, if any node will owe it.
+pub(in crate::run) fn await_broadcast(node: usize, message: u64, run: &Run<'_>, obligations: &mut Obligations) {
+    obligations.broadcast(node, message);
+    if run.guarantees.messaging.subscriptions == Subscriptions::FromNow {
+        obligations.owe(message);
+    }
+}
+
+/// Adds a `group` to a node's claim to lead, for the history. Each role other than the first holds its own
+/// elections, and the checker compares terms only within a group.
+pub(in crate::run) fn with_group(node: usize, mut claim: Value, run: &Run<'_>, suite: &Suite) -> Value {
+    if let role @ 1.. = run.layout.role_of(node) {
+        let name = &run.layout.roles[role].name;
+        claim["group"] = json!(claim["group"].as_str().map_or(name.clone(), |group| format!("{name}/{group}")));
+    }
+    // Each cluster that a suite starts has its own terms too.
+    if let Some(name) = suite.cluster_of_server(node) {
+        claim["group"] = json!(claim["group"].as_str().map_or(name.clone(), |group| format!("{name}/{group}")));
+    }
+    claim
 }

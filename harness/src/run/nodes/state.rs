@@ -1,9 +1,10 @@
-//! The conductor's state for one node.
+//! The state of one node.
 //!
 //! Faults are identified by their ids, and requests by their numbers, which rise in the order of sending.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde_json::Value;
 use temblor_checkers::faults::{DiskExcuse, RecoveryStep};
 use temblor_checkers::header::Header;
 use temblor_workloads::chance::mix;
@@ -43,6 +44,8 @@ pub struct ClusterNode {
     /// The latest fault that impaired the node, by a disk error or a damaged file, and so excuses its exit. `None` once
     /// the node has recovered.
     pub impaired_by: Option<u32>,
+    /// The name of the fault in `impaired_by`.
+    pub impairment: &'static str,
     /// The fault that has made a write or a sync of this incarnation fail.
     pub(in crate::run) write_failed_by: Option<u32>,
     /// How far the node has recovered from disk faults.
@@ -51,7 +54,7 @@ pub struct ClusterNode {
     pub(in crate::run) was_impaired: bool,
     /// Whether this incarnation has had a memory error that is a violation.
     pub(in crate::run) has_memory_error: bool,
-    /// The index of the crash in this incarnation's log, in the conductor's list of excused exits and crashes.
+    /// The index of the crash in this incarnation's log, in the list of excused exits and crashes.
     pub(in crate::run) excused_crash_index: Option<usize>,
     /// The latest log line about a bad dereference since a disk error. It is a memory error if its program now exits.
     pub(in crate::run) dereference: Option<super::excuses::Dereference>,
@@ -104,6 +107,10 @@ pub struct ClusterNode {
     pub has_misbehaved: bool,
     /// Whether temblor killed the node for misbehaving.
     pub is_killed_for_misbehaving: bool,
+    /// Whether a program on the node answers requests. Other nodes only answer `init`.
+    pub has_adapter: bool,
+    /// Whether the heal has left the node out, and it has not returned.
+    pub is_left_out: bool,
     /// Whether the node is a member of the cluster.
     pub membership: MemberState,
     /// Whether the node's next or current incarnation has the new version.
@@ -176,6 +183,13 @@ impl ClusterNode {
             self.impaired_by = None;
             self.disk_restored_ns = None;
             self.dereference = None;
+        }
+    }
+
+    /// Records a report of how many bytes of a file are durable, if it is well-formed.
+    pub fn record_sync(&mut self, report: &Value) {
+        if let Some((file, bytes)) = report["file"].as_str().zip(report["bytes"].as_u64()) {
+            self.synced.insert(file.to_owned(), bytes);
         }
     }
 

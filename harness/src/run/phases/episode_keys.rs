@@ -4,20 +4,24 @@
 //! wrong copy, so each node has to serve the old value first. A few keys are only read, because a later restart may
 //! still lose their values.
 //!
-//! The wait before a scene calls `begin_key_check`, and then polls `advance_key_check` until it passes or fails.
+//! The wait before a scene calls `begin_check`, and then polls `advance_check` until it passes or fails.
 //! `final_writes.rs` sends the writes. Only real systems are checked.
 //!
-//! The progress is in `phases.scenes.key_check`. Requests are numbered in the order of sending, so a number also marks
-//! a point in time.
+//! Requests are numbered in the order of sending, so a number also marks a point in time.
 
 use std::collections::BTreeSet;
 
 use temblor_workloads::plan::{Ask, SceneCheck};
 
+use super::final_writes::FinalWrites;
+use super::recovery::Recovery;
 use super::replicas::scenes::CheckState;
 use crate::run::client_op::Asked;
-use crate::run::conductor::Conductor;
+use crate::run::nodes::Nodes;
+use crate::run::outputs::Outputs;
 use crate::run::requests::clients::Pending;
+use crate::run::requests::{Context, Requests};
+use crate::run::state::Run;
 use crate::store::event_logs::judges;
 
 /// The longest wait for the reads, and then for the writes, in ns. Episodes share a cluster to save time, and starting
@@ -66,39 +70,43 @@ impl EpisodeKeys {
     fn was_read(&self, key: u64) -> bool {
         self.served_reads.iter().any(|(_, served)| *served == key)
     }
-}
 
-impl Conductor<'_> {
     /// Begins the check, if an episode with registers ends before the next scene. Returns whether it did.
-    pub(super) fn begin_key_check(&mut self) -> bool {
+    pub fn begin_check(&mut self, run: &Run<'_>, requests: &Requests) -> bool {
         // The number of scenes that have begun is also the index of the next one.
-        let begun = self.phases.scenes.begun;
-        let ends_episode = begun > 0 && self.task.plan.scenes[begun].check == Some(SceneCheck::Recovered);
+        let begun = run.phases.scenes.begun;
+        let ends_episode = begun > 0 && run.task.plan.scenes[begun].check == Some(SceneCheck::Recovered);
         // Overwrite registers only if linearizability is checked. Otherwise the final reads need the old values.
-        let may_overwrite = self.workload.asks == Ask::Write && judges(self.task.header, "linearizable");
-        if !ends_episode || !may_overwrite || !self.task.is_real {
+        let may_overwrite = run.workload.asks == Ask::Write && judges(run.task.header, "linearizable");
+        if !ends_episode || !may_overwrite || !run.task.is_real {
             return false;
         }
 
         // Check this episode's keys, and the lowest of all the plan's keys as a sample of earlier
         // episodes. The others keep their old values, which a later fault may lose.
-        let mut keys = self.keys_written_since(self.phases.scenes.key_check.last_request_before_episode);
-        keys.extend(self.phases.plan_values.keys.first());
-        self.phases.scenes.key_check.keys = keys;
-        self.set_key_deadline();
+        let mut keys = requests.keys_written_since(self.last_request_before_episode);
+        keys.extend(requests.probes.keys.first());
+        self.keys = keys;
+        self.set_key_deadline(run);
         true
     }
 
     /// Sends the reads or writes that are due. The check fails if some key can't be read or written.
-    pub(super) fn advance_key_check(&mut self) -> CheckState {
+    pub fn advance_check(
+        &mut self,
+        recovery: &Recovery,
+        final_writes: &mut FinalWrites,
+        requests: &mut Requests,
+        cx: &mut Context<'_>,
+    ) -> CheckState {
         // The check reads until `advance_reads` has begun the writes.
-        if !self.phases.is_writing_keys() {
-            return self.advance_reads();
+        if !final_writes.is_writing {
+            return self.advance_reads(recovery, final_writes, requests, cx);
         }
 
-        if self.poll_episode_writes() {
+        if final_writes.poll_episode_writes(recovery, requests, cx) {
             CheckState::Passed
-        } else if self.now_ns >= self.phases.scenes.key_check.deadline_ns {
+        } else if cx.run.now_ns >= self.deadline_ns {
             CheckState::Failed
         } else {
             CheckState::Pending
@@ -106,74 +114,74 @@ impl Conductor<'_> {
     }
 
     /// Retries the missing reads until the deadline, and begins the writes once none is missing.
-    fn advance_reads(&mut self) -> CheckState {
-        let mut missing = self.missing_episode_reads();
+    fn advance_reads(
+        &mut self,
+        recovery: &Recovery,
+        final_writes: &mut FinalWrites,
+        requests: &mut Requests,
+        cx: &mut Context<'_>,
+    ) -> CheckState {
+        let mut missing = self.missing_episode_reads(cx.nodes, recovery, requests);
         if missing.is_empty() {
-            self.begin_episode_writes(self.keys_to_write());
-            self.set_key_deadline();
+            final_writes.begin_episode_writes(self.keys_to_write(requests), cx.nodes, recovery, requests);
+            self.set_key_deadline(cx.run);
             return CheckState::Pending;
         }
 
-        if self.now_ns >= self.phases.scenes.key_check.deadline_ns {
-            return self.give_up_episode_reads(&missing);
+        if cx.run.now_ns >= self.deadline_ns {
+            return self.give_up_episode_reads(&missing, cx.run, cx.out);
         }
 
-        if self.now_ns >= self.phases.scenes.key_check.next_read_ns {
-            self.phases.scenes.key_check.next_read_ns = self.now_ns + RETRY_NS;
+        if cx.run.now_ns >= self.next_read_ns {
+            self.next_read_ns = cx.run.now_ns + RETRY_NS;
             // Skip nodes that still have an open request from this scene, so that retries don't pile up.
-            missing.retain(|(node, _)| !self.is_busy_since(*node, self.phases.scenes.last_request_before_scene));
+            missing.retain(|(node, _)| !requests.is_busy_since(*node, cx.run.phases.scenes.last_request_before_scene));
             for (node, key) in missing {
-                self.send_read(node, Asked::Read(key));
+                requests.send_read(node, Asked::Read(key), cx);
             }
         }
         CheckState::Pending
     }
 
     /// Ends the check with these `(node, key)` reads missing. It fails only if no node at all has served some key.
-    fn give_up_episode_reads(&mut self, missing: &[(usize, u64)]) -> CheckState {
-        if missing.iter().any(|(_, key)| !self.phases.scenes.key_check.was_read(*key)) {
+    fn give_up_episode_reads(&self, missing: &[(usize, u64)], run: &Run<'_>, out: &mut Outputs) -> CheckState {
+        if missing.iter().any(|(_, key)| !self.was_read(*key)) {
             return CheckState::Failed;
         }
 
-        // One node that serves no reads breaks no promise. The plan goes on, but this episode has proved nothing, so
-        // its wait is recorded as expired.
-        let node = self.name(missing[0].0);
-        let note = format!("{node} did not serve the keys of an episode, so they were not written again");
-        if !self.report.notes.contains(&note) {
-            self.report.notes.push(note);
-        }
-        self.coverage.expired.push(self.phases.scenes.begun);
-        CheckState::Passed
+        // One node that serves no reads breaks no promise. The plan goes on, but this episode has proved nothing.
+        let node = run.name(missing[0].0);
+        out.note_once(format!("{node} did not serve the keys of an episode, so they were not written again"));
+        CheckState::Unproven
     }
 
     /// The keys of the check, except for an old one and a deleted one. Those stay as they are, to expose a later fault
     /// that loses an old write or a delete.
-    fn keys_to_write(&self) -> BTreeSet<u64> {
-        let mut keys = self.phases.scenes.key_check.keys.clone();
+    fn keys_to_write(&self, requests: &Requests) -> BTreeSet<u64> {
+        let mut keys = self.keys.clone();
         if keys.len() < KEYS_TO_SPARE_ONE {
             return keys;
         }
 
         // The first key stands for the earlier episodes, so the second is the oldest of this one.
         let oldest = keys.iter().nth(1).copied();
-        let deleted = self.deleted_keys().into_iter().rfind(|key| keys.contains(key));
+        let deleted = requests.deleted_keys().into_iter().rfind(|key| keys.contains(key));
         keys.retain(|key| ![oldest, deleted].contains(&Some(*key)));
         keys
     }
 
     /// The nodes and keys that still need a read. Unless all nodes serve reads, any one of them is enough for a key.
-    fn missing_episode_reads(&self) -> Vec<(usize, u64)> {
-        let check = &self.phases.scenes.key_check;
-        let needs_every_node = self.is_every_node_read();
+    fn missing_episode_reads(&self, nodes: &Nodes, recovery: &Recovery, requests: &Requests) -> Vec<(usize, u64)> {
+        let needs_every_node = recovery.is_every_node_read(nodes);
 
         // The workload may itself require reads of a key before it is overwritten, to expose a lost write.
-        let required_reads = self.missing_evidence_reads();
+        let required_reads = requests.missing_evidence_reads();
 
         let mut missing = Vec::new();
-        for node in (0..self.nodes.len()).filter(|node| self.cluster().takes_requests(*node)) {
-            for &key in &check.keys {
+        for node in (0..nodes.len()).filter(|node| nodes.takes_requests(*node)) {
+            for &key in &self.keys {
                 let is_served =
-                    if needs_every_node { check.served_reads.contains(&(node, key)) } else { check.was_read(key) };
+                    if needs_every_node { self.served_reads.contains(&(node, key)) } else { self.was_read(key) };
                 if !is_served || required_reads.contains(&Asked::Read(key)) {
                     missing.push((node, key));
                 }
@@ -182,7 +190,7 @@ impl Conductor<'_> {
         missing
     }
 
-    fn set_key_deadline(&mut self) {
-        self.phases.scenes.key_check.deadline_ns = self.now_ns + WAIT_NS.min(self.task.settle_ns());
+    fn set_key_deadline(&mut self, run: &Run<'_>) {
+        self.deadline_ns = run.now_ns + WAIT_NS.min(run.task.settle_ns());
     }
 }

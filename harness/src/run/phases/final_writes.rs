@@ -6,20 +6,22 @@
 //! Each key has one request at a time, which goes to node after node until one serves it. If all nodes fail, another
 //! round begins, for as long as the system may take to settle. Written values must be unique, also among probes.
 //!
-//! The conductor calls `begin_final_writes` and then `poll_final_writes` until that returns true. Replies arrive at
-//! `record_final_write_outcome`. Logs are Kafka-style (`Finals::Series`), and `Ask::Acquire` marks the lock workload.
-//!
-//! Their progress is in `phases.final_writes`.
+//! The conductor calls `begin` and then `poll` until that returns true. Replies arrive at `record_outcome`. Logs are
+//! Kafka-style (`Finals::Series`), and `Ask::Acquire` marks the lock workload.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use serde_json::{Value, json};
-use temblor_workloads::plan::Ask;
 use temblor_workloads::workloads::Finals;
-use temblor_workloads::workloads::clients::{Outcome, Turn};
 
-use crate::run::conductor::Conductor;
+use super::final_reads::FinalReads;
+use super::recovery::Recovery;
+use crate::run::nodes::Nodes;
+use crate::run::outputs::Outputs;
 use crate::run::recorder::Type;
+use crate::run::requests::clients::Pending;
+use crate::run::requests::{Completed, Context, Requests};
+use crate::run::state::Run;
 
 /// The most keys that are written again; of more, so many are taken, evenly spread.
 const KEYS_MAX: usize = 1_000;
@@ -49,8 +51,8 @@ pub(in crate::run) struct FinalWrites {
 #[derive(Debug, Default)]
 struct KeyAttempts {
     key: u64,
-    /// The client whose request is open.
-    client: Option<u32>,
+    /// The number of the request that is open.
+    request: Option<u64>,
     /// The nodes that have failed in this round.
     failed_nodes: BTreeSet<usize>,
     /// When the current round began, in ns.
@@ -61,177 +63,174 @@ struct KeyAttempts {
     lease_over_ns: u64,
 }
 
-impl Conductor<'_> {
+impl FinalWrites {
     /// Begins the final writes, if the system has keys, must recover, and has served since the heal. Returns whether it
     /// did.
-    pub(super) fn begin_final_writes(&mut self) -> bool {
+    pub fn begin(
+        &mut self,
+        run: &Run<'_>,
+        nodes: &Nodes,
+        recovery: &Recovery,
+        final_reads: &FinalReads,
+        requests: &Requests,
+    ) -> bool {
         // A run that `ends_early` stops once no reply or delivery is outstanding, and so has no final writes.
-        let has_keys = self.workload.asks.is_keyed() || self.key_read_builder().is_some();
-        if !self.must_recover() || !has_keys || !self.phases.recovery.has_served || self.phases.ends_early {
+        let has_keys = run.workload.asks.is_keyed() || run.key_read_builder().is_some();
+        if !run.must_recover() || !has_keys || !recovery.has_served || run.phases.ends_early {
             return false;
         }
 
         // In a workload of logs, the keys whose final poll got no reply are polled again before any write.
-        let has_logs = matches!(self.workload.finals, Finals::Series(_));
-        let unpolled = self
-            .used_keys()
-            .into_iter()
-            .filter(|key| has_logs && !self.phases.final_reads.answered_parts.contains(key));
+        let has_logs = matches!(run.workload.finals, Finals::Series(_));
+        let unpolled =
+            requests.used_keys(run).into_iter().filter(|key| has_logs && !final_reads.answered_parts.contains(key));
 
         // New values must also exceed those in the plan's transactions, which count their own.
-        let last_value = self.task.plan.bodies.values().map(largest_integer).fold(self.highest_used_value(), u64::max);
-        self.phases.final_writes = FinalWrites { waiting: unpolled.collect(), last_value, ..FinalWrites::default() };
+        let last_value =
+            run.task.plan.bodies.values().map(largest_integer).fold(requests.highest_used_value(nodes), u64::max);
+        *self = FinalWrites { waiting: unpolled.collect(), last_value, ..FinalWrites::default() };
         true
     }
 
     /// Begins to write these registers again in the middle of a plan, since a key may be stuck only until a restart.
-    pub(super) fn begin_episode_writes(&mut self, keys: BTreeSet<u64>) {
+    pub(super) fn begin_episode_writes(
+        &mut self,
+        keys: BTreeSet<u64>,
+        nodes: &Nodes,
+        recovery: &Recovery,
+        requests: &Requests,
+    ) {
         // Begin at the node that served the last write: time is short, and the others may let each write time out.
-        let last_writer = self.phases.recovery.last_write_by_node.iter().max_by_key(|(_, request)| **request);
-        self.phases.final_writes = FinalWrites {
+        let last_writer = recovery.last_write_by_node.iter().max_by_key(|(_, request)| **request);
+        *self = FinalWrites {
             waiting: keys.into_iter().collect(),
             last_server: last_writer.map_or(0, |(node, _)| *node),
-            last_value: self.highest_used_value(),
+            last_value: requests.highest_used_value(nodes),
             is_writing: true,
             ..FinalWrites::default()
         };
     }
 
     /// Sends the due writes between two episodes. Returns whether all have succeeded, which ends them.
-    pub(super) fn poll_episode_writes(&mut self) -> bool {
-        self.poll_final_writes();
+    pub(super) fn poll_episode_writes(
+        &mut self,
+        recovery: &Recovery,
+        requests: &mut Requests,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        self.poll(recovery, requests, cx);
 
         // Later probes must not write the same values. So count the values used beyond the plan's highest as rounds of
         // probes, which take one value per node.
-        let used = self.phases.final_writes.last_value - self.phases.plan_values.highest_value;
-        self.phases.probe_rounds = self.phases.probe_rounds.max(used.div_ceil(self.nodes.len() as u64));
+        let used = self.last_value - requests.probes.highest_value;
+        requests.probes.rounds = requests.probes.rounds.max(used.div_ceil(cx.nodes.len() as u64));
 
-        let is_done = self.phases.final_writes.waiting.is_empty() && self.phases.final_writes.in_progress.is_empty();
+        let is_done = self.waiting.is_empty() && self.in_progress.is_empty();
         if is_done {
-            self.phases.final_writes = FinalWrites::default();
+            *self = FinalWrites::default();
         }
         is_done
     }
 
-    /// An upper bound on the values written so far. Probes count on from the plan's highest value, and
-    /// each of their rounds uses one value per node.
-    fn highest_used_value(&self) -> u64 {
-        self.phases.plan_values.highest_value + 1 + (self.phases.probe_rounds + 1) * self.nodes.len() as u64
-    }
-
-    /// Whether the final writes may replace stored values. Those to logs and locks don't.
-    pub(super) fn final_writes_may_overwrite(&self) -> bool {
-        !matches!(self.workload.finals, Finals::Series(_)) && self.workload.asks != Ask::Acquire
-    }
-
     /// Sends the requests that are due, be they polls of logs or writes. Returns whether the phase is over.
-    pub(super) fn poll_final_writes(&mut self) -> bool {
+    pub fn poll(&mut self, recovery: &Recovery, requests: &mut Requests, cx: &mut Context<'_>) -> bool {
         // If nothing more can be sent, wait for the open requests.
-        if self.phases.final_writes.has_given_up
-            || !(0..self.nodes.len()).any(|node| self.cluster().takes_requests(node))
-        {
-            return self.requests.clients().open_except_watchers().next().is_none();
+        if self.has_given_up || !(0..cx.nodes.len()).any(|node| cx.nodes.takes_requests(node)) {
+            return requests.are_all_answered();
         }
 
         // The writes begin when the polls are done, and the phase is over when the writes are.
-        if self.are_final_writes_idle() {
-            if self.phases.final_writes.is_writing {
+        if self.are_idle(requests) {
+            if self.is_writing {
                 return true;
             }
-            self.begin_writes();
+            self.begin_writes(cx.run, recovery, requests, cx.out);
+            cx.end_progress.is_writing_keys = true;
         }
 
         // Begin with further keys while there is room.
-        while self.phases.final_writes.in_progress.len() < AT_ONCE
-            && let Some(key) = self.phases.final_writes.waiting.pop_front()
+        while self.in_progress.len() < AT_ONCE
+            && let Some(key) = self.waiting.pop_front()
         {
-            let lease_over_ns = self.now_ns.max(self.phases.final_writes.begun_ns + self.lease_ns());
-            self.phases.final_writes.in_progress.push(KeyAttempts {
+            let lease_over_ns = cx.run.now_ns.max(self.begun_ns + cx.run.lease_ns());
+            self.in_progress.push(KeyAttempts {
                 key,
                 lease_over_ns,
-                round_ns: self.now_ns,
+                round_ns: cx.run.now_ns,
                 ..KeyAttempts::default()
             });
         }
 
         // Send a request for each key that has none open, and whose pause is over.
-        let idle = self.phases.final_writes.in_progress.iter().filter(|attempts| attempts.client.is_none());
-        let due = Vec::from_iter(idle.filter(|attempts| attempts.due_ns <= self.now_ns).map(|attempts| attempts.key));
+        let idle = self.in_progress.iter().filter(|attempts| attempts.request.is_none());
+        let due = Vec::from_iter(idle.filter(|attempts| attempts.due_ns <= cx.run.now_ns).map(|attempts| attempts.key));
         for key in due {
-            self.try_key(key);
+            self.try_key(key, requests, cx);
         }
         false
     }
 
     /// Whether the polls, or the writes after them, are all done.
-    pub(super) fn are_final_writes_idle(&self) -> bool {
-        let FinalWrites { waiting, in_progress, .. } = &self.phases.final_writes;
-        waiting.is_empty() && in_progress.is_empty() && self.requests.clients().open_except_watchers().next().is_none()
+    pub fn are_idle(&self, requests: &Requests) -> bool {
+        let FinalWrites { waiting, in_progress, .. } = self;
+        waiting.is_empty() && in_progress.is_empty() && requests.are_all_answered()
     }
 
     /// Records the completion of a request, if it is one of the final writes or their polls.
-    pub(in crate::run) fn record_final_write_outcome(&mut self, client: u32, node: usize, outcome: Outcome<'_>) {
-        let lease_ns = self.lease_ns();
-        let Some(at) = self.phases.final_writes.in_progress.iter().position(|attempts| attempts.client == Some(client))
-        else {
+    pub fn record_outcome(&mut self, Pending { node, msg_id, .. }: Pending, completed: Completed, run: &Run<'_>) {
+        let lease_ns = run.lease_ns();
+        let Some(at) = self.in_progress.iter().position(|attempts| attempts.request == Some(msg_id)) else {
             return;
         };
-        if matches!(outcome, Outcome::Done(_)) {
-            self.phases.final_writes.last_server = node;
-            self.phases.final_writes.in_progress.remove(at);
+        if completed == Completed::Done {
+            self.last_server = node;
+            self.in_progress.remove(at);
             return;
         }
 
-        let attempts = &mut self.phases.final_writes.in_progress[at];
-        attempts.client = None;
+        let attempts = &mut self.in_progress[at];
+        attempts.request = None;
         attempts.failed_nodes.insert(node);
 
         // A lock may have been granted, so the next attempt waits until its lease is over.
-        if !outcome.is_known() {
-            attempts.due_ns = self.now_ns + lease_ns;
+        if completed == Completed::Unknown {
+            attempts.due_ns = run.now_ns + lease_ns;
         }
     }
 
     /// Queues the keys to write, and records in the history that the writes begin.
-    fn begin_writes(&mut self) {
+    fn begin_writes(&mut self, run: &Run<'_>, recovery: &Recovery, requests: &Requests, out: &mut Outputs) {
         // A key that can't be read is a finding already.
         let keys =
-            Vec::from_iter(self.used_keys().into_iter().filter(|key| !self.phases.recovery.unread_keys.contains(key)));
+            Vec::from_iter(requests.used_keys(run).into_iter().filter(|key| !recovery.unread_keys.contains(key)));
         let count = keys.len().min(KEYS_MAX);
         if count < keys.len() {
-            self.report.notes.push(format!("{count} of {} keys were written again after the heal", keys.len()));
+            out.notes.push(format!("{count} of {} keys were written again after the heal", keys.len()));
         }
 
-        self.recorder.nemesis(Type::Info, "rewrite", &json!({ "keys": count }));
-        self.phases.final_writes.waiting = (0..count).map(|nth| keys[nth * keys.len() / count]).collect();
-        self.phases.final_writes.is_writing = true;
+        out.recorder.nemesis(Type::Info, "rewrite", &json!({ "keys": count }));
+        self.waiting = (0..count).map(|nth| keys[nth * keys.len() / count]).collect();
+        self.is_writing = true;
     }
 
     /// Asks the next node for a key. If all have failed, ends the round, and schedules the next one after
     /// `retry_pause_ns`.
-    fn try_key(&mut self, key: u64) {
-        let now_ns = self.now_ns;
-        let settle_ns = self.task.settle_ns();
-        let pause_ns = self.retry_pause_ns();
-        let nodes = self.nodes_from_last_server();
-        let at = self
-            .phases
-            .final_writes
-            .in_progress
-            .iter()
-            .position(|attempts| attempts.key == key)
-            .expect("it is being tried");
-        let attempts = &mut self.phases.final_writes.in_progress[at];
+    fn try_key(&mut self, key: u64, requests: &mut Requests, cx: &mut Context<'_>) {
+        let now_ns = cx.run.now_ns;
+        let settle_ns = cx.run.task.settle_ns();
+        let pause_ns = cx.run.retry_pause_ns();
+        let candidates = self.nodes_from_last_server(cx.nodes);
+        let at = self.in_progress.iter().position(|attempts| attempts.key == key).expect("it is being tried");
+        let attempts = &mut self.in_progress[at];
 
-        if let Some(node) = nodes.into_iter().find(|node| !attempts.failed_nodes.contains(node)) {
-            let client = self.take_client(node);
-            self.phases.final_writes.in_progress[at].client = Some(client);
-            return self.send_poll_or_write(client, node, key);
+        if let Some(node) = candidates.into_iter().find(|node| !attempts.failed_nodes.contains(node)) {
+            attempts.request = Some(requests.clients.latest_msg_id() + 1);
+            return self.send_poll_or_write(node, key, requests, cx);
         }
 
         // Give up only after a whole round that no lease can explain, and after the time to settle.
         if attempts.round_ns >= attempts.lease_over_ns && now_ns >= attempts.lease_over_ns + settle_ns {
-            self.phases.final_writes.has_given_up = true;
+            self.has_given_up = true;
         }
         attempts.failed_nodes.clear();
         attempts.round_ns = now_ns + pause_ns;
@@ -239,33 +238,21 @@ impl Conductor<'_> {
     }
 
     /// The nodes that take requests, in rotation from the one that served last.
-    fn nodes_from_last_server(&self) -> Vec<usize> {
-        let count = self.nodes.len();
-        let first = self.phases.final_writes.last_server;
-        (first..first + count).map(|node| node % count).filter(|node| self.cluster().takes_requests(*node)).collect()
+    fn nodes_from_last_server(&self, nodes: &Nodes) -> Vec<usize> {
+        let count = nodes.len();
+        let first = self.last_server;
+        (first..first + count).map(|node| node % count).filter(|node| nodes.takes_requests(*node)).collect()
     }
 
     /// Sends the first poll of a log or, once the polls are over, a write of a fresh value.
-    fn send_poll_or_write(&mut self, client: u32, node: usize, key: u64) {
-        let request = match self.workload.finals {
-            Finals::Series(first_poll) if !self.phases.final_writes.is_writing => {
-                // Make the client send the further polls of this log by itself.
-                self.workload_clients().begin_series(client);
-                first_poll(key)
-            }
+    fn send_poll_or_write(&mut self, node: usize, key: u64, requests: &mut Requests, cx: &mut Context<'_>) {
+        match cx.run.workload.finals {
+            Finals::Series(first_poll) if !self.is_writing => requests.send_first_poll(node, first_poll(key), cx),
             _ => {
-                self.phases.final_writes.last_value += 1;
-                let plan = self.task.plan;
-                let turn = Turn::probe(client, node, self.workload.asks, self.phases.final_writes.last_value, key);
-                self.workload_clients().request(plan, turn)
+                self.last_value += 1;
+                requests.send_write(node, key, self.last_value, cx);
             }
-        };
-        self.send_request_as(client, node, request);
-    }
-
-    /// How long a lock may stay with a client that does not know of it, in ns; 0 in other workloads.
-    pub(super) fn lease_ns(&self) -> u64 {
-        if self.workload.asks == Ask::Acquire { self.task.plan.surroundings.lease_ms() * 1_000_000 } else { 0 }
+        }
     }
 }
 

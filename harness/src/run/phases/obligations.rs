@@ -51,7 +51,7 @@ pub struct Obligations {
     has_positions: bool,
     /// Whether a read has lacked what its node had shown before. Then a complete read does not show that the node has
     /// settled.
-    pub(super) has_read_regressed: bool,
+    pub has_read_regressed: bool,
     /// Whether a message that nobody owed has been delivered after all, since this was last taken.
     has_unexpected_delivery: bool,
 }

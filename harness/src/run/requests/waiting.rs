@@ -2,13 +2,15 @@
 //!
 //! Each node has a queue of its own, so the backlog of a slow node is not searched for each request to another.
 //!
-//! The conductor calls `dispatch_queued_operations` after each event and timer. It moves operations from
-//! `requests.waiting` to `requests.clients`, within the plan's limit on clients.
+//! The conductor calls `send_queued_operations` after each input and timer. It stays within the plan's limit on
+//! clients.
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::{Context, Requests};
 use crate::host::text::counted;
-use crate::run::conductor::Conductor;
+use crate::run::nodes::Nodes;
+use crate::run::state::Run;
 
 /// The operations that wait for a client.
 #[derive(Debug, Default)]
@@ -61,70 +63,69 @@ impl Waiting {
     }
 }
 
-impl Conductor<'_> {
-    /// Whether requests have to wait for the end of the first start. A receiver may only subscribe as it gets ready,
-    /// and is not owed the broadcasts from before that.
-    pub(in crate::run) fn holds_requests_back(&self) -> bool {
-        self.phases.is_in_first_start() && self.requests.has_broadcasts
-    }
-
+impl Requests {
     /// Gives waiting operations to free clients.
-    pub(in crate::run) fn dispatch_queued_operations(&mut self) {
-        let plan = self.task.plan;
-        while let Some((since_ns, at)) = self.next_sendable_operation() {
+    pub fn send_queued_operations(&mut self, cx: &mut Context<'_>) {
+        let plan = cx.run.task.plan;
+        while let Some((since_ns, at)) = self.next_sendable_operation(cx.run, cx.nodes) {
             let has_waited_too_long =
-                plan.surroundings.queued_max_us.is_some_and(|limit_us| (self.now_ns - since_ns) / 1_000 > limit_us);
+                plan.surroundings.queued_max_us.is_some_and(|limit_us| (cx.run.now_ns - since_ns) / 1_000 > limit_us);
             // An operation that has no share (`parts`) in the workload's steady mix begins something, such as a
             // watcher, and is never dropped.
             match has_waited_too_long && plan.operations[at].ask.parts() > 0 {
-                true => self.requests.waiting.count_dropped(since_ns),
-                false => self.send_operation(at),
+                true => self.waiting.count_dropped(since_ns),
+                false => self.send_operation(at, cx),
             }
         }
-        self.advance_closed_loop();
+    }
+
+    /// Whether requests have to wait for the end of the first start. A receiver may only subscribe as it gets ready,
+    /// and is not owed the broadcasts from before that.
+    pub(super) fn holds_requests_back(&self, run: &Run<'_>) -> bool {
+        run.phases.is_in_first_start() && self.has_broadcasts
     }
 
     /// Takes the operation that has waited longest, and for which a client is free. No node has more than its share of
     /// the clients: a paused one would soon hold all of them, and nobody would notice what the others do meanwhile.
-    fn next_sendable_operation(&mut self) -> Option<(u64, usize)> {
-        let plan = self.task.plan;
-        if self.requests.waiting.is_empty() || !self.requests.clients.has_room(plan.clients_max) {
+    fn next_sendable_operation(&mut self, run: &Run<'_>, nodes: &Nodes) -> Option<(u64, usize)> {
+        let plan = run.task.plan;
+        if self.waiting.is_empty() || !self.clients.has_room(plan.clients_max) {
             return None;
         }
-        if self.holds_requests_back() {
-            self.requests.waiting.held_until_ns = Some(self.now_ns);
+        if self.holds_requests_back(run) {
+            self.waiting.held_until_ns = Some(run.now_ns);
             return None;
         }
 
-        let serving = || (0..self.nodes.len()).filter(|node| self.cluster().serves(*node)).count().max(1);
+        let serving = || (0..nodes.len()).filter(|node| nodes.serves(*node)).count().max(1);
         let clients_per_node = plan.clients_max.map(|limit| (limit as usize).div_ceil(serving()));
         let has_room = |node: usize| {
             clients_per_node.is_none_or(|clients_per_node| {
-                self.requests.clients.busy_at(self.resolve_request_target(&plan.nodes[node])) < clients_per_node
+                self.clients.busy_at(nodes.resolve_request_target(&plan.nodes[node], run)) < clients_per_node
             })
         };
-        let (_, node) = self.requests.waiting.oldest().filter(|(_, node)| has_room(*node)).min()?;
-        self.requests.waiting.pop(node)
+        let (_, node) = self.waiting.oldest().filter(|(_, node)| has_room(*node)).min()?;
+        self.waiting.pop(node)
     }
 
     /// Drops the operations that still wait for a client. Returns a note about them, with the nodes that kept the
     /// clients busy.
-    pub(in crate::run) fn drop_queued_operations(&mut self) -> Option<String> {
-        let waiting = &mut self.requests.waiting;
+    pub fn drop_queued_operations(&mut self, run: &Run<'_>, nodes: &Nodes) -> Option<String> {
+        let waiting = &mut self.waiting;
         for (_, since_ns, _) in std::mem::take(&mut waiting.queues).into_values().flatten() {
             waiting.count_dropped(since_ns);
         }
         let unsent = waiting.dropped_count;
         let were_most_held = 2 * waiting.dropped_held_count > unsent;
 
-        let open = (0..self.nodes.len()).map(|node| (self.requests.clients.open_count_at(node), self.name(node)));
+        let open = (0..nodes.len()).map(|node| (self.clients.open_count_at(node), run.name(node)));
         let open: Vec<String> =
             open.filter(|(open, _)| *open > 0).map(|(open, name)| format!("{open} from {name}")).collect();
         let missing = match open.is_empty() {
             true => String::new(),
             false => format!("; replies still missing at the end: {}", open.join(", ")),
         };
-        let requests = counted(unsent, "request", "requests");
+        let dropped = counted(unsent, "request", "requests");
         let why = if were_most_held {
             "because broadcasts wait until the first start is over"
         } else {
@@ -133,9 +134,9 @@ impl Conductor<'_> {
 
         // A few requests are often still waiting when the time is up, so only more than a tenth earns a note. In plans
         // that drop late operations, whose scenes often keep the system from serving, it takes more than half.
-        let divisor = if self.task.plan.surroundings.queued_max_us.is_some() { 2 } else { 10 };
-        let is_worth_a_note = unsent > self.task.plan.operations.len() / divisor;
-        is_worth_a_note.then(|| format!("temblor did not send {requests} of the plan, {why}{missing}"))
+        let divisor = if run.task.plan.surroundings.queued_max_us.is_some() { 2 } else { 10 };
+        let is_worth_a_note = unsent > run.task.plan.operations.len() / divisor;
+        is_worth_a_note.then(|| format!("temblor did not send {dropped} of the plan, {why}{missing}"))
     }
 }
 

@@ -6,8 +6,6 @@
 //!
 //! For example, `{"op":"invoke","f":"read","value":{"key":1}}` goes to `record_invocation`, and a later
 //! `{"op":"ok","value":{"value":7}}` to `record_completion`.
-//!
-//! The open operations are in `scripts.recording`.
 
 use std::collections::BTreeMap;
 
@@ -17,9 +15,12 @@ use temblor_checkers::applied::{INSTALLED, START, STATE};
 use temblor_checkers::isolation::is_level;
 use temblor_checkers::table::find;
 
-use crate::run::conductor::Conductor;
+use super::nodes::node_named;
+use super::{Context, Scripts};
+use crate::run::outputs::Outputs;
 use crate::run::phases::Phase;
 use crate::run::recorder::Type;
+use crate::run::state::Run;
 use crate::run::truncate;
 
 /// The most bytes of values that are recorded in a run.
@@ -95,22 +96,27 @@ impl Recording {
     }
 }
 
-impl Conductor<'_> {
+impl Scripts {
     /// Validates and records an `invoke`. Returns the reply for the program.
-    pub(super) fn record_invocation(&mut self, connection: u64, invocation: Invocation) -> Result<Value, String> {
+    pub(super) fn record_invocation(
+        &mut self,
+        connection: u64,
+        invocation: Invocation,
+        cx: &mut Context<'_>,
+    ) -> Result<Value, String> {
         let Invocation { f, mut value, process } = invocation;
-        self.check_invocation(&f, &value)?;
+        self.check_invocation(&f, &value, cx.run)?;
 
         // The node defaults to the first one. `leader` is replaced by the leader of the first role.
-        let node = value.entry("node").or_insert_with(|| self.name(self.layout.roles[0].nodes[0]).into());
-        *node = self.name(self.node_named(node.as_str().unwrap_or_default(), 0)?).into();
+        let node = value.entry("node").or_insert_with(|| cx.run.name(cx.run.layout.roles[0].nodes[0]).into());
+        *node = cx.run.name(node_named(node.as_str().unwrap_or_default(), 0, cx.run, cx.nodes, cx.suite)?).into();
         if f == "broadcast" {
             // The message's id must be valid. `true` marks a send, which also claims the id for this node.
-            self.check_message(value["node"].as_str().unwrap_or_default(), &value["message"], true)?;
+            self.check_message(value["node"].as_str().unwrap_or_default(), &value["message"], true, cx.run)?;
         }
 
         let process = process.map_or(ProcessId::Connection(connection), ProcessId::Named);
-        let recording = &mut self.scripts.recording;
+        let recording = &mut self.recording;
         match recording.processes.get(&process) {
             Some(Process { open: Some((f, _)), .. }) => return Err(format!("this process already has a pending {f}")),
             None if recording.processes.len() >= PROCESSES_MAX => {
@@ -118,24 +124,22 @@ impl Conductor<'_> {
             }
             _ => {}
         }
-        let process = recording
-            .processes
-            .entry(process)
-            .or_insert_with(|| Process { client: self.requests.new_client(), open: None });
+        let process =
+            recording.processes.entry(process).or_insert_with(|| Process { client: cx.clients.create(), open: None });
 
         // The value is counted twice, because the completion repeats it.
         recording.bytes += 2 * (LINE_OVERHEAD + json!(value).to_string().len());
         // Append the op to the history, without an error.
-        self.recorder.custom_client_op(process.client, Type::Invoke, &f, &json!(value), None);
+        cx.out.recorder.custom_client_op(process.client, Type::Invoke, &f, &json!(value), None);
         process.open = Some((f, value));
         Ok(json!({}))
     }
 
-    fn check_invocation(&self, f: &str, value: &Map<String, Value>) -> Result<(), String> {
+    fn check_invocation(&self, f: &str, value: &Map<String, Value>, run: &Run<'_>) -> Result<(), String> {
         let Some(signature) = OPERATIONS.iter().find(|signature| signature.f == f) else {
             return Err(format!("unknown f {f} (known: {})", OPERATIONS.map(|signature| signature.f).join(", ")));
         };
-        self.check_recordable(f)?;
+        self.check_recordable(f, run)?;
 
         match signature.arguments.iter().find(|key| !value.contains_key(**key)) {
             Some(key) => Err(format!("the value of {f} needs `{key}`")),
@@ -145,8 +149,8 @@ impl Conductor<'_> {
 
     /// Checks that an op with this `f` would be judged. This also serves the events that a program records for a node,
     /// such as `deliver` or `leader`.
-    pub(super) fn check_recordable(&self, f: &str) -> Result<(), String> {
-        let header = self.task.header;
+    pub(super) fn check_recordable(&self, f: &str, run: &Run<'_>) -> Result<(), String> {
+        let header = run.task.header;
 
         // `example` is one property that checks `f`. So does any property that reads one of these `reports`.
         let (example, reports): (_, &[&str]) = match f {
@@ -173,16 +177,16 @@ impl Conductor<'_> {
         }
 
         // A program's operations can't be mixed with those that temblor sends through the adapter.
-        if !self.task.plan.operations.is_empty() {
+        if !run.task.plan.operations.is_empty() {
             return Err(
                 "this run checks the adapter's requests; to record your own operations, use -w tests".to_owned()
             );
         }
         // In `LagAfterTests`, the final tests have already ended.
-        if matches!(self.phases.current(), Phase::LagAfterTests(..) | Phase::Over) {
+        if matches!(run.phases.current, Phase::LagAfterTests(..) | Phase::Over) {
             return Err("the run is over".to_owned());
         }
-        if self.scripts.recording.bytes > BYTES_MAX {
+        if self.recording.bytes > BYTES_MAX {
             return Err(format!("a run can record at most {} MB of operations", BYTES_MAX >> 20));
         }
         Ok(())
@@ -194,9 +198,10 @@ impl Conductor<'_> {
         connection: u64,
         kind: Type,
         completion: Completion,
+        out: &mut Outputs,
     ) -> Result<Value, String> {
         let name = completion.process.map_or(ProcessId::Connection(connection), ProcessId::Named);
-        let recording = &mut self.scripts.recording;
+        let recording = &mut self.recording;
         let open = recording.processes.get_mut(&name).and_then(|process| Some((process.open.clone()?, process)));
         let ((f, mut value), process) = open.ok_or("this process has no pending operation")?;
 
@@ -213,7 +218,7 @@ impl Conductor<'_> {
         let error = (kind != Type::Ok).then_some((if kind == Type::Fail { "refused" } else { "unknown" }, error));
         // The result may have enlarged the value, which is counted again in full. So `bytes` is an overestimate.
         recording.bytes += json!(value).to_string().len();
-        self.recorder.custom_client_op(process.client, kind, &f, &value.into(), error);
+        out.recorder.custom_client_op(process.client, kind, &f, &value.into(), error);
 
         // As in Jepsen, a process is never used again after an `info`.
         process.open = None;
@@ -224,11 +229,11 @@ impl Conductor<'_> {
     }
 
     /// Handles the end of a connection. Its open operation may still take effect, and so ends as `info`.
-    pub(in crate::run) fn handle_disconnect(&mut self, connection: u64) {
+    pub fn handle_disconnect(&mut self, connection: u64, out: &mut Outputs) {
         if let Some(Process { client, open: Some((f, value)) }) =
-            self.scripts.recording.processes.remove(&ProcessId::Connection(connection))
+            self.recording.processes.remove(&ProcessId::Connection(connection))
         {
-            self.recorder.custom_client_op(
+            out.recorder.custom_client_op(
                 client,
                 Type::Info,
                 &f,

@@ -8,8 +8,12 @@ use serde_json::{Map, Value, json};
 use temblor_workloads::faults::{Call, FAULTS, FaultEntry, find};
 use temblor_workloads::plan::{Aim, Fault, Kind, Number, When};
 
+use super::Scripts;
+use super::nodes::node_named;
 use crate::host::text::suggested;
-use crate::run::conductor::Conductor;
+use crate::run::nodes::Nodes;
+use crate::run::state::Run;
+use crate::run::user_tests::suite::Suite;
 
 /// The default for the delay of a link, and for each half of a flap's period, in us.
 const DEFAULT_US: u64 = 200_000;
@@ -31,11 +35,19 @@ pub(super) struct Injection {
     on: Option<Aim>,
 }
 
-impl Conductor<'_> {
+impl Scripts {
     /// The fault of a plan that a request stands for.
-    pub(super) fn parse_injection(&self, mut injection: Injection, id: u32, when: When) -> Result<Fault, String> {
+    pub(super) fn parse_injection(
+        &self,
+        mut injection: Injection,
+        id: u32,
+        when: When,
+        run: &Run<'_>,
+        nodes: &Nodes,
+        suite: &Suite,
+    ) -> Result<Fault, String> {
         let fault_value = match injection.fault.take() {
-            Value::String(name) => self.fault_json(&name, &injection)?,
+            Value::String(name) => self.fault_json(&name, &injection, run, nodes, suite)?,
             _ if !injection.nodes.is_empty() || injection.to.is_some() || !injection.with.is_empty() => {
                 return Err("`nodes`, `to` and `with` apply only when you specify a fault by name".to_owned());
             }
@@ -49,29 +61,36 @@ impl Conductor<'_> {
         })?;
 
         // A fault without victims would otherwise kill the script's machine too.
-        let hits_all_nodes = fault.is_crash() && fault.victims().is_empty() && self.layout.roles.len() > 1;
-        let on = injection.on.or_else(|| hits_all_nodes.then(|| self.layout.roles[0].name.clone().into()));
+        let hits_all_nodes = fault.is_crash() && fault.victims().is_empty() && run.layout.roles.len() > 1;
+        let on = injection.on.or_else(|| hits_all_nodes.then(|| run.layout.roles[0].name.clone().into()));
         Ok(Fault { id, when, for_us: injection.for_us, on, fault })
     }
 
     /// Builds the JSON that a plan has for the fault with this name.
-    fn fault_json(&self, name: &str, injection: &Injection) -> Result<Value, String> {
-        let role = injection.on.as_ref().map_or(0, |aim| self.cluster().role_named(&aim.role));
+    fn fault_json(
+        &self,
+        name: &str,
+        injection: &Injection,
+        run: &Run<'_>,
+        nodes: &Nodes,
+        suite: &Suite,
+    ) -> Result<Value, String> {
+        let role = injection.on.as_ref().map_or(0, |aim| run.role_named(&aim.role));
         let resolve_names = |names: &[String]| {
             // Within a scene, two names may have changed places.
-            let each = names
-                .iter()
-                .map(|name| Ok(self.name(self.cluster().resolve_name(self.name(self.node_named(name, role)?)))));
+            let each = names.iter().map(|name| {
+                Ok(run.name(nodes.resolve_name(run.name(node_named(name, role, run, nodes, suite)?), run)))
+            });
             each.collect::<Result<Vec<&str>, String>>()
         };
-        let nodes = resolve_names(&injection.nodes)?;
+        let named = resolve_names(&injection.nodes)?;
         let to = injection.to.as_deref().map(resolve_names).transpose()?;
 
-        let servers = (0..self.nodes.len()).filter(|node| self.layout.role(*node).has_daemons);
-        let servers = Vec::from_iter(servers.map(|node| self.name(node)));
-        let actions = Vec::from_iter(self.scripts.validation.iter().flat_map(|(setting, _)| &setting.actions));
+        let servers = (0..nodes.len()).filter(|node| run.layout.role(*node).has_daemons);
+        let servers = Vec::from_iter(servers.map(|node| run.name(node)));
+        let actions = Vec::from_iter(self.validation.iter().flat_map(|(setting, _)| &setting.actions));
 
-        let mut fault_value = match (find(name), nodes.as_slice()) {
+        let mut fault_value = match (find(name), named.as_slice()) {
             (_, [node]) if actions.iter().any(|action| action.name == name) => {
                 json!({ "action": { "name": name, "node": node } })
             }

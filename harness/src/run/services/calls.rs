@@ -7,7 +7,7 @@ use temblor_workloads::link::{ActiveFault, Frame, decide};
 use temblor_workloads::plan::Plan;
 
 use super::Services;
-use crate::run::conductor::Conductor;
+use crate::run::state::Run;
 
 /// A request to a service, or its reply.
 #[derive(Debug)]
@@ -53,9 +53,9 @@ impl Calls {
         }
     }
 
-    /// Sends a node's request. The conductor `run` only tells whether the heal has begun, which ends the latency.
-    pub fn call(&mut self, now_ns: u64, mut call: Call, run: &Conductor<'_>) {
-        if run.phases.has_heal_begun() {
+    /// Sends a node's request. The heal ends the latency.
+    pub fn call(&mut self, now_ns: u64, mut call: Call, run: &Run<'_>) {
+        if run.phases.has_heal_begun {
             self.latency = None;
         }
         if self.is_strict

@@ -1,9 +1,9 @@
 //! Reads the output of the Antithesis SDK. Assertions become ops and behaviours, and the end of the set-up lets the
 //! tests begin.
 //!
-//! The executor passes each line to `handle_sdk_line`, which updates `user_tests.assertions`. The SDK writes an
-//! assertion once to declare it (`"hit": false`), and again when the program reaches it. `always` and `unreachable` can
-//! fail. `sometimes` and `reachable` are only goals for coverage.
+//! The executor passes each line to `handle_sdk_line`. The SDK writes an assertion once to declare it (`"hit": false`),
+//! and again when the program reaches it. `always` and `unreachable` can fail. `sometimes` and `reachable` are only
+//! goals for coverage.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -11,8 +11,10 @@ use std::sync::LazyLock;
 use regex_lite::{Captures, Regex};
 use serde_json::{Value, json};
 
+use super::UserTests;
 use crate::host::text::clipped;
-use crate::run::conductor::Conductor;
+use crate::run::outputs::Outputs;
+use crate::run::state::Run;
 use crate::run::truncate;
 
 /// The most different assertions of a run that hold, and the same for those that fail.
@@ -52,89 +54,107 @@ impl Assertions {
     }
 }
 
-impl Conductor<'_> {
-    /// Handles a line that a process has written to the SDK's file.
-    pub(in crate::run) fn handle_sdk_line(&mut self, node: usize, process: &str, line: &[u8]) {
-        self.user_tests.assertions.line_count += 1;
+impl UserTests {
+    /// Handles a line that a process has written to the SDK's file. Returns the goal for coverage that it meets, if
+    /// any.
+    pub fn handle_sdk_line(
+        &mut self,
+        node: usize,
+        process: &str,
+        line: &[u8],
+        run: &Run<'_>,
+        out: &mut Outputs,
+    ) -> Option<String> {
+        self.assertions.line_count += 1;
         match parse(line) {
             Some(line) if line["antithesis_assert"].is_object() => {
-                self.record_assertion(node, process, &line["antithesis_assert"])
+                return self.record_assertion(node, process, &line["antithesis_assert"], run, out);
             }
-            Some(line) if line.get("antithesis_assert").is_some() => self.user_tests.assertions.unparsed_lines += 1,
+            Some(line) if line.get("antithesis_assert").is_some() => self.assertions.unparsed_lines += 1,
             Some(line) if line["antithesis_sdk"].is_object() => {
-                self.user_tests.assertions.kinds.insert("sdk".to_owned());
+                self.assertions.kinds.insert("sdk".to_owned());
             }
-            Some(line) => self.user_tests.schedule.is_set_up |= line["antithesis_setup"]["status"] == "complete",
-            None => self.user_tests.assertions.unparsed_lines += 1,
+            Some(line) => self.schedule.is_set_up |= line["antithesis_setup"]["status"] == "complete",
+            None => self.assertions.unparsed_lines += 1,
         }
+        None
     }
 
-    /// Counts an assertion, and records its first success and its first failure at this node in the history.
-    fn record_assertion(&mut self, node: usize, process: &str, assertion: &Value) {
+    /// Counts an assertion, and records its first success and its first failure at this node in the history. Returns
+    /// the goal for coverage that it meets, if any.
+    fn record_assertion(
+        &mut self,
+        node: usize,
+        process: &str,
+        assertion: &Value,
+        run: &Run<'_>,
+        out: &mut Outputs,
+    ) -> Option<String> {
         let must_be_reached = assertion["must_hit"] == true;
         let was_reached = assertion["hit"] == true;
         let condition = assertion["condition"].as_bool();
         let kind = match assertion["assert_type"].as_str() {
-            _ if !assertion["hit"].is_boolean() => return self.user_tests.assertions.unparsed_lines += 1,
-            Some(kind @ ("always" | "sometimes")) if condition.is_some() => kind,
-            Some("reachability") if must_be_reached => "reachable",
-            Some("reachability") => "unreachable",
-            _ => return self.user_tests.assertions.unparsed_lines += 1,
+            _ if !assertion["hit"].is_boolean() => None,
+            Some(kind @ ("always" | "sometimes")) if condition.is_some() => Some(kind),
+            Some("reachability") if must_be_reached => Some("reachable"),
+            Some("reachability") => Some("unreachable"),
+            _ => None,
+        };
+        let Some(kind) = kind else {
+            self.assertions.unparsed_lines += 1;
+            return None;
         };
         let message =
             clipped(assertion["message"].as_str().or(assertion["id"].as_str()).unwrap_or_default(), MESSAGE_MAX);
         let holds = if kind.ends_with("reachable") { must_be_reached } else { condition == Some(true) };
 
         // Update the statistics.
-        self.user_tests.assertions.kinds.insert(kind.to_owned());
+        self.assertions.kinds.insert(kind.to_owned());
         if was_reached && kind == "always" {
-            self.user_tests.assertions.evaluated += 1;
+            self.assertions.evaluated += 1;
         }
-        let reached = &mut self.user_tests.assertions.reached;
+        let reached = &mut self.assertions.reached;
         if must_be_reached && (reached.len() < ASSERTIONS_MAX || reached.contains_key(&message)) {
             *reached.entry(message.clone()).or_default() += u64::from(was_reached && (holds || kind == "always"));
         }
-        if (was_reached || !must_be_reached) && self.user_tests.assertions.checked.len() < ASSERTIONS_MAX {
-            self.user_tests.assertions.checked.insert(message.clone());
+        if (was_reached || !must_be_reached) && self.assertions.checked.len() < ASSERTIONS_MAX {
+            self.assertions.checked.insert(message.clone());
         }
         if !was_reached {
-            self.user_tests.assertions.optional_declared += u64::from(!must_be_reached);
-            return;
+            self.assertions.optional_declared += u64::from(!must_be_reached);
+            return None;
         }
 
-        // A goal that is met counts like a log line, which a search sees as a behaviour.
         let is_coverage_goal = matches!(kind, "sometimes" | "reachable");
-        if is_coverage_goal && holds {
-            self.handle_log_line(node, &format!("{kind}: {message}"));
-        }
 
         // A failed assertion keeps the test that reported it from passing.
         let has_failed = !holds && !is_coverage_goal;
         let own_executions =
-            self.user_tests.executions.running.values_mut().filter(|execution| {
+            self.executions.running.values_mut().filter(|execution| {
                 execution.node == node && process.strip_prefix("test-") == Some(&execution.test.name)
             });
         own_executions.for_each(|execution| execution.has_failed_assertion |= has_failed);
 
         // Failures have their own limit, so that successes can't crowd them out.
-        let assertions = &mut self.user_tests.assertions;
+        let assertions = &mut self.assertions;
         let recorded = if has_failed { &mut assertions.recorded_failures } else { &mut assertions.recorded_others };
         if recorded.len() < ASSERTIONS_MAX && recorded.insert((node, message.clone(), holds)) {
             let place = format_location(&assertion["location"]);
             let details = truncate::whole(&assertion["details"]);
             let value = json!({ "process": process, "kind": kind, "message": message, "condition": condition,
                                 "place": place, "details": details });
-            self.recorder.node(self.name(node), "assertion", &value);
+            out.recorder.node(run.name(node), "assertion", &value);
         }
+        (is_coverage_goal && holds).then(|| format!("{kind}: {message}"))
     }
 
     /// A note if the SDK wrote nothing, or evaluated no `always` assertion.
-    pub(crate) fn notes_on_sdk(&self) -> Option<String> {
-        match self.user_tests.assertions {
-            Assertions { line_count: 0, .. } if self.report.main_phase_ns > 0 => Some(
+    pub fn notes_on_sdk(&self, run: &Run<'_>) -> Option<String> {
+        match self.assertions {
+            Assertions { line_count: 0, .. } if run.phases.main_phase_ns > 0 => Some(
                 "no process wrote to the Antithesis SDK's output file; is the SDK compiled in and enabled?".to_owned(),
             ),
-            _ => (self.user_tests.assertions.evaluated() == Some(0))
+            _ => (self.assertions.evaluated() == Some(0))
                 .then(|| "no `always` assertion was evaluated in this run".to_owned()),
         }
     }

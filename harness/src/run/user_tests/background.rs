@@ -1,9 +1,8 @@
 //! Runs the commands that send background requests, repeatedly during the main phase. Nothing waits for them, and they
 //! don't affect the verdict.
 //!
-//! The conductor calls `advance_background` on each timer, and `handle_background_outcome` when a command ends. The
-//! commands are in `layout.background`, and their state in `user_tests.background`. A command prints `ok KIND` for each
-//! request that succeeds.
+//! The conductor calls `advance` on each timer, and `handle_outcome` when a command ends. The commands are in
+//! `layout.background`. A command prints `ok KIND` for each request that succeeds.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +10,15 @@ use serde_json::json;
 use temblor_workloads::chance::mix;
 
 use super::execution::TestInstance;
+use super::instances::{instances_of, may_run, server_of};
 use crate::host::text::clipped;
 use crate::run::commands::Admin;
-use crate::run::conductor::Conductor;
+use crate::run::nemesis::Nemesis;
+use crate::run::nodes::Nodes;
 use crate::run::outcome::{CommandStatus, Outcome};
+use crate::run::outputs::Outputs;
 use crate::run::recorder::Type;
+use crate::run::state::Run;
 use crate::systems::daemons::Layout;
 use crate::testbed::machines::control::{CommandId, Successes};
 
@@ -93,86 +96,77 @@ impl Background {
             notes.push(format!("{} never printed `ok KIND`{last}", layout.background[*test].name));
         }
     }
-}
 
-impl Conductor<'_> {
     /// Ends the commands that have had their time, and starts those that are due.
-    pub(in crate::run) fn advance_background(&mut self) {
-        let nodes = &self.nodes;
-        let background = &mut self.user_tests.background;
+    pub fn advance(&mut self, run: &Run<'_>, nodes: &Nodes, nemesis: &Nemesis, out: &mut Outputs) {
         // A machine that has ended sends no outcome.
-        background.running.retain(|_, running| {
+        self.running.retain(|_, running| {
             let node = &nodes[running.instance.node];
             node.is_up() && node.incarnation == running.incarnation
         });
-        let now_ns = self.now_ns;
-        self.cancel_background(|until_ns| until_ns <= now_ns);
+        let now_ns = run.now_ns;
+        self.cancel_background(|until_ns| until_ns <= now_ns, out);
 
-        let is_on_hold = self.user_tests.background.is_stopped || self.is_checking_scene();
-        if !self.is_in_main_phase() || is_on_hold || self.phases.is_in_first_start() {
+        let is_on_hold = self.is_stopped || run.is_checking_scene();
+        if !run.is_in_main_phase() || is_on_hold || run.phases.is_in_first_start() {
             return;
         }
-        for instance in self.instances_of(&self.layout.background, |_| true) {
-            let background = &self.user_tests.background;
-            let is_due = background.next_ns.get(&instance).is_none_or(|next_ns| *next_ns <= self.now_ns)
-                && background.running.values().all(|running| running.instance != instance);
-            if is_due && self.may_run(instance) {
-                self.start_background(instance);
+        for instance in instances_of(&run.layout.background, |_| true, run, nodes) {
+            let is_due = self.next_ns.get(&instance).is_none_or(|next_ns| *next_ns <= run.now_ns)
+                && self.running.values().all(|running| running.instance != instance);
+            if is_due && may_run(instance, nodes, nemesis) {
+                self.start_background(instance, run, nodes, out);
             }
         }
     }
 
-    fn start_background(&mut self, instance: TestInstance) {
-        let test = &self.layout.background[instance.test];
-        let until_ns = if test.until_end { u64::MAX } else { self.now_ns + test.limit_us * 1_000 };
+    fn start_background(&mut self, instance: TestInstance, run: &Run<'_>, nodes: &Nodes, out: &mut Outputs) {
+        let test = &run.layout.background[instance.test];
+        let until_ns = if test.until_end { u64::MAX } else { run.now_ns + test.limit_us * 1_000 };
 
-        let background = &mut self.user_tests.background;
-        background.begun_ns.get_or_insert(self.now_ns);
-        background.count += 1;
-        let id = background.count;
-        background.running.insert(
-            id,
-            Running { instance, incarnation: self.nodes[instance.node].incarnation, until_ns: Some(until_ns) },
-        );
-        background
-            .successes
+        self.begun_ns.get_or_insert(run.now_ns);
+        self.count += 1;
+        let id = self.count;
+        self.running
+            .insert(id, Running { instance, incarnation: nodes[instance.node].incarnation, until_ns: Some(until_ns) });
+        self.successes
             .entry(instance.test)
             .or_insert_with(|| test.kinds.iter().map(|kind| (kind.clone(), 0)).collect());
 
         // Each command gets its own 31-bit seed.
-        let seed = self.task.plan.surroundings.test_seed.unwrap_or(self.task.plan.seed);
+        let seed = run.task.plan.surroundings.test_seed.unwrap_or(run.task.plan.seed);
         let seed = (mix(seed, &[SEED_SALT, id.into()]) >> 33) as u32;
-        let admin = Admin::Test { test: instance.test, server: self.server_of(instance), seed };
-        self.order_machine_command(CommandId::Background(id), instance.node, admin);
+        let admin = Admin::Test { test: instance.test, server: server_of(instance, run, nodes), seed };
+        out.order_machine_command(CommandId::Background(id), instance.node, admin);
     }
 
     /// Ends the background requests for good.
-    pub(in crate::run) fn stop_background(&mut self) {
-        self.user_tests.background.is_stopped = true;
-        self.cancel_background(|_| true);
+    pub fn stop(&mut self, out: &mut Outputs) {
+        self.is_stopped = true;
+        self.cancel_background(|_| true, out);
     }
 
     /// Ends the commands that are running. They start again once the replicas have been compared.
-    pub(in crate::run) fn interrupt_background(&mut self) {
-        self.cancel_background(|_| true);
+    pub fn interrupt(&mut self, out: &mut Outputs) {
+        self.cancel_background(|_| true, out);
     }
 
     /// Cancels the running commands for whose deadline `is_over` holds.
-    fn cancel_background(&mut self, is_over: impl Fn(u64) -> bool) {
+    fn cancel_background(&mut self, is_over: impl Fn(u64) -> bool, out: &mut Outputs) {
         let mut cancelled = Vec::new();
-        for (id, running) in &mut self.user_tests.background.running {
+        for (id, running) in &mut self.running {
             if running.until_ns.take_if(|until_ns| is_over(*until_ns)).is_some() {
                 cancelled.push((*id, running.instance.node));
             }
         }
         for (id, node) in cancelled {
-            self.order_machine_command(CommandId::Background(id), node, Admin::Cancel);
+            out.order_machine_command(CommandId::Background(id), node, Admin::Cancel);
         }
     }
 
     /// Handles the outcome of a command, and records which of its requests have succeeded.
-    pub(in crate::run) fn handle_background_outcome(&mut self, id: u32, outcome: &Outcome) {
-        let Some(Running { instance, until_ns, .. }) = self.user_tests.background.running.remove(&id) else { return };
+    pub fn handle_outcome(&mut self, id: u32, outcome: &Outcome, run: &Run<'_>, out: &mut Outputs) {
+        let Some(Running { instance, until_ns, .. }) = self.running.remove(&id) else { return };
 
         // The machine has counted the command's `ok` lines, and sends the counts as JSON.
         let (status, mut report) = match outcome {
@@ -183,23 +177,22 @@ impl Conductor<'_> {
             Outcome::Done(_) | Outcome::Terminated { .. } => unreachable!("a command has no such outcome"),
         };
 
-        let test = &self.layout.background[instance.test];
+        let test = &run.layout.background[instance.test];
         let has_succeeded = until_ns.is_some() && status.is_success();
         let status = if until_ns.is_none() { "stopped".to_owned() } else { status.to_string() };
         report.counts.retain(|kind, _| test.kinds.contains(kind));
         let value =
-            json!({ "node": self.name(instance.node), "name": test.name, "status": status, "ok": report.counts });
-        self.recorder.nemesis(Type::Info, "background", &value);
+            json!({ "node": run.name(instance.node), "name": test.name, "status": status, "ok": report.counts });
+        out.recorder.nemesis(Type::Info, "background", &value);
 
-        let background = &mut self.user_tests.background;
         for (kind, count) in report.counts {
-            *background.successes.entry(instance.test).or_default().entry(kind).or_default() += count;
+            *self.successes.entry(instance.test).or_default().entry(kind).or_default() += count;
         }
         if !report.last_line.is_empty() {
-            background.last_lines.insert(instance.test, report.last_line);
+            self.last_lines.insert(instance.test, report.last_line);
         }
 
         let pause_ns = if has_succeeded { PAUSE_AFTER_SUCCESS_NS } else { PAUSE_AFTER_FAILURE_NS };
-        background.next_ns.insert(instance, self.now_ns + pause_ns);
+        self.next_ns.insert(instance, run.now_ns + pause_ns);
     }
 }

@@ -1,8 +1,8 @@
 //! Tracks when the user's tests are in contact with the system, and with which nodes. Scenes wait for contact. The
 //! history records it, so that a fault counts only if it overlapped with a test.
 //!
-//! The executor's reports of packets arrive at `handle_traffic`. They update `user_tests.contact`, and `contact_ns` of
-//! each running execution. `record_contact` writes the result when an execution ends.
+//! The executor's reports of packets arrive at `record_exchange`. They update the [`Contact`], and `contact_ns` of each
+//! running execution. `record_contact` writes the result when an execution ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,8 +10,12 @@ use serde_json::json;
 
 use super::UserTests;
 use super::execution::Execution;
-use crate::run::conductor::Conductor;
+use crate::run::nemesis::Nemesis;
+use crate::run::nodes::Nodes;
+use crate::run::outputs::Outputs;
 use crate::run::recorder::Type;
+use crate::run::scripts::Scripts;
+use crate::run::state::Run;
 use crate::systems::daemons::test_commands::{Overlap, When};
 use crate::testbed::machines::traffic::Exchange;
 
@@ -46,6 +50,14 @@ impl Contact {
 }
 
 impl UserTests {
+    /// Records an exchange of packets for both of its ends.
+    pub fn record_exchange(&mut self, &Exchange { from, to, first_ns, last_ns }: &Exchange) {
+        for (node, peer) in [(from, to), (to, from)] {
+            self.contact.peers.entry(node).or_default().insert(peer);
+            self.record_use(node, first_ns, last_ns);
+        }
+    }
+
     /// Records that the tests on a node have used the system, by packets or by disk calls.
     pub(in crate::run) fn record_use(&mut self, node: usize, first_ns: u64, last_ns: u64) {
         let is_load_on_node = |execution: &&mut Execution| {
@@ -61,81 +73,73 @@ impl UserTests {
             self.contact.last_contact_ns = self.contact.last_contact_ns.max(Some(last_ns));
         }
     }
-}
-
-impl Conductor<'_> {
-    /// Whether the executor has to report packets, because tests run during the faults. A closed-loop plan needs none,
-    /// since its faults strike within the test's own disk calls.
-    pub(crate) fn tracks_test_traffic(&self) -> bool {
-        self.layout.tests.iter().any(|test| test.when == When::During) && !self.task.plan.surroundings.closed_loop
-    }
-
-    /// Records these exchanges of packets for both of their ends.
-    pub(in crate::run) fn handle_traffic(&mut self, exchanges: &[Exchange]) {
-        for exchange @ &Exchange { from, to, first_ns, last_ns } in exchanges {
-            self.user_tests.suite.join_clusters(exchange);
-            for (node, peer) in [(from, to), (to, from)] {
-                self.user_tests.contact.peers.entry(node).or_default().insert(peer);
-                self.user_tests.record_use(node, first_ns, last_ns);
-                self.record_packets(node, first_ns, last_ns);
-            }
-        }
-    }
 
     /// Whether packets can't show when an execution uses the system: it may bypass the network, or shares its machine
     /// with other programs that send packets.
-    pub(in crate::run) fn has_unobservable_contact(&self, execution: &Execution) -> bool {
-        let role = self.layout.role(execution.node);
-        let has_servers = self.layout.roles.iter().any(|role| role.has_daemons);
+    pub(super) fn has_unobservable_contact(&self, execution: &Execution, run: &Run<'_>, scripts: &Scripts) -> bool {
+        let role = run.layout.role(execution.node);
+        let has_servers = run.layout.roles.iter().any(|role| role.has_daemons);
         role.has_daemons
             || role.serves
             || execution.test.is_unseen
             || execution.is_suite
-            || self.scripts.has_faults()
-            || execution.contact_ns.is_none() && (self.user_tests.contact.has_bypass || !has_servers)
+            || scripts.has_faults()
+            || execution.contact_ns.is_none() && (self.contact.has_bypass || !has_servers)
     }
 
     /// Whether a scene that has waited since this time must wait longer, because load has yet to use the system.
-    pub(in crate::run) fn awaits_test_traffic(&self, since_ns: u64) -> bool {
-        let running_load =
-            || self.user_tests.executions.running.values().filter(|execution| execution.test.when == When::During);
-        let has_contact = if self.layout.has_suite {
-            self.nodes.iter().any(|node| !node.lacks_server)
+    pub fn awaits_test_traffic(
+        &self,
+        since_ns: u64,
+        run: &Run<'_>,
+        nodes: &Nodes,
+        nemesis: &Nemesis,
+        scripts: &Scripts,
+    ) -> bool {
+        let running_load = || self.executions.running.values().filter(|execution| execution.test.when == When::During);
+        let has_contact = if run.layout.has_suite {
+            nodes.iter().any(|node| !node.lacks_server)
         } else {
-            self.user_tests.contact.last_contact_ns.is_some_and(|ns| self.now_ns < ns + RECENT_NS)
-                || running_load()
-                    .any(|execution| execution.contact_ns.is_some() || self.has_unobservable_contact(execution))
+            self.contact.last_contact_ns.is_some_and(|ns| run.now_ns < ns + RECENT_NS)
+                || running_load().any(|execution| {
+                    execution.contact_ns.is_some() || self.has_unobservable_contact(execution, run, scripts)
+                })
         };
 
         // Wait only for load that is running or about to start, and that had contact the last time.
-        let mut pending_tests = self.layout.tests.iter().filter(|test| {
-            let role = &self.layout.roles[test.role];
+        let mut pending_tests = run.layout.tests.iter().filter(|test| {
+            let role = &run.layout.roles[test.role];
             let can_start = test.overlap == Overlap::Free
-                && role.nodes.iter().all(|node| self.nodes[*node].is_up())
+                && role.nodes.iter().all(|node| nodes[*node].is_up())
                 && !role.has_daemons;
             test.when == When::During
-                && !self.user_tests.contact.tests_without_contact.contains(&test.name)
+                && !self.contact.tests_without_contact.contains(&test.name)
                 && (can_start || running_load().any(|execution| execution.test.name == test.name))
         });
 
-        let can_begin =
-            !self.phases.is_in_first_start() && !self.user_tests.schedule.is_load_stopped && self.nemesis.is_idle();
-        self.tracks_test_traffic()
+        let can_begin = !run.phases.is_in_first_start() && !self.schedule.is_load_stopped && nemesis.is_idle();
+        run.tracks_test_traffic()
             && can_begin
             && !has_contact
-            && pending_tests.any(|test| (self.now_ns - since_ns) / 1_000 < test.limit_us)
+            && pending_tests.any(|test| (run.now_ns - since_ns) / 1_000 < test.limit_us)
     }
 
     /// Records what an execution has used: its own machine, its servers, and the nodes that those talk to.
-    pub(super) fn record_contact(&mut self, execution: &Execution) {
-        if execution.test.when != When::During || !self.tracks_test_traffic() {
+    pub(super) fn record_contact(
+        &mut self,
+        execution: &Execution,
+        run: &Run<'_>,
+        scripts: &Scripts,
+        out: &mut Outputs,
+    ) {
+        if execution.test.when != When::During || !run.tracks_test_traffic() {
             return;
         }
-        let mut value = json!({ "node": self.name(execution.node), "test": execution.test.name });
+        let mut value = json!({ "node": run.name(execution.node), "test": execution.test.name });
 
         // If contact can't be observed, assume that it lasted for the whole execution.
-        let span = if self.has_unobservable_contact(execution) {
-            Some((execution.begun_ns, self.now_ns))
+        let span = if self.has_unobservable_contact(execution, run, scripts) {
+            Some((execution.begun_ns, run.now_ns))
         } else {
             execution.contact_ns
         };
@@ -143,17 +147,16 @@ impl Conductor<'_> {
             value["from_ns"] = from_ns.into();
             value["until_ns"] = until_ns.into();
         }
-        if !self.has_unobservable_contact(execution) {
-            let used =
-                if span.is_some() { self.user_tests.contact.reachable_from(execution.node) } else { BTreeSet::new() };
-            value["nodes"] = used.into_iter().map(|node| self.name(node)).collect();
+        if !self.has_unobservable_contact(execution, run, scripts) {
+            let used = if span.is_some() { self.contact.reachable_from(execution.node) } else { BTreeSet::new() };
+            value["nodes"] = used.into_iter().map(|node| run.name(node)).collect();
         }
 
         match execution.contact_ns {
-            Some(_) => self.user_tests.contact.tests_without_contact.remove(&execution.test.name),
+            Some(_) => self.contact.tests_without_contact.remove(&execution.test.name),
             None if execution.is_suite => false,
-            None => self.user_tests.contact.tests_without_contact.insert(execution.test.name.clone()),
+            None => self.contact.tests_without_contact.insert(execution.test.name.clone()),
         };
-        self.recorder.nemesis(Type::Info, "contact", &value);
+        out.recorder.nemesis(Type::Info, "contact", &value);
     }
 }

@@ -3,32 +3,38 @@
 //! The failure of a test with `judges` is a violation. A test without it that runs during the faults is only load.
 
 pub(crate) mod assertions;
-mod background;
+pub(super) mod background;
+mod conclusions;
 mod contact;
 pub(super) mod execution;
 mod executions;
+mod instances;
 mod results;
 mod schedule;
 pub(crate) mod suite;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
 use self::assertions::Assertions;
-use self::background::Background;
 use self::contact::Contact;
 use self::executions::Executions;
 use self::schedule::TestSchedule;
 use self::suite::Suite;
-use super::commands::Outbox;
-use super::conductor::Conductor;
 use super::nemesis::Nemesis;
+use super::nodes::Nodes;
+use super::outputs::Outputs;
+use super::phases::lag::LagSamples;
+use super::requests::clients::Clients;
+use super::scripts::Scripts;
+use super::state::Run;
 use crate::store::record::facts::ReachedFacts;
-use crate::systems::daemons::Layout;
 use crate::systems::daemons::test_commands::When;
 
-/// The state of a run's tests. Only this folder reaches its fields, except for the public ones.
+/// The state of a run's tests.
 #[derive(Debug, Default)]
 pub(super) struct UserTests {
     /// The running executions, and the results of earlier ones.
@@ -39,45 +45,42 @@ pub(super) struct UserTests {
     contact: Contact,
     /// The assertions that the Antithesis SDK has reported.
     assertions: Assertions,
-    /// The commands that send background requests.
-    pub background: Background,
-    /// The servers and the control of a test suite, if the system has one.
-    pub suite: Suite,
 }
 
-/// What the methods of [`UserTests`] get of the rest of the run.
+/// What the tests borrow from the rest of a run.
 pub(super) struct Context<'a> {
-    now_ns: u64,
-    /// The time to settle, in ms.
-    bound_ms: u64,
-    layout: &'a Layout,
-    nemesis: &'a Nemesis,
-    outbox: &'a mut Outbox,
+    pub run: &'a Run<'a>,
+    pub nemesis: &'a Nemesis,
+    pub scripts: &'a Scripts,
+    /// Only a suite changes the nodes, by the crashes of its servers.
+    pub nodes: &'a mut Nodes,
+    pub suite: &'a mut Suite,
+    /// Each execution is an op of a new client.
+    pub clients: &'a mut Clients,
+    pub lag_samples: &'a mut LagSamples,
+    pub out: &'a mut Outputs,
+    pub notices: Vec<Notice>,
 }
 
-impl Conductor<'_> {
-    /// Calls a method of the tests, and lends it the parts of the run that it needs.
-    pub(super) fn with_user_tests<T>(&mut self, call: impl FnOnce(&mut UserTests, &mut Context<'_>) -> T) -> T {
-        let mut context = Context {
-            now_ns: self.now_ns,
-            bound_ms: self.task.bound_ms,
-            layout: &self.layout,
-            nemesis: &self.nemesis,
-            outbox: &mut self.outbox,
-        };
-        call(&mut self.user_tests, &mut context)
-    }
+/// A change of the phase that the tests ask for. They start no more load after any of them.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Notice {
+    /// End the main phase now, if it is under way.
+    EndMainPhase,
+    /// Begin no more scenes.
+    SkipScenes,
+    /// Skip the rest of the plan, and give the user this reason.
+    CutShort(&'static str),
+    /// The set-up is wrong.
+    FailedStart,
+    /// The history has its last line.
+    RunOver,
 }
 
 impl UserTests {
     /// Records that tests can reach a server without packets, so a lack of packets shows nothing.
     pub fn note_bypass(&mut self) {
         self.contact.has_bypass = true;
-    }
-
-    /// When background requests have to be started or ended next, in ns.
-    pub fn next_background_ns(&self, now_ns: u64) -> Option<u64> {
-        self.background.next_ns(now_ns)
     }
 
     pub fn note_heal_complete(&mut self, now_ns: u64) {

@@ -70,6 +70,8 @@ pub(crate) use machine::AdminCommand;
 pub use machine::Membership;
 pub(crate) use memory_errors::MemoryReport;
 pub(crate) use process::Process;
+#[cfg(test)]
+pub(crate) use replicas::ReplicaGroup;
 pub(crate) use replicas::ReplicaLayout;
 pub(crate) use roles::{NodeSubset, Role, node_name};
 pub(crate) use start_hints::{SHARED_LOCALHOST_HINT, names_localhost};

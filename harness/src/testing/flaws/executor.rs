@@ -40,7 +40,7 @@ pub fn run_on(
     let task =
         Task { plan, header: &header, bound_ms: system.bound_ms(plan), init_timeout_us: 10_000_000, is_real: true };
     let layout = description.layout(plan, &header.spares, &description.test);
-    let mut conductor = Conductor::new(task, recorder).with_guarantees(guarantees).with_layout(layout);
+    let mut conductor = Conductor::new(task, recorder).with_system(layout, guarantees);
     conduct(&mut conductor, machines);
     let observed = conductor.observed();
     (conductor.into_parts().0.finish().unwrap(), observed)

@@ -149,7 +149,7 @@ fn run(system: &System, plan: &Plan) -> (String, Vec<String>) {
 
     let task = Task { plan, header: &header, bound_ms: 500, init_timeout_us: 1_000_000, is_real: true };
     let recorder = Recorder::begin(None, 0, &header).unwrap();
-    let mut conductor = Conductor::new(task, recorder).with_guarantees(guarantees).with_layout(layout);
+    let mut conductor = Conductor::new(task, recorder).with_system(layout, guarantees);
     let mut machines = Machines::new(plan);
     executor::conduct(&mut conductor, &mut |command, now_ns| machines.obey(command, now_ns));
 

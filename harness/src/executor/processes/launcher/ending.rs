@@ -94,7 +94,7 @@ impl ProcessExecutor<'_> {
             let advice = "if the launcher has further steps, set `launcher.wait = \"exit\"`";
             notes.push(format!("a server went into the background after the launcher seemed done; {advice}"));
         }
-        if self.setup.plan.surroundings.disk.is_some() && !self.conductor.has_failed_start() {
+        if self.setup.plan.surroundings.disk.is_some() && !self.conductor.run().has_failed_start() {
             notes.extend(self.note_on_shared_files());
         }
         self.launched.workspace = None;

@@ -92,7 +92,7 @@ impl<'a> ProcessExecutor<'a> {
             launched = self.run_launcher(real) => launched,
             () = interrupts.beyond(0) => {
                 self.conductor.apply(self.clock.now_ns(), Input::Interrupt(interrupts.name()));
-                self.conductor.abort();
+                self.conductor.apply(self.clock.now_ns(), Input::Abort);
                 return false;
             }
         };

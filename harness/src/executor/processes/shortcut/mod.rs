@@ -78,7 +78,8 @@ impl Shortcut {
             (conductor, _) = replay_past(setup, continuation)?;
         }
         // The machine is only put back after a success, so any failure drops it.
-        let mut machine = self.machine.take().or_else(|| ReusedMachine::start(setup, conductor.view(), disk).ok())?;
+        let mut machine =
+            self.machine.take().or_else(|| ReusedMachine::start(setup, conductor.nodes().members(), disk).ok())?;
         machine.reopen(disk, boot_id, continuation.short_ready_timeout_us?)?;
         let mut live = Live { setup, machine: &mut machine, transcript: Transcript::default() };
         let history = run_to_end(setup, conductor, &mut live)?;
@@ -109,7 +110,7 @@ fn lock(cache: &Mutex<ReplyCache>) -> MutexGuard<'_, ReplyCache> {
 
 /// Drives the conductor to the end of the run, with replies from `store`. Returns the history.
 fn run_to_end(setup: &Setup<'_>, mut conductor: Conductor<'_>, store: &mut dyn Store) -> Option<Vec<u8>> {
-    let mut now_ns = conductor.now_ns();
+    let mut now_ns = conductor.run().now_ns;
     while !conductor.is_over() && setup.interrupts.count() == 0 {
         // `wake` fires one due timer. `look` moves on to the run's next phase if this one is over.
         while conductor.wake(now_ns) {}

@@ -37,7 +37,7 @@ impl Nemesis {
 impl MembershipChange {
     /// Whether the node will never join. Before the heal, giving up would let the next change begin.
     pub fn is_hopeless(&self, cx: &Context<'_>) -> bool {
-        cx.phases.has_heal_begun() && (self.keeps_exiting(cx) || cx.cluster().has_failed_to_join(self.node))
+        cx.run.phases.has_heal_begun && (self.keeps_exiting(cx) || cx.nodes.has_failed_to_join(self.node, cx.run))
     }
 
     /// Counts an exit of the joining node. One with a different status starts the count again.
@@ -51,7 +51,7 @@ impl MembershipChange {
     /// Whether the node has gone on exiting long after the cluster should have been able to take it.
     fn keeps_exiting(&self, cx: &Context<'_>) -> bool {
         let Some(exits) = &self.exits else { return false };
-        let settle_ns = cx.task.bound_ms.saturating_mul(1_000_000);
+        let settle_ns = cx.run.task.bound_ms.saturating_mul(1_000_000);
 
         // An incarnation that has begun may be the one that succeeds.
         let is_between_starts = cx.now_ns < self.restart_ns;

@@ -48,7 +48,7 @@ impl MembershipChange {
     /// Works on a step. Returns whether it is done; a command or an erasure is done when its result comes.
     pub(super) fn try_step(&mut self, step: Step, others: &RunningFaults, cx: &mut Context<'_>) -> bool {
         let node = self.node;
-        let role = cx.layout.role(node);
+        let role = cx.run.layout.role(node);
         if matches!(step, Step::Start | Step::Promote | Step::AwaitReady) {
             self.keep_running(others, cx);
         }
@@ -65,7 +65,7 @@ impl MembershipChange {
             Step::Kill => self.kill(cx),
             Step::Erase => self.erase(cx),
             Step::EndLeave => {
-                cx.members.absent.insert(node);
+                cx.nodes.members.absent.insert(node);
                 self.complete_op(cx);
             }
             Step::BeginJoin => self.begin_join(cx),
@@ -102,12 +102,12 @@ impl MembershipChange {
         self.invoke_op("join", cx);
 
         // The generation counts the machines that have had this name. A spare that has never run is the first.
-        let mut generation = cx.members.generation(self.node);
+        let mut generation = cx.nodes.members.generation(self.node);
         if cx.nodes[self.node].incarnation > 0 {
             generation += 1;
         }
-        cx.members.joined.insert(self.node, generation);
-        cx.members.absent.remove(&self.node);
+        cx.nodes.members.joined.insert(self.node, generation);
+        cx.nodes.members.absent.remove(&self.node);
     }
 
     fn invoke_op(&mut self, f: &str, cx: &mut Context<'_>) {
@@ -121,7 +121,7 @@ impl MembershipChange {
     }
 
     fn complete_op(&mut self, cx: &mut Context<'_>) {
-        let members = cx.cluster().members_of_same_role(self.node);
+        let members = cx.nodes.members_of_same_role(self.node, cx.run);
         let mut evidence = MembershipEvidence::default();
         evidence.members = Some(members.into_iter().map(|member| cx.name(member).to_owned()).collect());
         evidence.attempts = self.attempts;
@@ -137,8 +137,8 @@ impl MembershipChange {
             return;
         }
 
-        let mut candidates = cx.cluster().members_of_same_role(self.node);
-        candidates.retain(|node| cx.cluster().is_reachable_member(*node) && cx.nodes[*node].paused_by.is_none());
+        let mut candidates = cx.nodes.members_of_same_role(self.node, cx.run);
+        candidates.retain(|node| cx.nodes.is_reachable_member(*node) && cx.nodes[*node].paused_by.is_none());
         if candidates.is_empty() || cx.now_ns < self.retry_ns {
             return;
         }
@@ -178,7 +178,7 @@ impl MembershipChange {
             self.reset_as_new_machine(cx);
         }
 
-        let is_due = cx.now_ns >= self.restart_ns && !cx.cluster().has_failed_to_join(self.node);
+        let is_due = cx.now_ns >= self.restart_ns && !cx.nodes.has_failed_to_join(self.node, cx.run);
         if cx.nodes[self.node].stage == Stage::Down && !others.keeps_down(self.node) && is_due {
             cx.start_node(self.node);
         }
@@ -188,7 +188,7 @@ impl MembershipChange {
     fn reset_as_new_machine(&self, cx: &mut Context<'_>) {
         // An operator installs the version that all others have.
         let mut versions = Vec::from_iter(
-            cx.cluster().members_of_same_role(self.node).iter().map(|other| cx.nodes[*other].is_upgraded),
+            cx.nodes.members_of_same_role(self.node, cx.run).iter().map(|other| cx.nodes[*other].is_upgraded),
         );
         versions.dedup();
 
@@ -202,7 +202,7 @@ impl MembershipChange {
         node.deliveries = 0;
         node.crashes_in_join.clear();
 
-        if cx.layout.role(self.node).serves {
+        if cx.run.layout.role(self.node).serves {
             cx.notify(Notice::Joined(self.node));
         }
     }

@@ -70,10 +70,10 @@ impl Reboot {
 
         // Tell the system's commands about a wiped member. Damaged files on a served disk excuse a later exit of the
         // node.
-        if matches!(self.kind, Kind::Wipe { .. }) && !cx.phases.is_in_first_start() {
-            cx.members.wiped.insert(node);
+        if matches!(self.kind, Kind::Wipe { .. }) && !cx.run.phases.is_in_first_start() {
+            cx.nodes.members.wiped.insert(node);
         }
-        if self.kind.damages() && !files.is_empty() && cx.task.header.disk.is_some() {
+        if self.kind.damages() && !files.is_empty() && cx.run.task.header.disk.is_some() {
             machines::impair(self.id, node, cx);
         }
         self.advance(cx)
@@ -136,8 +136,8 @@ impl Reboot {
 /// Warns a user who has asked for `lose-unsynced` if nothing shows which data is synced.
 fn note_unreported_syncs(cx: &mut Context<'_>) {
     let are_reported = cx.nodes.iter().any(|node| node.reports_syncs || !node.synced.is_empty());
-    let is_requested = cx.task.plan.requested.iter().any(|name| name == "lose-unsynced");
-    if is_requested && !are_reported && cx.task.header.disk.is_none() {
+    let is_requested = cx.run.task.plan.requested.iter().any(|name| name == "lose-unsynced");
+    if is_requested && !are_reported && cx.run.task.header.disk.is_none() {
         cx.notify(Notice::NoteOnce(UNREPORTED.to_owned()));
     }
 }

@@ -50,7 +50,7 @@ impl Nemesis {
         let Some(id) = cx.nodes[node].restarted_by.take() else { return false };
         complete_restart(id, node, end, cx);
         if let RestartEnd::Ready = end {
-            cx.nodes[node].recover(RecoveryStep::Ready, cx.task.header);
+            cx.nodes[node].recover(RecoveryStep::Ready, cx.run.task.header);
             cx.notify(Notice::NodeRestarted);
             cx.fire(READY, node);
         }
@@ -84,7 +84,7 @@ impl Reboot {
     /// Restarts the nodes that are down, except for those that the heal leaves out.
     pub(super) fn restart_all(&mut self, cx: &mut Context<'_>) {
         for node in std::mem::take(&mut self.down) {
-            if cx.cluster().is_left_out(node) {
+            if cx.nodes.is_left_out(node) {
                 cx.nodes[node].kept_down_by = Some(self.id);
             } else {
                 self.restart(node, cx);
@@ -110,14 +110,14 @@ impl Reboot {
 
     /// Stops waiting for the nodes that the heal leaves out. A real node that is cut off may never get ready.
     pub(super) fn stop_awaiting_faulty(&mut self, cx: &mut Context<'_>) {
-        if !cx.task.is_real {
+        if !cx.run.task.is_real {
             return;
         }
 
-        for node in Vec::from_iter(self.starting.iter().copied().filter(|node| cx.cluster().is_left_out(*node))) {
+        for node in Vec::from_iter(self.starting.iter().copied().filter(|node| cx.nodes.is_left_out(*node))) {
             self.starting.remove(&node);
             // The op of a node that returns stays open, because the node has to get ready then.
-            if !cx.task.plan.surroundings.faulty_return {
+            if !cx.run.task.plan.surroundings.faulty_return {
                 cx.nodes[node].restarted_by = None;
                 complete_restart(self.id, node, RestartEnd::CutOff, cx);
             }

@@ -35,7 +35,7 @@ impl Nemesis {
         self.running.update_all(cx, &mut |fault, _, cx| match fault {
             RunningFault::Reboot(reboot) if reboot.shuts_down(node) => {
                 // In a closed loop, a crash has restarted the node already.
-                if cx.task.plan.surroundings.closed_loop {
+                if cx.run.task.plan.surroundings.closed_loop {
                     reboot.steps.clear();
                 }
                 reboot.on_terminated(&Outcome::Refused("the node exited before its daemons had ended".to_owned()), cx)
@@ -60,7 +60,7 @@ impl Reboot {
     pub fn on_timer(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         // A served disk must be told to stop watching. Otherwise it would freeze at a later write, and nobody would
         // kill its node.
-        if self.is_armed() && cx.task.header.disk.is_some() {
+        if self.is_armed() && cx.run.task.header.disk.is_some() {
             return self.disarm(cx);
         }
 

@@ -8,13 +8,14 @@
 //!
 //! The wait before a scene asks `is_check_due`, calls `begin_scene_check`, and then polls `advance_scene_check`.
 //! `within_us` is the time that the system's replicas have to agree.
-//!
-//! The rounds are those of `replicas.rs`, and keep their state in `phases.replicas`.
 
-use temblor_checkers::copies::Occasion;
 use temblor_workloads::plan::SceneCheck;
 
-use crate::run::conductor::Conductor;
+use super::Replicas;
+use crate::run::nemesis::Nemesis;
+use crate::run::nodes::Nodes;
+use crate::run::outputs::Outputs;
+use crate::run::state::Run;
 
 /// How long different states at the same position have to last, in ns. A server may report entries before it applies
 /// them.
@@ -28,54 +29,53 @@ const AGREEING_NS: u64 = 10_000_000_000;
 
 /// The state of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::run::phases) enum CheckState {
+pub(in crate::run) enum CheckState {
     Pending,
     Passed,
+    /// The plan goes on, but the check has proved nothing.
+    Unproven,
     Failed,
 }
 
-impl Conductor<'_> {
+impl Replicas {
     /// Whether to make this check now. `NoDivergence` is skipped under faults, and soon after another comparison.
-    pub(in crate::run::phases) fn is_check_due(&self, check: SceneCheck) -> bool {
-        let since_last_round_ns = self.now_ns.saturating_sub(self.phases.replicas.next_round_ns);
-        let is_divergence_check_due = self.nemesis.is_undisturbed() && since_last_round_ns >= INTERVAL_NS;
-        self.compares_replicas()
-            && !self.phases.is_in_first_start()
+    pub fn is_check_due(&self, check: SceneCheck, run: &Run<'_>, nemesis: &Nemesis) -> bool {
+        let since_last_round_ns = run.now_ns.saturating_sub(self.next_round_ns);
+        let is_divergence_check_due = nemesis.is_undisturbed() && since_last_round_ns >= INTERVAL_NS;
+        run.compares_replicas()
+            && !run.phases.is_in_first_start()
             && (check == SceneCheck::Recovered || is_divergence_check_due)
     }
 
-    pub(in crate::run::phases) fn begin_scene_check(&mut self) {
-        // Pause the background requests: under load, no two copies are ever read at the same position.
-        self.interrupt_background();
-        self.begin_comparison(Occasion::Scene);
-    }
-
     /// Starts or completes a round, and decides the check if that round allows it.
-    pub(in crate::run::phases) fn advance_scene_check(&mut self, check: SceneCheck) -> CheckState {
-        if self.phases.replicas.round.is_none() && self.now_ns >= self.phases.replicas.next_round_ns {
-            self.begin_round();
-        }
-        if !self.end_round() {
+    pub fn advance_scene_check(
+        &mut self,
+        check: SceneCheck,
+        run: &Run<'_>,
+        nodes: &Nodes,
+        nemesis: &Nemesis,
+        out: &mut Outputs,
+    ) -> CheckState {
+        if !self.poll_round(run, nodes, out) {
             return CheckState::Pending;
         }
 
-        let replicas = &mut self.phases.replicas;
-        if replicas.comparison.agrees() {
+        if self.comparison.agrees() {
             return CheckState::Passed;
         }
 
         // A divergence fails the check if it lasts, and no fault is active: the two sides of a partition may each have
         // entries of their own.
-        let within_ns = self.layout.replicas.within_us * 1_000;
-        if replicas.comparison.has_difference_without_lag() && self.nemesis.is_undisturbed() {
-            let since_ns = *replicas.diverged_since_ns.get_or_insert(self.now_ns);
-            let has_lasted = self.now_ns - since_ns >= DIVERGED_NS.min(within_ns);
+        let within_ns = run.layout.replicas.within_us * 1_000;
+        if self.comparison.has_difference_without_lag() && nemesis.is_undisturbed() {
+            let since_ns = *self.diverged_since_ns.get_or_insert(run.now_ns);
+            let has_lasted = run.now_ns - since_ns >= DIVERGED_NS.min(within_ns);
             return if has_lasted { CheckState::Failed } else { CheckState::Pending };
         }
 
         // Lag or an active fault can explain the difference.
-        replicas.diverged_since_ns = None;
-        let waited_ns = self.now_ns - replicas.begun_ns;
+        self.diverged_since_ns = None;
+        let waited_ns = run.now_ns - self.begun_ns;
         match check {
             SceneCheck::NoDivergence if waited_ns >= ARRIVING_NS => CheckState::Passed,
             SceneCheck::Recovered if waited_ns >= AGREEING_NS => CheckState::Failed,

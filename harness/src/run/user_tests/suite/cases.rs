@@ -1,7 +1,7 @@
 //! Follows one execution of a suite, and compares its cases with those of the control.
 //!
-//! Its state is `user_tests.suite.current`. `begin_suite` resets it, `handle_case_end` adds each case that the suite's
-//! output reports, and `judge_suite` decides the outcome.
+//! Its state is the suite's `current`. `begin_execution` resets it, `handle_case_end` adds each case that the suite's
+//! output reports, and `judge_execution` decides the outcome.
 //!
 //! A suite may kill its own servers. temblor turns such a kill into a power failure, and remembers the lost files,
 //! since they may explain a failed case.
@@ -10,13 +10,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+use super::Suite;
 use super::incidents::{Incident, Signature};
 use crate::host::text::{clipped, counted, first_listed};
-use crate::run::conductor::Conductor;
+use crate::run::nemesis::Nemesis;
+use crate::run::nodes::Nodes;
 use crate::run::outcome::CommandStatus;
+use crate::run::outputs::Outputs;
 use crate::run::recorder::Type;
+use crate::run::scripts::Scripts;
+use crate::run::state::Run;
 use crate::run::user_tests::execution::Execution;
-use crate::run::user_tests::results::matching_line;
+use crate::run::user_tests::results::{Results, matching_line};
 use crate::store::case_lines::CaseLine;
 use crate::store::test_cases::{CaseEnd, Junit};
 use crate::store::test_output::TEXT_MAX;
@@ -109,27 +114,32 @@ impl ExecutionState {
     }
 }
 
-impl Conductor<'_> {
+impl Suite {
     /// Begins an execution of the suite.
-    pub(in crate::run::user_tests) fn begin_suite(&mut self) {
-        let is_control = self.is_control_pending();
-        let suite = &mut self.user_tests.suite;
-        suite.executions += u64::from(!is_control);
-        let expected_incidents = suite.control.as_ref().map(|control| control.incidents.clone()).unwrap_or_default();
-        suite.current = ExecutionState { expected_incidents, ..ExecutionState::default() };
+    pub fn begin_execution(&mut self, run: &Run<'_>) {
+        let is_control = self.is_control_pending(run);
+        self.executions += u64::from(!is_control);
+        let expected_incidents = self.control.as_ref().map(|control| control.incidents.clone()).unwrap_or_default();
+        self.current = ExecutionState { expected_incidents, ..ExecutionState::default() };
     }
 
     /// Records whether a fault is in force that the suite has not asked for.
-    pub(in crate::run::user_tests) fn check_for_planned_faults(&mut self) {
-        let is_planned =
-            self.layout.has_suite && self.nemesis.running_ids().any(|id| !self.scripts.faults.contains_key(&id));
-        self.user_tests.suite.current.has_met_planned_fault |= is_planned;
+    pub fn check_for_planned_faults(&mut self, run: &Run<'_>, nemesis: &Nemesis, scripts: &Scripts) {
+        let is_planned = run.layout.has_suite && nemesis.running_ids().any(|id| !scripts.faults.contains_key(&id));
+        self.current.has_met_planned_fault |= is_planned;
     }
 
-    pub(super) fn handle_case_end(&mut self, case: CaseLine) {
-        self.decide_incidents(Some(&case.name));
-        self.user_tests.suite.servers.values_mut().for_each(|server| server.has_child_crashed_by_suite = false);
-        let current = &mut self.user_tests.suite.current;
+    pub(super) fn handle_case_end(
+        &mut self,
+        case: CaseLine,
+        run: &Run<'_>,
+        nodes: &mut Nodes,
+        nemesis: &Nemesis,
+        out: &mut Outputs,
+    ) {
+        self.decide_incidents(Some(&case.name), run, nodes, nemesis, out);
+        self.servers.values_mut().for_each(|server| server.has_child_crashed_by_suite = false);
+        let current = &mut self.current;
         if std::mem::take(&mut current.is_case_requesting) {
             current.fault_requesting_cases.insert(case.name.clone());
         }
@@ -138,16 +148,18 @@ impl Conductor<'_> {
         }
     }
 
-    /// Decides the outcome of an execution after the control, and adds the evidence to the value of its op.
-    pub(in crate::run::user_tests) fn judge_suite(
+    /// Decides the outcome of an execution after the control, and returns its op with the evidence.
+    pub fn judge_execution(
         &mut self,
         execution: &mut Execution,
         status: CommandStatus,
         output: &str,
-        value: &mut Value,
-    ) -> Type {
-        self.decide_incidents(None);
-        let mut current = std::mem::take(&mut self.user_tests.suite.current);
+        results: &mut Results,
+        run: &Run<'_>,
+        out: &mut Outputs,
+    ) -> (Type, Value) {
+        let mut value = execution.value.take();
+        let mut current = std::mem::take(&mut self.current);
         let has_no_junit_file = execution.junit.is_none();
         if execution.test.when != When::Script {
             execution.junit = execution.junit.take().or_else(|| current.junit(output));
@@ -156,7 +168,7 @@ impl Conductor<'_> {
             if self.ignore_control_failures(execution, status, &mut current) { CommandStatus::SUCCESS } else { status };
 
         // A case has to pass under its own faults, as with `temblor up`.
-        let control = self.control();
+        let control = self.control.as_deref();
         let has_only_own_faults = current.has_requested_fault && !current.has_met_planned_fault;
         if has_only_own_faults {
             value["fail_on"] = true.into();
@@ -168,7 +180,7 @@ impl Conductor<'_> {
                     .cloned(),
             );
         }
-        let kind = self.user_tests.executions.results.decide(execution, status, output, value);
+        let kind = results.decide(execution, status, output, &mut value);
 
         if kind == Type::Fail {
             // Some runners print the reasons only after all cases. So search the whole output for a `fail-on` text that
@@ -184,16 +196,16 @@ impl Conductor<'_> {
 
             // Without cases, the whole failure counts, unless the control had errors of its own.
             if has_only_own_faults && execution.junit.is_none() {
-                if self.control().is_some_and(|control| control.has_other_errors) {
+                if control.is_some_and(|control| control.has_other_errors) {
                     value["doubt"] = "failed, as its control did; to tell the cases apart, run them verbosely".into();
                 } else {
                     value["counts"] = true.into();
                 }
             }
-            self.add_losses(&current, value);
+            add_losses(&current, &mut value, out);
         }
-        self.add_doubts(&current, execution, value);
-        kind
+        add_doubts(&current, execution, &mut value, run, out);
+        (kind, value)
     }
 
     /// Marks the failed cases as expected if they also failed in the control. Returns whether the suite's exit status
@@ -204,7 +216,7 @@ impl Conductor<'_> {
         status: CommandStatus,
         current: &mut ExecutionState,
     ) -> bool {
-        let (Some(junit), Some(control)) = (&mut execution.junit, self.control()) else { return false };
+        let (Some(junit), Some(control)) = (&mut execution.junit, &self.control) else { return false };
         for case in &mut junit.cases {
             match &mut case.end {
                 CaseEnd::Failed(_) if control.failed.contains(&case.name) => case.end = CaseEnd::Expected,
@@ -223,64 +235,64 @@ impl Conductor<'_> {
         let is_complete = junit.names(CaseEnd::Passed).count() >= control.passed.max(1);
         status == control.status && !status.is_success() && is_complete && junit.failed().next().is_none()
     }
+}
 
-    /// Names the files that were lost before each failure.
-    fn add_losses(&mut self, current: &ExecutionState, value: &mut Value) {
-        let has_cases = value["cases"].as_array().is_some_and(|cases| !cases.is_empty());
-        let all_lost = current.files_lost_in("");
-        if !all_lost.is_empty() {
-            if !has_cases {
-                self.note_loss("the suite failed", &all_lost);
-            }
-            value["lost"] = all_lost.into();
+/// Names the files that were lost before each failure.
+fn add_losses(current: &ExecutionState, value: &mut Value, out: &mut Outputs) {
+    let has_cases = value["cases"].as_array().is_some_and(|cases| !cases.is_empty());
+    let all_lost = current.files_lost_in("");
+    if !all_lost.is_empty() {
+        if !has_cases {
+            note_loss("the suite failed", &all_lost, out);
         }
-
-        let cases = value.get_mut("cases").and_then(Value::as_array_mut).into_iter().flatten();
-        for (position, case) in cases.enumerate() {
-            let name = case["name"].as_str().unwrap_or_default().to_owned();
-            let lost = current.files_lost_in(&name);
-            if !lost.is_empty() && position < NOTES_MAX {
-                self.note_loss(&format!("{name} failed"), &lost);
-            }
-            if !current.losses.is_empty() {
-                case["lost"] = lost.into();
-            }
-        }
+        value["lost"] = all_lost.into();
     }
 
-    /// Adds a note that `what` happened after a power failure, which lost changes to these files.
-    pub(super) fn note_loss(&mut self, what: &str, files: &[String]) {
-        let files = first_listed(files.iter().cloned(), files.len());
-        self.note_once(format!(
-            "{what} after one of the suite's kills became a power failure, which lost changes to {files}"
-        ));
+    let cases = value.get_mut("cases").and_then(Value::as_array_mut).into_iter().flatten();
+    for (position, case) in cases.enumerate() {
+        let name = case["name"].as_str().unwrap_or_default().to_owned();
+        let lost = current.files_lost_in(&name);
+        if !lost.is_empty() && position < NOTES_MAX {
+            note_loss(&format!("{name} failed"), &lost, out);
+        }
+        if !current.losses.is_empty() {
+            case["lost"] = lost.into();
+        }
+    }
+}
+
+/// Adds a note that `what` happened after a power failure, which lost changes to these files.
+pub(super) fn note_loss(what: &str, files: &[String], out: &mut Outputs) {
+    let files = first_listed(files.iter().cloned(), files.len());
+    out.note_once(format!(
+        "{what} after one of the suite's kills became a power failure, which lost changes to {files}"
+    ));
+}
+
+/// Reports what the execution has not tested.
+fn add_doubts(current: &ExecutionState, execution: &Execution, value: &mut Value, run: &Run<'_>, out: &mut Outputs) {
+    if current.power_failures > 0 {
+        value["power_failures"] = current.power_failures.into();
+        let kills = counted(current.power_failures, "kill of the suite", "kills of the suite");
+        out.note_once(format!("a server restarted after {kills} that became a power failure"));
+    } else if current.never_synced_kills > 0 {
+        value["doubt"] = "killed only servers that never sync, so no power failure was tested".into();
+    } else if run.layout.converts_kills && run.task.plan.faults.is_empty() && !current.has_requested_fault {
+        out.note_once(
+            "the suite restarted no server after SIGKILL or SIGQUIT, so no power failure was tested".to_owned(),
+        );
     }
 
-    /// Reports what the execution has not tested.
-    fn add_doubts(&mut self, current: &ExecutionState, execution: &Execution, value: &mut Value) {
-        if current.power_failures > 0 {
-            value["power_failures"] = current.power_failures.into();
-            let kills = counted(current.power_failures, "kill of the suite", "kills of the suite");
-            self.note_once(format!("a server restarted after {kills} that became a power failure"));
-        } else if current.never_synced_kills > 0 {
-            value["doubt"] = "killed only servers that never sync, so no power failure was tested".into();
-        } else if self.layout.converts_kills && self.task.plan.faults.is_empty() && !current.has_requested_fault {
-            self.note_once(
-                "the suite restarted no server after SIGKILL or SIGQUIT, so no power failure was tested".to_owned(),
-            );
+    if let Some(what) = &current.unverified_incident {
+        let advice = "let the suite go on after a failed case";
+        value["doubt"] = format!("had {what}, but the control stopped before that case; {advice}").into();
+    }
+    match &current.missing_nodes {
+        Some((_, why)) if execution.test.when == When::Script => {
+            value["doubt"] = format!("started more servers than there are nodes: {why}").into();
         }
-
-        if let Some(what) = &current.unverified_incident {
-            let advice = "let the suite go on after a failed case";
-            value["doubt"] = format!("had {what}, but the control stopped before that case; {advice}").into();
-        }
-        match &current.missing_nodes {
-            Some((_, why)) if execution.test.when == When::Script => {
-                value["doubt"] = format!("started more servers than there are nodes: {why}").into();
-            }
-            // Failed cases often leave servers behind.
-            Some(_) => self.note_once("some servers ran without a node, because all nodes were taken".to_owned()),
-            None => {}
-        }
+        // Failed cases often leave servers behind.
+        Some(_) => out.note_once("some servers ran without a node, because all nodes were taken".to_owned()),
+        None => {}
     }
 }

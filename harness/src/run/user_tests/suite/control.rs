@@ -3,23 +3,24 @@
 //! The control shows which cases fail, and which servers crash, even without faults. Later executions are not blamed
 //! for those. A case that requests a fault gets a refusal here, so its failure is expected.
 //!
-//! `judge_control` stores the result in `user_tests.suite.control`, or else `end_if_control_failed` ends the run.
+//! `judge_control` stores the result in the suite's `control`, or else `end_if_control_failed` ends the run.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::json;
 
+use super::Suite;
 use super::incidents::Signature;
 use crate::host::text::{counted, first_listed, seconds};
-use crate::run::conductor::Conductor;
 use crate::run::outcome::CommandStatus;
+use crate::run::outputs::Outputs;
 use crate::run::recorder::Type;
+use crate::run::state::Run;
 use crate::run::user_tests::execution::Execution;
 use crate::run::user_tests::results::matching_line;
 use crate::store::test_cases::CaseEnd;
 use crate::store::test_output::messages;
-use crate::systems::daemons::test_commands::When;
 
 /// The answer to a request for a fault.
 pub(in crate::run) const REFUSAL: &str = "the control runs without faults";
@@ -29,7 +30,7 @@ const LISTED_MAX: usize = 200;
 /// What the suite did without faults.
 #[derive(Debug)]
 pub(crate) struct Control {
-    took_ns: u64,
+    pub took_ns: u64,
     /// The suite's exit status.
     pub(super) status: CommandStatus,
     /// The number of cases that passed.
@@ -64,25 +65,21 @@ impl Control {
     }
 }
 
-impl Conductor<'_> {
-    pub(crate) fn control(&self) -> Option<Arc<Control>> {
-        self.user_tests.suite.control.clone()
-    }
-
+impl Suite {
     /// Whether the suite has yet to finish its control. The script of `temblor up` has none.
-    pub(in crate::run) fn is_control_pending(&self) -> bool {
-        self.layout.has_suite && self.user_tests.suite.control.is_none() && !self.is_scripted()
+    pub fn is_control_pending(&self, run: &Run<'_>) -> bool {
+        run.layout.has_suite && self.control.is_none() && !run.is_scripted()
     }
 
     /// Handles the end of the control. Returns the type of its op.
-    pub(in crate::run::user_tests) fn judge_control(
+    pub fn judge_control(
         &mut self,
         execution: &mut Execution,
         status: CommandStatus,
         output: &str,
+        run: &Run<'_>,
     ) -> Type {
-        self.decide_incidents(None);
-        let current = std::mem::take(&mut self.user_tests.suite.current);
+        let current = std::mem::take(&mut self.current);
         let junit = execution.junit.take().or_else(|| current.junit(output)).unwrap_or_default();
 
         // Find the cases that have requested faults, and whether a refusal has ended the suite early.
@@ -97,7 +94,7 @@ impl Conductor<'_> {
         let control = Control {
             has_other_errors: messages(output).iter().any(|message| !message.contains(REFUSAL)),
             cases_before_abort: is_cut_short.then(|| names.cloned().collect()),
-            took_ns: self.now_ns - execution.begun_ns,
+            took_ns: run.now_ns - execution.begun_ns,
             status,
             passed: junit.names(CaseEnd::Passed).count(),
             failed: junit
@@ -120,40 +117,26 @@ impl Conductor<'_> {
         } else if execution.is_cancelled || execution.excuse.is_some() {
             let limit = format!("it reached its limit of {} s; raise `limit`", seconds(execution.test.limit_us));
             let why = execution.excuse.as_ref().unwrap_or(&limit);
-            self.user_tests.suite.current.control_failure =
-                Some((format!("the control of the test {name} did not end: {why}"), false));
+            self.current.control_failure = Some((format!("the control of the test {name} did not end: {why}"), false));
             return Type::Info;
         } else if has_failed {
             format!("the test {name} fails without any fault ({status})")
         } else if current.server_starts == 0 {
             format!("the test {name} started no server that matches `started-as`")
-        } else if current.server_starts_with_folder == 0 && self.layout.converts_kills {
+        } else if current.server_starts_with_folder == 0 && run.layout.converts_kills {
             "`data-folder` matches no server's arguments, variables or configuration files".to_owned()
         } else {
-            self.user_tests.suite.control = Some(Arc::new(control));
+            self.control = Some(Arc::new(control));
             return Type::Ok;
         };
-        self.user_tests.suite.current.control_failure = Some((mistake, true));
+        self.current.control_failure = Some((mistake, true));
         Type::Info
     }
 
-    /// Ends the run if its control has failed. The control's op is in the history by now.
-    pub(in crate::run::user_tests) fn end_if_control_failed(&mut self, execution: &Execution, output: &str) {
-        let Some((reason, is_mistake)) = self.user_tests.suite.current.control_failure.take() else { return };
-        self.show_output(&execution.test.name, execution.node, output);
-        if is_mistake {
-            return self.handle_failed_launch(&reason);
-        }
-        self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));
-        self.end_unstarted_run();
-    }
-
-    /// Records the control, so that the history can be judged by itself. Call this as the faults begin.
-    pub(in crate::run) fn record_control(&mut self) {
-        let Some(control) = self.control() else { return };
-        let is_reused = self.user_tests.suite.is_control_reused;
+    /// Records the control, so that the history can be judged by itself.
+    pub fn record_control(&self, control: &Control, out: &mut Outputs) {
         let value = json!({
-            "reused": is_reused,
+            "reused": self.is_control_reused,
             "took_us": control.took_ns / 1_000,
             "status": control.status.to_string(),
             "passed": control.passed,
@@ -161,11 +144,9 @@ impl Conductor<'_> {
             "asking": Vec::from_iter(control.fault_requesting_cases.iter().take(LISTED_MAX)),
             "expected": Vec::from_iter(control.incidents.iter().take(LISTED_MAX)),
         });
-        self.recorder.nemesis(Type::Info, "control", &value);
+        out.recorder.nemesis(Type::Info, "control", &value);
 
-        // Remember how long the suite takes, and summarize the control for the user.
-        let suite = self.layout.tests.iter().find(|test| test.when == When::During).expect("it has had a control");
-        self.user_tests.schedule.longest_pass_ns.insert(suite.name.clone(), control.took_ns);
+        // Summarize the control for the user.
         let mut note = format!("the control took {} s", seconds(control.took_ns / 100_000_000 * 100_000));
         if control.passed > 0 {
             note += &format!(", and {} passed", counted(control.passed, "case", "cases"));
@@ -179,12 +160,6 @@ impl Conductor<'_> {
         if let count @ 1.. = control.incidents.iter().filter(|incident| incident.is_crash).count() {
             note += &format!("; {} expected from now on", counted(count, "sign of a crash is", "signs of crashes are"));
         }
-        self.report.notes.push(note);
-
-        // Without any fault, another execution could only show that the suite is flaky.
-        if self.task.plan.faults.is_empty() && !self.layout.converts_kills && !control.has_requested_fault && !is_reused
-        {
-            self.end_suite_early();
-        }
+        out.notes.push(note);
     }
 }

@@ -3,15 +3,19 @@
 //! Suites crash servers on purpose, and start some that have to fail. So an [`Incident`] is expected if the control had
 //! the same one in the same case. Runners name a case when it ends, and the decision may have to wait for that.
 //!
-//! `add_incident` reports an incident at once, or queues it in `user_tests.suite.current.queued_incidents`.
-//! `decide_incidents` handles the queue when a case or the execution ends.
+//! `add_incident` reports an incident at once, or queues it. `decide_incidents` handles the queue when a case or the
+//! execution ends.
 
 use serde::Serialize;
 use serde_json::json;
 use temblor_checkers::status::ProcessStatus;
 
-use super::RecoveryCause;
-use crate::run::conductor::Conductor;
+use super::cases::note_loss;
+use super::{RecoveryCause, Suite};
+use crate::run::nemesis::Nemesis;
+use crate::run::nodes::Nodes;
+use crate::run::outputs::Outputs;
+use crate::run::state::Run;
 use crate::systems::daemons::ForbiddenMatch;
 
 /// The most incidents that wait, and that a control remembers.
@@ -71,43 +75,63 @@ impl Signature {
     }
 }
 
-impl Conductor<'_> {
-    /// Handles a forbidden line, or a crash, in the log of a suite's server.
-    pub(in crate::run) fn handle_server_log_line(&mut self, node: usize, found: ForbiddenMatch) {
-        if !found.is_forbidden {
-            return self.handle_forbidden_line(node, found);
-        }
-        match self.user_tests.suite.servers.get(&node) {
-            Some(server) if server.is_crashed_by_suite || server.has_child_crashed_by_suite && found.is_crash() => {}
-            Some(_) => self.add_incident(node, IncidentKind::Line(Box::new(found))),
-            None => self.handle_forbidden_line(node, found),
+impl Suite {
+    /// Handles a forbidden line in the log of a suite's server.
+    pub fn handle_server_log_line(
+        &mut self,
+        node: usize,
+        found: ForbiddenMatch,
+        run: &Run<'_>,
+        nodes: &mut Nodes,
+        nemesis: &Nemesis,
+        out: &mut Outputs,
+    ) {
+        let server = &self.servers[&node];
+        let is_provoked = server.is_crashed_by_suite || server.has_child_crashed_by_suite && found.is_crash();
+        if !is_provoked {
+            self.add_incident(node, IncidentKind::Line(Box::new(found)), run, nodes, nemesis, out);
         }
     }
 
     /// Handles the exit of a server that the suite has not signalled.
-    pub(super) fn note_exit_of_server(&mut self, node: usize, status: ProcessStatus) {
+    pub(super) fn note_exit_of_server(
+        &mut self,
+        node: usize,
+        status: ProcessStatus,
+        run: &Run<'_>,
+        nodes: &mut Nodes,
+        nemesis: &Nemesis,
+        out: &mut Outputs,
+    ) {
         // A crash has already been reported, as `SuiteEvent::Crashed`.
         if !status.is_success() && status.crash_signal().is_none() {
-            self.add_incident(node, IncidentKind::Exit(status));
+            self.add_incident(node, IncidentKind::Exit(status), run, nodes, nemesis, out);
         }
     }
 
     /// Reports an incident, or queues it until its case ends if the control may have had the same one.
-    pub(super) fn add_incident(&mut self, node: usize, kind: IncidentKind) {
-        let suite = &self.user_tests.suite;
-        let Some(server) = suite.servers.get(&node) else { return };
+    pub(super) fn add_incident(
+        &mut self,
+        node: usize,
+        kind: IncidentKind,
+        run: &Run<'_>,
+        nodes: &mut Nodes,
+        nemesis: &Nemesis,
+        out: &mut Outputs,
+    ) {
+        let Some(server) = self.servers.get(&node) else { return };
         let (what, is_crash) = match &kind {
             IncidentKind::Crash(status) => (status.to_string(), true),
             IncidentKind::Exit(status) => (status.to_string(), false),
             IncidentKind::Line(found) => (found.text.clone(), found.is_crash()),
         };
-        let after = suite.current.ended_cases.last().map(|case| case.name.clone());
+        let after = self.current.ended_cases.last().map(|case| case.name.clone());
         let is_of_restart = server.reuses_folder && matches!(kind, IncidentKind::Exit(_));
         let signature = Signature { process: server.process.clone(), what, is_crash, is_of_restart, after, case: None };
 
         // A server may give up because of another fault, or long after its start for reasons of its own.
-        let is_recent = |since_ns: u64| self.now_ns - since_ns <= self.task.settle_ns();
-        let has_no_other_cause = !matches!(kind, IncidentKind::Exit(_)) || self.nemesis.is_undisturbed();
+        let is_recent = |since_ns: u64| run.now_ns - since_ns <= run.task.settle_ns();
+        let has_no_other_cause = !matches!(kind, IncidentKind::Exit(_)) || nemesis.is_undisturbed();
         let recovery = server.recovery.clone().filter(|(_, since_ns)| is_recent(*since_ns) && has_no_other_cause);
         let incident = Incident {
             node,
@@ -117,27 +141,33 @@ impl Conductor<'_> {
             recovery: recovery.map(|(cause, _)| cause),
         };
 
-        let may_be_expected = self.is_control_pending()
-            || suite.control.as_ref().is_some_and(|control| control.is_cut_short())
-            || suite.control.iter().flat_map(|control| &control.incidents).any(|known| known.could_explain(&incident));
+        let may_be_expected = self.is_control_pending(run)
+            || self.control.as_ref().is_some_and(|control| control.is_cut_short())
+            || self.control.iter().flat_map(|control| &control.incidents).any(|known| known.could_explain(&incident));
         // A disk fault excuses the incident now, and may not later.
-        if !may_be_expected || self.nodes[node].impaired_by.is_some() {
-            self.report_incident(incident);
-        } else if suite.current.queued_incidents.len() < INCIDENTS_MAX {
-            self.user_tests.suite.current.queued_incidents.push(incident);
+        if !may_be_expected || nodes[node].impaired_by.is_some() {
+            report_incident(incident, run, nodes, nemesis, out);
+        } else if self.current.queued_incidents.len() < INCIDENTS_MAX {
+            self.current.queued_incidents.push(incident);
         }
     }
 
     /// Decides on the incidents that have waited for the end of their case, or of the execution.
-    pub(super) fn decide_incidents(&mut self, case: Option<&str>) {
-        let is_control = self.is_control_pending();
-        let suite = &mut self.user_tests.suite;
+    pub fn decide_incidents(
+        &mut self,
+        case: Option<&str>,
+        run: &Run<'_>,
+        nodes: &mut Nodes,
+        nemesis: &Nemesis,
+        out: &mut Outputs,
+    ) {
+        let is_control = self.is_control_pending(run);
         let reports_case_ends = case.is_some()
-            || !suite.current.ended_cases.is_empty()
-            || suite.control.as_ref().is_some_and(|control| control.reports_case_ends);
+            || !self.current.ended_cases.is_empty()
+            || self.control.as_ref().is_some_and(|control| control.reports_case_ends);
 
         // Give each incident the name of its case: from the suite's output, or else the case that started the server.
-        let mut incidents = std::mem::take(&mut suite.current.queued_incidents);
+        let mut incidents = std::mem::take(&mut self.current.queued_incidents);
         for Incident { signature, case_of_server, .. } in &mut incidents {
             signature.case = case.map(str::to_owned);
             if !reports_case_ends {
@@ -151,26 +181,26 @@ impl Conductor<'_> {
             let remembered = incidents
                 .iter()
                 .filter(|incident| incident.signature.is_crash || !matches!(incident.kind, IncidentKind::Line(_)));
-            let room = INCIDENTS_MAX.saturating_sub(suite.current.expected_incidents.len());
-            suite.current.expected_incidents.extend(remembered.take(room).map(|incident| incident.signature.clone()));
+            let room = INCIDENTS_MAX.saturating_sub(self.current.expected_incidents.len());
+            self.current.expected_incidents.extend(remembered.take(room).map(|incident| incident.signature.clone()));
         }
 
         // Report the incidents for which the control has no match. A crash in a case that the control never reached
         // only casts doubt.
         let is_beyond_control =
-            suite.control.as_ref().zip(case).is_some_and(|(control, case)| control.ended_before(case));
-        let is_unverifiable = is_beyond_control && !suite.current.is_case_requesting;
+            self.control.as_ref().zip(case).is_some_and(|(control, case)| control.ended_before(case));
+        let is_unverifiable = is_beyond_control && !self.current.is_case_requesting;
         for incident in incidents {
-            let expected = &mut self.user_tests.suite.current.expected_incidents;
+            let expected = &mut self.current.expected_incidents;
             let position = expected
                 .iter()
                 .position(|known| known.could_explain(&incident) && known.is_in_case_of(&incident.signature));
             match position {
                 None if is_unverifiable && incident.signature.is_crash => {
                     let what = format!("a crash of {} in {}", incident.signature.process, case.unwrap_or_default());
-                    self.user_tests.suite.current.unverified_incident.get_or_insert(what);
+                    self.current.unverified_incident.get_or_insert(what);
                 }
-                None => self.report_incident(incident),
+                None => report_incident(incident, run, nodes, nemesis, out),
                 // Without names of cases, all that is left to compare is the number of incidents.
                 Some(at)
                     if !is_control
@@ -184,46 +214,49 @@ impl Conductor<'_> {
             }
         }
     }
+}
 
-    /// Records an incident that the control does not explain. A plain exit only earns a note, unless the server was
-    /// recovering.
-    fn report_incident(&mut self, Incident { node, kind, signature, recovery, .. }: Incident) {
-        let mut value = json!({ "process": signature.process, "status": signature.what });
-        match (kind, &recovery) {
-            (IncidentKind::Line(found), _) => {
-                self.handle_forbidden_line(node, *found);
-                if let Some(RecoveryCause::PowerFailure(files)) = recovery {
-                    self.note_loss(&format!("{} logged a forbidden line", signature.process), &files);
-                }
-                return;
+/// Records an incident that the control does not explain. A plain exit only earns a note, unless the server was
+/// recovering.
+fn report_incident(
+    Incident { node, kind, signature, recovery, .. }: Incident,
+    run: &Run<'_>,
+    nodes: &mut Nodes,
+    nemesis: &Nemesis,
+    out: &mut Outputs,
+) {
+    let mut value = json!({ "process": signature.process, "status": signature.what });
+    match (kind, &recovery) {
+        (IncidentKind::Line(found), _) => {
+            nodes.handle_forbidden_line(node, *found, run, nemesis, out);
+            if let Some(RecoveryCause::PowerFailure(files)) = recovery {
+                note_loss(&format!("{} logged a forbidden line", signature.process), &files, out);
             }
-            (IncidentKind::Exit(status), None) => {
-                let note = format!(
-                    "{} exited by itself ({status}); that is no violation, since suites start servers that must fail",
-                    signature.process
-                );
-                return self.note_once(note);
-            }
-            _ => {}
+            return;
         }
-
-        if let Some(fault) = self.excusing_disk_fault(node) {
-            self.note_once(format!(
-                "{} stopped ({}) after {fault}; a server may do so",
-                signature.process, signature.what
-            ));
+        (IncidentKind::Exit(status), None) => {
+            let note = format!(
+                "{} exited by itself ({status}); that is no violation, since suites start servers that must fail",
+                signature.process
+            );
+            return out.note_once(note);
         }
-        match recovery {
-            Some(RecoveryCause::PowerFailure(files)) => {
-                value["after"] = "power-failure".into();
-                value["lost"] = files.into();
-            }
-            Some(RecoveryCause::Fault) => value["after"] = "fault".into(),
-            None => {}
-        }
-        if let Some(case) = signature.case {
-            value["case"] = case.into();
-        }
-        self.recorder.node(self.name(node), "server-failure", &value);
+        _ => {}
     }
+
+    if let Some(fault) = nodes.excusing_disk_fault(node) {
+        out.note_once(format!("{} stopped ({}) after {fault}; a server may do so", signature.process, signature.what));
+    }
+    match recovery {
+        Some(RecoveryCause::PowerFailure(files)) => {
+            value["after"] = "power-failure".into();
+            value["lost"] = files.into();
+        }
+        Some(RecoveryCause::Fault) => value["after"] = "fault".into(),
+        None => {}
+    }
+    if let Some(case) = signature.case {
+        value["case"] = case.into();
+    }
+    out.recorder.node(run.name(node), "server-failure", &value);
 }

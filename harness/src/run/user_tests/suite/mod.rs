@@ -4,8 +4,8 @@
 //! This file follows the servers. `control.rs` has the control, `incidents.rs` decides which crashes are violations,
 //! and `cases.rs` which failed cases are.
 //!
-//! The executor's reports arrive at `handle_suite_event`, which keeps `user_tests.suite` up to date. A suite may start
-//! many clusters, each with its own elections. Servers belong to one cluster once they have exchanged packets.
+//! The executor's reports arrive at `handle_event`. A suite may start many clusters, each with its own elections.
+//! Servers belong to one cluster once they have exchanged packets.
 
 mod cases;
 mod control;
@@ -17,7 +17,10 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use temblor_checkers::status::ProcessStatus;
 
-use crate::run::conductor::Conductor;
+use crate::run::nemesis::Nemesis;
+use crate::run::nodes::Nodes;
+use crate::run::outputs::Outputs;
+use crate::run::state::Run;
 use crate::store::case_lines::CaseLine;
 use crate::testbed::machines::traffic::Exchange;
 use cases::ExecutionState;
@@ -92,9 +95,9 @@ pub(crate) enum SuiteEvent {
 #[derive(Debug, Default)]
 pub(in crate::run) struct Suite {
     /// The result of the execution without faults, once it is known.
-    control: Option<Arc<Control>>,
+    pub control: Option<Arc<Control>>,
     /// Whether the control comes from an earlier run.
-    is_control_reused: bool,
+    pub is_control_reused: bool,
     /// The number of executions after the control.
     executions: u64,
     /// The server on each node.
@@ -165,6 +168,15 @@ impl Suite {
         servers.entry(from).and_modify(|sender| _ = sender.peers.insert(to));
     }
 
+    pub fn has_server(&self, node: usize) -> bool {
+        self.servers.contains_key(&node)
+    }
+
+    /// Takes the reason why the control ends the run, if it does, and whether that is a mistake in the set-up.
+    pub fn take_control_failure(&mut self) -> Option<(String, bool)> {
+        self.current.control_failure.take()
+    }
+
     /// The name of the cluster of a suite's server.
     pub fn cluster_of_server(&self, node: usize) -> Option<String> {
         self.servers.get(&node).map(|server| format!("cluster {}", server.cluster))
@@ -190,101 +202,112 @@ impl Suite {
     pub fn asks_for_faults(&self) -> bool {
         self.control.as_ref().is_some_and(|control| control.has_requested_fault)
     }
-}
-
-impl Conductor<'_> {
-    /// Marks the nodes of a suite as having no server yet, so that no fault hits them. The suite's own machine never
-    /// gets one.
-    pub(in crate::run) fn mark_suite_nodes_serverless(&mut self) {
-        self.nodes.iter_mut().for_each(|node| node.lacks_server = self.layout.has_suite);
-    }
 
     /// How much unsynced data survives if the suite kills a server now, in ppm; `None` if that is a plain kill.
-    pub(crate) fn keep_ppm_after_kill(&self) -> Option<u32> {
-        let keep_ppm = if self.user_tests.suite.executions % 2 == 1 { 0 } else { KEEP_PPM };
-        (self.layout.converts_kills && !self.is_control_pending()).then_some(keep_ppm)
+    pub fn keep_ppm_after_kill(&self, run: &Run<'_>) -> Option<u32> {
+        let keep_ppm = if self.executions % 2 == 1 { 0 } else { KEEP_PPM };
+        (run.layout.converts_kills && !self.is_control_pending(run)).then_some(keep_ppm)
     }
 
     /// Updates the suite's state for something that the executor has seen.
-    pub(in crate::run) fn handle_suite_event(&mut self, event: SuiteEvent) {
-        let suite = &mut self.user_tests.suite;
+    pub fn handle_event(
+        &mut self,
+        event: SuiteEvent,
+        run: &Run<'_>,
+        nodes: &mut Nodes,
+        nemesis: &Nemesis,
+        out: &mut Outputs,
+    ) {
         match event {
             SuiteEvent::Control(control) => {
-                suite.control = Some(control);
-                suite.is_control_reused = true;
+                self.control = Some(control);
+                self.is_control_reused = true;
             }
             SuiteEvent::Started { node, process, pid, folder, case } => {
-                self.server_started(node, process, pid, folder, case)
+                let mut value = json!({ "process": process, "pid": pid });
+                if let Some(folder) = &folder {
+                    value["folder"] = folder.as_str().into();
+                }
+                out.recorder.node(run.name(node), "server-start", &value);
+                self.add_server(node, process, pid, folder, case, run);
             }
             SuiteEvent::NoNode { why, missing } => {
-                suite.current.missing_nodes = suite.current.missing_nodes.take().max(Some((missing, why)));
+                self.current.missing_nodes = self.current.missing_nodes.take().max(Some((missing, why)));
             }
             SuiteEvent::Restarted { node, is_abandoned } => {
                 // Many servers don't survive a kill during their first start.
-                if let Some(server) = suite.servers.get_mut(&node).filter(|server| server.has_listened) {
-                    server.recovery = (!is_abandoned).then_some((RecoveryCause::Fault, self.now_ns));
+                if let Some(server) = self.servers.get_mut(&node).filter(|server| server.has_listened) {
+                    server.recovery = (!is_abandoned).then_some((RecoveryCause::Fault, run.now_ns));
                 }
             }
 
             // Faults may hit a node once its server listens.
             SuiteEvent::Listens { node, pid, port } => {
-                if let Some(server) = suite.servers.get_mut(&node) {
+                if let Some(server) = self.servers.get_mut(&node) {
                     server.pids.insert(pid);
                     server.ports.extend(port);
                     server.has_listened = true;
-                    self.nodes[node].lacks_server = false;
+                    nodes[node].lacks_server = false;
                 }
             }
-            SuiteEvent::Crashed { node, status } => self.add_incident(node, IncidentKind::Crash(status)),
+            SuiteEvent::Crashed { node, status } => {
+                self.add_incident(node, IncidentKind::Crash(status), run, nodes, nemesis, out)
+            }
             SuiteEvent::Provoked { node, is_main } => {
-                if let Some(server) = suite.servers.get_mut(&node) {
+                if let Some(server) = self.servers.get_mut(&node) {
                     server.is_crashed_by_suite |= is_main;
                     server.has_child_crashed_by_suite |= !is_main;
                 }
             }
-            SuiteEvent::Ended { node, status, is_signalled } => self.server_ended(node, status, is_signalled),
+            SuiteEvent::Ended { node, status, is_signalled } => {
+                let Some(server) = self.servers.get(&node) else { return };
+                let value =
+                    json!({ "process": server.process, "status": status.to_string(), "by_suite": is_signalled });
+                out.recorder.node(run.name(node), "server-exit", &value);
+                if !is_signalled {
+                    self.note_exit_of_server(node, status, run, nodes, nemesis, out);
+                }
+                self.remove_server(node, nodes);
+            }
             // Remember the lost files for the next server that starts on this folder.
             SuiteEvent::PowerFailed { node, folder, files } => {
                 let names = files.iter().filter_map(|file| Some(file["file"].as_str()?.to_owned()));
-                suite.current.lost_files_by_folder.insert(folder.clone(), Some(names.collect()));
-                self.recorder.node(
-                    self.name(node),
-                    "server-power-failure",
-                    &json!({ "folder": folder, "files": files }),
-                );
+                self.current.lost_files_by_folder.insert(folder.clone(), Some(names.collect()));
+                out.recorder.node(run.name(node), "server-power-failure", &json!({ "folder": folder, "files": files }));
             }
             SuiteEvent::NeverSynced { node, folder } => {
-                suite.current.lost_files_by_folder.insert(folder, None);
-                let process = self.layout.role(node).name.clone();
-                let process = suite.servers.get(&node).map_or(process, |server| server.process.clone());
-                self.note_once(format!(
+                self.current.lost_files_by_folder.insert(folder, None);
+                let process = run.layout.role(node).name.clone();
+                let process = self.servers.get(&node).map_or(process, |server| server.process.clone());
+                out.note_once(format!(
                     "{process} had never synced its data folder when it was killed, so temblor kept its unsynced data; if \
                      the suite switches syncing off, switch it on"
                 ));
             }
             SuiteEvent::SharedFolder => {
-                self.note_once("several servers used one data folder at once, so no power failure hit that".to_owned());
+                out.note_once("several servers used one data folder at once, so no power failure hit that".to_owned());
             }
-            SuiteEvent::Case(case) => self.handle_case_end(case),
+            SuiteEvent::Case(case) => self.handle_case_end(case, run, nodes, nemesis, out),
         }
     }
 
-    /// Records a new server, and finds its cluster and the files that its folder has lost.
-    fn server_started(&mut self, node: usize, process: String, pid: i32, folder: Option<String>, case: Option<String>) {
-        let mut value = json!({ "process": process, "pid": pid });
-        if let Some(folder) = &folder {
-            value["folder"] = folder.as_str().into();
-        }
-        self.recorder.node(self.name(node), "server-start", &value);
-
-        let suite = &mut self.user_tests.suite;
-        let lost = suite.current.note_start(folder.as_deref());
-        suite.server_count += 1;
-        suite.servers.values_mut().for_each(|other| _ = other.peers.remove(&node));
+    /// Adds a new server, and finds its cluster and the files that its folder has lost.
+    fn add_server(
+        &mut self,
+        node: usize,
+        process: String,
+        pid: i32,
+        folder: Option<String>,
+        case: Option<String>,
+        run: &Run<'_>,
+    ) {
+        let lost = self.current.note_start(folder.as_deref());
+        self.server_count += 1;
+        self.servers.values_mut().for_each(|other| _ = other.peers.remove(&node));
         // A member that restarts stays in its cluster. Once all have stopped, the folder may be that of a new one.
-        let former_cluster = folder.as_ref().and_then(|folder| suite.current.cluster_by_folder.get(folder)).copied();
-        let cluster = former_cluster
-            .filter(|former_cluster| suite.servers.values().any(|other| other.cluster == *former_cluster));
+        let former_cluster = folder.as_ref().and_then(|folder| self.current.cluster_by_folder.get(folder)).copied();
+        let cluster =
+            former_cluster.filter(|former_cluster| self.servers.values().any(|other| other.cluster == *former_cluster));
         let server = Server {
             process,
             pids: BTreeSet::from([pid]),
@@ -293,38 +316,31 @@ impl Conductor<'_> {
             case,
             reuses_folder: former_cluster.is_some(),
             folder,
-            cluster: cluster.unwrap_or(suite.server_count),
+            cluster: cluster.unwrap_or(self.server_count),
             peers: BTreeSet::new(),
-            started_ns: self.now_ns,
+            started_ns: run.now_ns,
             is_crashed_by_suite: false,
             has_child_crashed_by_suite: false,
-            recovery: lost.map(|files| (RecoveryCause::PowerFailure(files), self.now_ns)),
+            recovery: lost.map(|files| (RecoveryCause::PowerFailure(files), run.now_ns)),
         };
-        suite.servers.insert(node, server);
+        self.servers.insert(node, server);
     }
 
-    /// Records the exit of a server, and frees its node.
-    fn server_ended(&mut self, node: usize, status: ProcessStatus, is_signalled: bool) {
-        let Some(server) = self.user_tests.suite.servers.get(&node) else { return };
-        let value = json!({ "process": server.process, "status": status.to_string(), "by_suite": is_signalled });
-        self.recorder.node(self.name(node), "server-exit", &value);
-        if !is_signalled {
-            self.note_exit_of_server(node, status);
-        }
-
-        let Suite { servers, current, .. } = &mut self.user_tests.suite;
+    /// Removes a server that has exited, and frees its node.
+    fn remove_server(&mut self, node: usize, nodes: &mut Nodes) {
+        let Suite { servers, current, .. } = self;
         current
             .cluster_by_folder
             .extend(servers.remove(&node).and_then(|server| Some((server.folder?, server.cluster))));
-        self.nodes[node].lacks_server = true;
+        nodes[node].lacks_server = true;
         // The next cluster counts its terms anew.
-        self.leaders.retain(|_, (_, leader)| *leader != node);
+        nodes.leaders.retain(|_, (_, leader)| *leader != node);
     }
 
     /// The node that a script means by `port:N` or `pid:N`; `None` for any other name.
-    pub(in crate::run) fn node_of_server(&self, name: &str) -> Option<Result<usize, String>> {
+    pub fn node_of_server(&self, name: &str, run: &Run<'_>) -> Option<Result<usize, String>> {
         let (kind, number) = name.split_once(':').filter(|(kind, _)| ["port", "pid"].contains(kind))?;
-        if !self.layout.has_suite {
+        if !run.layout.has_suite {
             return Some(Err(format!("{name} names a server that a test has started, but temblor starts these")));
         }
         let is_named = |server: &Server| match kind {
@@ -332,23 +348,17 @@ impl Conductor<'_> {
             _ => number.parse().is_ok_and(|pid| server.pids.contains(&pid)),
         };
 
-        let servers = &self.user_tests.suite.servers;
+        let servers = &self.servers;
         Some(match Vec::from_iter(servers.iter().filter(|(_, server)| is_named(server)))[..] {
             [(node, _)] => Ok(*node),
             [] => {
                 let shown = |(node, server): (&usize, &Server)| {
-                    format!("{} has pids {:?} and ports {:?}", self.name(*node), server.pids, server.ports)
+                    format!("{} has pids {:?} and ports {:?}", run.name(*node), server.pids, server.ports)
                 };
                 let known = Vec::from_iter(servers.iter().map(shown)).join("; ");
                 Err(format!("no server has {kind} {number} ({})", if known.is_empty() { "none runs" } else { &known }))
             }
             _ => Err(format!("several servers have {kind} {number}; name one by its pid")),
         })
-    }
-
-    fn note_once(&mut self, note: String) {
-        if !self.report.notes.contains(&note) {
-            self.report.notes.push(note);
-        }
     }
 }

@@ -4,14 +4,15 @@ use serde_json::json;
 use temblor_checkers::header::Header;
 use temblor_workloads::plan::Plan;
 
-use super::commands::{Command, OutgoingRequest};
-use super::conductor::{Conductor, Task};
-use super::inputs::Input;
-use super::lateness::Lateness;
-use super::node_output::{Answer, Indication, NodeOutput, Reply};
-use super::phases::EXTRA_TIMES_MAX;
-use super::recorder::Recorder;
+use super::{Conductor, Task};
 use crate::run::client_op::Asked;
+use crate::run::commands::{Command, OutgoingRequest};
+use crate::run::inputs::Input;
+use crate::run::lateness::Lateness;
+use crate::run::node_output::{Answer, Indication, NodeOutput, Reply};
+use crate::run::phases::EXTRA_TIMES_MAX;
+use crate::run::recorder::Recorder;
+use crate::run::requests::silence::is_missed;
 
 const MS: u64 = 1_000_000;
 
@@ -38,6 +39,11 @@ fn history_with(is_real: bool, fields: &str, play: impl FnOnce(&mut Conductor<'_
     conductor.apply(0, Input::Begin);
     play(&mut conductor);
     String::from_utf8(conductor.into_parts().0.finish().unwrap()).unwrap()
+}
+
+/// Lets n1 reply.
+fn reply_to(conductor: &mut Conductor<'_>, answer: Answer) {
+    conductor.apply(0, Input::Output { node: 0, output: NodeOutput::Answer(answer) });
 }
 
 /// Makes all nodes ready, and begins the main phase.
@@ -242,17 +248,17 @@ fn a_request_that_nodes_never_support_is_named_with_their_error() {
         introduce(conductor);
         let refusals = [(Asked::Generate(1), 10), (Asked::Echo(1), 10), (Asked::Echo(2), 11)];
         for (asked, code) in refusals {
-            conductor.send_request(0, asked);
-            let sent = conductor.commands().into_iter().find_map(|order| match order {
+            conductor.with_requests(|requests, cx| requests.send_request(0, asked, cx));
+            let sent = conductor.commands().into_iter().find_map(|command| match command {
                 Command::SendRequest { request, .. } => Some(request),
                 _ => None,
             });
             let OutgoingRequest { client, msg_id, .. } = sent.unwrap();
             let reply = Reply::Refused(code, "not here".to_owned());
-            conductor.handle_reply(0, Answer { client, in_reply_to: msg_id, reply });
+            reply_to(conductor, Answer { client, in_reply_to: msg_id, reply });
         }
-        conductor.note_errors();
-        assert_eq!(conductor.report.notes, ["the nodes refused every generate (1 in all): not here"]);
+        conductor.requests.note_errors(&conductor.run, &mut conductor.out);
+        assert_eq!(conductor.out.notes, ["the nodes refused every generate (1 in all): not here"]);
     });
 }
 
@@ -276,13 +282,15 @@ fn a_users_node_may_lose_a_request_under_faults_however_short_the_drain() {
     let fields = r#""settle_us":1000,"faults":[{"id":1,"when":{"at_us":9},"fault":{"kill":{"node":"n2"}}}]"#;
     history_with(false, fields, |conductor| {
         introduce(conductor);
-        (1..=2).for_each(|message| conductor.send_request(0, Asked::Broadcast(message)));
-        let [(_, lost), (client, later)] = conductor.requests.clients().unanswered(None)[..] else {
+        for message in 1..=2 {
+            conductor.with_requests(|requests, cx| requests.send_request(0, Asked::Broadcast(message), cx));
+        }
+        let [(_, lost), (client, later)] = conductor.requests.clients.unanswered(None)[..] else {
             panic!("two are open")
         };
-        assert!(conductor.is_missed(&lost));
-        conductor.handle_reply(0, Answer { client, in_reply_to: later.msg_id, reply: Reply::Done });
-        assert!(!conductor.is_missed(&lost));
+        assert!(is_missed(&lost, conductor.end_progress(), &conductor.run, &conductor.nodes));
+        reply_to(conductor, Answer { client, in_reply_to: later.msg_id, reply: Reply::Done });
+        assert!(!is_missed(&lost, conductor.end_progress(), &conductor.run, &conductor.nodes));
     });
 }
 
