@@ -14,8 +14,9 @@ use crate::op::{Event, Names};
 use crate::options::Options;
 use crate::own::{Answer, OwnChecker};
 use crate::reader::{ErrorKind, HistoryError, Reader, TransactionLine};
-use crate::steps::TypedVerdict;
 use crate::verdict::Verdict;
+
+pub use self::check as check_typed;
 
 /// Why there is no verdict.
 #[derive(Debug)]
@@ -43,14 +44,6 @@ impl std::error::Error for CheckError {}
 /// Judges a history. `open` returns its bytes from the beginning. It is called again if messages turn out to have
 /// groups, and if there is a violation. This starts no program, so the property of a custom checker is unknown.
 pub fn check<R: Read>(open: impl FnMut() -> io::Result<R>, options: &Options) -> Result<Verdict, CheckError> {
-    Ok(check_typed(open, options)?.verdict)
-}
-
-/// Judges a history like [`check`], and also returns the steps of each witness as typed values.
-pub fn check_typed<R: Read>(
-    open: impl FnMut() -> io::Result<R>,
-    options: &Options,
-) -> Result<TypedVerdict, CheckError> {
     check_with(open, options, |_, _| None)
 }
 
@@ -60,7 +53,7 @@ pub fn check_with<R: Read>(
     mut open: impl FnMut() -> io::Result<R>,
     options: &Options,
     ask: impl FnOnce(&OwnChecker, u64) -> Option<Answer>,
-) -> Result<TypedVerdict, CheckError> {
+) -> Result<Verdict, CheckError> {
     check_boxed(&mut || Ok(Box::new(open()?)), options, Box::new(ask), Groups::Unseen)
 }
 
@@ -81,7 +74,7 @@ fn check_boxed<'a>(
     options: &Options,
     ask: Ask<'_>,
     groups: Groups,
-) -> Result<TypedVerdict, CheckError> {
+) -> Result<Verdict, CheckError> {
     let mut reader = Reader::new(open().map_err(CheckError::Reopen)?);
     let first = reader.next().map_err(CheckError::History)?;
     // Validate the options alone first, so that an unknown property in them is not blamed on the file. Only the file
@@ -147,5 +140,5 @@ fn check_boxed<'a>(
             findings.locate(&op, &names);
         }
     }
-    Ok(TypedVerdict { has_changing_nodes: reader.has_changing_nodes(), ..findings.into_typed(&names) })
+    Ok(Verdict { has_fixed_nodes: !reader.has_changing_nodes(), ..findings.into_verdict(&names) })
 }

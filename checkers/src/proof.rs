@@ -3,7 +3,7 @@
 //! The judge keeps no lines of the history. When a checker finds a violation, it knows the op that completes it and can
 //! only describe the earlier ones ("the broadcast of m17"). It returns a [`Proof`], with a [`CitedOp`] for each op.
 //! [`CitedOpSearch`] finds the described ops in a second reading, and stops as soon as it can. Each cited op then
-//! becomes a step of the witness, both as text ([`Step`]) and as data for reports ([`TypedStep`]).
+//! becomes a [`Step`] of the witness.
 
 mod context;
 
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use crate::ledger::faults::{Moment, RecordedFault};
 use crate::ledger::members::Members;
 use crate::op::{Event, Kind, Message, Names, Node, Op, Process};
-use crate::steps::{Action, Actor, Details, Subject, TypedStep, TypedSteps};
+use crate::steps::{Action, Actor, Details, Subject};
 use crate::verdict::{Bar, Step, Witness};
 use crate::wording;
 
@@ -58,7 +58,7 @@ pub struct CitedOp {
     /// The failed test, assertion or program, if this op reports it.
     details: Option<Box<Details>>,
     /// The op as a step, once found.
-    found: Option<(Step, TypedStep)>,
+    found: Option<Step>,
     /// Whether a custom checker cited the op. Then we can't interpret its `f`, and its node joins the argument.
     is_from_custom_checker: bool,
     /// The node of that op, once found.
@@ -118,8 +118,8 @@ impl CitedOp {
     /// Cites a known op: its line and time, its process, and what it did.
     pub fn known(at: Moment, process: &str, what: String, fact: impl Into<String>) -> CitedOp {
         let fact = fact.into();
-        let step = Step { index: at.index, time: at.time, process: process.to_owned(), what, fact: fact.clone() };
-        CitedOp { found: Some((step, TypedStep::at(at.index))), is_final: true, ..CitedOp::find(OpRef::Here, fact) }
+        let step = Step::at(at, process.to_owned(), what, fact.clone());
+        CitedOp { found: Some(step), is_final: true, ..CitedOp::find(OpRef::Here, fact) }
     }
 
     /// Cites a known delivery.
@@ -129,8 +129,8 @@ impl CitedOp {
 
     /// Sets what a known op did, for reports. For any other op, the second reading sets that.
     pub fn doing(mut self, action: Action) -> CitedOp {
-        if let Some((_, typed)) = &mut self.found {
-            typed.action = action;
+        if let Some(step) = &mut self.found {
+            step.action = action;
         }
         self
     }
@@ -153,7 +153,7 @@ impl CitedOp {
 
     /// The index of the op, if it is known already.
     pub fn line(&self) -> Option<u64> {
-        self.found.as_ref().map(|(step, _)| step.index)
+        self.found.as_ref().map(|step| step.index)
     }
 
     /// Adds the interval of the operation.
@@ -181,8 +181,7 @@ impl CitedOp {
             _ => {}
         }
 
-        let fact = self.fact.clone();
-        self.found = Some((Step { index: op.index, time: op.time, process, what, fact }, TypedStep::of(op)));
+        self.found = Some(Step::of(op, process, what, self.fact.clone()));
     }
 }
 
@@ -371,7 +370,7 @@ impl Proof {
     }
 
     /// The witness: the ops that were found, and the faults at the same nodes and links in that time.
-    pub fn into_witness(mut self, faults: &[RecordedFault], members: &Members, names: &Names) -> (Witness, TypedSteps) {
+    pub fn into_witness(mut self, faults: &[RecordedFault], members: &Members, names: &Names) -> Witness {
         // The witness names the first of `nodes`. For a checker program, that is the node of the last op that has one.
         self.nodes.extend(self.cited_ops.iter().rev().filter_map(|cited_op| cited_op.node));
         let mut bars: Vec<Bar> = self.cited_ops.iter().filter_map(|cited_op| cited_op.bar.clone()).collect();
@@ -380,19 +379,16 @@ impl Proof {
 
         // Cited ops that the second reading did not find are left out.
         let mut steps = Vec::new();
-        let mut typed = Vec::new();
         for cited_op in self.cited_ops {
-            let Some((mut step, mut typed_step)) = cited_op.found else { continue };
+            let Some(mut step) = cited_op.found else { continue };
             mark_node(&mut step, names);
-            typed_step.subjects.extend(cited_op.subjects);
+            step.subjects.extend(cited_op.subjects);
             steps.push(step);
-            typed.push(typed_step);
         }
 
         // Each relevant fault goes before the first step that happened after it began.
         for step in context::steps(faults, &self.nodes, &steps, members, names) {
             let at = steps.iter().position(|other| other.index > step.index).unwrap_or(steps.len());
-            typed.insert(at, TypedStep::at(step.index));
             steps.insert(at, step);
         }
 
@@ -400,7 +396,9 @@ impl Proof {
         let ids =
             self.messages.iter().filter_map(|number| Some(format!("m{number} is \"{}\"", names.message(*number)?)));
         let ids = ids.collect::<Vec<_>>().join(", ");
-        let witness = Witness {
+        let message_ids: Option<Vec<String>> =
+            self.messages.iter().map(|number| names.message(*number).map(str::to_owned)).collect();
+        Witness {
             sentence: if ids.is_empty() { self.sentence } else { format!("{} ({ids})", self.sentence) },
             steps,
             node: self.nodes.first().map(|node| names.name(*node).to_owned()),
@@ -408,13 +406,8 @@ impl Proof {
             shape: self.shape.to_owned(),
             consequence_of: self.consequence_of,
             bars,
-        };
-
-        let mut typed: TypedSteps = typed.into_iter().collect();
-        typed.details = details.map(|details| *details).unwrap_or_default();
-        for number in &witness.messages {
-            typed.message_ids.extend(names.message(*number).map(|id| (*number, id.to_owned())));
+            message_ids: message_ids.unwrap_or_default(),
+            details: details.map(|details| *details).unwrap_or_default(),
         }
-        (witness, typed)
     }
 }

@@ -1,77 +1,14 @@
-//! Typed steps: what the steps of a witness mean, for programs. The sentences of a [`Witness`] are for people, and may
-//! change.
+//! What a witness and its steps mean, for programs. Their sentences are for people, and may change.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use crate::ledger::faults::Moment;
 use crate::op::{Event, Kind, Message, Op, Process};
-use crate::outage::Outage;
-use crate::reason::Reason;
-use crate::verdict::{Step, Verdict, Witness};
-
-/// A verdict, with its typed reasons and the typed steps of its witnesses.
-#[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
-pub struct TypedVerdict {
-    /// The verdict.
-    pub verdict: Verdict,
-    /// The steps of all its witnesses, in their order.
-    pub(crate) steps: Vec<TypedSteps>,
-    pub(crate) reasons: Vec<Reason>,
-    /// For a real system: the longest outage of each fault, and the longest without one; the longest first.
-    pub outages: Option<Vec<Outage>>,
-    /// How many ops record the effect of a fault, by its class and name.
-    pub effects: BTreeMap<(String, String), u64>,
-    /// Whether an op changes the members, or names a node's version. Otherwise the first line says all about the nodes.
-    pub has_changing_nodes: bool,
-    /// The nodes that stayed down although they had to be up.
-    pub down: DownNodes,
-    /// Why a promise is unknown, if its checker failed or could not read a reply. A run with a violation can have this
-    /// too.
-    pub checker_error: Option<String>,
-    pub(crate) order_form: OrderForm,
-    /// What the history's demand still waits for, if it has one that has not ended.
-    pub owed: Option<crate::logs::Owed>,
-    /// The groups of messages, in the order of their names.
-    pub groups: Vec<crate::messaging::GroupCount>,
-    /// Where receivers skipped messages, against FIFO order.
-    pub gaps: crate::messaging::Gaps,
-}
-
-/// The form in which FIFO and causal order were judged.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum OrderForm {
-    #[default]
-    Strict,
-    GapsAllowed,
-    /// FIFO order allows gaps only between sessions, and causal order allows any.
-    Sessions,
-}
-
-/// Nodes that are down or not ready at the end of a run, and that no fault excuses.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct DownNodes {
-    /// For the name of each, the index of the op that began its last incarnation.
-    pub last_starts: BTreeMap<String, u64>,
-    /// The broken promises about deliveries, final reads and leaders that would have no violation if a fault had killed
-    /// them.
-    pub properties: Vec<String>,
-    /// For each node that has restarted and acknowledged a write since its latest crash: the time of that write, in ns.
-    pub back_since_ns: BTreeMap<String, u64>,
-}
-
-/// The steps of one witness, in its order.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TypedSteps {
-    steps: Vec<TypedStep>,
-    pub(crate) details: Details,
-    pub(crate) message_ids: BTreeMap<Message, String>,
-}
+use crate::verdict::{Step, Witness};
 
 /// What a witness says about a group of messages, or a test, an assertion or a program that has failed. Empty for all
 /// other witnesses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Details {
     /// The program's own words, as far as the witness quotes them.
     pub message: Option<String>,
@@ -89,21 +26,8 @@ pub struct Details {
     pub sender: Option<String>,
 }
 
-/// The meaning of a [`Step`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct TypedStep {
-    /// The op's index, as in the step.
-    pub index: u64,
-    /// What happened.
-    pub action: Action,
-    /// What the argument is about at this step.
-    pub subjects: Vec<Subject>,
-}
-
 /// The actor of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Actor<'a> {
     /// A client, by its number.
     Client(u64),
@@ -115,7 +39,6 @@ pub enum Actor<'a> {
 
 /// What happened in a step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Action {
     /// A node broadcast a message.
     Broadcasts(Message),
@@ -132,7 +55,6 @@ pub enum Action {
 
 /// Something that a witness mentions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Subject {
     /// A node, by its name, that may have no step of its own: one that lacks a message, or got a vote.
     Node(String),
@@ -146,52 +68,15 @@ pub enum Subject {
     Charge(u64),
 }
 
-impl TypedVerdict {
-    /// Why the run is inconclusive or has nothing to judge: one reason for each sentence of its outcome.
-    pub fn reasons(&self) -> &[Reason] {
-        &self.reasons
-    }
-
-    /// Every witness of the verdict, with its typed steps.
-    pub fn witnesses(&self) -> impl Iterator<Item = (&Witness, &TypedSteps)> {
-        self.verdict.properties.iter().flat_map(|property| &property.witnesses).zip(&self.steps)
-    }
-
-    /// The typed steps of one of the verdict's witnesses.
-    pub fn steps_of(&self, witness: &Witness) -> Option<&TypedSteps> {
-        // The witness itself is the quickest to find, and no other can be mistaken for it.
-        if let Some((_, steps)) = self.witnesses().find(|(known, _)| std::ptr::eq(*known, witness)) {
-            return Some(steps);
-        }
-        let is_it = |(known, _): &(&Witness, _)| known.steps == witness.steps && known.sentence == witness.sentence;
-        self.witnesses().find(is_it).map(|(_, steps)| steps)
-    }
-}
-
-impl TypedSteps {
-    /// Each step.
-    pub fn iter(&self) -> impl Iterator<Item = &TypedStep> {
-        self.steps.iter()
-    }
-
-    /// The failed test, assertion or program that the witness is about.
-    pub fn details(&self) -> &Details {
-        &self.details
-    }
-
-    /// The program's own id of each message in the witness, by its number. Empty if the program numbers its messages.
-    pub fn message_ids(&self) -> &BTreeMap<Message, String> {
-        &self.message_ids
-    }
-
-    /// What happened in the step with this op.
-    pub fn action(&self, index: u64) -> Action {
-        self.iter().find(|step| step.index == index).map(|step| step.action).unwrap_or_default()
+impl Witness {
+    /// The program's own id of each of the [`messages`](Self::messages). Empty if the program numbers them.
+    pub fn ids(&self) -> impl Iterator<Item = (Message, &str)> {
+        self.messages.iter().copied().zip(self.message_ids.iter().map(String::as_str))
     }
 
     /// The subjects of all steps.
     pub fn subjects(&self) -> impl Iterator<Item = &Subject> {
-        self.iter().flat_map(|step| &step.subjects)
+        self.steps.iter().flat_map(|step| &step.subjects)
     }
 
     /// The numbers of the subjects of one kind: `numbers(Subject::Term)`.
@@ -204,15 +89,14 @@ impl TypedSteps {
     }
 }
 
-impl FromIterator<TypedStep> for TypedSteps {
-    fn from_iter<I: IntoIterator<Item = TypedStep>>(steps: I) -> Self {
-        Self { steps: steps.into_iter().collect(), ..Self::default() }
+impl Step {
+    /// A step with its words, but without an action or subjects.
+    pub(crate) fn at(Moment { index, time }: Moment, process: String, what: String, fact: String) -> Self {
+        Self { index, time, process, what, fact, action: Action::Other, subjects: Vec::new() }
     }
-}
 
-impl TypedStep {
-    /// The typed step for an op, from the op alone.
-    pub fn of(op: &Op) -> Self {
+    /// The step for an op, with the action and the subject that the op alone shows.
+    pub fn of(op: &Op, process: String, what: String, fact: String) -> Self {
         let (action, subject) = match (op.process, &op.event) {
             (_, Event::Broadcast(message)) => (Action::Broadcasts(*message), None),
             (_, Event::Deliver { message, .. }) => (Action::Delivers(*message), None),
@@ -224,16 +108,9 @@ impl TypedStep {
             ),
             _ => (Action::Other, None),
         };
-        Self { index: op.index, action, subjects: subject.into_iter().collect() }
+        Self { index: op.index, time: op.time, process, what, fact, action, subjects: subject.into_iter().collect() }
     }
 
-    /// A step about which nothing is known yet.
-    pub(crate) fn at(index: u64) -> Self {
-        Self { index, action: Action::Other, subjects: Vec::new() }
-    }
-}
-
-impl Step {
     /// The client, node or nemesis that acted.
     pub fn actor(&self) -> Actor<'_> {
         match (self.process.as_str(), self.process.strip_prefix("client ").map(str::parse)) {

@@ -1,9 +1,19 @@
 //! The verdict: what a history proves about each property, with the few ops that prove each violation.
+//!
+//! Fields marked `#[serde(skip)]` are not in `verdict.json`, so they are empty in a verdict that was read from JSON.
+//! To get them, check the history again.
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use crate::header::Condition;
+use crate::logs::Owed;
+use crate::messaging::{Gaps, GroupCount};
+use crate::outage::Outage;
+use crate::reason::Reason;
 use crate::statistics::Statistics;
+use crate::steps::{Action, Details, Subject};
 
 /// The format version of `verdict.json`.
 pub const FORMAT: u32 = 1;
@@ -55,7 +65,7 @@ pub struct PropertyVerdict {
 }
 
 /// The proof of one violation.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Witness {
     /// One sentence in plain words that names the nodes and the messages.
     pub sentence: String,
@@ -72,6 +82,12 @@ pub struct Witness {
     /// The operations as intervals in time, in the order of their calls; empty if intervals prove nothing here.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bars: Vec<Bar>,
+    /// The program's own id of each of the `messages`; empty if the program numbers them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub message_ids: Vec<String>,
+    /// The group of messages, or the failed test, assertion or program, that the witness is about.
+    #[serde(skip)]
+    pub details: Details,
 }
 
 /// An operation as an interval, drawn as a bar.
@@ -106,6 +122,12 @@ pub struct Step {
     pub what: String,
     /// Why the op matters here: `n3 has not delivered m17 yet`.
     pub fact: String,
+    /// What happened, for programs.
+    #[serde(skip)]
+    pub action: Action,
+    /// What the argument is about at this step.
+    #[serde(skip)]
+    pub subjects: Vec<Subject>,
 }
 
 /// The outcome of the run as a whole.
@@ -117,13 +139,13 @@ pub enum Outcome {
     /// A promised property was violated. This wins over everything else.
     Violation,
     /// A promised property is unknown, the history is cut short, or a requested fault had no effect. Each reason is a
-    /// sentence; [`crate::steps::TypedVerdict::reasons`] has them as values.
+    /// sentence; [`Verdict::reasons`] has them as values.
     Inconclusive(Vec<String>),
     /// Nothing to judge: no operation was acknowledged and nothing was delivered.
     Nothing(String),
 }
 
-/// The whole of `verdict.json`.
+/// All that a history proves. `verdict.json` has the fields up to `statistics`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Verdict {
     /// [`FORMAT`].
@@ -142,6 +164,63 @@ pub struct Verdict {
     /// What clients measured: latencies, losses, availability.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub statistics: Option<Statistics>,
+    /// Why the run is inconclusive or has nothing to judge: one reason for each sentence of its outcome.
+    #[serde(skip)]
+    pub reasons: Vec<Reason>,
+    /// For a real system: the longest outage of each fault, and the longest without one; the longest first.
+    #[serde(skip)]
+    pub outages: Option<Vec<Outage>>,
+    /// How many ops record the effect of a fault, by its class and name.
+    #[serde(skip)]
+    pub effects: BTreeMap<(String, String), u64>,
+    /// Whether the first line is known to say all about the nodes: no op changes the members, or names a version.
+    #[serde(skip)]
+    pub has_fixed_nodes: bool,
+    /// The nodes that stayed down although they had to be up.
+    #[serde(skip)]
+    pub down: DownNodes,
+    /// Why a promise is unknown, if its checker failed or could not read a reply. A run with a violation can have this
+    /// too.
+    #[serde(skip)]
+    pub checker_error: Option<String>,
+    /// Selects the [`definition`](Self::definition) of FIFO and causal order.
+    #[serde(skip)]
+    pub(crate) order_form: OrderForm,
+    /// What the history's demand still waits for, if it has one that has not ended.
+    #[serde(skip)]
+    pub owed: Option<Owed>,
+    /// The groups of messages, in the order of their names.
+    #[serde(skip)]
+    pub groups: Vec<GroupCount>,
+    /// Where receivers skipped messages, against FIFO order.
+    #[serde(skip)]
+    pub gaps: Gaps,
+    /// The verdict of the tool that recorded the history, in words, if it differs. Only a caller that has that tool's
+    /// results can set this.
+    #[serde(skip)]
+    pub dissent: Option<String>,
+}
+
+/// The form in which FIFO and causal order were judged.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum OrderForm {
+    #[default]
+    Strict,
+    GapsAllowed,
+    /// FIFO order allows gaps only between sessions, and causal order allows any.
+    Sessions,
+}
+
+/// Nodes that are down or not ready at the end of a run, and that no fault excuses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DownNodes {
+    /// For the name of each, the index of the op that began its last incarnation.
+    pub last_starts: BTreeMap<String, u64>,
+    /// The broken promises about deliveries, final reads and leaders that would have no violation if a fault had killed
+    /// them.
+    pub properties: Vec<String>,
+    /// For each node that has restarted and acknowledged a write since its latest crash: the time of that write, in ns.
+    pub back_since_ns: BTreeMap<String, u64>,
 }
 
 /// The beginning of the reason for a run whose nodes were never ready.
@@ -204,10 +283,10 @@ pub struct Counts {
     /// Deliveries reported by nodes.
     pub deliveries: u64,
     /// Faults that had an effect, by name, in alphabetical order.
-    pub bites: std::collections::BTreeMap<String, u64>,
+    pub bites: BTreeMap<String, u64>,
     /// How long the service took to recover, by the fault's name.
     #[serde(default)]
-    pub recoveries: std::collections::BTreeMap<String, Recoveries>,
+    pub recoveries: BTreeMap<String, Recoveries>,
     /// Nodes that crashed because of a fault.
     pub crashed: u64,
     /// Whether the history ends before its `drained` line.

@@ -65,19 +65,18 @@ fn alarms(name: &str, count: u64) -> Result<u64> {
     let [mut held, mut little, mut undecided, mut red] = [0; 4];
     for (seed, system) in (1..=count).zip(systems.iter().cycle()) {
         let plan = storm_of(system, seed)?;
-        let judged = Trials::simulated(system).run_typed(&plan)?.judged;
-        let verdict = &judged.verdict;
+        let verdict = Trials::simulated(system).run(&plan)?.verdict;
         let wrong = undecided + red;
         match verdict.outcome {
             Outcome::Clean => held += 1,
             Outcome::Violation => red += 1,
-            Outcome::Inconclusive(_) if judged.reasons().iter().any(may_hide_a_violation) => undecided += 1,
+            Outcome::Inconclusive(_) if verdict.reasons.iter().any(may_hide_a_violation) => undecided += 1,
             _ => little += 1,
         }
         if undecided + red > wrong && wrong < 5 {
             let path = format!("{}/storm-{name}-{seed}.json", env!("CARGO_TARGET_TMPDIR"));
             std::fs::write(&path, plan.to_json())?;
-            println!("{}, {path}: {}", system.name(), closing(verdict).replace('\n', " "));
+            println!("{}, {path}: {}", system.name(), closing(&verdict).replace('\n', " "));
         }
     }
     println!("| {name} | {held} | {little} | {undecided} | {red} | {:.1} |", began.elapsed().as_secs_f64());

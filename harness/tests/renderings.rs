@@ -60,7 +60,7 @@ fn shown(bug: &'static BugEntry) -> Option<Shown> {
     let violations = violations(&verdict);
     let first = violations.first()?.0.property.clone();
     let violation = violations.into_iter().find(|(property, _)| property.property == bug.property)?;
-    let diagram = diagram(&history, violation).unwrap();
+    let diagram = diagram(&history, &verdict, violation).unwrap();
     Some(Shown { bug, first, witness: violation.1.clone(), diagram })
 }
 
@@ -220,7 +220,7 @@ fn compare_picture(file: &str, title: &str, run: &Path, property: &str) {
     let verdict = history.judge(&Options::default()).unwrap();
     let violation = violations(&verdict)[0];
     assert_eq!(violation.0.property, property);
-    let (witness, diagram) = (violation.1, diagram(&history, violation).unwrap());
+    let (witness, diagram) = (violation.1, diagram(&history, &verdict, violation).unwrap());
     let page = DrawnViolation { property, witness, diagram: &diagram }.drawn(0).into_string();
     let between = |text: &str, from: &str, to: &str| {
         text.split_once(from).and_then(|(_, rest)| rest.split_once(to)).expect(from).0.to_owned()

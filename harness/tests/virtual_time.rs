@@ -11,7 +11,7 @@ use temblor::runner::planted_bugs::violates;
 use temblor::runner::trial::Trials;
 use temblor::systems::launch::Launch;
 use temblor::systems::{Subject, System};
-use temblor_checkers::check::{check, check_typed};
+use temblor_checkers::check::check;
 use temblor_checkers::options::Options;
 use temblor_checkers::reason::Reason;
 use temblor_checkers::verdict::{Outcome, Verdict};
@@ -107,11 +107,10 @@ fn correct_algorithms_raise_no_alarm() {
         let case = Case::new(algorithm.name, algorithm.over, None);
         let proves = |seed| {
             let history = case.simulate(&case.plan(5, seed)).history;
-            let judged = check_typed(|| Ok(&history[..]), &Options::default()).unwrap();
-            let verdict = &judged.verdict;
+            let verdict = check(|| Ok(&history[..]), &Options::default()).unwrap();
             let is_quiet = match verdict.outcome {
                 Outcome::Clean | Outcome::Nothing(_) => true,
-                Outcome::Inconclusive(_) => judged.reasons().iter().all(is_hardly_tested),
+                Outcome::Inconclusive(_) => verdict.reasons.iter().all(is_hardly_tested),
                 Outcome::Violation => false,
             };
             assert!(is_quiet, "{} seed {seed}: {verdict:#?}", algorithm.name);

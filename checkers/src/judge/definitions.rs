@@ -1,9 +1,9 @@
 //! The definitions of properties in the form in which a history was judged.
 
-use crate::steps::{OrderForm, TypedVerdict};
 use crate::table::CHECKERS;
+use crate::verdict::{OrderForm, Verdict};
 
-impl TypedVerdict {
+impl Verdict {
     /// The definition of a built-in property. If the property has several forms, this is the form that was judged.
     pub fn definition(&self, property: &str) -> Option<&'static str> {
         Some(match (property, self.order_form) {

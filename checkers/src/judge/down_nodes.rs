@@ -12,9 +12,8 @@ use crate::header::Condition;
 use crate::ledger::Ledger;
 use crate::ledger::nodes::CrashRecovery;
 use crate::op::{Names, Node};
-use crate::steps::DownNodes;
 use crate::table::find;
-use crate::verdict::{Judgement, PropertyVerdict, Standing};
+use crate::verdict::{DownNodes, Judgement, PropertyVerdict, Standing};
 
 /// The liveness properties that oblige each correct node. Their checkers need only the ledger, so they can run again.
 const REQUIRE_EACH_NODE: [&str; 8] = [

@@ -5,9 +5,7 @@
 //! locates them, and so turns each proof into a witness. [`Findings`] is the state between the two readings.
 //!
 //! The judge ends by calling `collect`. Its caller then passes ops to `Findings::locate` for as long as `wants_more`
-//! holds, and finishes with `into_verdict` or `into_typed`.
-
-use std::collections::BTreeMap;
+//! holds, and finishes with `into_verdict`.
 
 use super::classification::classification;
 use super::coverage::shortfall;
@@ -22,34 +20,26 @@ use crate::latencies::statistics;
 use crate::ledger::Ledger;
 use crate::ledger::faults::RecordedFault;
 use crate::ledger::members::Members;
-use crate::logs::Owed;
-use crate::messaging::{Gaps, GroupCount, Subscriptions};
-use crate::options::FifoGaps;
-
+use crate::messaging::{Gaps, Subscriptions};
 use crate::op::{Event, Names, Node, Op, Process};
-use crate::outage::Outage;
+use crate::options::FifoGaps;
 use crate::proof::{CitedOpSearch, Proof};
 use crate::properties::recovers;
 use crate::property::HistoryEnd;
 use crate::reason::Reason;
-use crate::steps::{DownNodes, OrderForm, TypedVerdict};
 use crate::table::{CHECKERS, PropertyKind};
-use crate::verdict::{Counts, FORMAT, Standing, Verdict, with_disk};
+use crate::verdict::{Counts, FORMAT, OrderForm, Standing, Verdict, with_disk};
 
 /// The result of one reading of a history.
 pub struct Findings {
     /// The verdict, without witnesses.
     verdict: Verdict,
-    /// Why the run is inconclusive, or has nothing to judge.
-    reasons: Vec<Reason>,
     /// The proofs of all properties, in the order of the table.
     proofs: Vec<Proof>,
     /// For each proof, the index of its property in the verdict.
     property_indexes: Vec<usize>,
     /// All faults of the run, from which each witness picks its suspects.
     faults: Vec<RecordedFault>,
-    /// How many nemesis ops had an effect, by class and name.
-    effects: BTreeMap<(String, String), u64>,
     /// The search for the ops that the proofs refer to.
     search: CitedOpSearch,
     /// The members in the end.
@@ -58,20 +48,6 @@ pub struct Findings {
     members_so_far: Members,
     /// The kind of violation that the user's custom checker found. Its proof is the first.
     custom_shape: Option<String>,
-    /// When no node answered; `None` unless this is a real system.
-    outages: Option<Vec<Outage>>,
-    /// The nodes that stayed down, and the violations that this alone explains.
-    down: DownNodes,
-    /// Why the user's custom checker failed, if it did.
-    checker_error: Option<String>,
-    /// Which variant of FIFO and causal order was checked.
-    order_form: OrderForm,
-    /// How many messages each group had.
-    groups: Vec<GroupCount>,
-    /// The gaps that violate strict FIFO order.
-    gaps: Gaps,
-    /// What the demand still waits for, if the history ends in the middle of it.
-    owed: Option<Owed>,
 }
 
 impl Findings {
@@ -94,37 +70,14 @@ impl Findings {
     }
 
     /// The verdict. Witnesses leave out ops that no second reading has found.
-    pub fn into_verdict(self, names: &Names) -> Verdict {
-        self.into_typed(names).verdict
-    }
-
-    /// The verdict, together with the structured data behind its sentences.
-    pub(crate) fn into_typed(mut self, names: &Names) -> TypedVerdict {
-        // Each proof becomes a witness in words, and a list of steps from which diagrams are drawn.
-        let mut verdict = self.verdict;
-        let mut steps = Vec::new();
+    pub fn into_verdict(mut self, names: &Names) -> Verdict {
         let names = self.members.with_successors(names);
         for (proof, property_index) in self.proofs.into_iter().zip(self.property_indexes) {
-            let (mut witness, typed) = proof.into_witness(&self.faults, &self.members, &names);
+            let mut witness = proof.into_witness(&self.faults, &self.members, &names);
             witness.shape = self.custom_shape.take().unwrap_or(witness.shape);
-            verdict.properties[property_index].witnesses.push(witness);
-            steps.push(typed);
+            self.verdict.properties[property_index].witnesses.push(witness);
         }
-        TypedVerdict {
-            verdict,
-            steps,
-            reasons: self.reasons,
-            outages: self.outages,
-            effects: self.effects,
-            // Only the history's reader knows whether members or versions change, so `check.rs` overwrites this.
-            has_changing_nodes: true,
-            down: self.down,
-            checker_error: self.checker_error,
-            order_form: self.order_form,
-            groups: self.groups,
-            gaps: self.gaps,
-            owed: self.owed,
-        }
+        self.verdict
     }
 }
 
@@ -281,32 +234,34 @@ pub(super) fn collect(mut judge: Judge, processes: &[Node], names: &Names) -> Fi
     // The system's name in the verdict, such as `etcd (ext4 disks)`.
     let system = header.map(|header| with_disk(header.system, header.disk)).unwrap_or_default();
     let counts = Counts { recoveries: ledger.recovery.into_recoveries(), ..counts };
-    let verdict = Verdict { format: FORMAT, system, outcome, classification, properties, counts, statistics };
     let effects = ledger.faults.effects.ops.clone();
     // The search has to go as far as the longest wait of a delivery for its broadcast.
     let search = CitedOpSearch::of(&proofs, hold_back.longest_wait);
     let faults = ledger.faults.into_all();
     let members = ledger.members;
     let outages = ledger.guarantees.map(|_| ledger.outages.attributed(&faults, names));
-    Findings {
-        verdict,
+    let verdict = Verdict {
+        format: FORMAT,
+        system,
+        outcome,
+        classification,
+        properties,
+        counts,
+        statistics,
         reasons,
-        proofs,
-        property_indexes,
-        faults,
-        effects,
-        search,
-        members,
-        members_so_far,
-        custom_shape,
         outages,
+        effects,
+        // Only the history's reader knows this.
+        has_fixed_nodes: false,
         down,
         checker_error,
         order_form,
+        owed,
         groups: group_findings.counts,
         gaps,
-        owed,
-    }
+        dissent: None,
+    };
+    Findings { verdict, proofs, property_indexes, faults, search, members, members_so_far, custom_shape }
 }
 
 /// The members that get client requests.

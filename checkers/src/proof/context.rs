@@ -4,7 +4,7 @@
 //! separately, because their result outlasts them.
 
 use crate::faults::{CallHit, FaultKind};
-use crate::ledger::faults::{Moment, RecordedFault};
+use crate::ledger::faults::RecordedFault;
 use crate::ledger::members::Members;
 use crate::op::{Names, Node};
 use crate::text::shortened;
@@ -163,8 +163,7 @@ impl RecordedFault {
         };
         let fact = self.hit.as_ref().map_or(fact, call_fact);
 
-        let Moment { index, time } = self.began;
-        Step { index, time, process: "nemesis".to_owned(), what, fact }
+        Step::at(self.began, "nemesis".to_owned(), what, fact)
     }
 }
 

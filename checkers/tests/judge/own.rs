@@ -32,7 +32,7 @@ fn history(write: &str, last: &str) -> String {
 
 fn answered(history: &str, output: &str) -> Verdict {
     let ask = |_: &_, ops| Some(Answer::parse(output.as_bytes(), ops).unwrap_or_else(Answer::unknown));
-    check_with(|| Ok(history.as_bytes()), &Options::default(), ask).unwrap().verdict
+    check_with(|| Ok(history.as_bytes()), &Options::default(), ask).unwrap()
 }
 
 #[test]

@@ -412,7 +412,8 @@ proptest! {
             prop_assert_eq!(property.promised.is_some(), integrity);
         }
         let text = serde_json::to_string(&verdict).expect("a verdict is JSON");
-        prop_assert_eq!(serde_json::from_str::<Verdict>(&text).expect("and back"), verdict);
+        let read_back: Verdict = serde_json::from_str(&text).expect("and back");
+        prop_assert_eq!(serde_json::to_string(&read_back).expect("and again"), text);
     }
 
     #[test]

@@ -30,7 +30,7 @@ pub fn after(subject: Subject<'_>, cause: Cause) -> Value {
     let algorithm = subject.system.setting(Vec::new()).algorithm;
     let took = (1..=RUNS).filter_map(|seed| {
         let trial = trials.run(&plan(&algorithm, seed, cause)).expect("the plan runs");
-        new_leader(&trial.facts.history, cause)
+        new_leader(&trial.report.history, cause)
     });
     let mut took: Vec<f64> = took.collect();
     assert!(!took.is_empty(), "no new leader was ever elected");

@@ -45,9 +45,9 @@ impl Quiet {
     /// Runs the plan of this seed, and adds the result.
     fn add_run(&mut self, trials: &Trials<'_>, seed: u64) {
         let plan = varied(trials.executor(), trials.system, seed).expect("a bundled algorithm has plans");
-        let judged = trials.run_typed(&plan).expect("a drawn plan runs").judged;
-        let counts = &judged.verdict.counts;
-        let outcome = Tolerance::RUNS.apply(RunOutcome::of(&judged));
+        let verdict = trials.run(&plan).expect("a drawn plan runs").verdict;
+        let counts = &verdict.counts;
+        let outcome = Tolerance::RUNS.apply(RunOutcome::of(&verdict));
         if outcome == RunOutcome::Failed {
             self.alarms.push(seed);
         }

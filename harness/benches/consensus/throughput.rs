@@ -22,7 +22,7 @@ pub fn of(subject: Subject<'_>, nodes: u64, below: &Path) -> Value {
     let folder = tempfile::tempdir_in(below).expect("a temporary directory");
     let trials = Trials::on_processes(subject, folder.path());
     let trial = trials.run(&closed(subject.system.setting(Vec::new()).algorithm, nodes)).expect("the load runs");
-    let history = String::from_utf8(trial.facts.history).expect("a history is text");
+    let history = String::from_utf8(trial.report.history).expect("a history is text");
     let ops: Vec<Value> = history.lines().map(|line| serde_json::from_str(line).expect("a line is an op")).collect();
     let begun = ops.iter().find(|op| op["f"] == "broadcast" && op["type"] == "invoke").map_or(0, time);
     let (from, to) = (begun + WARM_US * 1_000, begun + LENGTH_US * 1_000);

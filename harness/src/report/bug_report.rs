@@ -32,7 +32,7 @@ pub(crate) fn markdown(
     let run_file = RunFile::read(folder);
     let (property, _) = violation;
     let name = &property.property;
-    let definition = history.definition(name);
+    let definition = verdict.definition(name);
     let promise = format!("{name}: {}", definition.unwrap_or("a property defined by the system's own checker"));
     let style = Style { charset: Charset::Ascii, colours: Colours::Without };
 
@@ -40,8 +40,11 @@ pub(crate) fn markdown(
         "temblor, a fault-injection test harness, found a violation of one of this system's guarantees.\n",
     );
     section(&mut text, "Expected behaviour", &wrap(&promise, 0));
-    section(&mut text, "What happened", &in_full(folder, history, violation, style)?);
-    let figures = summary::figures(&summary::with_named_faults(verdict, &history.effects()));
+    section(&mut text, "What happened", &in_full(folder, history, verdict, violation, style)?);
+    // A bug report gives the median times to recover, and not the longest outages.
+    let mut shown = summary::with_named_faults(verdict);
+    shown.outages = None;
+    let figures = summary::figures(&shown);
     let lines = settings(&run_file, &plan).into_iter().chain(started.iter().cloned()).chain(figures);
     section(&mut text, "Versions and settings", &Vec::from_iter(lines).join("\n"));
     let _ = write!(text, "\n## How often it reproduces\n{}\n", frequency(&run_file, Replays::read(folder)));

@@ -88,7 +88,7 @@ pub fn headline(property: &str, witness: &Witness, style: Style) -> String {
 
 /// One line for a violation that is not shown in full.
 pub fn folded_up(property: &str, witness: &Witness, style: Style) -> String {
-    let witness = MessageIds::of_sentence(witness).witness(witness);
+    let witness = MessageIds::of(witness).witness(witness);
     let follows = witness.consequence_of.as_ref().map_or(String::new(), |earlier| format!(" (because {earlier})"));
     lines(&format!("{property}: {}{follows}", witness.sentence), "  ", style, Paint::Plain)
 }

@@ -12,14 +12,12 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
 
 use serde_json::Value;
-use temblor_checkers::steps::TypedSteps;
 use temblor_checkers::verdict::Witness;
 
 use self::selection::{Importance, Selection};
 use crate::host::files::open_within;
 use crate::host::sort::StableSort;
 use crate::store::event_logs::reader::without_colours;
-use crate::store::history::History;
 use crate::store::logs;
 use crate::store::record::facts::RunFile;
 
@@ -90,19 +88,7 @@ impl Clock {
 }
 
 /// The lines of these nodes that say most about a witness, oldest first. Empty if the run has no wall-clock time.
-pub fn around(run: &Path, nodes: &[String], witness: &Witness) -> Vec<Logged> {
-    let steps = History::open(run).and_then(|history| history.steps_of(witness));
-    around_typed(run, nodes, witness, &steps.unwrap_or_default(), Focus::default())
-}
-
-/// Like [`around`], for a caller that already has the steps as data.
-pub(crate) fn around_typed(
-    run: &Path,
-    nodes: &[String],
-    witness: &Witness,
-    steps: &TypedSteps,
-    focus: Focus,
-) -> Vec<Logged> {
+pub(crate) fn around(run: &Path, nodes: &[String], witness: &Witness, focus: Focus) -> Vec<Logged> {
     let RunFile { run: Some(facts), system, .. } = RunFile::read(run) else { return Vec::new() };
     let Some(began_unix_ms) = facts.began_unix_ms else { return Vec::new() };
     // The main phase, with the workload and the faults, begins once the cluster has started.
@@ -113,7 +99,7 @@ pub(crate) fn around_typed(
     let mut all = Vec::new();
     for node in nodes {
         // There is no selection if the witness has no steps.
-        let Some(mut selection) = Selection::new(witness, steps, main_phase_ms, focus) else { break };
+        let Some(mut selection) = Selection::new(witness, main_phase_ms, focus) else { break };
         let was_wrong = facts.wrong_clocks.contains(node);
         let clock = Clock { began_unix_ms, was_wrong, zone_ms: None };
 
@@ -229,7 +215,7 @@ mod tests {
         std::fs::write(run.path().join("nodes/n1.store.log"), log).unwrap();
         let step = json!({ "index": 1, "time": 9_000_000_000_u64, "process": "client 1", "what": "", "fact": "" });
         let witness = serde_json::from_value(json!({ "sentence": "", "steps": [step], "messages": [], "shape": "" }));
-        let found = around(run.path(), &["n1".to_owned()], &witness.unwrap());
+        let found = around(run.path(), &["n1".to_owned()], &witness.unwrap(), Focus::default());
         let found: Vec<&str> = found.iter().map(|line| line.text.as_str()).collect();
         assert_eq!(found, ["lost leader at term 2", "ERROR peer 5 is away"]);
     }
@@ -253,13 +239,7 @@ mod tests {
         let witness = json!({ "sentence": "", "steps": [step], "messages": [], "shape": "" });
         let nodes = ["n1".to_owned()];
         let witness = serde_json::from_value(witness).unwrap();
-        let found = around_typed(
-            run.path(),
-            &nodes,
-            &witness,
-            &TypedSteps::default(),
-            Focus { begin_ns: Some(1_000_000_000), fault_ns: None },
-        );
+        let found = around(run.path(), &nodes, &witness, Focus { begin_ns: Some(1_000_000_000), fault_ns: None });
         let found: Vec<&str> = found.iter().map(|line| line.text.as_str()).collect();
         assert_eq!(found, ["truncating the log", "loading", "ERROR dial failed"]);
     }
@@ -275,7 +255,7 @@ mod tests {
         let step = |time: u64| json!({ "index": 1, "time": time, "process": "client 1", "what": "", "fact": "" });
         let witness =
             json!({ "sentence": "", "steps": [step(100_000_000), step(3_000_000_000)], "messages": [], "shape": "" });
-        let found = around(run.path(), &["n1".to_owned()], &serde_json::from_value(witness).unwrap());
+        let found = around(run.path(), &["n1".to_owned()], &serde_json::from_value(witness).unwrap(), Focus::default());
         let found: Vec<String> = found.iter().map(|line| format!("{} {}", line.time_ms, line.text)).collect();
         assert_eq!(found, ["120 ready", "1500 expired", "2000 granted"]);
     }
@@ -302,7 +282,7 @@ mod tests {
         let witness =
             json!({ "sentence": "", "steps": [step(1_500_000_000), step(4_000_000_000)], "messages": [], "shape": "" });
         let witness = serde_json::from_value(witness).unwrap();
-        let found = around(run.path(), &["n1".to_owned(), "n2".to_owned()], &witness);
+        let found = around(run.path(), &["n1".to_owned(), "n2".to_owned()], &witness, Focus::default());
         let found: Vec<String> =
             found.iter().map(|line| format!("{} {} {}", line.time_ms, line.node, line.text)).collect();
         assert_eq!(
@@ -312,7 +292,7 @@ mod tests {
         let error = json!({ "level": "error", "ts": "00:00:00.000", "msg": "torn record" });
         let start = ["loading", "listening", "joining", "ready"].map(|text| entry("00:00:00.500Z", text)).concat();
         write("nodes/n3.store.log", &format!("{error}\n{start}"));
-        let found = around(run.path(), &["n3".to_owned()], &witness);
+        let found = around(run.path(), &["n3".to_owned()], &witness, Focus::default());
         assert_eq!(found.iter().map(|line| &line.text).collect::<Vec<_>>(), ["torn record", "ready"]);
     }
 }

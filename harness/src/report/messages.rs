@@ -2,8 +2,7 @@
 //! skipped.
 
 use temblor_checkers::messaging::GroupCount;
-use temblor_checkers::steps::TypedVerdict;
-use temblor_checkers::verdict::Standing;
+use temblor_checkers::verdict::{Standing, Verdict};
 
 use crate::host::text::{clipped, counted, wrap};
 
@@ -13,8 +12,8 @@ const GROUPS_MAX: usize = 8;
 const NAME_WIDTH: usize = 40;
 
 /// The lines, each with its newline. Empty for a history without groups and gaps.
-pub(crate) fn text(typed: &TypedVerdict) -> String {
-    [groups(&typed.groups), gaps(typed)].into_iter().flatten().map(|line| wrap(&line, 2) + "\n").collect()
+pub(crate) fn text(verdict: &Verdict) -> String {
+    [groups(&verdict.groups), gaps(verdict)].into_iter().flatten().map(|line| wrap(&line, 2) + "\n").collect()
 }
 
 /// Lists the groups. Of many, the smallest are named, since a mistake in a pattern makes a small one.
@@ -39,10 +38,10 @@ fn groups(groups: &[GroupCount]) -> Option<String> {
 }
 
 /// Counts the gaps that violate a promised FIFO order. That property counts every delivery after a gap.
-fn gaps(typed: &TypedVerdict) -> Option<String> {
-    let fifo = typed.verdict.properties.iter().find(|property| property.property == "fifo-order")?;
-    (typed.gaps.count > 0 && fifo.standing == Standing::Promised && fifo.violations > 0).then(|| {
-        let lost = counted(typed.gaps.messages, "message", "messages");
-        format!("receivers skipped {lost} for good, in {}", counted(typed.gaps.count, "gap", "gaps"))
+fn gaps(verdict: &Verdict) -> Option<String> {
+    let fifo = verdict.properties.iter().find(|property| property.property == "fifo-order")?;
+    (verdict.gaps.count > 0 && fifo.standing == Standing::Promised && fifo.violations > 0).then(|| {
+        let lost = counted(verdict.gaps.messages, "message", "messages");
+        format!("receivers skipped {lost} for good, in {}", counted(verdict.gaps.count, "gap", "gaps"))
     })
 }

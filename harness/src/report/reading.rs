@@ -6,12 +6,12 @@ use serde_json::{Value, json};
 use temblor_checkers::verdict::Verdict;
 
 use crate::host::text::{harmless, wrap};
-use crate::report::verdict_json;
+use crate::report::verdict_json::DiagnosedVerdict;
 use crate::store::history::History;
 use crate::store::ranking::violations;
 
 /// The sentences on how a history was read; none for a history in temblor's format.
-pub(crate) fn sentences(history: &History) -> Vec<String> {
+pub(crate) fn sentences(history: &History, verdict: &Verdict) -> Vec<String> {
     if let Some(sentences) = history.log_reading() {
         return sentences.iter().map(|sentence| harmless(sentence)).collect();
     }
@@ -23,14 +23,14 @@ pub(crate) fn sentences(history: &History) -> Vec<String> {
         .into_iter()
         .chain(assumed)
         .chain(skipped)
-        .chain(history.differing_jepsen_verdict())
+        .chain(verdict.dissent.clone())
         .map(|sentence| harmless(&sentence))
         .collect()
 }
 
 /// The [`sentences`] as lines for a terminal.
-pub(crate) fn text(history: &History) -> String {
-    sentences(history).iter().map(|sentence| wrap(sentence, 2) + "\n").collect()
+pub(crate) fn text(history: &History, verdict: &Verdict) -> String {
+    sentences(history, verdict).iter().map(|sentence| wrap(sentence, 2) + "\n").collect()
 }
 
 /// The log lines behind the first witness of a verdict, for a terminal. They show whether the patterns mean what the
@@ -52,7 +52,7 @@ pub(crate) fn quoted_lines(history: &History, verdict: &Verdict) -> String {
 pub(crate) fn json(history: &History, verdict: &Verdict) -> Result<String> {
     let reading =
         history.reading().map(|reading| json!(reading)).or_else(|| Some(json!({ "logs": history.log_reading()? })));
-    let mut value = verdict_json::complete(history, verdict)?;
+    let mut value = serde_json::to_value(DiagnosedVerdict::new(history, verdict))?;
     let Some(reading) = reading else { return Ok(value.to_string()) };
 
     for witness in items(&mut value, "properties").flat_map(|property| items(property, "witnesses")) {
@@ -70,7 +70,7 @@ pub(crate) fn json(history: &History, verdict: &Verdict) -> Result<String> {
     }
 
     value["reading"] = reading;
-    if let Some(dissent) = history.differing_jepsen_verdict() {
+    if let Some(dissent) = verdict.dissent.clone() {
         value["reading"]["dissent"] = dissent.into();
     }
     Ok(value.to_string())

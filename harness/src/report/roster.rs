@@ -1,6 +1,7 @@
 //! Formats the [`Roster`] of a run: the nodes' roles, when they were not members, and which version each ran when.
 
 use anyhow::Result;
+use temblor_checkers::verdict::Verdict;
 
 use crate::host::text::{clipped, counted, harmless, listed, wrap};
 use crate::report::diagram::{Table, TableRow};
@@ -13,8 +14,8 @@ const PERIODS_MAX: usize = 4;
 const VERSION_MAX: usize = 200;
 
 /// Lines for a terminal about members and versions; empty if neither changed.
-pub(crate) fn text(history: &History) -> Result<String> {
-    let roster = history.roster()?;
+pub(crate) fn text(history: &History, verdict: &Verdict) -> Result<String> {
+    let roster = history.roster(verdict)?;
     let versions = ["old", "new"].into_iter().filter_map(|name| Some((name, roster.versions.get(name)?)));
     let mut lines =
         Vec::from_iter(versions.map(|(name, text)| format!("{name} version: {}", clipped(text, VERSION_MAX))));

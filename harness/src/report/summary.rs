@@ -7,12 +7,10 @@
 mod properties;
 mod witnesses;
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use temblor_checkers::copies;
 use temblor_checkers::isolation;
-use temblor_checkers::outage::Outage;
 use temblor_checkers::statistics::{Polled, Quantiles, Visibility};
 use temblor_checkers::verdict::{Counts, Judgement, Outcome, PropertyVerdict, Standing, Verdict};
 use temblor_workloads::faults::{FAULTS, FaultEntry};
@@ -28,34 +26,24 @@ const ORDERS: [&str; 4] = ["fifo-order", "causal-order", "total-order", "gap-fre
 /// With fewer requests, the time to recover is mostly the wait for the next one.
 const REQUESTS_MIN: u64 = 20;
 
-/// The whole verdict: a summary of the run, each property, the violations, and a closing line.
-pub fn verdict(verdict: &Verdict) -> String {
-    in_full(verdict, "", None, None)
-}
-
-/// Like [`verdict`]. `setup` has lines on the nodes, and `outages` the times during which a real system did not serve.
-/// `promises_line` is the line that the user could add to a description, to promise the properties that did not hold.
-pub(crate) fn in_full(
-    verdict: &Verdict,
-    setup: &str,
-    outages: Option<&[Outage]>,
-    promises_line: Option<&str>,
-) -> String {
+/// The whole verdict: a summary of the run, each property, the violations, and a closing line. `setup` has lines on the
+/// nodes. `promises_line` is the line that the user could add to a description, to promise what did not hold.
+pub(crate) fn in_full(verdict: &Verdict, setup: &str, promises_line: Option<&str>) -> String {
     let body =
         properties::all(verdict) + &how_to_require(verdict, promises_line) + &witnesses::of_each_property(verdict);
-    with_verdict_and_figures(verdict, setup, outages, &body)
+    with_verdict_and_figures(verdict, setup, &body)
 }
 
 /// The verdict at the end of a run: one line for what nobody promised, and only the first violation's witness.
-pub(crate) fn in_brief(verdict: &Verdict, setup: &str, outages: Option<&[Outage]>) -> String {
+pub(crate) fn in_brief(verdict: &Verdict, setup: &str) -> String {
     let body = properties::promised(verdict) + &witnesses::first(verdict);
-    with_verdict_and_figures(verdict, setup, outages, &body)
+    with_verdict_and_figures(verdict, setup, &body)
 }
 
 /// Puts the verdict and the run's figures above `body`.
-fn with_verdict_and_figures(verdict: &Verdict, setup: &str, outages: Option<&[Outage]>, body: &str) -> String {
+fn with_verdict_and_figures(verdict: &Verdict, setup: &str, body: &str) -> String {
     let mut text = setup.to_owned();
-    for figure in figures_with(verdict, outages) {
+    for figure in figures(verdict) {
         push_line(&mut text, &figure);
     }
     verdict_first(&closing(verdict), &format!("{text}\n{body}"))
@@ -85,18 +73,13 @@ pub(crate) fn unpromised(verdict: &Verdict) -> Vec<&str> {
 
 /// The run in figures: requests, faults, recovery, and what became of the clients' data.
 pub fn figures(verdict: &Verdict) -> Vec<String> {
-    figures_with(verdict, None)
-}
-
-/// Like [`figures`], with the times during which a real system did not serve.
-pub(crate) fn figures_with(verdict: &Verdict, outages: Option<&[Outage]>) -> Vec<String> {
     let mut figures = Vec::from_iter(activity_line(verdict));
     figures.push(effective_faults_line(&verdict.counts));
     if let Some(profile) = verdict.disk_profile() {
         figures.push(format!("disks: served by temblor, with the guarantees of {profile}"));
     }
 
-    match outages {
+    match &verdict.outages {
         Some(outages) if verdict.counts.invoked > 0 => figures.extend(super::outages::figures(outages)),
         _ => figures.extend(recovery_line(&verdict.counts)),
     }
@@ -251,12 +234,12 @@ fn request_counts(counts: &Counts) -> String {
 }
 
 /// A copy of the verdict for display. The stored one counts the faults that took effect by class, such as `disk`. The
-/// copy moves some of them to their own names, such as `power-failure`. `effects` has the counts by class and name.
-pub(crate) fn with_named_faults(verdict: &Verdict, effects: &BTreeMap<(String, String), u64>) -> Verdict {
+/// copy moves some of them to their own names, such as `power-failure`.
+pub(crate) fn with_named_faults(verdict: &Verdict) -> Verdict {
     let mut shown = verdict.clone();
     let effective_faults = &mut shown.counts.bites;
     for fault in FAULTS.iter().filter(|fault| has_own_count(fault)) {
-        let own_count = effects.get(&(fault.class.to_owned(), fault.name.to_owned()));
+        let own_count = verdict.effects.get(&(fault.class.to_owned(), fault.name.to_owned()));
         if let Some((own_count, class_count)) = own_count.zip(effective_faults.get_mut(fault.class)) {
             *class_count = class_count.saturating_sub(*own_count);
             *effective_faults.entry(fault.name.to_owned()).or_default() += own_count;

@@ -1,33 +1,28 @@
-//! Formats a verdict as JSON, for `verdict.json` and `--json`. It adds keys that [`Verdict`] lacks, because that is a
-//! public type that can't get new fields.
+//! Formats a verdict as JSON, for `verdict.json` and `--json`.
 
-use anyhow::Result;
+use serde::Serialize;
 use serde_json::Value;
 use temblor_checkers::verdict::Verdict;
 
 use super::violations::{diagnosis_json, violations};
 use crate::store::history::History;
 
-/// The latest verdict on a history, with the program's own ids of messages, and the diagnosis of its first violation.
-pub(crate) fn complete(history: &History, verdict: &Verdict) -> Result<Value> {
-    let mut json = serde_json::to_value(verdict)?;
-    for (property_at, property) in verdict.properties.iter().enumerate() {
-        for (witness_at, witness) in property.witnesses.iter().enumerate() {
-            let steps = history.steps_of(witness)?;
-            let ids: Option<Vec<String>> =
-                witness.messages.iter().map(|number| steps.message_ids().get(number).cloned()).collect();
-            if let Some(ids) = ids.filter(|ids| !ids.is_empty()) {
-                json["properties"][property_at]["witnesses"][witness_at]["message_ids"] = ids.into();
-            }
-        }
-    }
+/// A verdict with the diagnosis of its first violation. The checker can't diagnose, since it sees only the history.
+#[derive(Serialize)]
+pub(crate) struct DiagnosedVerdict<'a> {
+    #[serde(flatten)]
+    verdict: &'a Verdict,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    diagnosis: Option<Value>,
+}
 
-    // A damaged trace must not cost the verdict. `explain` reports that error.
-    if let Some(first) = violations(verdict).first()
-        && history.has_times()
-        && let Ok(diagnosis) = diagnosis_json(history, *first)
-    {
-        json["diagnosis"] = diagnosis;
+impl<'a> DiagnosedVerdict<'a> {
+    pub(crate) fn new(history: &History, verdict: &'a Verdict) -> Self {
+        let diagnosis = match violations(verdict).first() {
+            // A damaged trace must not cost the verdict. `explain` reports that error.
+            Some(first) if history.has_times() => diagnosis_json(history, verdict, *first).ok(),
+            _ => None,
+        };
+        Self { verdict, diagnosis }
     }
-    Ok(json)
 }

@@ -11,7 +11,6 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use temblor_checkers::options::Options;
-use temblor_checkers::steps::TypedSteps;
 use temblor_checkers::verdict::{Verdict, Witness};
 
 use crate::host::terminal::Paint;
@@ -19,7 +18,6 @@ use crate::host::text::{clipped, columns, folded, harmless, wrap};
 use crate::report::diagram::diagnosis::{Control, Diagnosis, Observations};
 use crate::report::diagram::evidence::{self, HistoryExcerpt};
 use crate::report::diagram::frames::{self, Frames, Sought};
-use crate::report::diagram::message_ids::MessageIds;
 use crate::report::diagram::text::{Style, WIDTH};
 use crate::report::diagram::traffic::Traffic;
 use crate::report::diagram::{self, Diagram, DiagramInputs, calls, messages_of, served};
@@ -48,15 +46,21 @@ const ERROR_ROWS: usize = 3;
 pub fn first(path: &Path, style: Style) -> Result<Option<String>> {
     let history = History::open(path)?;
     let verdict = history.judge(&Options::default())?;
-    violations(&verdict).first().map(|violation| in_full(path, &history, *violation, style)).transpose()
+    violations(&verdict).first().map(|violation| in_full(path, &history, &verdict, *violation, style)).transpose()
 }
 
 /// Everything about a violation, as text, with the logs in the folder `run`.
 ///
 /// # Errors
 /// The history or its trace can't be read.
-pub fn in_full(run: &Path, history: &History, (property, witness): Violation<'_>, style: Style) -> Result<String> {
-    let diagram = diagram(history, (property, witness))?;
+pub fn in_full(
+    run: &Path,
+    history: &History,
+    verdict: &Verdict,
+    (property, witness): Violation<'_>,
+    style: Style,
+) -> Result<String> {
+    let diagram = diagram(history, verdict, (property, witness))?;
     // An archive has been unpacked elsewhere.
     let run = match history.folder() {
         Some(unpacked) if is_archive(run) => unpacked,
@@ -83,15 +87,10 @@ pub(crate) fn selected_lines(
     witness: &Witness,
     diagram: &Diagram,
 ) -> Result<Vec<Logged>> {
-    // The meaning of each step as data, where the witness has only a sentence.
-    let steps = history.steps_of(witness)?;
-    // Don't search the logs for temblor's numbers of messages if the system has ids of its own for them.
-    let has_numbers = steps.message_ids().is_empty();
-    let sought = if has_numbers { witness } else { &Witness { messages: Vec::new(), ..witness.clone() } };
     // The diagnosis has the interval of the likeliest fault.
     let fault_ns = diagram.cluster.diagnosis_text.as_ref().and_then(|diagnosis| diagnosis.fault_ns);
     let focus = Focus { begin_ns: diagram.begin_ns(), fault_ns };
-    Ok(log_excerpt::around_typed(run, &history.nodes()?, sought, &steps, focus))
+    Ok(log_excerpt::around(run, &history.nodes()?, witness, focus))
 }
 
 /// What faults did to the remote calls in the first witness of a run, without the last full stops.
@@ -104,8 +103,7 @@ pub(crate) fn hit_calls(run: &Path, verdict: &Verdict) -> Result<Vec<String>> {
     let Some((_, witness)) = violations(verdict).first().copied() else { return Ok(Vec::new()) };
 
     let history = History::open(run)?;
-    // The checker's data on the steps would take another check of the history, and faults can be described without.
-    let excerpt = evidence::read_typed(history.bytes()?, witness, TypedSteps::default())?;
+    let excerpt = evidence::read(history.bytes()?, witness)?;
     // With an empty list of blamed faults, only those that are steps of the witness are described.
     Ok(calls::sentences(&calls::shown(witness, &excerpt, &[])))
 }
@@ -182,10 +180,10 @@ fn format_logged(lines: &[Logged], style: Style) -> String {
 ///
 /// # Errors
 /// The history or its trace can't be read.
-pub fn diagram(history: &History, (property, witness): Violation<'_>) -> Result<Diagram> {
+pub fn diagram(history: &History, verdict: &Verdict, (property, witness): Violation<'_>) -> Result<Diagram> {
     // Diagnose first, with what shrinking has found, so that the drawing shows the faults that the text blames.
-    let mut data = ViolationData::read(history, (property, witness))?;
-    let diagnosis = data.diagnose(history, history.shrunk(witness))?;
+    let mut data = ViolationData::read(history, verdict, (property, witness))?;
+    let diagnosis = data.diagnose(history, data.shrunk(history))?;
     if let Some(traffic) = &mut data.traffic {
         traffic.blame(diagnosis.blamed_suspects().iter().map(|suspect| suspect.id).collect());
     }
@@ -195,8 +193,8 @@ pub fn diagram(history: &History, (property, witness): Violation<'_>) -> Result<
     // system's own ids for messages, and the definition of the property.
     served::add(&mut diagram, witness, BufReader::new(history.bytes()?)).with_context(|| history.failed())?;
     diagram.file_lines = history.lines(&witness.steps.iter().map(|step| step.index).collect::<Vec<_>>())?;
-    diagram.use_ids(data.ids);
-    diagram.cluster.guarantee = history.definition(&property.property);
+    diagram.use_ids(data.excerpt.ids);
+    diagram.cluster.guarantee = verdict.definition(&property.property);
     if !history.has_times() {
         diagram.cluster.times = diagram::Times::OrderOnly;
         diagram.cluster.diagnosis_text = None;
@@ -211,25 +209,29 @@ pub fn diagram(history: &History, (property, witness): Violation<'_>) -> Result<
 }
 
 /// The suspects of a violation by its run alone, whatever shrinking has found since.
-pub(crate) fn diagnosis(history: &History, violation: Violation<'_>) -> Result<Diagnosis> {
-    ViolationData::read(history, violation)?.diagnose(history, None)
+pub(crate) fn diagnosis(history: &History, verdict: &Verdict, violation: Violation<'_>) -> Result<Diagnosis> {
+    ViolationData::read(history, verdict, violation)?.diagnose(history, None)
 }
 
 /// The diagnosis that the explanation of a violation opens with, as JSON.
-pub(crate) fn diagnosis_json(history: &History, (property, witness): Violation<'_>) -> Result<serde_json::Value> {
-    let data = ViolationData::read(history, (property, witness))?;
-    Ok(data.diagnose(history, history.shrunk(witness))?.to_json(&property.property, &data.excerpt))
+pub(crate) fn diagnosis_json(
+    history: &History,
+    verdict: &Verdict,
+    (property, witness): Violation<'_>,
+) -> Result<serde_json::Value> {
+    let data = ViolationData::read(history, verdict, (property, witness))?;
+    Ok(data.diagnose(history, data.shrunk(history))?.to_json(&property.property, &data.excerpt))
 }
 
 /// What the files of a run say about one violation.
 struct ViolationData<'a> {
     violation: Violation<'a>,
+    /// The verdict's first violation, if it has the same witness. Only that one is shrunk, and gets a control.
+    first: Option<Violation<'a>>,
     /// The roles of the nodes, and when they were members.
     roster: &'a Roster,
     /// The ops and faults around the witness.
     excerpt: HistoryExcerpt,
-    /// The ids by which the system itself names the messages.
-    ids: MessageIds,
     /// The frames that carried the witness's messages.
     frames: Frames,
     /// The totals of each link, if no such frames are known.
@@ -237,17 +239,33 @@ struct ViolationData<'a> {
 }
 
 impl<'a> ViolationData<'a> {
-    fn read(history: &'a History, violation: Violation<'a>) -> Result<Self> {
+    fn read(history: &'a History, verdict: &'a Verdict, violation: Violation<'a>) -> Result<Self> {
         let (property, witness) = violation;
-        let steps = history.steps_of(witness)?;
-        let (excerpt, ids) =
-            evidence::read_with_ids(history.bytes()?, witness, steps).with_context(|| history.failed())?;
+        let first = violations(verdict).first().copied().filter(|(_, first)| *first == witness);
+        let excerpt = evidence::read(history.bytes()?, witness).with_context(|| history.failed())?;
 
         // If no frame names a message of the witness, fall back on the totals of each link, except for a crash.
         let frames = frames(history, witness, &excerpt)?;
         let has_no_frames = frames.arrived.is_empty() && frames.lost.is_empty() && property.property != "survives";
-        let traffic = if has_no_frames { traffic(history, witness, &excerpt)? } else { None };
-        Ok(Self { violation, roster: history.roster()?, excerpt, ids, frames, traffic })
+        let roster = history.roster(verdict)?;
+        let traffic = if has_no_frames { traffic(history, roster, witness, &excerpt)? } else { None };
+        Ok(Self { violation, first, roster, excerpt, frames, traffic })
+    }
+
+    /// The result of shrinking the run's plan.
+    fn shrunk(&self, history: &History) -> Option<Shrunk> {
+        let (property, _) = self.first?;
+        Shrunk::read(history.folder()?, &property.property)
+    }
+
+    /// What is known about the run's plan without its faults.
+    fn control(&self, history: &History) -> Control {
+        match history.folder() {
+            Some(folder) if self.first.is_some() && folder.join("plan.json").is_file() => {
+                Replays::control_in(folder).map_or(Control::Untried, Control::Measured)
+            }
+            _ => Control::Impossible,
+        }
     }
 
     fn inputs(&self) -> DiagramInputs<'_> {
@@ -270,26 +288,15 @@ impl<'a> ViolationData<'a> {
 
         let (_, witness) = self.violation;
         let observations = Observations::read(history.bytes()?, witness).with_context(|| history.failed())?;
-        Ok(Diagnosis::new(self.inputs(), &observations, shrunk).with_control(control(history, witness)))
+        Ok(Diagnosis::new(self.inputs(), &observations, shrunk).with_control(self.control(history)))
     }
-}
-
-/// What is known about the plan of a history without its faults. Only the first violation gets a control.
-fn control(history: &History, witness: &Witness) -> Control {
-    let Some(folder) = history.folder().filter(|folder| folder.join("plan.json").is_file()) else {
-        return Control::Impossible;
-    };
-    if !history.is_first_violation(witness) {
-        return Control::Impossible;
-    }
-    Replays::control_in(folder).map_or(Control::Untried, Control::Measured)
 }
 
 /// The traffic between the steps of a witness, if there is a trace.
-fn traffic(history: &History, witness: &Witness, excerpt: &HistoryExcerpt) -> Result<Option<Traffic>> {
+fn traffic(history: &History, roster: &Roster, witness: &Witness, excerpt: &HistoryExcerpt) -> Result<Option<Traffic>> {
     let (Some(path), Some(traffic)) = (history.trace(), Traffic::of(witness, excerpt)) else { return Ok(None) };
     // Include the traffic of backends: the nodes that get no client requests.
-    let traffic = traffic.with_backends(history.roster()?, excerpt);
+    let traffic = traffic.with_backends(roster, excerpt);
     read_traffic(path, traffic, witness, excerpt).with_context(|| format!("failed to read {}", path.display()))
 }
 
@@ -351,5 +358,5 @@ fn read_frames(trace: &Path, sought: &Sought, excerpt: &HistoryExcerpt) -> io::R
 pub fn first_as_mermaid(history: &History) -> Result<Option<String>> {
     let verdict = history.judge(&Options::default())?;
     let Some(violation) = violations(&verdict).first().copied() else { return Ok(None) };
-    Ok(Some(mermaid(&violation.1.sentence, &diagram(history, violation)?)))
+    Ok(Some(mermaid(&violation.1.sentence, &diagram(history, &verdict, violation)?)))
 }

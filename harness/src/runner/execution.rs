@@ -2,8 +2,8 @@
 //! `plan.json`, `run.json` (how the run was started, and what was measured), `verdict.json` and, for a violation, a
 //! report.
 //!
-//! A command calls [`open`] and then [`execute`]. That completes the specification in `execute_capturing`, and runs and
-//! judges it in `execute_as_is`. `bound_ms` is the time that the system has to settle after the heal.
+//! A command calls [`open`] and then [`execute`]. That completes the specification, and runs and judges it in
+//! `execute_as_is`. `bound_ms` is the time that the system has to settle after the heal.
 
 use std::borrow::Cow;
 use std::path::Path;
@@ -12,7 +12,6 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 use temblor_checkers::header::Header;
 use temblor_checkers::options::Options;
-use temblor_checkers::steps::TypedVerdict;
 use temblor_checkers::verdict::Verdict;
 use temblor_workloads::plan::{Plan, TIME_MAX_US};
 use tokio::task::LocalSet;
@@ -22,14 +21,14 @@ use crate::config::node_command::NodeCommand;
 use crate::config::options::Executor;
 use crate::executor;
 use crate::executor::processes::{
-    Capture, Continuation, Ending, Interrupts, RunEnd, Setup, provide_descriptors, provide_least,
+    Capture, Continuation, Ending, Interrupts, Setup, provide_descriptors, provide_least,
 };
 use crate::executor::virtual_time::{self, Lockstep};
 use crate::host::exit::{Exit, UsageError};
 use crate::host::info;
 use crate::report::html;
 use crate::report::html::run::REPORT;
-use crate::report::verdict_json;
+use crate::report::verdict_json::DiagnosedVerdict;
 use crate::run::coverage::behaviours::Observed;
 use crate::runner::host_limits;
 use crate::store::checker::Program;
@@ -70,19 +69,7 @@ pub struct RunSpec<'a> {
     pub options: &'a Options,
 }
 
-/// The result of a run.
-pub struct Execution {
-    /// The run folder.
-    pub folder: RunFolder,
-    /// How the run ended.
-    pub ended: RunEnd,
-    /// The verdict on the history.
-    pub verdict: Verdict,
-    /// Files that temblor could not write; the verdict does not depend on them.
-    pub failures: Vec<anyhow::Error>,
-}
-
-/// A run that this process has just made. [`Execution`] is its public form.
+/// A run that this process has just made.
 pub(crate) struct ExecutedRun {
     pub record: RunRecord,
     /// Whether the run ended before the system had settled after its faults.
@@ -141,16 +128,11 @@ pub fn open_as(spec: &RunSpec<'_>, make: impl FnOnce() -> Result<RunFolder>) -> 
     Ok(folder)
 }
 
-/// Executes a run. The caller reports the result.
+/// Executes a run. The caller reports the result. With a `capture`, it keeps copies of a node's disk.
 ///
 /// # Errors
 /// The run could not begin, or left no history that can be judged.
-pub async fn execute(spec: &RunSpec<'_>, folder: RunFolder, interrupts: &Interrupts) -> Result<Execution> {
-    execute_capturing(spec, folder, interrupts, None).await.map(Execution::from)
-}
-
-/// Like [`execute`], with a typed result. With a `capture`, it keeps copies of a node's disk.
-pub(crate) async fn execute_capturing(
+pub(crate) async fn execute(
     spec: &RunSpec<'_>,
     folder: RunFolder,
     interrupts: &Interrupts,
@@ -219,8 +201,8 @@ pub(crate) async fn execute_continued(
         RunFile { run: Some(ending.facts.clone()), ..run_file(spec)? }.write(&folder)?;
     }
 
-    let judged = History::open(folder.path())?.judge_typed(options)?;
-    Ok(ExecutedRun::new(folder, judged, ending))
+    let verdict = History::open(folder.path())?.judge(options)?;
+    Ok(ExecutedRun::new(folder, verdict, ending))
 }
 
 /// Adds the files that the folder of a [continued](execute_continued) run lacks.
@@ -230,12 +212,12 @@ pub(crate) fn complete(spec: &RunSpec<'_>, ExecutedRun { record, notes, .. }: &E
     let file = RunFile {
         run: Some(record.facts().clone()),
         notes: Some(notes.clone()),
-        reasons: record.judged.reasons().to_vec(),
+        reasons: record.verdict.reasons.clone(),
         ..run_file(spec)?
     };
     file.write(folder)?;
 
-    let history = History::open(folder.path())?.with_verdict(&record.judged);
+    let history = History::open(folder.path())?;
     write_verdict(folder, &history, record.verdict())?;
     write_page(folder, &history, record.verdict())
 }
@@ -254,7 +236,7 @@ pub(crate) fn header(RunSpec { system, launch, plan, options, executor, .. }: &R
 fn write_verdict(folder: &RunFolder, history: &History, verdict: &Verdict) -> Result<()> {
     folder.write(
         "verdict.json",
-        (serde_json::to_string_pretty(&verdict_json::complete(history, verdict)?)? + "\n").as_bytes(),
+        (serde_json::to_string_pretty(&DiagnosedVerdict::new(history, verdict))? + "\n").as_bytes(),
     )
 }
 
@@ -312,12 +294,11 @@ async fn execute_as_is(
     file.notes = Some(ended.notes.clone());
     let mut saved = file.write(&folder);
     let history = History::open(folder.path())?;
-    let judged = history.judge_typed(options)?;
-    let verdict = &judged.verdict;
+    let verdict = history.judge(options)?;
     // If a node crashed in lockstep, which violates `survives`, rule out a full disk. Virtual time doesn't tell when
     // the disk filled up, and a node that meets a full disk usually exits.
     if executor == Executor::Lockstep
-        && violations(verdict).first().is_some_and(|(first, _)| first.property == "survives")
+        && violations(&verdict).first().is_some_and(|(first, _)| first.property == "survives")
     {
         free_space.check();
         free_space.check_logs();
@@ -327,20 +308,20 @@ async fn execute_as_is(
     // failed if the checker counts at least half as acknowledged: the note also counts the requests by which temblor
     // waits for a node.
     let refuted_note = ended.error_note.take_if(|_| 2 * verdict.counts.acknowledged >= verdict.counts.invoked);
-    if refuted_note.is_some() || judged.outages.is_some() || !judged.reasons().is_empty() {
+    if refuted_note.is_some() || verdict.outages.is_some() || !verdict.reasons.is_empty() {
         ended.notes.retain(|note| Some(note) != refuted_note.as_ref());
-        ended.facts.outages.clone_from(&judged.outages);
+        ended.facts.outages.clone_from(&verdict.outages);
         file.run = Some(ended.facts.clone());
         file.notes = Some(ended.notes.clone());
-        file.reasons = judged.reasons().to_vec();
+        file.reasons.clone_from(&verdict.reasons);
         saved = saved.and_then(|()| file.write(&folder));
     }
-    if let (Some(watch), Exit::Clean | Exit::Violation) = (watch, Exit::from(verdict)) {
+    if let (Some(watch), Exit::Clean | Exit::Violation) = (watch, Exit::from(&verdict)) {
         // It is a usage error if no node has opened a file of `--bin`.
-        watch.check(verdict)?;
+        watch.check(&verdict)?;
     }
-    let failures = finish_folder(spec, &folder, &history, verdict);
-    let mut run = ExecutedRun::new(folder, judged, ended);
+    let failures = finish_folder(spec, &folder, &history, &verdict);
+    let mut run = ExecutedRun::new(folder, verdict, ended);
     run.failures.extend(saved.err().into_iter().chain(failures));
     Ok(run)
 }
@@ -373,40 +354,23 @@ fn finish_folder(spec: &RunSpec<'_>, folder: &RunFolder, history: &History, verd
 }
 
 impl ExecutedRun {
-    pub fn new(folder: RunFolder, judged: TypedVerdict, ending: Ending) -> Self {
+    pub fn new(folder: RunFolder, verdict: Verdict, ending: Ending) -> Self {
         let Ending { is_aborted, notes, facts, observed, failure, error_note: _ } = ending;
-        let record = RunRecord::new(folder, judged, facts);
+        let record = RunRecord::new(folder, verdict, facts);
         Self { record, is_aborted, notes, observed, failures: Vec::from_iter(failure) }
     }
 
-    pub fn exit(&self) -> Exit {
-        exit(self.record.verdict(), &self.failures, self.is_aborted)
-    }
-}
-
-impl From<ExecutedRun> for Execution {
-    fn from(ExecutedRun { record, is_aborted, notes, observed, failures }: ExecutedRun) -> Self {
-        let ended = Ending { is_aborted, notes, facts: record.facts().clone(), observed, ..Ending::default() }.into();
-        Self { folder: record.folder, ended, verdict: record.judged.verdict, failures }
-    }
-}
-
-impl Execution {
     /// The exit code that the run calls for.
     pub fn exit(&self) -> Exit {
-        exit(&self.verdict, &self.failures, self.ended.aborted)
+        let mut exit = Exit::from(self.record.verdict());
+        if !self.failures.is_empty() {
+            exit = exit.worst(Exit::Failed);
+        }
+        if self.is_aborted {
+            exit = exit.worst(Exit::Inconclusive);
+        }
+        exit
     }
-}
-
-fn exit(verdict: &Verdict, failures: &[anyhow::Error], is_aborted: bool) -> Exit {
-    let mut exit = Exit::from(verdict);
-    if !failures.is_empty() {
-        exit = exit.worst(Exit::Failed);
-    }
-    if is_aborted {
-        exit = exit.worst(Exit::Inconclusive);
-    }
-    exit
 }
 
 /// The nodes of a run in lockstep.

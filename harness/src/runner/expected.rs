@@ -11,8 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
 
-use temblor_checkers::steps::TypedVerdict;
-use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing, Witness};
+use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing, Verdict, Witness};
 use temblor_workloads::plan::{Plan, Selection};
 
 use super::engine::cause::{Cause, without_suite};
@@ -56,10 +55,9 @@ impl SplitViolations<'_> {
 }
 
 /// Divides the violations of the run in this folder into expected ones and others.
-pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], judged: &'v TypedVerdict, run: &Path) -> SplitViolations<'v> {
-    let verdict = &judged.verdict;
+pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], verdict: &'v Verdict, run: &Path) -> SplitViolations<'v> {
     let mut sorted = SplitViolations {
-        undecided: undecided_reason(judged),
+        undecided: undecided_reason(verdict),
         expected_counts: expected.iter().map(|entry| (entry.label(), 0)).collect(),
         others: violations(verdict),
     };
@@ -74,7 +72,7 @@ pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], judged: &'v TypedVerdict, 
     // its caller has already left out the entries of other variants.
     let selection = if expected.iter().any(|entry| entry.variant.is_some()) { selection_in(run) } else { None };
 
-    let mut outage = ExpectedOutage::new(judged);
+    let mut outage = ExpectedOutage::new(verdict);
     for entry in expected.iter().filter(|entry| selection.as_ref().is_none_or(|selection| entry.fits(selection))) {
         // An entry with `log` only matches violations that end after that text was logged.
         let logged_ns = entry.log.as_ref().map_or(Some(0), |text| first_logged_ns(&run.join("nodes"), text));
@@ -101,9 +99,9 @@ pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], judged: &'v TypedVerdict, 
 }
 
 /// What a failed checker, the tests or the assertions have left undecided.
-fn undecided_reason(judged: &TypedVerdict) -> Option<&str> {
-    let mut open = judged.verdict.properties.iter().filter(|property| may_be_undecided(property));
-    judged.checker_error.as_deref().or_else(|| open.find_map(|property| property.reason.as_deref()))
+fn undecided_reason(verdict: &Verdict) -> Option<&str> {
+    let mut open = verdict.properties.iter().filter(|property| may_be_undecided(property));
+    verdict.checker_error.as_deref().or_else(|| open.find_map(|property| property.reason.as_deref()))
 }
 
 /// Whether this is the verdict on the user's tests or assertions, and its `reason` may name unfinished checks.
@@ -139,7 +137,7 @@ fn matches_entry(
 
 /// The time for which expected failures have kept nodes down.
 struct ExpectedOutage<'v> {
-    judged: &'v TypedVerdict,
+    verdict: &'v Verdict,
     /// When the first node went down; `u64::MAX` if none did.
     down_ns: u64,
     /// When the last node served again; `u64::MAX` if one never did.
@@ -151,16 +149,16 @@ struct ExpectedOutage<'v> {
 }
 
 impl<'v> ExpectedOutage<'v> {
-    fn new(judged: &'v TypedVerdict) -> Self {
+    fn new(verdict: &'v Verdict) -> Self {
         // `last_starts` has the nodes that are down or not ready at the end, and that no fault excuses.
-        let unexplained = judged.down.last_starts.clone();
-        Self { judged, down_ns: u64::MAX, back_ns: 0, crashed: BTreeSet::new(), unexplained }
+        let unexplained = verdict.down.last_starts.clone();
+        Self { verdict, down_ns: u64::MAX, back_ns: 0, crashed: BTreeSet::new(), unexplained }
     }
 
     /// Extends the outage by an expected violation of `survives` or `recovers`.
     fn add(&mut self, (property, witness): Violation<'v>) {
         self.down_ns = self.down_ns.min(begin_ns(witness));
-        self.back_ns = self.back_ns.max(end_of_outage_ns((property, witness), self.judged));
+        self.back_ns = self.back_ns.max(end_of_outage_ns((property, witness), self.verdict));
         // `is_crash` covers all shapes in which one node fails, including a restart that hangs (`never-ready`).
         if is_crash(&property.property, &witness.shape) {
             self.crashed.extend(witness.node.as_deref());
@@ -171,7 +169,7 @@ impl<'v> ExpectedOutage<'v> {
     /// Removes the violations that the outage explains.
     fn remove_consequences(&self, violations: &mut Vec<Violation<'_>>) {
         // A loss of service during the outage follows from it, unless another node failed by itself.
-        let are_back = are_back(self.judged, &self.crashed);
+        let are_back = are_back(self.verdict, &self.crashed);
         violations.retain(|&(property, witness)| {
             let overlaps = end_ns(witness) >= self.down_ns && !is_after((property, witness), self.back_ns);
             let is_lost_service = SERVICE_PROPERTIES.contains(&&*property.property) && overlaps;
@@ -181,14 +179,14 @@ impl<'v> ExpectedOutage<'v> {
         // `down.properties` would hold if a fault had killed the nodes that are down. They are excused if all those
         // nodes have an expected failure.
         if self.unexplained.is_empty() {
-            violations.retain(|(property, _)| !self.judged.down.properties.contains(&property.property));
+            violations.retain(|(property, _)| !self.verdict.down.properties.contains(&property.property));
         }
     }
 }
 
 /// When the node of an expected crash had restarted and served again, in ns; `u64::MAX` if it never did.
-fn end_of_outage_ns((property, witness): Violation<'_>, judged: &TypedVerdict) -> u64 {
-    match witness.node.as_ref().and_then(|node| judged.down.back_since_ns.get(node)) {
+fn end_of_outage_ns((property, witness): Violation<'_>, verdict: &Verdict) -> u64 {
+    match witness.node.as_ref().and_then(|node| verdict.down.back_since_ns.get(node)) {
         Some(&back_ns) if property.property == "survives" && back_ns > end_ns(witness) => back_ns,
         _ => u64::MAX,
     }
@@ -205,13 +203,13 @@ fn is_after((property, witness): Violation<'_>, time_ns: u64) -> bool {
 }
 
 /// Whether `crashed` has any nodes, and all of them are up and serving in the end.
-fn are_back(judged: &TypedVerdict, crashed: &BTreeSet<&str>) -> bool {
-    if crashed.is_empty() || crashed.iter().any(|node| judged.down.last_starts.contains_key(*node)) {
+fn are_back(verdict: &Verdict, crashed: &BTreeSet<&str>) -> bool {
+    if crashed.is_empty() || crashed.iter().any(|node| verdict.down.last_starts.contains_key(*node)) {
         return false;
     }
 
     // Any failure to recover may be theirs, unless it is the crash of another node.
-    violations(&judged.verdict).iter().filter(|(property, _)| property.property == "recovers").all(|(_, witness)| {
+    violations(verdict).iter().filter(|(property, _)| property.property == "recovers").all(|(_, witness)| {
         witness.node.as_deref().is_some_and(|node| !crashed.contains(node)) && is_crash("recovers", &witness.shape)
     })
 }

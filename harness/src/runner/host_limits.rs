@@ -123,9 +123,9 @@ fn follows_from_oom_kills(run: &RunRecord) -> bool {
     all.into_iter().all(|violation @ (property, _)| match property.property.as_str() {
         // Only a node that got SIGKILL is excused. Any other crash is the system's own bug.
         "survives" => time_of_kill(violation, run).is_some(),
-        _ if is_killed_test(violation, run) => true,
+        _ if is_killed_test(violation) => true,
         name if !may_follow_from_kill(name) => false,
-        _ => first_kill_ns.is_some_and(|kill_ns| follows_crash(violation, kill_ns, run)),
+        _ => first_kill_ns.is_some_and(|kill_ns| follows_crash(violation, kill_ns)),
     })
 }
 
@@ -143,7 +143,7 @@ fn follows_from_task_limit(run: &RunRecord, limit_ns: u64) -> bool {
             // A test may have failed because it found wrong data, so it must quote a refusal or follow a crash.
             (None, TESTS_PASS) => {
                 let was_refused = REFUSALS.iter().any(|text| witness.sentence.to_lowercase().contains(text));
-                let follows_a_crash = first_crash_ns.is_some_and(|crash_ns| follows_crash(violation, crash_ns, run));
+                let follows_a_crash = first_crash_ns.is_some_and(|crash_ns| follows_crash(violation, crash_ns));
                 lasts_until(limit_ns) && (was_refused || follows_a_crash)
             }
             (None, name) if is_outage(name) => lasts_until(limit_ns),
@@ -154,13 +154,10 @@ fn follows_from_task_limit(run: &RunRecord, limit_ns: u64) -> bool {
 
 /// Whether a violation lasts until a crash that was recorded at this time. A test may fail a little earlier, unless its
 /// message is about something else than its connection.
-fn follows_crash((property, witness): Violation<'_>, recorded_ns: u64, run: &RunRecord) -> bool {
+fn follows_crash((property, witness): Violation<'_>, recorded_ns: u64) -> bool {
     let is_of_connection = |message: &str| FailureKind::of(message, "", false) == FailureKind::Connection;
-    let may_have_lost_connection = property.property == TESTS_PASS
-        && run
-            .judged
-            .steps_of(witness)
-            .is_some_and(|steps| steps.details().message.as_deref().is_none_or(is_of_connection));
+    let may_have_lost_connection =
+        property.property == TESTS_PASS && witness.details.message.as_deref().is_none_or(is_of_connection);
     let delay_ns = if may_have_lost_connection { CRASH_RECORD_DELAY_NS } else { 0 };
     witness.steps.iter().any(|step| step.time.saturating_add(delay_ns) >= recorded_ns)
 }
@@ -179,9 +176,8 @@ fn time_of_kill(violation: Violation<'_>, run: &RunRecord) -> Option<u64> {
 }
 
 /// Whether a violation only says that a test got SIGKILL. That explains no other failure, not even of its own cases.
-fn is_killed_test((property, witness): Violation<'_>, run: &RunRecord) -> bool {
-    let Some(steps) = run.judged.steps_of(witness) else { return false };
-    property.property == TESTS_PASS && !steps.details().is_test_case && is_sigkill(steps.details().status.as_deref())
+fn is_killed_test((property, witness): Violation<'_>) -> bool {
+    property.property == TESTS_PASS && !witness.details.is_test_case && is_sigkill(witness.details.status.as_deref())
 }
 
 fn is_sigkill(status: Option<&str>) -> bool {

@@ -37,7 +37,7 @@ impl<'a> GuidedTrials<'a> {
         if let Some(sequences) = sequences {
             self.memory.learn(&generated, sequences.observed(0));
         }
-        Ok(trial.judged.verdict)
+        Ok(trial.verdict)
     }
 }
 

@@ -9,9 +9,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
 use serde_json::Value;
-use temblor_checkers::check::check_typed;
+use temblor_checkers::check::check;
 use temblor_checkers::options::Options;
-use temblor_checkers::steps::TypedVerdict;
 use temblor_checkers::verdict::Verdict;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::shrink::{Mentioned, Moments, Oracle};
@@ -56,27 +55,12 @@ enum TrialExecutor<'a> {
 /// The result of one plan.
 #[derive(Debug)]
 pub struct Trial {
-    /// The result of the run.
-    pub facts: VirtualReport,
+    /// The run's history and notes.
+    pub report: VirtualReport,
     /// The run's verdict.
     pub verdict: Verdict,
-    /// When the main phase began, in ns; 0 in virtual time.
-    pub main_phase_ns: u64,
-}
-
-/// The result of one plan with its typed verdict. [`Trial`] is its public form.
-#[derive(Debug)]
-pub struct TypedTrial {
-    pub(crate) report: VirtualReport,
-    /// The verdict.
-    pub judged: TypedVerdict,
+    /// What the executor measured.
     pub(crate) facts: RunFacts,
-}
-
-impl From<TypedTrial> for Trial {
-    fn from(TypedTrial { report, judged, facts }: TypedTrial) -> Self {
-        Self { facts: report, verdict: judged.verdict, main_phase_ns: facts.main_phase_ns.unwrap_or(0) }
-    }
 }
 
 /// The failure of a run, which shrinking must preserve.
@@ -150,11 +134,6 @@ impl<'a> Trials<'a> {
 
     /// Runs a plan and judges it.
     pub fn run(&self, plan: &Plan) -> Result<Trial> {
-        self.run_typed(plan).map(Trial::from)
-    }
-
-    /// Like [`Trials::run`], with typed reasons.
-    pub fn run_typed(&self, plan: &Plan) -> Result<TypedTrial> {
         match &self.executor {
             TrialExecutor::Processes { launch, folder } => self.run_on_processes(plan, launch, folder),
             TrialExecutor::Simulated | TrialExecutor::Lockstep { .. } => {
@@ -216,7 +195,7 @@ impl<'a> Trials<'a> {
         settings.runner()
     }
 
-    fn run_on_processes(&self, plan: &Plan, launch: &Launch, folder: &Path) -> Result<TypedTrial> {
+    fn run_on_processes(&self, plan: &Plan, launch: &Launch, folder: &Path) -> Result<Trial> {
         let scratch = tempfile::tempdir_in(folder).context("failed to create a directory for the run")?;
         let interrupts = Interrupts::listen_urgently().context("failed to listen for signals")?;
         let run = self.runner(launch)?.run(plan, scratch.path(), &interrupts).execution?;
@@ -227,7 +206,7 @@ impl<'a> Trials<'a> {
         let history = std::fs::read(&path).with_context(|| format!("failed to read {}", path.display()))?;
         let report = VirtualReport { notes: run.notes, history, ..VirtualReport::default() };
         let facts = run.record.facts().clone();
-        Ok(TypedTrial { report, judged: run.record.judged, facts })
+        Ok(Trial { report, verdict: run.record.verdict, facts })
     }
 
     /// The plan with the effects of its link faults listed frame by frame; `None` if there are none.
@@ -245,7 +224,7 @@ impl<'a> Trials<'a> {
         plan: &Plan,
         files: RunIo<'_>,
         sequences: &mut Option<Sequences>,
-    ) -> Result<TypedTrial> {
+    ) -> Result<Trial> {
         self.system.check_needs(plan, Executor::Sim)?;
         let header = self.system.header_on(plan, self.executor(), &self.options)?;
         let bound_ms = self.system.bound_ms(plan);
@@ -265,12 +244,17 @@ impl<'a> Trials<'a> {
             }
         };
         let (report, facts) = ended?;
-        let judged = check_typed(|| Ok(report.history.as_slice()), &self.options)?;
-        Ok(TypedTrial { report, judged, facts })
+        let verdict = check(|| Ok(report.history.as_slice()), &self.options)?;
+        Ok(Trial { report, verdict, facts })
     }
 }
 
 impl Trial {
+    /// When the main phase began, in ns; 0 in virtual time.
+    fn main_phase_ns(&self) -> u64 {
+        self.facts.main_phase_ns.unwrap_or(0)
+    }
+
     /// The failure of the run, if any: its first violation that is not a consequence of another.
     pub fn failure(&self) -> Option<Failure> {
         first_failure(&self.verdict)
@@ -354,7 +338,7 @@ impl Oracle for SameFailure<'_> {
             Ok(trial) => {
                 let fails = self.trials.is_shown_by(plan, &trial, &self.cause).unwrap_or(false);
                 if fails && is_on_processes {
-                    self.mentioned = mentioned(&trial.verdict, trial.facts.history.as_slice(), trial.main_phase_ns);
+                    self.mentioned = mentioned(&trial.verdict, trial.report.history.as_slice(), trial.main_phase_ns());
                 }
                 fails
             }
@@ -376,12 +360,12 @@ impl Oracle for SameFailure<'_> {
 
     fn moments(&mut self, plan: &Plan) -> Option<Moments> {
         let trial = self.trials.run(plan).ok()?;
-        let history = trial.facts.history.as_slice();
+        let history = trial.report.history.as_slice();
         if plan.scenes.is_empty() {
             return came_about(history).ok();
         }
         // Scenes stop the plan's clock, so the times of the run have to be converted.
-        Some(PlanClock::read(plan, history, trial.main_phase_ns).ok()?.moments())
+        Some(PlanClock::read(plan, history, trial.main_phase_ns()).ok()?.moments())
     }
 
     fn mentioned(&self) -> Option<Mentioned> {

@@ -1,14 +1,11 @@
 //! From a path to a verdict: opens a history, decompresses and converts it if necessary, and judges it.
 //!
-//! A history is temblor's own, another tool's (such as Jepsen's), or made from log files. [`History`] keeps its latest
-//! verdict as a [`TypedVerdict`], which has as data what the public one only has as sentences. Reports take their
-//! details from that.
+//! A history is temblor's own, another tool's (such as Jepsen's), or made from log files.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
 use anyhow::{Context, Result, anyhow};
 use temblor_checkers::check::{CheckError, check_with};
@@ -16,10 +13,8 @@ use temblor_checkers::foreign::{Reading, Settings, Utf8};
 use temblor_checkers::header::Header;
 use temblor_checkers::judge::{Judge, JudgeError};
 use temblor_checkers::options::{FifoGaps, Options};
-use temblor_checkers::outage::Outage;
 use temblor_checkers::own::OwnChecker;
 use temblor_checkers::reader::{ErrorKind, HistoryError, Reader};
-use temblor_checkers::steps::{TypedSteps, TypedVerdict};
 use temblor_checkers::table::{CHECKERS, COMMIT_ON_QUORUM};
 use temblor_checkers::verdict::{Verdict, Witness};
 use tempfile::TempDir;
@@ -34,10 +29,8 @@ use crate::store::event_logs::files::{self, Source};
 use crate::store::event_logs::quotes::{self, Quote};
 use crate::store::folder::trace_of;
 use crate::store::manifest::{Manifest, SYSTEM};
-use crate::store::ranking::violations;
 use crate::store::record::facts::RunFile;
 use crate::store::roster::Roster;
-use crate::store::shrunk::Shrunk;
 
 mod foreign;
 mod jepsen_verdict;
@@ -71,12 +64,8 @@ pub struct History {
     folder: Option<PathBuf>,
     /// The temporary folder of an unpacked archive, which must outlive the paths above.
     _unpacked: Option<TempDir>,
-    /// The latest verdict. The public renderers get only a plain witness, and look up the data on its steps here.
-    latest_verdict: Mutex<Option<TypedVerdict>>,
     /// The nodes' roles, membership and versions, once somebody has asked for them.
     roster: OnceLock<Roster>,
-    /// What Jepsen's own `results.edn` says, if that differs from the latest verdict.
-    differing_jepsen_verdict: Mutex<Option<String>>,
 }
 
 /// Removes the figures that mean nothing in a history without times.
@@ -133,9 +122,7 @@ impl History {
             logs: None,
             folder: None,
             _unpacked: None,
-            latest_verdict: Mutex::default(),
             roster: OnceLock::new(),
-            differing_jepsen_verdict: Mutex::default(),
         }
     }
 
@@ -157,11 +144,6 @@ impl History {
 
     /// Judges the history, reading it once or twice. If it names a checker program that the user trusts, that is run.
     pub fn judge(&self, options: &Options) -> Result<Verdict> {
-        Ok(self.judge_typed(options)?.verdict)
-    }
-
-    /// Like [`History::judge`], with typed reasons and witnesses.
-    pub(crate) fn judge_typed(&self, options: &Options) -> Result<TypedVerdict> {
         if options.require.iter().flatten().any(|name| name == COMMIT_ON_QUORUM) && self.ran_on_processes() {
             return Err(needs_virtual_time());
         }
@@ -173,17 +155,16 @@ impl History {
         // For log files, show a progress message until this function returns.
         let _ticker = self.log_source.as_ref().map(|_| Ticker::start("checking the events"));
         let checked = check_with(|| self.text(), options, run_checker);
-        let mut typed = checked.map_err(|error| self.with_original_line(error)).with_context(|| self.failed())?;
+        let mut verdict = checked.map_err(|error| self.with_original_line(error)).with_context(|| self.failed())?;
         if !self.has_times() {
-            remove_durations(&mut typed.verdict);
+            remove_durations(&mut verdict);
         }
 
-        let difference = self
+        verdict.dissent = self
             .converted
             .as_ref()
-            .and_then(|converted| jepsen_verdict::if_different(&self.file, converted, options, &typed.verdict));
-        *self.differing_jepsen_verdict.lock().unwrap_or_else(PoisonError::into_inner) = difference;
-        Ok(self.latest_verdict().insert(typed).clone())
+            .and_then(|converted| jepsen_verdict::if_different(&self.file, converted, options, &verdict));
+        Ok(verdict)
     }
 
     /// Makes an error in a converted history point to the line of the user's file.
@@ -196,56 +177,9 @@ impl History {
         }
     }
 
-    fn latest_verdict(&self) -> MutexGuard<'_, Option<TypedVerdict>> {
-        self.latest_verdict.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Sets the latest verdict to one that is known already.
-    pub(crate) fn with_verdict(self, judged: &TypedVerdict) -> Self {
-        Self { latest_verdict: Mutex::new(Some(judged.clone())), ..self }
-    }
-
     /// Whether the run's `run.json` says that it used real processes, not virtual time.
     fn ran_on_processes(&self) -> bool {
         self.folder().is_some_and(|run| RunFile::read(run).executor.as_deref() == Some(Executor::Processes.name()))
-    }
-
-    /// The verdict of the Jepsen test that wrote the history, in words, if it differs from the latest one.
-    pub(crate) fn differing_jepsen_verdict(&self) -> Option<String> {
-        self.differing_jepsen_verdict.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    /// What each step of a witness did, as data. Empty unless the witness is from the latest verdict. Judges the
-    /// history if necessary.
-    pub(crate) fn steps_of(&self, witness: &Witness) -> Result<TypedSteps> {
-        if self.latest_verdict().is_none() {
-            self.judge(&Options::default())?;
-        }
-        Ok(self.latest_verdict().as_ref().and_then(|typed| typed.steps_of(witness)).cloned().unwrap_or_default())
-    }
-
-    /// The definition of a built-in property, in the variant that the latest verdict has checked.
-    pub(crate) fn definition(&self, property: &str) -> Option<&'static str> {
-        self.latest_verdict().as_ref()?.definition(property)
-    }
-
-    /// How many ops record an effect of a fault, by the fault's class and name. Judges the history if necessary.
-    pub(crate) fn effects(&self) -> BTreeMap<(String, String), u64> {
-        let is_judged = self.latest_verdict().is_some();
-        if !is_judged && self.judge(&Options::default()).is_err() {
-            return BTreeMap::new();
-        }
-        self.latest_verdict().as_ref().map(|typed| typed.effects.clone()).unwrap_or_default()
-    }
-
-    /// The outages that the latest verdict has found, the longest first; `None` unless third-party servers were tested.
-    pub(crate) fn outages(&self) -> Option<Vec<Outage>> {
-        self.latest_verdict().as_ref()?.outages.clone()
-    }
-
-    /// Applies a function to the latest verdict, if the history has been judged.
-    pub(crate) fn with_latest_verdict<T>(&self, read: impl FnOnce(&TypedVerdict) -> T) -> Option<T> {
-        self.latest_verdict().as_ref().map(read)
     }
 
     /// Reads the history from its beginning, as JSON lines without blank ones.
@@ -352,23 +286,8 @@ impl History {
         self.folder.as_deref()
     }
 
-    /// Whether this witness is that of the first violation of the latest verdict.
-    pub(crate) fn is_first_violation(&self, witness: &Witness) -> bool {
-        let judged = self.latest_verdict();
-        judged
-            .as_ref()
-            .is_some_and(|judged| violations(&judged.verdict).first().is_some_and(|(_, first)| *first == witness))
-    }
-
-    /// The result of shrinking the run's plan, if this witness is the first violation of the latest verdict.
-    pub(crate) fn shrunk(&self, witness: &Witness) -> Option<Shrunk> {
-        let judged = self.latest_verdict();
-        let (property, _) = *violations(&judged.as_ref()?.verdict).first().filter(|(_, first)| *first == witness)?;
-        Shrunk::read(self.folder()?, &property.property)
-    }
-
     /// The roles, membership and versions of the nodes.
-    pub(crate) fn roster(&self) -> Result<&Roster> {
+    pub(crate) fn roster(&self, verdict: &Verdict) -> Result<&Roster> {
         if let Some(roster) = self.roster.get() {
             return Ok(roster);
         }
@@ -376,9 +295,8 @@ impl History {
         let mut reader = Reader::new(self.bytes()?);
         let first = reader.next().with_context(|| self.failed())?.map(|op| op.without_index().event);
         // The header is enough if the verdict shows that no node has changed.
-        let judged = self.latest_verdict();
         let roster = match reader.header() {
-            Some(header) if judged.as_ref().is_some_and(|judged| !judged.has_changing_nodes) => Roster::of(header),
+            Some(header) if verdict.has_fixed_nodes => Roster::of(header),
             Some(header) => Roster::read(header, self.bytes()?).with_context(|| self.failed())?,
             None => Roster::default(),
         };

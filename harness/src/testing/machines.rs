@@ -30,16 +30,16 @@ impl Check {
     fn attempt_on_machines(&self, seed: u64) -> Result<Attempt> {
         // Each attempt gets its own folder, because other tests write to the same results folder.
         let group = create_group(&self.folder(), &self.system.algorithm, seed)?;
-        let verdict: Verdict = self.run_temblor(self.command_line(seed), &group)?;
+        let mut verdict: Verdict = self.run_temblor(self.command_line(seed), &group)?;
         let run = group.join("latest").canonicalize().context("the run left no results directory")?;
         if verdict.outcome == Outcome::Violation {
             return Err(violation(&verdict, &run, "")?);
         }
-        // Without its reasons, an inconclusive run may hide a violation.
-        let reasons = RunFile::read(&run).reasons;
+        // A verdict's JSON lacks the reasons. Without them, an inconclusive run may hide a violation.
+        verdict.reasons = RunFile::read(&run).reasons;
         let outcome = match verdict.outcome {
-            Outcome::Inconclusive(_) if reasons.is_empty() => RunOutcome::NoVerdict(Doubt::Harness),
-            _ => RunOutcome::new(&verdict, &reasons),
+            Outcome::Inconclusive(_) if verdict.reasons.is_empty() => RunOutcome::NoVerdict(Doubt::Harness),
+            _ => RunOutcome::of(&verdict),
         };
         Ok(Attempt { outcome, verdict, folder: group })
     }

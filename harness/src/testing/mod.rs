@@ -307,9 +307,9 @@ impl Check {
             Exit::Failed => Err(run.failures.remove(0)),
             Exit::Violation => Err(self.violated(runner, &plan, &run.record)?),
             _ => Ok(Attempt {
-                outcome: RunOutcome::of(&run.record.judged),
+                outcome: RunOutcome::of(&run.record.verdict),
                 folder: run.record.path().to_owned(),
-                verdict: run.record.judged.verdict,
+                verdict: run.record.verdict,
             }),
         }
     }

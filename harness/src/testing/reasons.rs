@@ -6,7 +6,6 @@ use std::path::Path;
 
 use expect_test::expect;
 use serde_json::json;
-use temblor_checkers::reason::Reason;
 use temblor_checkers::verdict::{Outcome, Standing};
 use temblor_workloads::plan::Plan;
 
@@ -43,7 +42,7 @@ const REASONS: [&str; 12] = [
 
 /// Replaces every sentence of a run's verdict by a text that no other run has.
 fn add_noise(example: &mut Example, salt: usize) {
-    let verdict = &mut example.record.judged.verdict;
+    let verdict = &mut example.record.verdict;
     let mut texts: Vec<&mut String> = Vec::new();
     match &mut verdict.outcome {
         Outcome::Nothing(reason) => texts.push(reason),
@@ -70,7 +69,7 @@ fn add_noise(example: &mut Example, salt: usize) {
 fn exit_of_series(runs: &[&Example]) -> u8 {
     let mut tally = Tally::new(Tolerance::RUNS);
     for Example { record, .. } in runs {
-        tally.add(&RunOutcome::with_exit(&record.judged, Exit::from(record.verdict())));
+        tally.add(&RunOutcome::with_exit(&record.verdict, Exit::from(record.verdict())));
     }
     tally.exit().code()
 }
@@ -89,7 +88,7 @@ fn summary(runs: &[&Example], is_search: bool) -> Summary {
     let mut journal = Journal::open(&path).unwrap();
     for (k, Example { record, .. }) in (0..).zip(runs) {
         let mut line =
-            Draft::in_memory(k, cell, &Plan::default(), &record.judged, record.facts(), record.path()).into_line();
+            Draft::in_memory(k, cell, &Plan::default(), &record.verdict, record.facts(), record.path()).into_line();
         line.details_mut().causes = causes_in(record, &cell.system);
         journal.append(&Line::Run(Box::new(line))).unwrap();
     }
@@ -103,14 +102,14 @@ fn result_of_check(runs: &[&Example]) -> &'static str {
     let attempt = |seed: u64| {
         let record = &runs[seed as usize].record;
         let folder = tempfile::tempdir_in(results.path())?.keep();
-        Ok(Attempt { outcome: RunOutcome::of(&record.judged), verdict: record.verdict().clone(), folder })
+        Ok(Attempt { outcome: RunOutcome::of(&record.verdict), verdict: record.verdict().clone(), folder })
     };
     let check = Check::by("fifo").seeds(0..=runs.len() as u64 - 1).results(results.path());
     if check.run_seeds(Policy::ONCE, &attempt).is_ok() { "ok" } else { "fails" }
 }
 
 fn state_of_exploration(run: &Example) -> &'static str {
-    match Tolerance::EXPLORE.apply(RunOutcome::of(&run.record.judged)) {
+    match Tolerance::EXPLORE.apply(RunOutcome::of(&run.record.verdict)) {
         RunOutcome::Ok => "held",
         RunOutcome::Untested { .. } => "untested",
         RunOutcome::NoVerdict(_) => "undecided",
@@ -147,8 +146,8 @@ fn table(has_noise: bool) -> String {
 #[test]
 fn each_example_has_its_reason() {
     for kind in REASONS {
-        let judged = Example::of_reason(kind).record.judged;
-        assert_eq!(Vec::from_iter(judged.reasons().iter().map(|reason| json!(reason)["kind"].clone())), [kind]);
+        let verdict = Example::of_reason(kind).record.verdict;
+        assert_eq!(Vec::from_iter(verdict.reasons.iter().map(|reason| json!(reason)["kind"].clone())), [kind]);
     }
 }
 
@@ -176,11 +175,12 @@ fn all_commands_agree_on_what_each_reason_means() {
 fn noise_for_the_sentences_changes_no_class_or_exit_code() {
     assert_eq!(table(true), table(false));
     for kind in REASONS {
-        let judged = Example::of_reason(kind).record.judged;
-        let mut reasons = json!(judged.reasons());
+        let verdict = Example::of_reason(kind).record.verdict;
+        let mut reasons = json!(verdict.reasons);
         reasons[0]["why"] = "zzz".into();
-        let reasons: Vec<Reason> = serde_json::from_value(reasons).unwrap();
-        assert_eq!(RunOutcome::new(&judged.verdict, &reasons), RunOutcome::of(&judged), "{kind}");
+        let mut noisy = verdict.clone();
+        noisy.reasons = serde_json::from_value(reasons).unwrap();
+        assert_eq!(RunOutcome::of(&noisy), RunOutcome::of(&verdict), "{kind}");
     }
 }
 

@@ -27,7 +27,7 @@ use crate::runner::engine::settings::{attempt_with, broken_attempt};
 use crate::runner::engine::undecided::BUSY_HOST;
 use crate::runner::expected::sort;
 use crate::runner::sources::feedback::observed_in;
-use crate::runner::trial::{Trials, TypedTrial};
+use crate::runner::trial::{Trial, Trials};
 use crate::store::free_space::DiskFull;
 use crate::store::history::History;
 use crate::store::record::RunRecord;
@@ -166,9 +166,9 @@ impl WorkerPool<'_> {
         let mut sequences = cell.search.is_some().then(Sequences::default);
         let subject = Subject { system: &cell.system, launch: &cell.launch };
         let trials = Trials::new(subject, Executor::Sim, self.context.folder.path())?.judged_by(options(cell));
-        let TypedTrial { judged, facts, .. } = trials.run_observed(plan, RunIo::default(), &mut sequences)?;
+        let Trial { verdict, facts, .. } = trials.run_observed(plan, RunIo::default(), &mut sequences)?;
 
-        let mut draft = Draft::in_memory(run_number, cell, plan, &judged, &facts, self.context.folder.path());
+        let mut draft = Draft::in_memory(run_number, cell, plan, &verdict, &facts, self.context.folder.path());
         let needs_no_files =
             cell.planted.is_none() && matches!(draft.class.outcome, RunOutcome::Ok | RunOutcome::Untested { .. });
         if !needs_no_files && !self.skip_repeat(cell, &mut draft.line, slot) {
@@ -212,11 +212,11 @@ impl WorkerPool<'_> {
             draft.line.details_mut().was_host_busy = true;
         }
 
-        let has_started = !RunOutcome::of(&record.judged).never_started();
+        let has_started = !RunOutcome::of(&record.verdict).never_started();
         let mut observed = (planned.is_some() && has_started).then(|| observed_in(&run, &plan.nodes));
         // In a chain, the time of the first harm tells the search which episode failed.
         if let Some(observed) = observed.as_mut().filter(|_| draft.is_violation() && plan.episodes().len() > 1) {
-            let unexpected = sort(&cell.system.expected_failures(), &record.judged, record.path()).others;
+            let unexpected = sort(&cell.system.expected_failures(), &record.verdict, record.path()).others;
             observed.harm_ns = harm_ns(&History::open(record.path())?, record.verdict(), unexpected);
         }
 

@@ -92,7 +92,7 @@ impl WorkerPool<'_> {
 
         let verdict = run.record.verdict();
         let is_of_start = |reason: &Reason| matches!(reason, Reason::NeverStarted { .. } | Reason::WrongSetUp { .. });
-        if !run.record.judged.reasons().iter().any(is_of_start) {
+        if !run.record.verdict.reasons.iter().any(is_of_start) {
             return Ok(if verdict.outcome == Outcome::Violation { Start::Unknown } else { Start::Succeeded });
         }
         // A busy host can make a start time out, but not make a node exit with an error.

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use temblor_checkers::steps::TypedVerdict;
 use temblor_checkers::verdict::Verdict;
 use temblor_workloads::plan::Plan;
 
@@ -53,8 +52,8 @@ impl Draft {
 
     /// A judged run, with all that it reached.
     pub fn of_run(run_number: u64, cell: &Cell, plan: &Plan, run: &RunRecord) -> Self {
-        let sorted = sort(&cell.system.expected_failures(), &run.judged, run.path());
-        let class = Class::of(&run.judged, &sorted, Some(run), &cell.system);
+        let sorted = sort(&cell.system.expected_failures(), &run.verdict, run.path());
+        let class = Class::of(&run.verdict, &sorted, Some(run), &cell.system);
         let mut draft = Self::of_verdict(run_number, cell, plan, run.verdict(), class);
         draft.add_facts(cell, run.verdict(), run.facts());
         draft.set_expected_aside(sorted);
@@ -69,14 +68,14 @@ impl Draft {
         run_number: u64,
         cell: &Cell,
         plan: &Plan,
-        judged: &TypedVerdict,
+        verdict: &Verdict,
         facts: &RunFacts,
         scratch: &Path,
     ) -> Self {
-        let sorted = sort(&cell.system.expected_failures(), judged, scratch);
-        let class = Class::of(judged, &sorted, None, &cell.system);
-        let mut draft = Self::of_verdict(run_number, cell, plan, &judged.verdict, class);
-        draft.add_facts(cell, &judged.verdict, facts);
+        let sorted = sort(&cell.system.expected_failures(), verdict, scratch);
+        let class = Class::of(verdict, &sorted, None, &cell.system);
+        let mut draft = Self::of_verdict(run_number, cell, plan, verdict, class);
+        draft.add_facts(cell, verdict, facts);
         draft.set_expected_aside(sorted);
         draft
     }

@@ -49,7 +49,7 @@ impl ExpectedCauses {
         for (judged, witness) in violations {
             let is_consequence = witness.consequence_of.is_some()
                 || SERVICE_PROPERTIES.contains(&&*judged.property)
-                || run.judged.down.properties.contains(&judged.property);
+                || run.verdict.down.properties.contains(&judged.property);
             if !is_consequence && !is_crash(&judged.property, &witness.shape) {
                 found.push(Cause::of((judged, witness), run));
             }

@@ -201,7 +201,7 @@ impl<'a> Source<'a> for TryJobs<'a> {
 
         // Keep the run's folder only if the reports show it, and then delete the one that they showed before.
         let Ok(mut run) = finished.execution else { return };
-        policy.has_failed_to_start |= RunOutcome::of(&run.record.judged).never_started();
+        policy.has_failed_to_start |= RunOutcome::of(&run.record.verdict).never_started();
         if run.exit() == Exit::Failed {
             self.error = run.failures.drain(..).next();
         }

@@ -117,7 +117,7 @@ impl TryJudge<'_> {
     pub fn result_of(&self, run: &ExecutedRun) -> TryResult {
         let record = &run.record;
         let mut expected = self.settings.system.expected_failures();
-        let unexpected = sort(&expected, &record.judged, record.path()).others;
+        let unexpected = sort(&expected, &record.verdict, record.path()).others;
         if let Some(failure) = self.find_return(&unexpected, run) {
             return TryResult::Returned(failure);
         }
@@ -126,7 +126,7 @@ impl TryJudge<'_> {
         // search the violations that no other entry matches. Any unexpected violation takes precedence.
         if unexpected.is_empty() {
             expected.retain(|entry| !describes(entry, self.saved));
-            let uncovered = sort(&expected, &record.judged, record.path()).others;
+            let uncovered = sort(&expected, &record.verdict, record.path()).others;
             if let Some(failure) = self.find_return(&uncovered, run) {
                 return TryResult::Returned(ReturnedFailure { is_expected: true, ..failure });
             }
@@ -170,7 +170,7 @@ impl TryJudge<'_> {
         // The run needs a verdict. In virtual time, one on this property is enough, because a small plan leaves the
         // same other properties unknown in every run. Whether the run has exercised the failure's own property is
         // checked below.
-        let outcome = Tolerance::RUNS.apply(RunOutcome::with_exit(&run.record.judged, run.exit()));
+        let outcome = Tolerance::RUNS.apply(RunOutcome::with_exit(&run.record.verdict, run.exit()));
         let is_virtual = self.settings.executor != Executor::Processes;
         let is_excused = is_virtual && judged.judgement == Judgement::Valid && !outcome.never_started();
         if run.is_aborted || matches!(outcome, RunOutcome::NoVerdict(_)) && !is_excused {
@@ -277,7 +277,7 @@ impl TryJudge<'_> {
             return Some("its broadcasts waited for the first start, so they may have missed its faults".to_owned());
         }
         // `down.properties` are violated only because some node was still down at the end.
-        if run.record.judged.down.properties.contains(property) {
+        if run.record.verdict.down.properties.contains(property) {
             return Some("a node stayed down after another failure".to_owned());
         }
 

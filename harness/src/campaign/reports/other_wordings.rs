@@ -53,7 +53,7 @@ fn explained(run: &Path, sentence: &str) -> Option<String> {
     let history = History::open(run).ok()?;
     let verdict = history.judge(&history.options().ok()?).ok()?;
     let violation = violations(&verdict).into_iter().find(|(_, witness)| witness.sentence == sentence)?;
-    in_full(run, &history, violation, Style { charset: Charset::Unicode, colours: Colours::Without }).ok()
+    in_full(run, &history, &verdict, violation, Style { charset: Charset::Unicode, colours: Colours::Without }).ok()
 }
 
 /// The other wordings of a failure, for the HTML page.

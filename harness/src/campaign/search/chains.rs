@@ -22,16 +22,18 @@ pub(in crate::campaign) fn harm_ns(
     unexpected: Vec<Violation<'_>>,
 ) -> Option<RangeInclusive<u64>> {
     let all = violations(verdict);
-    let unexpected_harm = if unexpected.len() < all.len() { earliest_harm_ns(history, unexpected) } else { None };
-    let first_harm = earliest_harm_ns(history, all)?;
+    let unexpected_harm =
+        if unexpected.len() < all.len() { earliest_harm_ns(history, verdict, unexpected) } else { None };
+    let first_harm = earliest_harm_ns(history, verdict, all)?;
     Some(*first_harm.start()..=unexpected_harm.map_or(0, |harm| *harm.end()).max(*first_harm.end()))
 }
 
 /// The span from the first possible cause of the earliest of these violations until that one showed, in ns.
-fn earliest_harm_ns(history: &History, mut all: Vec<Violation<'_>>) -> Option<RangeInclusive<u64>> {
+fn earliest_harm_ns(history: &History, verdict: &Verdict, mut all: Vec<Violation<'_>>) -> Option<RangeInclusive<u64>> {
     all.sort_by_key(|(_, witness)| witness.steps.iter().map(|step| step.index).max());
 
-    let diagnoses = all.into_iter().take(DIAGNOSED_MAX).filter_map(|violation| diagnosis(history, violation).ok());
+    let diagnoses =
+        all.into_iter().take(DIAGNOSED_MAX).filter_map(|violation| diagnosis(history, verdict, violation).ok());
     let earliest = diagnoses.min_by_key(Diagnosis::first_bad_ns)?;
     Some(earliest.earliest_cause_ns()..=earliest.first_bad_ns())
 }

@@ -240,9 +240,9 @@ impl Project {
         let header = json!(header(&runner.spec(plan, scratch)).unwrap().with_checksum());
         fs::write(folder.file("history.jsonl"), history(build, header)).unwrap();
         fs::write(folder.file("plan.json"), json!(plan).to_string()).unwrap();
-        let judged = History::open(folder.path()).unwrap().judge_typed(&runner.settings.options).unwrap();
+        let verdict = History::open(folder.path()).unwrap().judge(&runner.settings.options).unwrap();
         let is_stopped = build == Build::Hanging;
-        let execution = Ok(ExecutedRun::new(folder, judged, Ending { is_aborted: is_stopped, ..Ending::default() }));
+        let execution = Ok(ExecutedRun::new(folder, verdict, Ending { is_aborted: is_stopped, ..Ending::default() }));
         Finished { execution, took: Duration::ZERO, is_stopped, attempt: Attempt::new(RunOutcome::Ok) }
     }
 }

@@ -63,13 +63,13 @@ pub(super) fn check(args: &CheckArgs) -> Result<Exit> {
             } else {
                 format!("{}{system}", paths[0].display()).replace('\n', "\\n") + "\n"
             };
-            let reading = reading::text(&history);
-            let nodes = roster::text(&history)?;
+            let reading = reading::text(&history, &verdict);
+            let nodes = roster::text(&history, &verdict)?;
             let quotes = reading::quoted_lines(&history, &verdict);
-            let messages = history.with_latest_verdict(messages::text).unwrap_or_default();
+            let messages = messages::text(&verdict);
             let setup = format!("{reading}{nodes}{quotes}{messages}");
-            let named_verdict = summary::with_named_faults(&verdict, &history.effects());
-            answer(&(title + &summary::in_full(&named_verdict, &setup, history.outages().as_deref(), None)))?;
+            let named_verdict = summary::with_named_faults(&verdict);
+            answer(&(title + &summary::in_full(&named_verdict, &setup, None)))?;
         }
     }
     Ok(if args.fail_unexercised { promises.require(exit) } else { exit })

@@ -85,9 +85,9 @@ async fn check_trial_run(system: &System, folder: &Path) -> Result<Diagnosis> {
 
     let runner = settings.runner()?;
     let spec = runner.spec(&plan, folder);
-    let execution = execute(&spec, open(&spec)?, &Interrupts::default()).await?;
+    let execution = execute(&spec, open(&spec)?, &Interrupts::default(), None).await?;
 
-    let counts = &execution.verdict.counts;
+    let counts = &execution.record.verdict.counts;
     let summary = format!("{NODES} nodes, {}", counted(counts.deliveries, "delivery", "deliveries"));
     Ok(match execution.exit() {
         Exit::Clean => Diagnosis::ok("run", format!("{summary}: all required properties held")),

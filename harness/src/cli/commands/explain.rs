@@ -28,19 +28,18 @@ pub fn explain(args: &ExplainArgs) -> Result<Exit> {
     let options = args.foreign.options(&args.judge)?;
     let history = args.foreign.open(&args.paths(), &options)?;
     admit_checker(&history, Consent::of(args.trust));
-    let judged = history.judge_typed(&options)?;
-    let never_started = RunOutcome::of(&judged).never_started();
-    let verdict = judged.verdict;
+    let verdict = history.judge(&options)?;
+    let never_started = RunOutcome::of(&verdict).never_started();
     if args.judge.json {
         answer_json(&reading::json(&history, &verdict)?)?;
         return Ok(Exit::Clean);
     }
 
     let style = style(args.ascii);
-    if !reading::sentences(&history).is_empty() {
-        answer(&format!("{}\n", style.charset.text(&reading::text(&history))))?;
+    if !reading::sentences(&history, &verdict).is_empty() {
+        answer(&format!("{}\n", style.charset.text(&reading::text(&history, &verdict))))?;
     }
-    let nodes = roster::text(&history)?;
+    let nodes = roster::text(&history, &verdict)?;
     if !nodes.is_empty() {
         answer(&format!("{}\n", style.charset.text(&nodes)))?;
     }
@@ -68,7 +67,7 @@ pub(super) fn in_words(path: &Path, history: &History, verdict: &Verdict, all: b
     let full_count = if all { violations.len() } else { 1 };
     let mut text = String::new();
     for violation in &violations[..full_count] {
-        text.push_str(&in_full(path, history, *violation, style)?);
+        text.push_str(&in_full(path, history, verdict, *violation, style)?);
         text.push('\n');
     }
     if let Some(limit) = history.folder().and_then(limit_of) {

@@ -147,7 +147,7 @@ fn in_virtual_time(
 
     // The first replay has to match the recording. If another version of temblor made that recording, a difference is
     // reported, but is no error.
-    let first_replay = trials.run(&past.plan)?.facts.history;
+    let first_replay = trials.run(&past.plan)?.report.history;
     let from_recording = Difference::first(&recorded, &first_replay);
     let is_other_temblor_version = past.is_of_another_temblor(subject.launch)?;
     let mut version_difference = None;
@@ -162,7 +162,7 @@ fn in_virtual_time(
     let mut replay_number = 1;
     while mismatch.is_none() && replay_number < args.times {
         replay_number += 1;
-        mismatch = Difference::first(&first_replay, &trials.run(&past.plan)?.facts.history);
+        mismatch = Difference::first(&first_replay, &trials.run(&past.plan)?.report.history);
     }
 
     output.fact("upgraded", is_other_temblor_version);
@@ -193,7 +193,7 @@ fn in_virtual_time(
         let times = counted(args.times, "time", "times");
         output.text(&format!("identical {times} in {}: {lines}, {} bytes\n", executor.name(), recorded.len()))?;
     }
-    output.text(&summary::in_brief(&verdict, "", None))?;
+    output.text(&summary::in_brief(&verdict, ""))?;
     Ok(Exit::from(&verdict))
 }
 

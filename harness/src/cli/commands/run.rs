@@ -282,7 +282,7 @@ fn finish(args: &RunArgs, settings: &RunSettings, plan: &Plan, execution: Execut
     let unbroken_note = settings.launch.real.as_deref().and_then(unbroken_promises_note);
 
     // Match the violations against the expected failures. `met` counts the matches of each one.
-    let violations = sort(&system.expected_failures(), &record.judged, record.path());
+    let violations = sort(&system.expected_failures(), &record.verdict, record.path());
     let occurred = violations.expected_counts.iter().filter(|(_, count)| **count > 0).map(|(label, _)| label.clone());
     let known_failures = if violations.are_all_expected() { occurred.collect() } else { Vec::new() };
     let has_expected_failure = known_failures.is_empty() && violations.expected_counts.values().any(|count| *count > 0);
@@ -320,7 +320,7 @@ fn verify_determinism(settings: &RunSettings, plan: &Plan, folder: &RunFolder) -
     let trial = settings.trials(scratch.path())?.run(plan)?;
     let path = folder.file("history.jsonl");
     let first = std::fs::read(&path).with_context(|| format!("failed to read {}", path.display()))?;
-    let difference = Difference::first(&first, &trial.facts.history);
+    let difference = Difference::first(&first, &trial.report.history);
     Ok(difference.map(|difference| {
         anyhow!(
             "the same plan gave two histories, which differ from line {} on\n{difference}A node breaks the rules of virtual \

@@ -29,9 +29,11 @@ pub fn drawn(history: &History, verdict: &Verdict, scene: Option<&Scene>, style:
     let figure = figure_of(history, focus)?.map(|Figure { diagram, bars }| drawing(&bars, &diagram, style));
     match (lost, figure) {
         (Some(lost), Some(figure)) => Ok(Some(format!("{}\n{figure}", explain_loss(lost, style)))),
-        (Some(lost), None) => {
-            Ok(Some(format!("{}{}", explain_loss(lost, style), picture(lost.1, &diagram(history, lost)?, style))))
-        }
+        (Some(lost), None) => Ok(Some(format!(
+            "{}{}",
+            explain_loss(lost, style),
+            picture(lost.1, &diagram(history, verdict, lost)?, style)
+        ))),
         (None, Some(figure)) => Ok(Some(figure)),
         (None, None) => highlights(history, style),
     }
@@ -68,10 +70,10 @@ fn explain_loss((property, witness): Violation<'_>, style: Style) -> String {
 
 /// The highlights of a long run.
 fn highlights(history: &History, style: Style) -> Result<Option<String>> {
-    let Some((witness, steps)) = story::read_typed(history.bytes()?).with_context(|| history.failed())? else {
+    let Some(witness) = story::read(history.bytes()?).with_context(|| history.failed())? else {
         return Ok(None);
     };
-    let evidence = evidence::read_typed(history.bytes()?, &witness, steps).with_context(|| history.failed())?;
+    let evidence = evidence::read(history.bytes()?, &witness).with_context(|| history.failed())?;
     let frames = frames(history, &witness, &evidence)?;
     let diagram = compose("", &witness, &evidence, &frames, None);
     let sentence = lines(&witness.sentence, "", style, Paint::Strong);

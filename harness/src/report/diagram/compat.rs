@@ -1,31 +1,9 @@
 //! Fallbacks for public functions whose arguments lack structured data: a witness without `TypedSteps`, or a diagram
 //! without [`RowKind`]s. They recover that data by parsing the text.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use temblor_checkers::verdict::Witness;
 use temblor_workloads::faults::{self, FaultEntry};
 
 use super::row_kind::RowKind;
-
-/// The messages in a witness, and the values that its clients wrote or added, as far as its text shows them.
-#[deprecated(note = "use `temblor_checkers::check::check_typed`, and the subjects of the typed steps")]
-pub fn values_of(witness: &Witness) -> BTreeSet<u64> {
-    let writes = witness.bars.iter().filter(|operation| !operation.what.starts_with("read"));
-    let written = writes.filter_map(|operation| operation.what.rsplit(' ').next()?.parse().ok());
-    let added = witness.steps.iter().filter_map(|step| step.what.split_once(" to add ")?.1.parse::<u64>().ok());
-    witness.messages.iter().copied().chain(written).chain(added).collect()
-}
-
-/// The ids in the legend at the end of a witness's sentence: `(m1 is "a", m2 is "b")`.
-pub(super) fn message_ids(witness: &Witness) -> BTreeMap<u64, String> {
-    let legend = witness.sentence.strip_suffix("\")").unwrap_or_default();
-    let id = |message: &u64| {
-        let (_, rest) = legend.rsplit_once(&format!("m{message} is \""))?;
-        Some((*message, rest.split("\", m").next()?.to_owned()))
-    };
-    witness.messages.iter().filter_map(id).collect()
-}
 
 /// The kind of a row with this note.
 pub(super) fn row_kind(note: &str) -> RowKind {

@@ -105,7 +105,7 @@ mod tests {
               +---+
                   T3: w "<x>" 1 (client 1); it wrote 1 to key "<x>"
         "#]]
-        .assert_eq(&summary::verdict(&stale_read()));
+        .assert_eq(&summary::in_full(&stale_read(), "", None));
     }
 
     #[test]

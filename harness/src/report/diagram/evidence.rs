@@ -11,11 +11,9 @@ mod events;
 use std::collections::BTreeSet;
 use std::io::Read;
 
-use temblor_checkers::check::check_typed;
 use temblor_checkers::op::{Event, Names, Node, Op, Other, Process};
-use temblor_checkers::options::Options;
-use temblor_checkers::reader::{ErrorKind, HistoryError, Reader};
-use temblor_checkers::steps::{Subject, TypedSteps};
+use temblor_checkers::reader::{HistoryError, Reader};
+use temblor_checkers::steps::Subject;
 use temblor_checkers::verdict::Witness;
 
 use self::events::Events;
@@ -57,8 +55,8 @@ pub struct Evidence {
     pub tables: Vec<Table>,
     /// A cause that is more likely than any fault, in words.
     pub suspicion: Option<String>,
-    /// What each step of the witness did, as data. The witness itself only has that as text.
-    pub steps: TypedSteps,
+    /// The ids by which the system itself names the messages.
+    pub(crate) ids: MessageIds,
 }
 
 /// The plain name of [`Evidence`].
@@ -99,30 +97,9 @@ pub enum OpMeaning {
 }
 
 /// Reads the excerpt of a history for `witness`.
-///
-/// This keeps the history in memory and checks it again, because only the checker can supply [`Evidence::steps`].
-pub fn read(mut input: impl Read, witness: &Witness) -> Result<Evidence, HistoryError> {
-    let mut history = Vec::new();
-    input.read_to_end(&mut history).map_err(|error| HistoryError { line: 1, offset: 0, what: ErrorKind::Io(error) })?;
-
-    let verdict = check_typed(|| Ok(history.as_slice()), &Options::default()).ok();
-    let steps = verdict.as_ref().and_then(|verdict| verdict.steps_of(witness)).cloned();
-    read_typed(history.as_slice(), witness, steps.unwrap_or_default())
-}
-
-/// Like [`read`], for a caller that already has the checker's data on the witness's steps.
-pub(crate) fn read_typed(input: impl Read, witness: &Witness, steps: TypedSteps) -> Result<Evidence, HistoryError> {
-    read_with_ids(input, witness, steps).map(|(evidence, _)| evidence)
-}
-
-/// Like [`read_typed`], and also returns the ids by which the system itself names the messages.
-pub(crate) fn read_with_ids(
-    input: impl Read,
-    witness: &Witness,
-    steps: TypedSteps,
-) -> Result<(Evidence, MessageIds), HistoryError> {
+pub fn read(input: impl Read, witness: &Witness) -> Result<Evidence, HistoryError> {
     let mut reader = Reader::new(input);
-    let mut collector = Collector::new(witness, &steps);
+    let mut collector = Collector::new(witness);
     while let Some(op) = reader.next()? {
         // The header names a checker program only if the user defines the requests.
         collector.has_custom_requests = reader.header().is_some_and(|header| header.checker.is_some());
@@ -130,20 +107,13 @@ pub(crate) fn read_with_ids(
             break;
         }
     }
-
-    let ids = MessageIds::new(steps.message_ids().clone(), reader.names().clone(), witness);
-    Ok((collector.finish(steps, reader.names()), ids))
+    Ok(collector.finish(witness, reader.names()))
 }
 
 impl Evidence {
     /// The ops that the diagram may show, in the order of the history.
     pub(crate) fn ops(&self) -> &[RelevantOp] {
         &self.seen
-    }
-
-    /// What each step of the witness did, as data.
-    pub(crate) fn typed_steps(&self) -> &TypedSteps {
-        &self.steps
     }
 
     /// The node that broke the property, if the witness names one.
@@ -218,11 +188,11 @@ struct Collector {
 }
 
 impl Collector {
-    fn new(witness: &Witness, typed_steps: &TypedSteps) -> Self {
+    fn new(witness: &Witness) -> Self {
         Self {
             messages: messages_of(witness),
             step_lines: witness.steps.iter().map(|step| step.index).collect(),
-            orders: TrackCollector::new(witness, typed_steps),
+            orders: TrackCollector::new(witness),
             ops: Vec::new(),
             op_counts: Vec::new(),
             faults: Faults::default(),
@@ -236,13 +206,13 @@ impl Collector {
         }
     }
 
-    fn finish(mut self, steps: TypedSteps, names: &Names) -> Evidence {
+    fn finish(mut self, witness: &Witness, names: &Names) -> Evidence {
         let nodes: Vec<String> = names.iter().map(|(_, name)| name.to_owned()).collect();
         // Each table is limited to the terms, log entries or payments that the witness mentions.
         let tables = [
-            self.elections.table(&steps.numbers(Subject::Term), &nodes),
-            self.logs.table(&steps.numbers(Subject::Entry), names),
-            self.payments.table(&steps.numbers(Subject::Charge)),
+            self.elections.table(&witness.numbers(Subject::Term), &nodes),
+            self.logs.table(&witness.numbers(Subject::Entry), names),
+            self.payments.table(&witness.numbers(Subject::Charge)),
             self.copies.table(&nodes),
         ];
         let tables = tables.into_iter().flatten().collect();
@@ -252,7 +222,8 @@ impl Collector {
 
         let (faults, kills) = self.faults.into_all();
         let suspicion = self.empty_reads.cause();
-        Evidence { nodes, seen: self.ops, faults, kills, tracks: self.orders.finish(), tables, suspicion, steps }
+        let ids = MessageIds::new(witness, names.clone());
+        Evidence { nodes, seen: self.ops, faults, kills, tracks: self.orders.finish(), tables, suspicion, ids }
     }
 
     /// Whether the op at this line is a step of the witness.

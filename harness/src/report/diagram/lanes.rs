@@ -27,7 +27,8 @@ pub fn choose(
     let mut chosen = Vec::new();
 
     // The nodes of the witness come first, then those that faults hit.
-    let witness_nodes = step_nodes(witness, history).chain(mentioned_nodes(history)).chain(senders(witness, history));
+    let witness_nodes =
+        step_nodes(witness, history).chain(mentioned_nodes(witness, history)).chain(senders(witness, history));
     for node in witness_nodes.chain(hit.iter().copied()).chain(fault_victims(witness, history, roster)) {
         add(&mut chosen, node, LANES_MAX);
     }
@@ -58,7 +59,7 @@ pub fn is_about_requests(witness: &Witness) -> bool {
 
 /// The nodes that the witness is about; only what reaches them matters.
 pub fn concerned(witness: &Witness, history: &HistoryExcerpt) -> Vec<usize> {
-    let mut all: Vec<usize> = step_nodes(witness, history).chain(mentioned_nodes(history)).collect();
+    let mut all: Vec<usize> = step_nodes(witness, history).chain(mentioned_nodes(witness, history)).collect();
     all.sort_unstable();
     all.dedup();
     all
@@ -92,8 +93,8 @@ fn fault_victims<'a>(
 }
 
 /// The nodes that the witness speaks of, with or without a step.
-fn mentioned_nodes(history: &HistoryExcerpt) -> impl Iterator<Item = usize> + '_ {
-    history.typed_steps().subjects().filter_map(|subject| match subject {
+fn mentioned_nodes(witness: &Witness, history: &HistoryExcerpt) -> impl Iterator<Item = usize> {
+    witness.subjects().filter_map(|subject| match subject {
         Subject::Node(name) => history.nodes.iter().position(|node| node == name),
         _ => None,
     })

@@ -8,8 +8,8 @@ use regex_lite::{Captures, Regex};
 use temblor_checkers::op::Names;
 use temblor_checkers::verdict::Witness;
 
+use super::Diagram;
 use super::row_kind::RowKind;
-use super::{Diagram, compat};
 use crate::host::text::harmless;
 
 /// Matches a message's number, or a quoted text, in which such a number would mean something else.
@@ -25,14 +25,15 @@ pub(crate) struct MessageIds {
 }
 
 impl MessageIds {
-    /// The ids of a witness that came without its typed steps.
-    pub fn of_sentence(witness: &Witness) -> Self {
-        Self::new(compat::message_ids(witness), Names::default(), witness)
+    /// The ids of only those messages that are in a witness.
+    pub fn of(witness: &Witness) -> Self {
+        Self::new(witness, Names::default())
     }
 
     /// The ids of the messages in a witness, and the names in its history. Empty if the ids would make the witness
     /// ambiguous.
-    pub fn new(witness_ids: BTreeMap<u64, String>, names: Names, witness: &Witness) -> Self {
+    pub fn new(witness: &Witness, names: Names) -> Self {
+        let witness_ids = BTreeMap::from_iter(witness.ids().map(|(message, id)| (message, id.to_owned())));
         let ids: BTreeSet<&str> = witness_ids.values().map(String::as_str).collect();
         let is_confusing = |node: &str| NUMBER.is_match(node) || ids.contains(node);
         let nodes: Vec<&str> =

@@ -42,14 +42,11 @@ pub mod traffic;
 
 use std::collections::BTreeSet;
 
-use temblor_checkers::steps::{Action, Actor, Subject, TypedSteps};
+use temblor_checkers::steps::{Action, Actor, Subject};
 use temblor_checkers::verdict::{Step, Witness};
 
 use crate::store::event_logs::quotes::Quote;
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "the old path")]
-pub use compat::values_of;
 pub use compose::compose;
 pub(crate) use compose::{DiagramInputs, compose_with};
 
@@ -394,11 +391,11 @@ pub fn messages_of(witness: &Witness) -> BTreeSet<u64> {
 }
 
 /// The messages in a witness, and the values that its clients wrote or added.
-pub(crate) fn values(witness: &Witness, steps: &TypedSteps) -> BTreeSet<u64> {
-    &messages_of(witness) | &steps.numbers(Subject::Value)
+pub(crate) fn values(witness: &Witness) -> BTreeSet<u64> {
+    &messages_of(witness) | &witness.numbers(Subject::Value)
 }
 
 /// Whether a step is a fault, which only gives context. The nemesis's op that says the run has settled is not one.
-fn is_fault(step: &Step, steps: &TypedSteps) -> bool {
-    step.actor() == Actor::Nemesis && steps.action(step.index) != Action::Drains
+fn is_fault(step: &Step) -> bool {
+    step.actor() == Actor::Nemesis && step.action != Action::Drains
 }

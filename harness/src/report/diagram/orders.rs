@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use temblor_checkers::messaging::Group;
 use temblor_checkers::op::{Event, Kind, Names, Node, Op, Other, Process};
-use temblor_checkers::steps::{Action, TypedSteps};
+use temblor_checkers::steps::Action;
 use temblor_checkers::verdict::Witness;
 
 use super::{Item, OrderOf, messages_of};
@@ -55,10 +55,10 @@ pub(super) struct TrackCollector {
 }
 
 impl TrackCollector {
-    pub fn new(witness: &Witness, typed: &TypedSteps) -> Self {
+    pub fn new(witness: &Witness) -> Self {
         let mut orders = Vec::new();
         for step in &witness.steps {
-            let of = match typed.action(step.index) {
+            let of = match step.action {
                 Action::Broadcasts(_) => OrderOf::Broadcasts,
                 Action::Delivers(_) => OrderOf::Deliveries,
                 _ => continue,
@@ -73,8 +73,8 @@ impl TrackCollector {
             last_step_lines: witness.steps.iter().map(|step| (step.process.clone(), step.index)).collect(),
             untracked_orders: orders,
             tracks: Vec::new(),
-            group: typed.details().group.clone(),
-            only_sender: typed.details().sender.clone(),
+            group: witness.details.group.clone(),
+            only_sender: witness.details.sender.clone(),
             other_senders_messages: BTreeSet::new(),
         }
     }

@@ -8,7 +8,6 @@ use std::io::Read;
 
 use temblor_checkers::op::{Event, Message, Names, Op, Process};
 use temblor_checkers::reader::{HistoryError, Reader};
-use temblor_checkers::steps::{TypedStep, TypedSteps};
 use temblor_checkers::verdict::{Step, Witness};
 
 use super::probes::Probes;
@@ -23,11 +22,6 @@ const MESSAGES_MAX: usize = 4_096;
 /// # Errors
 /// The history can't be read.
 pub fn read(input: impl Read) -> Result<Option<Witness>, HistoryError> {
-    Ok(read_typed(input)?.map(|(witness, _)| witness))
-}
-
-/// Like [`read`], and also returns the witness's typed steps.
-pub(crate) fn read_typed(input: impl Read) -> Result<Option<(Witness, TypedSteps)>, HistoryError> {
     let mut reader = Reader::new(input);
     let mut highlights = Highlights::default();
     while let Some(op) = reader.next()? {
@@ -39,7 +33,7 @@ pub(crate) fn read_typed(input: impl Read) -> Result<Option<(Witness, TypedSteps
 /// The changes of the leader and the slowest message, collected op by op.
 #[derive(Default)]
 struct Highlights {
-    leaders: Vec<(Step, TypedStep)>,
+    leaders: Vec<Step>,
     in_flight: BTreeMap<Message, MessageSteps>,
     slowest: MessageSteps,
     probes: Probes,
@@ -49,13 +43,13 @@ struct Highlights {
 #[derive(Clone, Default)]
 struct MessageSteps {
     message: Message,
-    steps: Vec<(Step, TypedStep)>,
+    steps: Vec<Step>,
 }
 
 impl MessageSteps {
     /// The time from the message's broadcast to its last delivery so far, in ns.
     fn latency_ns(&self) -> u64 {
-        let time = |step: Option<&(Step, TypedStep)>| step.map_or(0, |(step, _)| step.time);
+        let time = |step: Option<&Step>| step.map_or(0, |step| step.time);
         time(self.steps.last()) - time(self.steps.first())
     }
 }
@@ -63,11 +57,7 @@ impl MessageSteps {
 impl Highlights {
     fn record(&mut self, op: &Op, names: &Names) {
         let (false, Process::Node(node)) = (self.probes.observe(op), op.process) else { return };
-        let step = |what: String| {
-            let process = names.name(node).to_owned();
-            let fact = String::new();
-            (Step { index: op.index, time: op.time, process, what, fact }, TypedStep::of(op))
-        };
+        let step = |what: String| Step::of(op, names.name(node).to_owned(), what, String::new());
         match op.event {
             Event::Leader { term } if self.leaders.len() < LEADERS_MAX => {
                 self.leaders.push(step(format!("leads term {term}")));
@@ -84,17 +74,13 @@ impl Highlights {
     }
 
     /// Adds a broadcast or a delivery to its message, unless that node has reported it before.
-    fn add_message_step(&mut self, message: Message, step: (Step, TypedStep)) {
+    fn add_message_step(&mut self, message: Message, step: Step) {
         if self.in_flight.len() >= MESSAGES_MAX && !self.in_flight.contains_key(&message) {
             self.in_flight.pop_first();
         }
         let message_steps =
             self.in_flight.entry(message).or_insert_with(|| MessageSteps { message, steps: Vec::new() });
-        if message_steps
-            .steps
-            .iter()
-            .any(|(earlier, typed)| earlier.process == step.0.process && typed.action == step.1.action)
-        {
+        if message_steps.steps.iter().any(|earlier| earlier.process == step.process && earlier.action == step.action) {
             return;
         }
         message_steps.steps.push(step);
@@ -103,7 +89,7 @@ impl Highlights {
         }
     }
 
-    fn into_witness(self) -> Option<(Witness, TypedSteps)> {
+    fn into_witness(self) -> Option<Witness> {
         let MessageSteps { message, .. } = self.slowest;
         let slowest_sentence =
             format!("m{message} took longest to reach all nodes, {} ms:", self.slowest.latency_ns() / 1_000_000);
@@ -111,16 +97,12 @@ impl Highlights {
             2.. => ("The leader changed:".to_owned(), self.leaders, Vec::new()),
             _ => (slowest_sentence, self.slowest.steps, vec![message]),
         };
-        let (steps, typed): (Vec<Step>, Vec<TypedStep>) = steps.into_iter().unzip();
-        let witness = Witness {
+        (!steps.is_empty()).then(|| Witness {
             sentence,
             steps,
-            node: None,
             messages,
             shape: "story".to_owned(),
-            consequence_of: None,
-            bars: Vec::new(),
-        };
-        (!witness.steps.is_empty()).then(|| (witness, typed.into_iter().collect()))
+            ..Witness::default()
+        })
     }
 }

@@ -123,7 +123,7 @@ impl Traffic {
     /// faults.
     pub fn of(witness: &Witness, history: &HistoryExcerpt) -> Option<Self> {
         let numbered = witness.steps.iter().zip(1..);
-        let steps: Vec<(&Step, usize)> = numbered.filter(|(step, _)| !is_fault(step, history.typed_steps())).collect();
+        let steps: Vec<(&Step, usize)> = numbered.filter(|(step, _)| !is_fault(step)).collect();
         let &(earliest, earliest_number) = steps.iter().min_by_key(|(step, _)| step.time)?;
         let &(latest, latest_number) = steps.iter().max_by_key(|(step, _)| step.time)?;
         if earliest_number == latest_number {
@@ -133,7 +133,7 @@ impl Traffic {
         // The clients' operations in a witness may begin before its first step.
         let operations = &witness.bars;
         let begin_ns = operations.iter().map(|operation| operation.begin_ns).fold(earliest.time, u64::min);
-        let written_ns = last_write_ns(witness, history).unwrap_or(begin_ns);
+        let written_ns = last_write_ns(witness).unwrap_or(begin_ns);
         let faults_before_write =
             history.faults.iter().filter(|fault| fault.end_ns().is_some_and(|end| end < written_ns));
         let faults_at_steps = history.faults.iter().filter(|fault| is_in_force_at(fault, &steps));
@@ -145,7 +145,7 @@ impl Traffic {
             first_ns: begin_ns,
             last_ns: latest.time,
             target: last_node.or_else(|| history.violating_node(witness)),
-            values: values(witness, history.typed_steps()),
+            values: values(witness),
             faults_at_steps: faults_at_steps.map(|fault| fault.id).collect(),
             faults_before_write: faults_before_write.map(|fault| fault.id).collect(),
             ..Self::default()
@@ -370,11 +370,11 @@ fn is_in_force_at(fault: &FaultSpan, steps: &[(&Step, usize)]) -> bool {
 }
 
 /// When the last write of a witness began, not counting the operation that broke the property.
-fn last_write_ns(witness: &Witness, history: &HistoryExcerpt) -> Option<u64> {
+fn last_write_ns(witness: &Witness) -> Option<u64> {
     let operations = &witness.bars;
     let correct = operations.iter().filter(|operation| !operation.is_wrong);
-    let writes = correct
-        .filter(|operation| operation.lines.iter().all(|line| history.typed_steps().action(*line) != Action::Reads));
+    let is_read = |line: &u64| witness.steps.iter().any(|step| step.index == *line && step.action == Action::Reads);
+    let writes = correct.filter(|operation| !operation.lines.iter().any(is_read));
     writes.map(|operation| operation.begin_ns).max()
 }
 

@@ -4,7 +4,6 @@
 //! Text from a run is untrusted, so it goes through [`safe_text`] or [`harmless`], which escape control characters.
 
 use maud::{DOCTYPE, Html, html};
-use temblor_checkers::outage::Outage;
 use temblor_checkers::table::CHECKERS;
 use temblor_checkers::verdict::{Judgement, Outcome, PropertyVerdict, Standing, Verdict, Witness};
 
@@ -50,28 +49,21 @@ pub struct Page<'a> {
     /// Where the run took place, and how to repeat it.
     pub facts: &'a Facts,
     /// Latency and throughput.
-    pub pulse: &'a LatencySeries,
+    pub latency: &'a LatencySeries,
     /// The whole trace.
     pub trace: &'a Packed,
+    /// Sentences on how another tool's history was read.
+    pub conversion_notes: &'a [String],
+    /// A table of the nodes, if they were not all alike.
+    pub nodes: Option<&'a Table>,
+    /// The error of a node that has crashed, if the first witness lacks it.
+    pub error: Option<&'a str>,
 }
 
 impl Page<'_> {
     /// The page as HTML.
     pub fn html(&self) -> String {
-        self.html_with(&[], None, None, None)
-    }
-
-    /// Like [`Self::html`], with optional parts: sentences on how another tool's history was read, a table of the
-    /// nodes, the times without service, and the error of a crashed node.
-    pub(crate) fn html_with(
-        &self,
-        conversion_notes: &[String],
-        nodes: Option<&Table>,
-        outages: Option<&[Outage]>,
-        error: Option<&str>,
-    ) -> String {
         let (_, word, _) = self.word();
-        let latency_series = self.pulse;
         let markup = html! {
             (DOCTYPE)
             html lang="en" {
@@ -84,13 +76,13 @@ impl Page<'_> {
                     style { (Html::from_already_escaped_const(STYLE)) }
                 }
                 body {
-                    (self.header(conversion_notes, error))
+                    (self.header())
                     main {
                         (self.violation_sections())
                         (self.omitted_violations())
-                        (self.properties(outages))
-                        @if let Some(nodes) = nodes { (nodes_section(nodes)) }
-                        (latency_series.charts())
+                        (self.properties())
+                        @if let Some(nodes) = self.nodes { (nodes_section(nodes)) }
+                        (self.latency.charts())
                         (explorer::explorer(self.trace))
                         (self.environment())
                     }
@@ -122,7 +114,7 @@ impl Page<'_> {
     }
 
     /// The top of the page: the verdict, its likely cause, and the commands that repeat or explain the run.
-    fn header(&self, conversion_notes: &[String], error: Option<&str>) -> Html {
+    fn header(&self) -> Html {
         let (class, word, symbol) = self.word();
         html! {
             header class=(class) {
@@ -132,10 +124,10 @@ impl Page<'_> {
                     span class="system" { (safe_text(&self.verdict.system)) }
                 }
                 h1 { (self.sentence()) }
-                @if let Some(error) = error { p class="cause" { (safe_text(error)) } }
+                @if let Some(error) = self.error { p class="cause" { (safe_text(error)) } }
                 (self.cause())
-                @for sentence in conversion_notes { p { (capitalised(&safe_text(sentence))) "." } }
-                @if !conversion_notes.is_empty() { p class="faint" { "The whole trace below shows the ops as temblor converted them, with their own line numbers." } }
+                @for sentence in self.conversion_notes { p { (capitalised(&safe_text(sentence))) "." } }
+                @if !self.conversion_notes.is_empty() { p class="faint" { "The whole trace below shows the ops as temblor converted them, with their own line numbers." } }
                 @if let Some(shrunk) = &self.facts.shrunk { p { (shrunk) } }
                 dl class="commands" {
                     @for (command, what) in &self.facts.commands { div { dt { (what) } dd { code { (harmless(command)) } } } }
@@ -209,7 +201,7 @@ impl Page<'_> {
         }
     }
 
-    fn properties(&self, outages: Option<&[Outage]>) -> Html {
+    fn properties(&self) -> Html {
         let shown =
             self.verdict.properties.iter().filter(|property| summary::is_worth_a_line(property, &self.verdict.counts));
         html! {
@@ -221,7 +213,7 @@ impl Page<'_> {
                         tbody { @for property in shown { (property_row(property)) } }
                     }
                 }
-                @for figures in summary::figures_with(self.verdict, outages) { p class="figures" { (super::sentence(&figures)) "." } }
+                @for figures in summary::figures(self.verdict) { p class="figures" { (super::sentence(&figures)) "." } }
             }
         }
     }

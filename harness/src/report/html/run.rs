@@ -13,7 +13,7 @@ use super::{DrawnViolation, Facts, Invocation, Page, latency};
 use crate::host::files::replace;
 use crate::report::diagram::Diagram;
 use crate::report::violations::{self, diagram, is_broken, violations};
-use crate::report::{roster, summary};
+use crate::report::{reading, roster, summary};
 use crate::store::history::{History, unpacked};
 
 /// The name of the page in a run folder.
@@ -60,7 +60,7 @@ pub(crate) fn page_for(history: &History, verdict: &Verdict, folder: &Path, invo
     let shown = &all[..all.len().min(shown_max)];
 
     // Draw each violation, and call its messages by the system's own ids.
-    let diagrams = shown.iter().map(|violation| diagram(history, *violation));
+    let diagrams = shown.iter().map(|violation| diagram(history, verdict, *violation));
     let diagrams: Vec<Diagram> = diagrams.collect::<Result<_>>()?;
     let witnesses: Vec<_> =
         shown.iter().zip(&diagrams).map(|((_, witness), diagram)| diagram.cluster.ids.witness(witness)).collect();
@@ -81,30 +81,36 @@ pub(crate) fn page_for(history: &History, verdict: &Verdict, folder: &Path, invo
     // Both of these read the whole history, so they run in parallel.
     let (packed, latency) = std::thread::scope(|scope| {
         let latency = scope.spawn(|| latency::read(history.bytes()?).with_context(|| history.failed()));
-        (packed(history, shown), latency.join().expect("reading does not panic"))
+        (packed(history, verdict, shown), latency.join().expect("reading does not panic"))
     });
     let packed = packed?;
     let latency = if history.has_times() { latency? } else { latency::LatencySeries::default() };
 
-    let verdict = &summary::with_named_faults(verdict, &history.effects());
-    let page =
-        Page { verdict, violations: &drawn, more, logged: &logged, facts: &facts, pulse: &latency, trace: &packed };
-    Ok(page.html_with(
-        &crate::report::reading::sentences(history),
-        roster::table(history.roster()?).as_ref(),
-        history.outages().as_deref(),
-        all.first().and_then(|first| violations::crash_error_sentence(folder, *first)).as_deref(),
-    ))
+    let error = all.first().and_then(|first| violations::crash_error_sentence(folder, *first));
+    let nodes = roster::table(history.roster(verdict)?);
+    let page = Page {
+        verdict: &summary::with_named_faults(verdict),
+        violations: &drawn,
+        more,
+        logged: &logged,
+        facts: &facts,
+        latency: &latency,
+        trace: &packed,
+        conversion_notes: &reading::sentences(history, verdict),
+        nodes: nodes.as_ref(),
+        error: error.as_deref(),
+    };
+    Ok(page.html())
 }
 
 /// The lines of the run's files, as the page holds them.
-fn packed(history: &History, violations: &[violations::Violation<'_>]) -> Result<Packed> {
+fn packed(history: &History, verdict: &Verdict, violations: &[violations::Violation<'_>]) -> Result<Packed> {
     let shown = violations.iter().map(|(property, witness)| ViewerViolation {
         property: property.property.clone(),
         sentence: witness.sentence.clone(),
         steps: witness.steps.iter().map(|step| (step.index + 1, step.time)).collect(),
     });
-    let nodes = history.roster()?.by_role().into_iter().map(|node| node.name.clone()).collect();
+    let nodes = history.roster(verdict)?.by_role().into_iter().map(|node| node.name.clone()).collect();
     let about = TraceInfo { nodes, violations: shown.collect(), ..TraceInfo::default() };
     let messages = history.trace().map(File::open).transpose().with_context(|| history.failed())?;
     let open_trace = || messages.as_ref().map(unpacked).transpose();

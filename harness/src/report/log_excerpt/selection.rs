@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use temblor_checkers::steps::{Actor, TypedSteps};
+use temblor_checkers::steps::{Actor, Subject};
 use temblor_checkers::verdict::Witness;
 
 use super::{Focus, Logged};
@@ -86,7 +86,7 @@ struct SortedLines {
 
 impl Selection {
     /// An empty selection; `None` for a witness without steps.
-    pub(super) fn new(witness: &Witness, typed: &TypedSteps, main_phase_ms: i64, focus: Focus) -> Option<Self> {
+    pub(super) fn new(witness: &Witness, main_phase_ms: i64, focus: Focus) -> Option<Self> {
         let ms = |ns: u64| (ns / 1_000_000).cast_signed();
         let times = witness.steps.iter().map(|step| ms(step.time));
         let first_ms = times.clone().min()? - BEFORE_MS;
@@ -95,8 +95,10 @@ impl Selection {
         let mut steps_ms: Vec<i64> = steps.map(|step| ms(step.time)).collect();
         steps_ms.sort_unstable();
         let fault_ms = focus.fault_ns.map(|(begin, end)| ms(begin)..=ms(end).saturating_add(REACTION_MS));
+        // Don't search the logs for temblor's numbers of messages if the system has ids of its own for them.
+        let mut values = if witness.message_ids.is_empty() { values(witness) } else { witness.numbers(Subject::Value) };
         // Leave out values below 10, since single digits occur in nearly every line.
-        let values = values(witness, typed).split_off(&10);
+        let values = values.split_off(&10);
         let (startup_kinds, kind_counts, lines) = Default::default();
         Some(Self { steps_ms, window_ms, fault_ms, main_phase_ms, values, startup_kinds, kind_counts, lines })
     }

@@ -55,7 +55,9 @@ impl ComparedRun {
         let history = History::open(folder)?;
         let verdict = history.judge(&Options::default())?;
         let first_violation = match violations(&verdict).first().copied() {
-            Some((property, witness)) => Some((property.property.clone(), diagram(&history, (property, witness))?)),
+            Some((property, witness)) => {
+                Some((property.property.clone(), diagram(&history, &verdict, (property, witness))?))
+            }
             None => None,
         };
 

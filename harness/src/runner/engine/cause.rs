@@ -118,13 +118,13 @@ impl Cause {
 
     /// The cause of a violation of this run.
     pub(crate) fn of(violation: Violation<'_>, run: &RunRecord) -> Self {
-        Self::new(violation, run, crash(violation, run).as_ref())
+        Self::new(violation, crash(violation, run).as_ref())
     }
 
-    fn new((judged, witness): Violation<'_>, run: &RunRecord, crash: Option<&Crash>) -> Self {
+    fn new((judged, witness): Violation<'_>, crash: Option<&Crash>) -> Self {
         let property = judged.property.clone();
-        let details = run.details(witness);
-        let signature = Signature::of(&details);
+        let details = &witness.details;
+        let signature = Signature::of(details);
 
         // `without_data` masks numbers, ids, folders, and whatever stands between the given brackets.
         let error = match crash {
@@ -284,7 +284,7 @@ pub(crate) fn causes(violations: &[Violation<'_>], run: &RunRecord) -> Vec<Cause
             let earlier = crashes_so_far.iter().filter(|(node, _)| **node == witness.node).map(|(_, earlier)| earlier);
             is_separate_crash(&judged.property, crash, earlier)
         });
-        let cause = Cause::new((judged, witness), run, crash.as_ref());
+        let cause = Cause::new((judged, witness), crash.as_ref());
         if causes.is_empty() || is_separate && !causes.iter().any(|known| known.is_same_failure(&cause)) {
             causes.push(cause);
         }
@@ -326,7 +326,7 @@ fn is_anomaly((judged, witness): Violation<'_>, run: &RunRecord) -> bool {
     let property = judged.property.as_str();
     // A node that is down can fail a test, or leave a replica stuck or missing. It can't make replicas diverge.
     let may_need_all_nodes = property == TESTS_PASS || property == copies::PROPERTY && witness.shape != "diverged";
-    let is_explained_by_down_nodes = run.judged.down.properties.contains(&judged.property);
+    let is_explained_by_down_nodes = run.verdict.down.properties.contains(&judged.property);
     !is_outage(property)
         && !SERVICE_PROPERTIES.contains(&property)
         && !may_need_all_nodes
@@ -336,12 +336,12 @@ fn is_anomaly((judged, witness): Violation<'_>, run: &RunRecord) -> bool {
 
 /// The failures of a whole run, without those that the user expects.
 pub(crate) fn causes_in(run: &RunRecord, system: &System) -> Vec<Cause> {
-    causes(&sort(&system.expected_failures(), &run.judged, run.path()).others, run)
+    causes(&sort(&system.expected_failures(), &run.verdict, run.path()).others, run)
 }
 
 /// The failure that commands take from a run: the first one that the user does not expect, or else the first.
 pub(crate) fn main_cause(run: &RunRecord, system: &System) -> Option<Cause> {
-    let unexpected = sort(&system.expected_failures(), &run.judged, run.path()).others;
+    let unexpected = sort(&system.expected_failures(), &run.verdict, run.path()).others;
     Some(Cause::of(unexpected.into_iter().chain(violations(run.verdict())).next()?, run))
 }
 

@@ -1,6 +1,5 @@
 //! The class of a run: what it proved, with the reason in words. A run keeps its class until it is reported.
 
-use temblor_checkers::steps::TypedVerdict;
 use temblor_checkers::verdict::Verdict;
 
 use super::outcome::{Doubt, Gap, RunOutcome, checks, reason};
@@ -29,17 +28,17 @@ impl Class {
 
     /// The class of a run of this system, whose violations are sorted by whether they are expected. Without its
     /// `files`, the reason for a missing verdict is less precise.
-    pub fn of(judged: &TypedVerdict, sorted: &SplitViolations<'_>, files: Option<&RunRecord>, system: &System) -> Self {
+    pub fn of(verdict: &Verdict, sorted: &SplitViolations<'_>, files: Option<&RunRecord>, system: &System) -> Self {
         if sorted.are_all_expected() {
             // The run is still no pass if a test or a checker has left something open (`undecided`).
             return match sorted.undecided {
                 Some(why) => NoVerdict::beside_violations(why, system).into(),
-                None => Self::of_outcome(RunOutcome::Expected, &judged.verdict),
+                None => Self::of_outcome(RunOutcome::Expected, verdict),
             };
         }
         match files.and_then(|run| NoVerdict::of(run, system)) {
             Some(undecided) => undecided.into(),
-            None => Self::of_outcome(RunOutcome::of(judged), &judged.verdict),
+            None => Self::of_outcome(RunOutcome::of(verdict), verdict),
         }
     }
 

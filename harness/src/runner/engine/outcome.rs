@@ -3,7 +3,6 @@
 
 use serde::{Deserialize, Serialize};
 use temblor_checkers::reason::Reason;
-use temblor_checkers::steps::TypedVerdict;
 use temblor_checkers::verdict::{Judgement, Outcome, Standing, Verdict};
 
 use crate::host::exit::Exit;
@@ -78,12 +77,7 @@ pub enum Doubt {
 
 impl RunOutcome {
     /// The outcome of a run that temblor completed.
-    pub fn of(judged: &TypedVerdict) -> Self {
-        Self::new(&judged.verdict, judged.reasons())
-    }
-
-    /// Like [`RunOutcome::of`], for a verdict whose reasons were stored apart from it.
-    pub fn new(verdict: &Verdict, reasons: &[Reason]) -> Self {
+    pub fn of(verdict: &Verdict) -> Self {
         match &verdict.outcome {
             // `checks` counts how often a promise other than survival could have been broken.
             Outcome::Clean => match (is_tested(verdict), checks(verdict)) {
@@ -93,20 +87,20 @@ impl RunOutcome {
                 (false, 0) => Self::untested(Gap::Promises),
             },
             Outcome::Violation => Self::Failed,
-            Outcome::Nothing(_) if matches!(reasons, [Reason::NeverStarted { .. }]) => {
+            Outcome::Nothing(_) if matches!(verdict.reasons[..], [Reason::NeverStarted { .. }]) => {
                 Self::NoVerdict(Doubt::NeverStarted)
             }
             Outcome::Nothing(_) if has_recovered(verdict) => Self::untested(Gap::AllButRecovery),
             Outcome::Nothing(_) => Self::untested(Gap::Everything),
-            Outcome::Inconclusive(_) => Self::inconclusive(verdict, reasons),
+            Outcome::Inconclusive(_) => Self::inconclusive(verdict),
         }
     }
 
     /// An inconclusive run is only untested if another plan could make up for each of its reasons.
-    fn inconclusive(verdict: &Verdict, reasons: &[Reason]) -> Self {
+    fn inconclusive(verdict: &Verdict) -> Self {
         let mut largest = Gap::SomeFaults;
         let mut missed = Vec::new();
-        for reason in reasons {
+        for reason in &verdict.reasons {
             let Some(gap) = Self::gap_of(reason, verdict) else { return Self::NoVerdict(Doubt::Unchecked) };
             if let Reason::NoEffect { fault, .. } = reason {
                 missed.push(fault.clone());
@@ -137,10 +131,10 @@ impl RunOutcome {
     }
 
     /// The outcome of a run with this exit code, which also says whether it was aborted or lost files.
-    pub fn with_exit(judged: &TypedVerdict, exit: Exit) -> Self {
-        match (Self::of(judged), exit) {
+    pub fn with_exit(verdict: &Verdict, exit: Exit) -> Self {
+        match (Self::of(verdict), exit) {
             (_, Exit::Failed) => Self::NoVerdict(Doubt::Harness),
-            (_, Exit::Inconclusive) if judged.verdict.outcome == Outcome::Clean => Self::NoVerdict(Doubt::Unchecked),
+            (_, Exit::Inconclusive) if verdict.outcome == Outcome::Clean => Self::NoVerdict(Doubt::Unchecked),
             (outcome, _) => outcome,
         }
     }

@@ -16,7 +16,7 @@ use crate::config::options::Executor;
 use crate::executor::processes::{Capture, Interrupts};
 use crate::host::exit::Exit;
 use crate::host::info;
-use crate::runner::execution::{ExecutedRun, RunSpec, block_on, execute_capturing, open, open_as};
+use crate::runner::execution::{ExecutedRun, RunSpec, block_on, execute, open, open_as};
 use crate::runner::expected::sort;
 use crate::runner::host_limits::{limit_behind, limit_behind_error};
 use crate::runner::pace::was_late;
@@ -129,7 +129,7 @@ impl Runner {
         capture: Option<&mut Capture>,
     ) -> Result<ExecutedRun> {
         let path = folder.path().to_owned();
-        block_on(execute_capturing(&self.spec(plan, &path), folder, interrupts, capture))
+        block_on(execute(&self.spec(plan, &path), folder, interrupts, capture))
     }
 
     /// Runs a plan in the folder that was opened for it.
@@ -152,10 +152,10 @@ pub(crate) fn attempt(execution: &Result<ExecutedRun>, system: &System, plan: &P
     let exit = Exit::from(record.verdict());
     // The exit codes differ if the run was aborted or lost files, which its verdict doesn't show.
     let outcome = if run.exit() == exit {
-        let sorted = sort(&system.expected_failures(), &record.judged, record.path());
-        Class::of(&record.judged, &sorted, Some(record), system).outcome
+        let sorted = sort(&system.expected_failures(), &record.verdict, record.path());
+        Class::of(&record.verdict, &sorted, Some(record), system).outcome
     } else {
-        RunOutcome::with_exit(&record.judged, run.exit())
+        RunOutcome::with_exit(&record.verdict, run.exit())
     };
 
     let mut attempt = attempt_with(outcome, run, system, plan);
@@ -167,7 +167,7 @@ pub(crate) fn attempt(execution: &Result<ExecutedRun>, system: &System, plan: &P
 /// Like [`attempt`], for a run whose outcome is known.
 pub(crate) fn attempt_with(outcome: RunOutcome, run: &ExecutedRun, system: &System, plan: &Plan) -> Attempt {
     let record = &run.record;
-    let has_checker_failed = record.judged.checker_error.is_some() && !outcome.never_started();
+    let has_checker_failed = record.verdict.checker_error.is_some() && !outcome.never_started();
     Attempt {
         is_late: was_late(record.facts(), system.bound_ms(plan)),
         is_aborted: run.is_aborted,

@@ -74,7 +74,7 @@ impl NoVerdict {
 
     /// Finds out why a run of this system has no verdict; `None` if it has one, or only tested too little.
     pub(super) fn of(run: &RunRecord, system: &System) -> Option<Self> {
-        let RunOutcome::NoVerdict(doubt) = RunOutcome::of(&run.judged) else { return None };
+        let RunOutcome::NoVerdict(doubt) = RunOutcome::of(&run.verdict) else { return None };
         let errors = || errors_at_exits(run.path(), run.events().unwrap_or_default());
         let mut missing_verdict = Self::new(doubt, &reason(run.verdict()));
 
@@ -90,7 +90,7 @@ impl NoVerdict {
 
         // Otherwise, blame a late host, or quote the node whose exits prevented the verdict.
         let mut quoted = String::new();
-        let may_be_late = run.judged.checker_error.is_none() && run.judged.reasons().iter().all(may_come_from_lateness);
+        let may_be_late = run.verdict.checker_error.is_none() && run.verdict.reasons.iter().all(may_come_from_lateness);
         match &run.facts().blame {
             Some(Blame::Host) if may_be_late => missing_verdict.doubt = Doubt::Host,
             Some(Blame::ExitsOf(node)) => quoted = quote(errors().iter().rfind(|error| error.node == *node)),
@@ -99,7 +99,7 @@ impl NoVerdict {
         missing_verdict.why += &quoted;
 
         // Only the reasons that may hide a violation need an entry in `[[expected]]`.
-        let reasons = run.judged.reasons().iter().filter(|reason| RunOutcome::gap_of(reason, run.verdict()).is_none());
+        let reasons = run.verdict.reasons.iter().filter(|reason| RunOutcome::gap_of(reason, run.verdict()).is_none());
         missing_verdict.mark_if_expected(&Vec::from_iter(reasons.map(|reason| format!("{reason}{quoted}"))), system);
         Some(missing_verdict)
     }

@@ -39,9 +39,9 @@ fn unexpected(promises: &[&str], ok: &str, parts: &[Vec<Op>]) -> Vec<String> {
 
 fn unexpected_in(example: &Example) -> Vec<String> {
     let run = &example.record;
-    assert!(sort(&[], &run.judged, run.path()).others.iter().any(|(judged, _)| judged.property != "survives"));
+    assert!(sort(&[], &run.verdict, run.path()).others.iter().any(|(judged, _)| judged.property != "survives"));
     let entry = ExpectedFailure { witness: Some("(code 2)".to_owned()), ..ExpectedFailure::default() };
-    let others = sort(&[&entry], &run.judged, run.path()).others;
+    let others = sort(&[&entry], &run.verdict, run.path()).others;
     Vec::from_iter(BTreeSet::from_iter(others.iter().map(|(judged, _)| judged.property.clone())))
 }
 
@@ -209,7 +209,7 @@ fn debians_zookeeper_is_excused_for_its_known_bug_and_for_nothing_else() {
         let example = Example::of_three_stores(ops.to_vec());
         let run = &example.record;
         std::fs::create_dir_all(run.path().join("nodes")).unwrap();
-        let others = sort(&entries, &run.judged, run.path()).others;
+        let others = sort(&entries, &run.verdict, run.path()).others;
         Vec::from_iter(others.iter().map(|(judged, _)| judged.property.clone()))
     };
     let null = |field: &str| {

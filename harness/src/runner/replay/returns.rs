@@ -47,7 +47,7 @@ impl<'a> Returns<'a> {
     pub fn new(past: &'a PastRun, record: &RunRecord, system: &'a System) -> Self {
         let mut expected = system.expected_failures();
         // A user who replays an expected failure wants to see that one.
-        if sort(&expected, &record.judged, record.path()).are_all_expected() {
+        if sort(&expected, &record.verdict, record.path()).are_all_expected() {
             expected.clear();
         }
         Self {
@@ -70,7 +70,7 @@ impl<'a> Returns<'a> {
             self.without_verdict += 1;
         }
 
-        let unexpected = sort(&self.expected, &replay.judged, replay.path()).others;
+        let unexpected = sort(&self.expected, &replay.verdict, replay.path()).others;
         let closest = self.failure.as_ref().and_then(|original| original.find_in(&unexpected, replay));
         match (first_failure(replay.verdict()), &self.failure) {
             _ if matches!(closest, Some((_, Likeness::Same))) => self.same.add(replay.path()),

@@ -248,8 +248,8 @@ fn apply_args(plan: &mut Plan, args: &WishArgs, node_count: u16) {
 
 /// Whether a requested fault of a plan has no effect in a simulation.
 fn misses_a_fault(system: &System, plan: &Plan) -> Result<bool> {
-    let trial = Trials::simulated(system).run_typed(plan)?;
-    Ok(trial.judged.reasons().iter().any(|reason| matches!(reason, Reason::NoEffect { .. })))
+    let trial = Trials::simulated(system).run(plan)?;
+    Ok(trial.verdict.reasons.iter().any(|reason| matches!(reason, Reason::NoEffect { .. })))
 }
 
 /// Whether a requested fault or class is one that Maelstrom lacks. `temblor test` requires an effect only of these,

@@ -1,4 +1,4 @@
-//! The record of one judged run: its folder, its typed verdict, its facts and the events of its history.
+//! The record of one judged run: its folder, its verdict, its facts and the events of its history.
 //!
 //! Commands decide on this record. They don't parse the checker's sentences.
 
@@ -12,8 +12,7 @@ use std::sync::OnceLock;
 
 use anyhow::Result;
 use temblor_checkers::options::Options;
-use temblor_checkers::steps::{Details, TypedVerdict};
-use temblor_checkers::verdict::{Verdict, Witness};
+use temblor_checkers::verdict::Verdict;
 
 use self::events::Event;
 use self::facts::{RunFacts, RunFile};
@@ -24,15 +23,15 @@ use super::history::History;
 #[derive(Debug)]
 pub(crate) struct RunRecord {
     pub folder: RunFolder,
-    pub judged: TypedVerdict,
+    pub verdict: Verdict,
     facts: OnceLock<RunFacts>,
     events: OnceLock<Vec<Event>>,
 }
 
 impl RunRecord {
     /// The record of a run that has just ended.
-    pub fn new(folder: RunFolder, judged: TypedVerdict, facts: RunFacts) -> Self {
-        Self { folder, judged, facts: facts.into(), events: OnceLock::new() }
+    pub fn new(folder: RunFolder, verdict: Verdict, facts: RunFacts) -> Self {
+        Self { folder, verdict, facts: facts.into(), events: OnceLock::new() }
     }
 
     /// Judges the stored run in this folder.
@@ -42,8 +41,8 @@ impl RunRecord {
 
     /// Like [`RunRecord::open`], for a caller that needs the history too.
     pub fn judge(path: &Path, history: &History, options: &Options) -> Result<Self> {
-        let judged = history.judge_typed(options)?;
-        Ok(Self { folder: RunFolder::existing(path), judged, facts: OnceLock::new(), events: OnceLock::new() })
+        let verdict = history.judge(options)?;
+        Ok(Self { folder: RunFolder::existing(path), verdict, facts: OnceLock::new(), events: OnceLock::new() })
     }
 
     pub fn path(&self) -> &Path {
@@ -51,12 +50,7 @@ impl RunRecord {
     }
 
     pub fn verdict(&self) -> &Verdict {
-        &self.judged.verdict
-    }
-
-    /// The failed test, assertion or program that a witness of the verdict is about.
-    pub fn details(&self, witness: &Witness) -> Details {
-        self.judged.steps_of(witness).map(|steps| steps.details().clone()).unwrap_or_default()
+        &self.verdict
     }
 
     /// What the executor measured. Empty if the controller was killed before it could write that.

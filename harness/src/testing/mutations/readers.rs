@@ -264,7 +264,7 @@ fn run_sample(root: &Path) -> Result<std::path::PathBuf> {
         options: &options(&JudgeArgs::default())?,
     };
     let folder = open(&spec)?;
-    Ok(block_on(execute(&spec, folder, &Interrupts::none()))?.folder.path().to_owned())
+    Ok(block_on(execute(&spec, folder, &Interrupts::none(), None))?.record.path().to_owned())
 }
 
 /// A description, and the sample run with the logs and the trace of third-party nodes.
@@ -324,7 +324,7 @@ fn campaign(root: &Path) -> Result<()> {
 fn read_and_judge(path: &Path) -> Result<()> {
     History::open(path)?
         .judge(&options(&JudgeArgs::default())?)
-        .map(|verdict| drop(crate::report::summary::verdict(&verdict)))
+        .map(|verdict| drop(crate::report::summary::in_full(&verdict, "", None)))
 }
 
 /// Renders a history in every form in which temblor shows it.

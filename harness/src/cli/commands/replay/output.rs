@@ -54,6 +54,11 @@ impl Output {
             return Ok(());
         }
         self.fact("exit", exit.code());
+        // A replay prints neither a diagnosis nor the ids of messages.
+        let properties = self.worst.iter_mut().flat_map(|verdict| &mut verdict.properties);
+        for witness in properties.flat_map(|property| &mut property.witnesses) {
+            witness.message_ids.clear();
+        }
         let mut document = serde_json::to_value(&self.worst)?;
         document["replay"] = self.facts.into();
         answer_json(&document.to_string())

@@ -19,7 +19,7 @@ use crate::host::exit::Exit;
 use crate::host::text::{counted, quoted_path, seconds, wrap};
 use crate::report::excused_losses;
 use crate::report::html::run::REPORT;
-use crate::report::verdict_json;
+use crate::report::verdict_json::DiagnosedVerdict;
 use crate::report::{messages, outages, roster, summary, violations};
 use crate::store::history::History;
 use crate::store::ranking::broken;
@@ -72,19 +72,18 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Resul
 
     // The verdict goes to stdout.
     if args.judge.json {
-        let history = History::open(folder.path())?.with_verdict(&record.judged);
-        answer_json(&verdict_json::complete(&history, verdict)?.to_string())?;
+        let history = History::open(folder.path())?;
+        answer_json(&serde_json::to_string(&DiagnosedVerdict::new(&history, verdict))?)?;
     } else {
         // Errors in these lines are ignored, so that they can't hide the verdict.
         let history = History::open(folder.path()).ok();
-        let nodes = history.as_ref().and_then(|history| roster::text(history).ok()).unwrap_or_default();
-        let verdict = &summary::with_named_faults(verdict, &record.judged.effects);
-        let outages = record.facts().outages.as_deref();
-        let setup = nodes + &messages::text(&record.judged);
+        let nodes = history.as_ref().and_then(|history| roster::text(history, verdict).ok()).unwrap_or_default();
+        let verdict = &summary::with_named_faults(verdict);
+        let setup = nodes + &messages::text(verdict);
         let summary = match detail {
             // If the first violation is an expected one, a brief summary would hide the new one.
-            Detail::Brief if !run.has_expected_failure => summary::in_brief(verdict, &setup, outages),
-            Detail::Brief | Detail::Full => summary::in_full(verdict, &setup, outages, run.promises_line.as_deref()),
+            Detail::Brief if !run.has_expected_failure => summary::in_brief(verdict, &setup),
+            Detail::Brief | Detail::Full => summary::in_full(verdict, &setup, run.promises_line.as_deref()),
         };
         answer(&summary)?;
     }

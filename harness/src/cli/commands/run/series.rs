@@ -159,7 +159,7 @@ impl<'a> Series<'a> {
     fn report_run(&mut self, plan: &Plan, mut run: FinishedRun, attempts: &[Attempt]) -> Result<()> {
         let args = self.args;
         if self.fails_untested && run.exit == Exit::Clean {
-            fail_if_untested(&mut run.record.judged.verdict);
+            fail_if_untested(&mut run.record.verdict);
             run.exit = Exit::from(run.record.verdict());
         }
         self.promises.add_run(run.record.verdict());
@@ -206,19 +206,20 @@ impl<'a> Series<'a> {
         let system = &self.runner.settings.system;
         let expected = if self.args.runs > 1 { system.expected_failures() } else { Vec::new() };
         // `sort` divides the violations: `met` has 1 or 0 for each expected failure, and `others` has the rest.
-        let violations = sort(&expected, &run.record.judged, run.record.path());
-        let mut class = Class::of(&run.record.judged, &violations, (self.args.runs > 1).then_some(&run.record), system);
+        let violations = sort(&expected, &run.record.verdict, run.record.path());
+        let mut class =
+            Class::of(&run.record.verdict, &violations, (self.args.runs > 1).then_some(&run.record), system);
         if violations.are_all_expected() && class.outcome != RunOutcome::Expected {
             run.notes.push(wrap(&format!("apart from expected failures, {}", class.why), 2));
         } else if run.exit != Exit::from(run.record.verdict()) {
             // The run was aborted, or has lost files.
-            class = Class::new(RunOutcome::with_exit(&run.record.judged, run.exit), "");
+            class = Class::new(RunOutcome::with_exit(&run.record.verdict, run.exit), "");
         }
 
         // Unexpected witnesses go first, because only the first few are shown.
         let unexpected = Vec::from_iter(violations.others.iter().map(|(_, witness)| witness.sentence.clone()));
         run.reached.get_or_insert_default().expected = violations.expected_counts;
-        for property in &mut run.record.judged.verdict.properties {
+        for property in &mut run.record.verdict.properties {
             property.witnesses.stable_sort_by_key(|witness| !unexpected.contains(&witness.sentence));
         }
         class

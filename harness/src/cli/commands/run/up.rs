@@ -21,7 +21,7 @@ use crate::host::exit::{Exit, usage};
 use crate::host::relay::Relay;
 use crate::host::terminal::{is_interactive, note, show_run_events};
 use crate::report::html::{self, run::REPORT};
-use crate::runner::execution::{block_on, die_of_panics, execute_capturing, open};
+use crate::runner::execution::{block_on, die_of_panics, execute, open};
 use crate::runner::sources::generator;
 use crate::store::history::History;
 use crate::store::record::facts::ScriptedFaults;
@@ -130,7 +130,7 @@ pub(super) async fn run_script(args: &RunArgs, script: &Script, interrupts: &Int
     )?;
     note(&format!("starting {}; its logs are in {}", system.name(), logs.display()));
     // This returns once the script has ended. `None`: no copies of a disk are wanted.
-    let execution = execute_capturing(&spec, folder, interrupts, None).await;
+    let execution = execute(&spec, folder, interrupts, None).await;
     drop(relay);
     let execution = execution?;
 

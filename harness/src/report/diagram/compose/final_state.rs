@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use temblor_checkers::verdict::Witness;
+
 use super::super::evidence::{HistoryExcerpt, OpMeaning};
 use super::super::frames::Frames;
 use super::super::{Holders, drawn_frame};
@@ -14,6 +16,7 @@ const TRIED_MAX: usize = 4;
 
 /// The state of the nodes at the end of the excerpt. It does not depend on what the diagram draws.
 pub(super) struct FinalState<'a> {
+    pub witness: &'a Witness,
     pub history: &'a HistoryExcerpt,
     pub frames: &'a Frames,
     pub roster: &'a Roster,
@@ -84,7 +87,7 @@ impl FinalState<'_> {
         // `group` is the topic of the witness's messages, and its `outsiders` don't subscribe to it.
         !self.roster.is_backend(node)
             && self.roster.nodes.get(node).is_none_or(|entry| !entry.only_sends)
-            && self.history.typed_steps().details().group.as_ref().is_none_or(|group| !group.outsiders.contains(name))
+            && self.witness.details.group.as_ref().is_none_or(|group| !group.outsiders.contains(name))
     }
 
     /// Which nodes sent a message to `to`, and which ones have it but did not: `to n3 by n1 (2 lost), not by n2`.

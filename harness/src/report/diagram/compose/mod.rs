@@ -173,7 +173,7 @@ fn build_draft<'a>(inputs: DiagramInputs<'a>, blamed: &'a [usize]) -> DiagramDra
         history,
         frames,
         roster,
-        final_state: FinalState { history, frames, roster },
+        final_state: FinalState { witness, history, frames, roster },
         blamed,
         lanes,
         entries: Vec::new(),
@@ -294,7 +294,7 @@ impl DiagramDraft<'_> {
 
     /// The times of the first and the last step that is not a fault, in ns.
     fn witness_period_ns(&self) -> (u64, u64) {
-        let steps = self.witness.steps.iter().filter(|step| !super::is_fault(step, self.history.typed_steps()));
+        let steps = self.witness.steps.iter().filter(|step| !super::is_fault(step));
         let times: Vec<u64> = steps.map(|step| step.time).collect();
         (times.iter().min().copied().unwrap_or(0), times.iter().max().copied().unwrap_or(0))
     }

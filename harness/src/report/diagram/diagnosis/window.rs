@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use temblor_checkers::steps::Action;
-use temblor_checkers::verdict::{Bar, Step, Witness};
+use temblor_checkers::verdict::{Bar, Witness};
 
 use super::super::evidence::OpMeaning;
 use super::super::{DiagramInputs, is_fault};
@@ -114,7 +114,7 @@ impl Window {
         DiagramInputs { property, witness, history, .. }: DiagramInputs<'_>,
         observations: &Observations,
     ) -> Self {
-        let steps = witness.steps.iter().filter(|step| !is_fault(step, history.typed_steps()));
+        let steps = witness.steps.iter().filter(|step| !is_fault(step));
         // The proof that a watcher has skipped a change may come after the skip.
         let last = if is_about_watches(property) {
             steps.clone().next_back()
@@ -269,8 +269,7 @@ impl Window {
     fn end_at_odd_delivery(&mut self, DiagramInputs { witness, history, .. }: DiagramInputs<'_>) {
         let name = self.node.and_then(|node| history.nodes.get(node));
         let own_steps = witness.steps.iter().filter(|step| Some(&step.process) == name);
-        let deliveries =
-            own_steps.filter(|step| matches!(history.typed_steps().action(step.index), Action::Delivers(_)));
+        let deliveries = own_steps.filter(|step| matches!(step.action, Action::Delivers(_)));
         if let Some(step) = deliveries.min_by_key(|step| step.index) {
             self.first_bad = Observation::of_step(step);
             self.wrong_output = Some(self.first_bad.clone());
@@ -281,12 +280,11 @@ impl Window {
     }
 
     /// The witness of an order goes on until the overtaken message arrives, but the harm shows when it is overtaken.
-    fn end_at_overtaking(&mut self, DiagramInputs { witness, history, .. }: DiagramInputs<'_>) {
-        let action = |step: &Step| history.typed_steps().action(step.index);
-        let last_broadcast = witness.steps.iter().rposition(|step| matches!(action(step), Action::Broadcasts(_)));
+    fn end_at_overtaking(&mut self, DiagramInputs { witness, .. }: DiagramInputs<'_>) {
+        let last_broadcast = witness.steps.iter().rposition(|step| matches!(step.action, Action::Broadcasts(_)));
         let later = &witness.steps[last_broadcast.unwrap_or(0)..];
         let mut own_steps = later.iter().filter(|step| Some(&step.process) == witness.node.as_ref());
-        if let Some(step) = own_steps.find(|step| matches!(action(step), Action::Delivers(_)))
+        if let Some(step) = own_steps.find(|step| matches!(step.action, Action::Delivers(_)))
             && self.last_good.as_ref().is_some_and(|good| good.index < step.index)
         {
             self.first_bad = Observation::of_step(step);

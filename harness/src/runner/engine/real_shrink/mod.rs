@@ -121,7 +121,7 @@ impl<'a> RealSearch<'a> {
         save_plan: impl Fn(&Plan, &FailingFaults) + 'a,
     ) -> Result<Self> {
         let run = RunRecord::open(&past.folder, &runner.settings.options)?;
-        let unexpected = sort(&runner.settings.system.expected_failures(), &run.judged, run.path()).others;
+        let unexpected = sort(&runner.settings.system.expected_failures(), &run.verdict, run.path()).others;
         let clues = Clues::read(&past.plan, &run, &cause, None)?;
 
         // Run as many plans at once as the file descriptors allow.
@@ -278,7 +278,7 @@ impl Clues {
     fn read(plan: &Plan, run: &RunRecord, cause: &Cause, took: Option<Duration>) -> Result<Self> {
         let verdict = run.verdict();
         let main_phase_ns = run.facts().main_phase_ns.unwrap_or(0);
-        let history = History::open(run.path())?.with_verdict(&run.judged);
+        let history = History::open(run.path())?;
         let clock = PlanClock::read(plan, history.bytes()?, main_phase_ns).with_context(|| history.failed())?;
 
         // Find the violation that is being shrunk. `mentioned` only describes the first one.
@@ -295,7 +295,7 @@ impl Clues {
             let steps = violation.1.steps.iter().filter(|step| step.actor() != Actor::Nemesis);
             suspects.steps_us = steps.map(|step| clock.plan_us(step.time / 1_000)).collect();
 
-            let diagnosis = diagnosis(&history, *violation)?;
+            let diagnosis = diagnosis(&history, verdict, *violation)?;
             suspects.first_bad_us = clock.plan_us(diagnosis.first_bad_ns() / 1_000);
             suspects.may_need_no_fault = diagnosis.may_need_no_fault();
             for suspect in &diagnosis.suspects {

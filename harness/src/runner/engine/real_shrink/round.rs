@@ -96,7 +96,7 @@ impl<'a> Round<'a> {
         let verdict = execution.record.verdict();
         let first_violated = first_failure(verdict).map(|failure| failure.property);
         let fails = self.fails(&execution);
-        let outcome = RunOutcome::with_exit(&execution.record.judged, execution.exit());
+        let outcome = RunOutcome::with_exit(&execution.record.verdict, execution.exit());
         let is_decided = !matches!(outcome, RunOutcome::NoVerdict(_));
         // After an outage, or another violation of the same property, the run may not have got as far as the failure.
         let is_hidden =
@@ -136,7 +136,7 @@ impl<'a> Round<'a> {
         let RealSearch { cause, runner, is_expected, .. } = self.search;
         let run = &execution.record;
         let expected = if *is_expected { Vec::new() } else { runner.settings.system.expected_failures() };
-        let mut violations = sort(&expected, &run.judged, run.path()).others;
+        let mut violations = sort(&expected, &run.verdict, run.path()).others;
         if cause.error.is_some() {
             // Many correct systems don't survive a fault in their first start, so that would prove less.
             violations.retain(|(_, witness)| witness.shape != FIRST_START || cause.shape == FIRST_START);

@@ -326,7 +326,7 @@ impl<'w> Worker<'w, '_> {
             counts.cached = result.is_cached.into();
             self.explorer.shortcuts.count_hit();
             self.explorer.queue().offer(&state);
-            self.count_exercised(&result.judged.verdict);
+            self.count_exercised(&result.verdict);
             Outcome::Held
         } else {
             let run = self.try_state(&state)?;

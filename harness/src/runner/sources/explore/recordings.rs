@@ -197,7 +197,7 @@ impl Worker<'_, '_> {
         // The states are only usable if the run had no failure before its last point. That failure would be in their
         // histories too, whatever their crash did.
         let is_usable =
-            !RunOutcome::of(&run.execution.record.judged).never_started() && comes_after_points(run, recording);
+            !RunOutcome::of(&run.execution.record.verdict).never_started() && comes_after_points(run, recording);
         let mut counts = coverage(recording, &run.plan, explorer.fault_kinds);
         explorer.update_timings(recording);
 

@@ -12,9 +12,8 @@ use std::sync::Mutex;
 use anyhow::{Context, Result};
 use serde_json::Value;
 use temblor_checkers::options::Options;
-use temblor_checkers::steps::TypedVerdict;
 use temblor_checkers::table::{CHECKERS, PropertyKind};
-use temblor_checkers::verdict::Outcome;
+use temblor_checkers::verdict::{Outcome, Verdict};
 use temblor_workloads::faults::name_of;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::workloads;
@@ -263,7 +262,7 @@ impl<'a> StoreRunner<'a> {
         let survivable_faults =
             self.store.system.real().map(|real| real.description.guarantees().recovers_from).unwrap_or_default();
         let may_stay_down = injected_error.is_some_and(|name| !survivable_faults.iter().any(|claim| claim == name));
-        match outcome(&run.judged) {
+        match outcome(&run.verdict) {
             RunOutcome::Failed | RunOutcome::Expected => Finding::Failed(self.failure_group(plan, injected_error, run)),
             RunOutcome::Ok => Finding::Passed,
             _ if may_stay_down => Finding::Stopped,
@@ -299,7 +298,7 @@ impl<'a> StoreRunner<'a> {
 
     /// Separates the expected violations of a run from the others.
     fn sort_violations<'v>(&self, run: &'v RunRecord) -> SplitViolations<'v> {
-        let mut sorted = sort(&self.store.system.expected_failures(), &run.judged, run.path());
+        let mut sorted = sort(&self.store.system.expected_failures(), &run.verdict, run.path());
         // A store that exits instead of opening breaks both `recovers` and `survives`. The former quotes its error.
         if violations(run.verdict()).iter().any(|(judged, _)| judged.property == "recovers") {
             sorted.others.retain(|(judged, witness)| {
@@ -324,8 +323,8 @@ fn is_proof((judged, witness): Violation<'_>, plan: &Plan) -> bool {
 }
 
 /// What a run with this verdict counts as in an exploration.
-pub(super) fn outcome(judged: &TypedVerdict) -> RunOutcome {
-    Tolerance::EXPLORE.apply(RunOutcome::of(judged))
+pub(super) fn outcome(verdict: &Verdict) -> RunOutcome {
+    Tolerance::EXPLORE.apply(RunOutcome::of(verdict))
 }
 
 /// Whether the store has opened with wrong data, and no error of its own says why.

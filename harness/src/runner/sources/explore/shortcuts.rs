@@ -7,8 +7,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use anyhow::Result;
-use temblor_checkers::check::check_typed;
-use temblor_checkers::steps::TypedVerdict;
+use temblor_checkers::check::check;
+use temblor_checkers::verdict::Verdict;
 
 use super::runs::outcome;
 use super::states::CrashState;
@@ -37,14 +37,14 @@ pub(super) struct ReusedMachine {
 
 /// The result of reopening a state by a shortcut.
 pub(super) struct ShortcutResult {
-    pub judged: TypedVerdict,
+    pub verdict: Verdict,
     /// Whether the store's replies came from the cache.
     pub is_cached: bool,
 }
 
 impl ShortcutResult {
     pub fn has_passed(&self) -> bool {
-        outcome(&self.judged) == RunOutcome::Ok
+        outcome(&self.verdict) == RunOutcome::Ok
     }
 }
 
@@ -115,7 +115,7 @@ impl Worker<'_, '_> {
         let Some((history, is_cached)) = reopened else {
             return Ok(None);
         };
-        let judged = check_typed(|| Ok(&history[..]), spec.options).ok();
-        Ok(judged.map(|judged| ShortcutResult { judged, is_cached }))
+        let verdict = check(|| Ok(&history[..]), spec.options).ok();
+        Ok(verdict.map(|verdict| ShortcutResult { verdict, is_cached }))
     }
 }
