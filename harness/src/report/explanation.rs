@@ -21,7 +21,7 @@ const WHAT_MAX: usize = 36;
 /// Everything about one violation.
 pub fn in_full(property: &str, witness: &Witness, diagram: &Diagram, style: Style) -> String {
     // Call the messages by the system's own ids, if it has any.
-    let witness = &diagram.cluster.ids.witness(witness);
+    let witness = &diagram.ids.witness(witness);
     format!(
         "{}{}\n{}{}",
         headline(property, witness, style),
@@ -34,7 +34,7 @@ pub fn in_full(property: &str, witness: &Witness, diagram: &Diagram, style: Styl
 /// The log lines that the steps were made from.
 fn quotes(diagram: &Diagram, style: Style) -> String {
     let mut text = String::new();
-    for (step, quote) in &diagram.cluster.quotes {
+    for (step, quote) in &diagram.quotes {
         // Never wrapped, so that a terminal can link it.
         text += &format!("  {step:>2}  {}:{}\n", style.charset.text(&harmless(&quote.file)), quote.line);
         text += &lines(&quote.text, "      | ", style, Paint::Plain);
@@ -55,7 +55,7 @@ pub fn picture(witness: &Witness, diagram: &Diagram, style: Style) -> String {
 /// A diagram, with the operations above it and what belongs to it below.
 pub fn drawing(bars: &[Bar], diagram: &Diagram, style: Style) -> String {
     let mut text = String::new();
-    let bars = text::bars_with(bars, diagram.cluster.times, style);
+    let bars = text::bars_with(bars, diagram.times, style);
     if !bars.is_empty() {
         text.push_str(&format!("{bars}\n"));
     }
@@ -114,7 +114,7 @@ fn steps(witness: &Witness, diagram: &Diagram, style: Style) -> String {
         format!("  {:>2} {:>13}  {}  {}  line\n", "#", "time", padded("who", who_width), padded("what", what_width));
     for (at, (step, cells)) in witness.steps.iter().zip(&cells).enumerate() {
         let number = at + 1;
-        let time = diagram.cluster.times.show(step.time);
+        let time = diagram.times.show(step.time);
         let who = padded(&cells.who, who_width);
         let first = padded(cells.what.first().map_or("", String::as_str), what_width);
         text.push_str(&format!("  {number:>2} {time:>13}  {who}  {first}  {}\n", diagram.file_line(at, step)));

@@ -34,13 +34,13 @@ pub fn mermaid(sentence: &str, diagram: &Diagram) -> String {
 /// The lanes, with a box around those of each role.
 fn participants(text: &mut String, diagram: &Diagram) {
     for (lane, name) in diagram.lanes.iter().enumerate() {
-        let role = diagram.cluster.roles.get(lane);
-        if let Some(role) = diagram.cluster.role_from(lane) {
+        let role = diagram.roles.get(lane);
+        if let Some(role) = diagram.role_from(lane) {
             // Without a colour, Mermaid would take a role such as `red` for one.
             let _ = writeln!(text, "    box transparent {}", escaped(role));
         }
         let _ = writeln!(text, "    participant L{lane} as {}", escaped(name));
-        if role.is_some() && role != diagram.cluster.roles.get(lane + 1) {
+        if role.is_some() && role != diagram.roles.get(lane + 1) {
             text.push_str("    end\n");
         }
     }

@@ -88,7 +88,7 @@ pub(crate) fn selected_lines(
     diagram: &Diagram,
 ) -> Result<Vec<Logged>> {
     // The diagnosis has the interval of the likeliest fault.
-    let fault_ns = diagram.cluster.diagnosis_text.as_ref().and_then(|diagnosis| diagnosis.fault_ns);
+    let fault_ns = diagram.diagnosis_text.as_ref().and_then(|diagnosis| diagnosis.fault_ns);
     let focus = Focus { begin_ns: diagram.begin_ns(), fault_ns };
     Ok(log_excerpt::around(run, &history.nodes()?, witness, focus))
 }
@@ -194,17 +194,17 @@ pub fn diagram(history: &History, verdict: &Verdict, (property, witness): Violat
     served::add(&mut diagram, witness, BufReader::new(history.bytes()?)).with_context(|| history.failed())?;
     diagram.file_lines = history.lines(&witness.steps.iter().map(|step| step.index).collect::<Vec<_>>())?;
     diagram.use_ids(data.excerpt.ids);
-    diagram.cluster.guarantee = verdict.definition(&property.property);
+    diagram.guarantee = verdict.definition(&property.property);
     if !history.has_times() {
-        diagram.cluster.times = diagram::Times::OrderOnly;
-        diagram.cluster.diagnosis_text = None;
+        diagram.times = diagram::Times::OrderOnly;
+        diagram.diagnosis_text = None;
     }
     // If the history was made from log files, quote the line behind each step.
     for (index, quote) in history.quotes(witness) {
         let step = witness.steps.iter().position(|step| step.index == index).unwrap_or(0) + 1;
-        diagram.cluster.quotes.push((step, quote));
+        diagram.quotes.push((step, quote));
     }
-    diagram.cluster.quotes.sort_by_key(|(step, _)| *step);
+    diagram.quotes.sort_by_key(|(step, _)| *step);
     Ok(diagram)
 }
 

@@ -29,7 +29,7 @@ impl Diagram {
             return vec![suspicion.clone()];
         }
 
-        let paragraphs = match &self.cluster.diagnosis_text {
+        let paragraphs = match &self.diagnosis_text {
             Some(diagnosis_text) => self.diagnosis_paragraphs(diagnosis_text),
             None => vec![self.drawn_faults()],
         };
@@ -47,7 +47,7 @@ impl Diagram {
             // Shrinking has ruled out some faults. Leave out the arrows' sentences, which would blame those too.
             cause.extend(self.obstacles.clone());
         } else {
-            cause.extend([self.effects(), self.never_resent(), self.cluster.causes.clone()].concat());
+            cause.extend([self.effects(), self.never_resent(), self.cluster_changes.clone()].concat());
         }
 
         let window = diagnosis_text.window.iter().map(|sentence| vec![sentence.clone()]);
@@ -67,7 +67,7 @@ impl Diagram {
             sentences = self.active_link_faults();
         }
         // Add the faults that have no visible effect: changes of members or versions, pauses, and operators' commands.
-        sentences.extend(self.cluster.causes.iter().cloned());
+        sentences.extend(self.cluster_changes.iter().cloned());
         sentences.extend(self.pauses());
         sentences.extend(self.actions());
         sentences
@@ -94,8 +94,7 @@ impl Diagram {
         }
 
         // The fault that the diagnosis blames comes first.
-        if let Some(blamed) =
-            self.cluster.diagnosis_text.as_ref().and_then(|diagnosis_text| diagnosis_text.fault_name.as_ref())
+        if let Some(blamed) = self.diagnosis_text.as_ref().and_then(|diagnosis_text| diagnosis_text.fault_name.as_ref())
         {
             causes.sort_by_key(|(outcome, _)| !outcome.why.ends_with(blamed));
         }
@@ -119,7 +118,7 @@ impl Diagram {
     }
 
     fn active_fault_sentence(&self, span: &Span, when: &str) -> String {
-        let (name, place) = match self.row_kind(span.from).into_owned() {
+        let (name, place) = match self.rows[span.from].kind.clone() {
             RowKind::Fault { name, place } => (name, place),
             _ => (self.rows[span.from].note.clone(), String::new()),
         };
@@ -132,7 +131,7 @@ impl Diagram {
         // The latest kill first, each with its victims.
         let mut kills: Vec<(&str, BTreeSet<usize>)> = Vec::new();
         for (at, row) in self.rows.iter().enumerate().rev() {
-            let RowKind::Kill { has_separate_sentence } = *self.row_kind(at) else { continue };
+            let RowKind::Kill { has_separate_sentence } = row.kind else { continue };
             // The crashes of disk faults have sentences of their own, which say what was lost.
             if has_separate_sentence && !self.obstacles.is_empty() {
                 continue;
@@ -180,7 +179,7 @@ impl Diagram {
 
     /// The operators' commands in the drawing, without their output.
     fn actions(&self) -> impl Iterator<Item = String> {
-        (0..self.rows.len()).filter_map(|at| match &*self.row_kind(at) {
+        self.rows.iter().filter_map(|row| match &row.kind {
             RowKind::Action { summary, .. } => Some(format!("{} meanwhile", capitalised(summary))),
             _ => None,
         })
@@ -196,7 +195,7 @@ impl Diagram {
                 faults.entry(fault).or_default().push(node);
             }
 
-            let message = self.cluster.ids.name(holders.message);
+            let message = self.ids.name(holders.message);
             for (fault, nodes) in faults {
                 let nodes = and_listed(nodes.into_iter());
                 sentences.push(format!("After the end of {fault}, no node sent {message} to {nodes} again"));

@@ -90,19 +90,16 @@ impl Diagram {
         for row in &mut self.rows {
             ids.replace_in(&mut row.note);
             row.marks.iter_mut().for_each(|mark| ids.replace_in(&mut mark.label));
-        }
-        for kind in &mut self.cluster.row_kinds {
-            if let RowKind::Client { what, .. } = kind {
+            if let RowKind::Client { what, .. } = &mut row.kind {
                 ids.replace_in(what);
             }
         }
         let of_arrows = self.arrows.iter_mut().flat_map(|arrow| [&mut arrow.carries, &mut arrow.why]);
         of_arrows.chain(&mut self.obstacles).for_each(|text| ids.replace_in(text));
-        self.cluster
-            .diagnosis_text
+        self.diagnosis_text
             .iter_mut()
             .flat_map(|diagnosis_text| &mut diagnosis_text.window)
             .for_each(|text| ids.replace_in(text));
-        self.cluster.ids = ids;
+        self.ids = ids;
     }
 }

@@ -14,7 +14,6 @@ mod body;
 pub(crate) mod calls;
 mod cause;
 mod changes;
-mod compat;
 mod compose;
 mod copies;
 pub(crate) mod cycle;
@@ -45,6 +44,7 @@ use std::collections::BTreeSet;
 use temblor_checkers::steps::{Action, Actor, Subject};
 use temblor_checkers::verdict::{Step, Witness};
 
+use self::row_kind::RowKind;
 use crate::store::event_logs::quotes::Quote;
 
 pub use compose::compose;
@@ -90,26 +90,16 @@ pub struct Diagram {
     pub advice: Option<String>,
     /// The line of each step in the user's file, from 1; empty if that follows from its index.
     pub file_lines: Vec<u64>,
-    /// Roles, and changes of members and versions.
-    pub cluster: Cluster,
-}
-
-/// What a diagram says about a cluster whose nodes differ or change. This also holds the diagram's private fields.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Cluster {
     /// The role (kind of node, such as `broker`) of each lane; empty if the system has none.
     pub roles: Vec<String>,
     /// The changes of members and versions in the drawing, and the faults of single processes, in sentences.
-    pub causes: Vec<String>,
+    pub cluster_changes: Vec<String>,
     /// The text on which faults probably caused the violation; `None` for a run without violations or faults.
     pub(crate) diagnosis_text: Option<diagnosis::DiagnosisText>,
     /// The ids by which the system itself names the messages.
     pub(crate) ids: message_ids::MessageIds,
     /// The log lines that steps were made from, each with the number of its step.
     pub(crate) quotes: Vec<(usize, Quote)>,
-    /// The kind of each row; read it with [`Diagram::row_kind`].
-    pub(crate) row_kinds: Vec<row_kind::RowKind>,
     /// Whether the rows' times were measured.
     pub(crate) times: Times,
     /// The definition of the violated property, in the form that was judged.
@@ -132,14 +122,6 @@ impl Times {
             Self::Measured => crate::host::text::time_ms(ns),
             Self::OrderOnly => "-".to_owned(),
         }
-    }
-}
-
-impl Cluster {
-    /// The role that begins with this lane, if one does.
-    pub(crate) fn role_from(&self, lane: usize) -> Option<&str> {
-        let role = self.roles.get(lane)?;
-        (lane == 0 || self.roles[lane - 1] != *role).then_some(role)
     }
 }
 
@@ -172,6 +154,8 @@ pub struct Row {
     pub time: u64,
     /// The number of the witness's step, from 1, if it is one.
     pub step: Option<usize>,
+    /// What the row stands for. Only the diagrams of witnesses set this.
+    pub(crate) kind: RowKind,
     /// What happened on the lanes.
     pub marks: Vec<Mark>,
     /// A note with everything that the marks can't show.
@@ -345,6 +329,12 @@ pub struct Holders {
 }
 
 impl Diagram {
+    /// The role that begins with this lane, if one does.
+    pub(crate) fn role_from(&self, lane: usize) -> Option<&str> {
+        let role = self.roles.get(lane)?;
+        (lane == 0 || self.roles[lane - 1] != *role).then_some(role)
+    }
+
     /// The line in the user's file of the step at this position.
     pub(crate) fn file_line(&self, at: usize, step: &Step) -> u64 {
         self.file_lines.get(at).copied().unwrap_or(step.index + 1)
@@ -374,7 +364,7 @@ impl Diagram {
 
     /// The length of the gap before a row, in ns, if it is long compared to the whole diagram.
     pub fn gap_before(&self, row: usize) -> Option<u64> {
-        if self.cluster.times == Times::OrderOnly {
+        if self.times == Times::OrderOnly {
             return None;
         }
 

@@ -1,9 +1,4 @@
-//! What each row of a diagram stands for. [`Row`](super::Row) is a public type that can't get new fields and has only a
-//! note, so the kinds are kept beside the rows.
-
-use std::borrow::Cow;
-
-use super::{Diagram, compat};
+//! What a row of a diagram stands for.
 
 /// The meaning of a row, with the words that sentences and labels use for it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,16 +35,4 @@ pub(crate) enum RowKind {
     },
     #[default]
     Other,
-}
-
-impl Diagram {
-    /// The kind of the row at this position.
-    pub(crate) fn row_kind(&self, row: usize) -> Cow<'_, RowKind> {
-        // A program may build or change the public rows itself, and then only their notes are known.
-        if self.cluster.row_kinds.len() == self.rows.len() {
-            Cow::Borrowed(&self.cluster.row_kinds[row])
-        } else {
-            Cow::Owned(compat::row_kind(&self.rows[row].note))
-        }
-    }
 }

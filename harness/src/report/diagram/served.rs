@@ -36,10 +36,10 @@ struct RequestValue {
 /// is not a step.
 pub(crate) fn add(diagram: &mut Diagram, witness: &Witness, history: impl BufRead) -> io::Result<()> {
     let servers = servers(witness, history)?;
-    for (at, row) in diagram.rows.iter_mut().enumerate() {
+    for row in &mut diagram.rows {
         if let Some(server) = row.step.and_then(|step| servers.get(&witness.steps.get(step - 1)?.index)) {
             row.note.push_str(&format!(" (served by {server})"));
-            if let Some(RowKind::Client { server: row_server, .. }) = diagram.cluster.row_kinds.get_mut(at) {
+            if let RowKind::Client { server: row_server, .. } = &mut row.kind {
                 *row_server = Some(server.clone());
             }
         }

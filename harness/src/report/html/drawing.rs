@@ -54,7 +54,7 @@ pub fn drawing(diagram: &Diagram, number: usize, about: &str) -> Html {
                 }
             }
             @for span in diagram.spans.iter().filter(|span| span.lasts == SpanKind::Links) { (link_fault(diagram, span, &layout, &hatch)) }
-            @for (at, row) in diagram.rows.iter().enumerate() { (column(row, diagram.cluster.times, at, &layout)) }
+            @for (at, row) in diagram.rows.iter().enumerate() { (column(row, diagram.times, at, &layout)) }
             @for at in 0..diagram.lanes.len() { (lane(diagram, at, &layout)) }
             @for span in &diagram.spans { (node_state(span, &layout, &hatch)) }
             @for at in 0..diagram.rows.len() { (gap(diagram, at, &layout)) }
@@ -63,7 +63,7 @@ pub fn drawing(diagram: &Diagram, number: usize, about: &str) -> Html {
                 @for mark in &row.marks {
                     @let x = layout.x(at);
                     @let y = layout.y(mark.lane);
-                    @let text = label(mark, &diagram.row_kind(at), &diagram.lanes);
+                    @let text = label(mark, &row.kind, &diagram.lanes);
                     (self::mark(mark, row.wrong, (x, y)))
                     (mark_label(&text, row.wrong, (x, y + label_offset(diagram, (mark.lane, at)))))
                 }
@@ -109,10 +109,10 @@ fn lane(diagram: &Diagram, at: usize, layout: &Layout) -> Html {
     html! {
         path class="lane" d=(path) {}
         text class="name" x="8" y=(y + 5.0) { (clipped(&harmless(&diagram.lanes[at]), NAME_MAX)) title { (safe_text(&diagram.lanes[at])) } }
-        @if let Some(role) = diagram.cluster.roles.get(at) {
+        @if let Some(role) = diagram.roles.get(at) {
             text class="name role" x="8" y=(y + 20.0) { (clipped(&harmless(role), NAME_MAX)) }
         }
-        @if at > 0 && diagram.cluster.role_from(at).is_some() {
+        @if at > 0 && diagram.role_from(at).is_some() {
             path class="rail" d=(format!("M0 {}H{}", y - LANE_HEIGHT / 2.0, layout.end())) {}
         }
     }

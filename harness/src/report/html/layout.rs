@@ -44,7 +44,7 @@ impl Layout {
     /// Computes the layout of a diagram.
     pub fn of(diagram: &Diagram) -> Self {
         // The lanes begin to the right of the longest name.
-        let names = diagram.lanes.iter().chain(&diagram.cluster.roles);
+        let names = diagram.lanes.iter().chain(&diagram.roles);
         let name_widths = names.map(|name| text_width(&clipped(&harmless(name), NAME_MAX)));
         let begin = name_widths.fold(24.0, f64::max) + 20.0;
 
@@ -136,7 +136,7 @@ impl Layout {
 fn column_width(diagram: &Diagram, row: usize) -> f64 {
     let marks = &diagram.rows[row].marks;
     let mark_widths = marks.iter().map(|mark| {
-        let text = label(mark, &diagram.row_kind(row), &diagram.lanes);
+        let text = label(mark, &diagram.rows[row].kind, &diagram.lanes);
         text_width(&text) + if columns(&text) > SHORT_LABEL_MAX { COLUMN_MIN / 2.0 } else { 16.0 }
     });
 

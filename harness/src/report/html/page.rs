@@ -257,7 +257,7 @@ impl DrawnViolation<'_> {
                 @if at == 0 {
                     h2 { (property) " does not hold" }
                     @if let Some(checker) = CHECKERS.iter().find(|checker| checker.name == *property) {
-                        p class="faint" { "The guarantee: " (self.diagram.cluster.guarantee.unwrap_or(checker.definition)) "." }
+                        p class="faint" { "The guarantee: " (self.diagram.guarantee.unwrap_or(checker.definition)) "." }
                     }
                     (self.drawn(at))
                 } @else {
@@ -281,7 +281,7 @@ impl DrawnViolation<'_> {
                 p class="faint" { "A consequence of an earlier violation: " (safe_text(earlier)) "." }
             }
             @if let Some(cycle) = Cycle::of(witness) { (cycle.html()) }
-            (bars::bars(&witness.bars, diagram.cluster.times, at))
+            (bars::bars(&witness.bars, diagram.times, at))
             figure {
                 div class="scroll" tabindex="0" role="region" aria-label=(format!("Violation {}: what happened", at + 1)) {
                     (drawing::drawing(diagram, at, &witness.sentence))
@@ -290,7 +290,7 @@ impl DrawnViolation<'_> {
                     (drawing::legend(diagram))
                     p class="faint" {
                         "Each column is one event. Events are in time order, but the distances are not to scale."
-                        @if diagram.cluster.times == Times::Measured { " Times are in ms." }
+                        @if diagram.times == Times::Measured { " Times are in ms." }
                         @if !diagram.others.is_empty() {
                             " Not drawn: " (safe_text(&crate::host::text::listed(diagram.others.iter().map(String::as_str)))) "."
                         }

@@ -49,7 +49,7 @@ fn step_row(at: usize, step: &Step, diagram: &Diagram) -> Html {
     html! {
         tr class=(if is_wrong(diagram, number) { "wrong" } else { "" }) {
             th scope="row" { (number) }
-            td class="n" { (diagram.cluster.times.show(step.time)) }
+            td class="n" { (diagram.times.show(step.time)) }
             td { (safe_text(&step.process)) }
             td { (safe_text(&step.what)) (safe_text(&step_details(diagram, number))) }
             td { @for (at, line) in step.fact.lines().enumerate() { @if at > 0 { br; } (safe_text(line)) } }
@@ -60,8 +60,8 @@ fn step_row(at: usize, step: &Step, diagram: &Diagram) -> Html {
 
 /// What the drawing adds to a step: the result of an operator's command, or the node that served a request.
 fn step_details(diagram: &Diagram, step: usize) -> String {
-    let Some(row) = diagram.rows.iter().position(|row| row.step == Some(step)) else { return String::new() };
-    match &*diagram.row_kind(row) {
+    let Some(row) = diagram.rows.iter().find(|row| row.step == Some(step)) else { return String::new() };
+    match &row.kind {
         RowKind::Action { result, .. } if !result.is_empty() => format!(" ({result})"),
         RowKind::Client { server: Some(server), .. } => format!(" (served by {server})"),
         _ => String::new(),
@@ -74,7 +74,7 @@ fn context_row(at: usize, row: &Row, diagram: &Diagram) -> Html {
     html! {
         tr class=(class) {
             td {}
-            td class="n" { (diagram.cluster.times.show(row.time)) }
+            td class="n" { (diagram.times.show(row.time)) }
             td { (safe_text(&subject(at, row, diagram))) }
             td colspan="2" { (safe_text(&row.note)) }
             td {}
@@ -105,8 +105,8 @@ pub fn orders(diagram: &Diagram) -> Html {
     let lines: Vec<&NodeOrder> =
         diagram.orders.iter().filter(|order| !by_position || order.of == OrderOf::Broadcasts).collect();
     html! {
-        @if !lines.is_empty() { (sequences(&lines, &diagram.cluster.ids)) }
-        @if by_position { (positions(&deliveries, &diagram.cluster.ids)) }
+        @if !lines.is_empty() { (sequences(&lines, &diagram.ids)) }
+        @if by_position { (positions(&deliveries, &diagram.ids)) }
     }
 }
 
@@ -168,7 +168,7 @@ fn positions(orders: &[&NodeOrder], ids: &MessageIds) -> Html {
 
 /// Which nodes have each message, and which don't.
 pub fn holders(diagram: &Diagram) -> Html {
-    html! { @for holders in &diagram.holders { (holders_of(holders, &diagram.cluster.ids)) } }
+    html! { @for holders in &diagram.holders { (holders_of(holders, &diagram.ids)) } }
 }
 
 /// The table of one message: a row for each group of nodes, by whether they delivered it and whether they are down.
@@ -228,12 +228,12 @@ pub fn table(table: &Table) -> Html {
 /// The log lines that the steps were made from.
 pub(super) fn quotes(diagram: &Diagram) -> Html {
     html! {
-        @if !diagram.cluster.quotes.is_empty() {
+        @if !diagram.quotes.is_empty() {
             table tabindex="0" {
                 caption { "The log lines behind these steps" }
                 thead { tr { th scope="col" { "Step" } th scope="col" { "Place" } th scope="col" { "Line" } } }
                 tbody {
-                    @for (step, quote) in &diagram.cluster.quotes {
+                    @for (step, quote) in &diagram.quotes {
                         tr { th scope="row" { (step) } td { (safe_text(&quote.file)) ":" (quote.line) } td { (safe_text(&quote.text)) } }
                     }
                 }

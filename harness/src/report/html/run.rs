@@ -63,7 +63,7 @@ pub(crate) fn page_for(history: &History, verdict: &Verdict, folder: &Path, invo
     let diagrams = shown.iter().map(|violation| diagram(history, verdict, *violation));
     let diagrams: Vec<Diagram> = diagrams.collect::<Result<_>>()?;
     let witnesses: Vec<_> =
-        shown.iter().zip(&diagrams).map(|((_, witness), diagram)| diagram.cluster.ids.witness(witness)).collect();
+        shown.iter().zip(&diagrams).map(|((_, witness), diagram)| diagram.ids.witness(witness)).collect();
     let drawn = shown.iter().zip(&witnesses).zip(&diagrams);
     let drawn: Vec<DrawnViolation<'_>> = drawn
         .map(|(((property, _), witness), diagram)| DrawnViolation { property: &property.property, witness, diagram })

@@ -1,18 +1,18 @@
-//! Adds what a diagram says about a cluster whose nodes differ or change: their roles, when they were members, and
-//! which versions they ran.
+//! Adds what a diagram says about a cluster whose nodes change: when they were members, and which versions they
+//! ran.
 //!
 //! The [`Roster`] has these facts for the whole run. The functions here match them with the draft's `rows`. In all of
 //! them, `lanes` holds the node of each lane.
 
 use super::super::evidence::{HistoryExcerpt, RelevantOp};
 use super::super::faults::FaultSpan;
-use super::super::{Cluster, Mark, MarkKind, Row, Span, SpanKind};
+use super::super::{Mark, MarkKind, Row, Span, SpanKind};
 use super::{RowEntry, RowSource};
 use crate::host::sort::StableSort;
 use crate::host::text::harmless;
 use crate::store::roster::Roster;
 
-/// The most faults that [`summarize`] names as causes.
+/// The most faults that [`changes`] names.
 const CAUSES_MAX: usize = 3;
 
 /// A new row for each node that becomes a member between the first of `rows` and the last.
@@ -79,9 +79,9 @@ pub(super) fn start_note(roster: &Roster, start: &RelevantOp) -> String {
     }
 }
 
-/// The role of each lane, and a sentence for each drawn fault that changed the members or a version, or that hit a
-/// single process: `n2 left the cluster at 7.2 s`.
-pub(super) fn summarize(roster: &Roster, history: &HistoryExcerpt, lanes: &[usize], rows: &[RowEntry]) -> Cluster {
+/// A sentence for each drawn fault that changed the members or a version, or that hit a single process:
+/// `n2 left the cluster at 7.2 s`.
+pub(super) fn changes(history: &HistoryExcerpt, rows: &[RowEntry]) -> Vec<String> {
     let mut faults = Vec::from_iter(rows.iter().filter_map(|entry| match entry.source {
         RowSource::Begin(at) => Some((entry.row.step, &history.faults[at])),
         _ => None,
@@ -93,6 +93,5 @@ pub(super) fn summarize(roster: &Roster, history: &HistoryExcerpt, lanes: &[usiz
     faults.truncate(CAUSES_MAX);
     faults.stable_sort_by_key(|(_, fault)| fault.began);
 
-    let causes = faults.iter().filter_map(|(_, fault)| fault.cause_sentence(&history.nodes)).collect();
-    Cluster { roles: roster.roles(lanes.iter().copied()), causes, ..Cluster::default() }
+    faults.iter().filter_map(|(_, fault)| fault.cause_sentence(&history.nodes)).collect()
 }

@@ -22,7 +22,7 @@ use super::drawn_frame::{self, DrawnFrame};
 use super::evidence::{HistoryExcerpt, OpMeaning, RelevantOp};
 use super::frames::Frames;
 use super::traffic::{Traffic, UNTOUCHED};
-use super::{Cluster, Diagram, Fate, Row, calls, lanes, machine_faults};
+use super::{Diagram, Fate, Row, calls, lanes, machine_faults};
 use crate::host::sort::StableSort;
 use crate::store::roster::Roster;
 
@@ -146,7 +146,7 @@ pub(crate) fn compose_with(inputs: DiagramInputs<'_>, diagnosis: &Diagnosis) -> 
 
     // A table of the files that the blamed disk faults affected.
     diagram.tables.extend(machine_faults::table(&faults));
-    diagram.cluster.diagnosis_text = diagnosis_text;
+    diagram.diagnosis_text = diagnosis_text;
     diagram
 }
 
@@ -282,12 +282,13 @@ impl DiagramDraft<'_> {
             holders: self.holders(),
             tables: self.history.tables.clone(),
             suspicion: self.history.suspicion.clone(),
-            // The nodes' roles, and changes of members and versions.
-            cluster: Cluster {
-                row_kinds: self.row_kinds(),
-                ..cluster::summarize(self.roster, self.history, &self.lanes, &self.entries)
-            },
-            rows: self.entries.into_iter().map(|entry| entry.row).collect(),
+            roles: self.roster.roles(self.lanes.iter().copied()),
+            cluster_changes: cluster::changes(self.history, &self.entries),
+            rows: self
+                .entries
+                .iter()
+                .map(|entry| Row { kind: self.row_kind(entry.source), ..entry.row.clone() })
+                .collect(),
             ..Diagram::default()
         }
     }

@@ -8,16 +8,15 @@ use temblor_workloads::faults::{self, FaultEntry};
 use super::super::evidence::{OpMeaning, RelevantOp};
 use super::super::faults::FaultSpan;
 use super::super::row_kind::RowKind;
-use super::{DiagramDraft, RowEntry, RowSource};
+use super::{DiagramDraft, RowSource};
 
 impl DiagramDraft<'_> {
-    pub(super) fn row_kinds(&self) -> Vec<RowKind> {
-        let kind = |entry: &RowEntry| match entry.source {
+    pub(super) fn row_kind(&self, source: RowSource) -> RowKind {
+        match source {
             RowSource::Op(at) => self.kind_of_op(&self.history.ops()[at]),
             RowSource::Begin(at) => self.kind_of_fault(&self.history.faults[at]),
             RowSource::End(_) | RowSource::Leaves(_) | RowSource::Arrives(_) | RowSource::Joined => RowKind::Other,
-        };
-        self.entries.iter().map(kind).collect()
+        }
     }
 
     fn kind_of_op(&self, op: &RelevantOp) -> RowKind {

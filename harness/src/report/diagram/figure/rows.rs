@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use temblor_checkers::verdict::Witness;
 
 use super::super::faults::FaultSpan;
-use super::super::{Arrow, Cluster, Diagram, Fate, Mark, MarkKind, Row, Span, SpanKind};
+use super::super::{Arrow, Diagram, Fate, Mark, MarkKind, Row, Span, SpanKind};
 use super::acts::{Act, ActKind, Acts};
 use super::messages::DrawnMessage;
 use crate::host::sort::StableSort;
@@ -67,8 +67,8 @@ pub fn diagram(acts: &Acts, messages: &[DrawnMessage], violation: Option<&Witnes
     // A lane's title is its node's name. The payment workload appends `service` or `shop`.
     let lanes = acts.nodes.iter().enumerate().map(|(at, name)| acts.payments.lane_title(at, name)).collect();
     let rows = entries.into_iter().map(|entry| entry.row).collect();
-    let cluster = Cluster { roles: acts.roster.roles(0..acts.nodes.len()), ..Cluster::default() };
-    Diagram { lanes, rows, arrows, spans, cluster, ..Diagram::default() }
+    let roles = acts.roster.roles(0..acts.nodes.len());
+    Diagram { lanes, rows, arrows, spans, roles, ..Diagram::default() }
 }
 
 fn add_acts(acts: &Acts, messages: &[DrawnMessage], entries: &mut Vec<RowEntry>) {
@@ -257,7 +257,7 @@ fn closing_row(acts: &Acts, violation: Option<&Witness>) -> Option<RowEntry> {
     let marks = up.iter().map(|node| Mark { lane: *node, sort: mark_kind(*node), label: String::new() }).collect();
     let missing = up.iter().filter(|node| !has(**node, message)).map(|node| acts.nodes[*node].as_str());
     let note = format!("in the end, m{message} is missing at {}", listed(missing));
-    let row = Row { time, marks, note, wrong: true, step: None };
+    let row = Row { time, marks, note, wrong: true, ..Row::default() };
     Some(RowEntry { source: RowSource::Final, order: (TieBreak::Final, index), nodes: up, row })
 }
 

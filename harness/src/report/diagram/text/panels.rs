@@ -21,13 +21,13 @@ pub fn orders(diagram: &Diagram, style: Style) -> String {
     let mut lines = Vec::from_iter(&diagram.orders);
     if diagram.arrangement == Arrangement::Positions && deliveries.len() > 1 {
         lines.retain(|order| order.of == OrderOf::Broadcasts);
-        text.push_str(&table(&deliveries, &diagram.cluster.ids, style));
+        text.push_str(&table(&deliveries, &diagram.ids, style));
     }
 
     let names: Vec<String> = lines.iter().map(|order| title(order)).collect();
     let width = names.iter().map(|name| columns(name)).max().unwrap_or(0);
     for (order, name) in lines.iter().zip(&names) {
-        let items = row_of(&order.items, &diagram.cluster.ids);
+        let items = row_of(&order.items, &diagram.ids);
         for (at, line) in folded(&items, WIDTH - width - 6).iter().enumerate() {
             let name = padded(if at == 0 { name } else { "" }, width);
             text.push_str(style.charset.text(&format!("    {name}  {line}")).trim_end());
@@ -100,7 +100,7 @@ fn item_text(item: Option<Item>, ids: &MessageIds) -> String {
 
 /// Which nodes have each message, and which don't. Empty if the violation is not about that.
 pub fn holders(diagram: &Diagram, style: Style) -> String {
-    diagram.holders.iter().map(|holders| holders_of(holders, &diagram.cluster.ids, style)).collect()
+    diagram.holders.iter().map(|holders| holders_of(holders, &diagram.ids, style)).collect()
 }
 
 /// The panel of one message: a line for each group of nodes, by whether they delivered it and whether they crashed.

@@ -58,7 +58,7 @@ pub fn plot(diagram: &Diagram, canvas: &mut Canvas) {
     for (at, row) in diagram.rows.iter().enumerate() {
         let y = layout.row_y[at];
         draw_marks(row, y, &layout, canvas);
-        draw_texts(row, diagram.cluster.times, y, &layout, canvas);
+        draw_texts(row, diagram.times, y, &layout, canvas);
     }
 }
 
@@ -72,7 +72,7 @@ impl Layout {
         let lane_width = (free_width / lanes.max(1)).clamp(LANE_WIDTH_MIN, LANE_WIDTH_MAX);
 
         // Nodes with roles have longer names, such as `broker1`. Widen the lanes for the longest that can fit.
-        let name_widths = diagram.lanes.iter().take(diagram.cluster.roles.len()).map(|name| columns(name) + 1);
+        let name_widths = diagram.lanes.iter().take(diagram.roles.len()).map(|name| columns(name) + 1);
         let fitting_widths = name_widths
             .filter(|lane_width| *lane_width <= LANE_WIDTH_MAX && lane_width * lanes <= free_width + NOTE_SHRINK_MAX);
         let lane_width = fitting_widths.fold(lane_width, usize::max);
@@ -132,9 +132,9 @@ fn draw_heading(diagram: &Diagram, layout: &Layout, canvas: &mut Canvas) {
 /// Draws the name of each role above its first lane.
 pub fn roles(diagram: &Diagram, canvas: &mut Canvas) {
     let layout = Layout::new(diagram);
-    let roles = &diagram.cluster.roles;
+    let roles = &diagram.roles;
     for lane in 0..roles.len() {
-        let Some(role) = diagram.cluster.role_from(lane) else { continue };
+        let Some(role) = diagram.role_from(lane) else { continue };
         let lanes = roles[lane..].iter().take_while(|other| *other == role).count();
         canvas.text((9, 0), "roles", Paint::Faint);
         canvas.text((layout.x(lane), 0), &clipped(role, lanes * layout.lane_width - 1), Paint::Faint);
