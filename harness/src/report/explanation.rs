@@ -55,7 +55,7 @@ pub fn picture(witness: &Witness, diagram: &Diagram, style: Style) -> String {
 /// A diagram, with the operations above it and what belongs to it below.
 pub fn drawing(bars: &[Bar], diagram: &Diagram, style: Style) -> String {
     let mut text = String::new();
-    let bars = text::bars_with(bars, diagram.times, style);
+    let bars = text::bars(bars, diagram.times, style);
     if !bars.is_empty() {
         text.push_str(&format!("{bars}\n"));
     }

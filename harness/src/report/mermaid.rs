@@ -23,7 +23,7 @@ pub fn mermaid(sentence: &str, diagram: &Diagram) -> String {
         }
         self::row(&mut text, diagram, at, row);
         for span in diagram.spans.iter().filter(|span| span.from == at) {
-            if let SpanKind::Out(lane) = span.lasts {
+            if let SpanKind::Out(lane) = span.kind {
                 let _ = writeln!(text, "    Note over L{lane}: not a member");
             }
         }
@@ -62,8 +62,8 @@ fn arrow(text: &mut String, arrow: &Arrow) {
 fn row(text: &mut String, diagram: &Diagram, at: usize, row: &Row) {
     let number = row.step.map_or(String::new(), |step| format!("({step}) "));
     let wrong = if row.wrong { "WRONG: " } else { "" };
-    let begins_link_fault = diagram.spans.iter().any(|span| span.lasts == SpanKind::Links && span.from == at);
-    let lanes: Vec<usize> = row.marks.iter().filter(|mark| mark.sort != MarkKind::Has).map(|mark| mark.lane).collect();
+    let begins_link_fault = diagram.spans.iter().any(|span| span.kind == SpanKind::Links && span.from == at);
+    let lanes: Vec<usize> = row.marks.iter().filter(|mark| mark.kind != MarkKind::Has).map(|mark| mark.lane).collect();
     let words = format!("{number}{wrong}{}", row.note);
     match (lanes.as_slice(), begins_link_fault) {
         (_, true) => note_over_all_lanes(text, diagram, &words),

@@ -107,7 +107,7 @@ impl Diagram {
             let Some(step) = row.step else { continue };
             let when = if at + 1 < self.rows.len() { format!(" at step {step}") } else { String::new() };
 
-            let link_faults = self.spans.iter().filter(|span| span.lasts == SpanKind::Links);
+            let link_faults = self.spans.iter().filter(|span| span.kind == SpanKind::Links);
             let active = link_faults.filter(|span| span.from < at && span.to.is_none_or(|to| to >= at));
             let sentences = Vec::from_iter(active.take(CAUSES_MAX).map(|span| self.active_fault_sentence(span, &when)));
             if !sentences.is_empty() {
@@ -136,7 +136,7 @@ impl Diagram {
             if has_separate_sentence && !self.obstacles.is_empty() {
                 continue;
             }
-            let killed = row.marks.iter().filter(|mark| mark.sort == MarkKind::End).map(|mark| mark.lane);
+            let killed = row.marks.iter().filter(|mark| mark.kind == MarkKind::End).map(|mark| mark.lane);
             for lane in killed.filter(|lane| self.restarts_after(at, *lane)) {
                 match kills.iter_mut().find(|(note, _)| *note == row.note) {
                     Some((_, lanes)) => {
@@ -157,7 +157,7 @@ impl Diagram {
 
     /// Whether the node of a lane starts at this row or later.
     fn restarts_after(&self, row: usize, lane: usize) -> bool {
-        self.rows[row..].iter().flat_map(|row| &row.marks).any(|mark| mark.lane == lane && mark.sort == MarkKind::Start)
+        self.rows[row..].iter().flat_map(|row| &row.marks).any(|mark| mark.lane == lane && mark.kind == MarkKind::Start)
     }
 
     /// The nodes of these lanes with their verb: `n1 was`, `n1 and n2 were`.
@@ -169,7 +169,7 @@ impl Diagram {
     /// The nodes that were paused between the first step of a node or client and the last one.
     fn pauses(&self) -> Option<String> {
         let first = self.rows.iter().position(|row| row.step.is_some() && !row.marks.is_empty()).unwrap_or(0);
-        let paused = self.spans.iter().filter_map(|span| match span.lasts {
+        let paused = self.spans.iter().filter_map(|span| match span.kind {
             SpanKind::Paused(lane) if span.to.is_none_or(|to| to > first) => Some(lane),
             _ => None,
         });

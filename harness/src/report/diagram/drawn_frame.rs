@@ -16,7 +16,7 @@ pub const LAG_NS: u64 = 5_000_000;
 
 /// A frame's way from its sender to its receiver, which the diagram draws as an arrow.
 #[derive(Clone, Debug)]
-pub struct Passage {
+pub struct DrawnFrame {
     /// The broadcast message in the frame, if known.
     pub message: Option<u64>,
     /// The sender, as a position in the history's names.
@@ -40,9 +40,6 @@ pub struct Passage {
     /// What delayed or dropped the frame, in a few words: `dropped by partition #3`; may be empty.
     pub why: String,
 }
-
-/// The plain name of [`Passage`].
-pub(crate) type DrawnFrame = Passage;
 
 /// All frames that matter to the `concerned` nodes, which the violation is about. Their senders may not be drawn.
 pub fn all(history: &HistoryExcerpt, frames: &Frames, concerned: &[usize]) -> Vec<DrawnFrame> {

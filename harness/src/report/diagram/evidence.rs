@@ -40,11 +40,11 @@ const LEADERS_AFTER: usize = 2;
 
 /// The ops and faults of a history that give a witness its context.
 #[derive(Debug, Default)]
-pub struct Evidence {
+pub struct HistoryExcerpt {
     /// All nodes, by the history's names.
     pub nodes: Vec<String>,
     /// The ops that the diagram may show, in the order of the file.
-    pub seen: Vec<RelevantOp>,
+    ops: Vec<RelevantOp>,
     /// All faults that had begun.
     pub faults: Vec<FaultSpan>,
     /// The kills that are part of another fault, such as a crash loop.
@@ -59,9 +59,6 @@ pub struct Evidence {
     pub(crate) ids: MessageIds,
 }
 
-/// The plain name of [`Evidence`].
-pub(crate) type HistoryExcerpt = Evidence;
-
 /// An op that the diagram may show.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RelevantOp {
@@ -69,7 +66,7 @@ pub struct RelevantOp {
     pub index: u64,
     /// ns since the run began.
     pub time: u64,
-    /// The node concerned, as a position in [`Evidence::nodes`]; `None` if it concerns all.
+    /// The node concerned, as a position in [`HistoryExcerpt::nodes`]; `None` if it concerns all.
     pub node: Option<usize>,
     /// What happened.
     pub what: OpMeaning,
@@ -97,7 +94,7 @@ pub enum OpMeaning {
 }
 
 /// Reads the excerpt of a history for `witness`.
-pub fn read(input: impl Read, witness: &Witness) -> Result<Evidence, HistoryError> {
+pub fn read(input: impl Read, witness: &Witness) -> Result<HistoryExcerpt, HistoryError> {
     let mut reader = Reader::new(input);
     let mut collector = Collector::new(witness);
     while let Some(op) = reader.next()? {
@@ -110,10 +107,10 @@ pub fn read(input: impl Read, witness: &Witness) -> Result<Evidence, HistoryErro
     Ok(collector.finish(witness, reader.names()))
 }
 
-impl Evidence {
+impl HistoryExcerpt {
     /// The ops that the diagram may show, in the order of the history.
     pub(crate) fn ops(&self) -> &[RelevantOp] {
-        &self.seen
+        &self.ops
     }
 
     /// The node that broke the property, if the witness names one.
@@ -206,7 +203,7 @@ impl Collector {
         }
     }
 
-    fn finish(mut self, witness: &Witness, names: &Names) -> Evidence {
+    fn finish(mut self, witness: &Witness, names: &Names) -> HistoryExcerpt {
         let nodes: Vec<String> = names.iter().map(|(_, name)| name.to_owned()).collect();
         // Each table is limited to the terms, log entries or payments that the witness mentions.
         let tables = [
@@ -223,7 +220,7 @@ impl Collector {
         let (faults, kills) = self.faults.into_all();
         let suspicion = self.empty_reads.cause();
         let ids = MessageIds::new(witness, names.clone());
-        Evidence { nodes, seen: self.ops, faults, kills, tracks: self.orders.finish(), tables, suspicion, ids }
+        HistoryExcerpt { nodes, ops: self.ops, faults, kills, tracks: self.orders.finish(), tables, suspicion, ids }
     }
 
     /// Whether the op at this line is a step of the witness.

@@ -55,11 +55,6 @@ const GAP_DIVISOR: u64 = 12;
 /// The shortest gap to show, in ns.
 const GAP_MIN_NS: u64 = 1_000_000;
 
-/// The plain name of [`Sort`].
-pub(crate) type MarkKind = Sort;
-/// The plain name of [`Lasts`].
-pub(crate) type SpanKind = Lasts;
-
 /// The space-time diagram of a witness, independent of the output format.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Diagram {
@@ -170,14 +165,14 @@ pub struct Mark {
     /// The lane, as a position in [`Diagram::lanes`].
     pub lane: usize,
     /// What happened.
-    pub sort: Sort,
+    pub kind: MarkKind,
     /// The message or the term, such as `m17`; may be empty.
     pub label: String,
 }
 
 /// The kinds of events on a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Sort {
+pub enum MarkKind {
     /// The node takes a message for broadcast.
     Broadcast,
     /// The node delivers a message.
@@ -248,7 +243,7 @@ pub enum Fate {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Span {
     /// The condition.
-    pub lasts: Lasts,
+    pub kind: SpanKind,
     /// The first row.
     pub from: usize,
     /// The last row; `None` if the condition lasts beyond the diagram.
@@ -257,7 +252,7 @@ pub struct Span {
 
 /// The kinds of spans.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lasts {
+pub enum SpanKind {
     /// The node of this lane is down.
     Down(usize),
     /// The node of this lane is stopped, or stopped again and again.
@@ -358,7 +353,8 @@ impl Diagram {
     /// The time of the first row, in ns. An election that is not a step may be much older, and does not count.
     pub(crate) fn begin_ns(&self) -> Option<u64> {
         let mut rows = self.rows.iter();
-        let first = rows.find(|row| row.step.is_some() || row.marks.iter().all(|mark| mark.sort != Sort::Leader))?;
+        let first =
+            rows.find(|row| row.step.is_some() || row.marks.iter().all(|mark| mark.kind != MarkKind::Leader))?;
         Some(first.time)
     }
 

@@ -349,7 +349,7 @@ impl Traffic {
 
     /// The frames that the diagram draws as arrows: those with a value of the witness and, if they show no cause, the
     /// first that each likely fault hit.
-    pub fn passages(&self, history: &HistoryExcerpt) -> Vec<DrawnFrame> {
+    pub fn drawn_frames(&self, history: &HistoryExcerpt) -> Vec<DrawnFrame> {
         let mut frames = Vec::from_iter(self.value_frames().into_iter().map(|(_, frame)| frame));
         if !self.has_disturbed_value_frame() {
             frames.extend(self.first_hits().into_iter().map(|(_, frame)| frame));

@@ -53,7 +53,7 @@ pub fn drawing(diagram: &Diagram, number: usize, about: &str) -> Html {
                     path d="M0 0L8 4L0 8Z" class="head" {}
                 }
             }
-            @for span in diagram.spans.iter().filter(|span| span.lasts == SpanKind::Links) { (link_fault(diagram, span, &layout, &hatch)) }
+            @for span in diagram.spans.iter().filter(|span| span.kind == SpanKind::Links) { (link_fault(diagram, span, &layout, &hatch)) }
             @for (at, row) in diagram.rows.iter().enumerate() { (column(row, diagram.times, at, &layout)) }
             @for at in 0..diagram.lanes.len() { (lane(diagram, at, &layout)) }
             @for span in &diagram.spans { (node_state(span, &layout, &hatch)) }
@@ -94,7 +94,7 @@ fn column(row: &Row, times: Times, at: usize, layout: &Layout) -> Html {
 fn lane(diagram: &Diagram, at: usize, layout: &Layout) -> Html {
     let y = layout.y(at);
     // The line is interrupted while the node is down or not a member.
-    let absences = diagram.spans.iter().filter(|span| [SpanKind::Down(at), SpanKind::Out(at)].contains(&span.lasts));
+    let absences = diagram.spans.iter().filter(|span| [SpanKind::Down(at), SpanKind::Out(at)].contains(&span.kind));
     let mut interruptions: Vec<(f64, f64)> = absences.map(|span| layout.span(span)).collect();
     interruptions.sort_by(|one, other| one.0.total_cmp(&other.0));
     let mut path = String::new();
@@ -137,7 +137,7 @@ fn link_fault(diagram: &Diagram, span: &Span, layout: &Layout, hatch: &str) -> H
 fn node_state(span: &Span, layout: &Layout, hatch: &str) -> Html {
     let (from, to) = layout.span(span);
     html! {
-        @match span.lasts {
+        @match span.kind {
             SpanKind::Paused(lane) => {
                 rect class="paused" x=(from) y=(layout.y(lane) - 10.0) width=(to - from) height="20" fill=(format!("url(#{hatch})")) {}
                 text class="fault-word" x=(from + 10.0) y=(layout.y(lane) + 24.0) { "paused" }
@@ -243,9 +243,9 @@ fn label_offset(diagram: &Diagram, (lane, row): (usize, usize)) -> f64 {
 
 fn mark(mark: &Mark, wrong: bool, (x, y): (f64, f64)) -> Html {
     // In the column of a missing message, the nodes that have it are not at fault.
-    let wrong = wrong && mark.sort != MarkKind::Has;
-    let class = format!("mark {}{}", css_class(mark.sort), if wrong { " wrong" } else { "" });
-    html! { path class=(class) d=(shape(mark.sort, x, y)) { title { (meaning(mark.sort)) " " (safe_text(&mark.label)) } } }
+    let wrong = wrong && mark.kind != MarkKind::Has;
+    let class = format!("mark {}{}", css_class(mark.kind), if wrong { " wrong" } else { "" });
+    html! { path class=(class) d=(shape(mark.kind, x, y)) { title { (meaning(mark.kind)) " " (safe_text(&mark.label)) } } }
 }
 
 /// The words at a mark: in the middle if they are short, else from the mark to the right, where there is room.
@@ -262,9 +262,9 @@ fn mark_label(label: &str, wrong: bool, (x, y): (f64, f64)) -> Html {
 }
 
 /// A shape for each kind of mark, so that nobody depends on colours.
-fn shape(sort: MarkKind, x: f64, y: f64) -> String {
+fn shape(kind: MarkKind, x: f64, y: f64) -> String {
     let circle = |r: f64| format!("M{} {y}a{r} {r} 0 1 0 {} 0a{r} {r} 0 1 0 {} 0Z", x - r, 2.0 * r, -2.0 * r);
-    match sort {
+    match kind {
         MarkKind::Broadcast => format!("M{x} {}l8 8l-8 8l-8 -8Z", y - 8.0),
         MarkKind::Delivery => circle(MARK_RADIUS),
         MarkKind::Has => format!("{}M{} {y}l3 4l6 -8", circle(MARK_RADIUS + 2.0), x - 4.0),
@@ -278,8 +278,8 @@ fn shape(sort: MarkKind, x: f64, y: f64) -> String {
 }
 
 /// The name of the kind in the style sheet.
-fn css_class(sort: MarkKind) -> &'static str {
-    match sort {
+fn css_class(kind: MarkKind) -> &'static str {
+    match kind {
         MarkKind::Broadcast => "broadcast",
         MarkKind::Delivery => "delivery",
         MarkKind::Client => "client",
@@ -293,8 +293,8 @@ fn css_class(sort: MarkKind) -> &'static str {
 }
 
 /// The meaning of a mark.
-pub fn meaning(sort: MarkKind) -> &'static str {
-    match sort {
+pub fn meaning(kind: MarkKind) -> &'static str {
+    match kind {
         MarkKind::Broadcast => "broadcast",
         MarkKind::Delivery => "delivery",
         MarkKind::Client => "request or reply of a client",
@@ -309,15 +309,15 @@ pub fn meaning(sort: MarkKind) -> &'static str {
 
 /// The legend of a diagram.
 pub fn legend(diagram: &Diagram) -> Html {
-    let sorts: BTreeSet<MarkKind> =
-        diagram.rows.iter().flat_map(|row| row.marks.iter().map(|mark| mark.sort)).collect();
+    let kinds: BTreeSet<MarkKind> =
+        diagram.rows.iter().flat_map(|row| row.marks.iter().map(|mark| mark.kind)).collect();
     let outcomes: BTreeSet<Fate> = diagram.arrows.iter().map(|arrow| arrow.fate).collect();
     html! {
         ul class="legend" {
-            @for sort in sorts {
+            @for kind in kinds {
                 li {
-                    svg width="22" height="22" aria-hidden="true" { path class=(format!("mark {}", css_class(sort))) d=(shape(sort, 11.0, 11.0)) {} }
-                    (meaning(sort))
+                    svg width="22" height="22" aria-hidden="true" { path class=(format!("mark {}", css_class(kind))) d=(shape(kind, 11.0, 11.0)) {} }
+                    (meaning(kind))
                 }
             }
             @for outcome in outcomes {
@@ -332,7 +332,7 @@ pub fn legend(diagram: &Diagram) -> Html {
                     @match outcome { Fate::Arrived => "message", Fate::Inferred => "from its broadcast; path unknown", Fate::Lost => "message lost" }
                 }
             }
-            @if diagram.spans.iter().any(|span| !matches!(span.lasts, SpanKind::Down(_) | SpanKind::Out(_))) {
+            @if diagram.spans.iter().any(|span| !matches!(span.kind, SpanKind::Down(_) | SpanKind::Out(_))) {
                 li {
                     svg width="34" height="22" aria-hidden="true" {
                         path class="fault-edge" d="M2 2V20M32 2V20" {}

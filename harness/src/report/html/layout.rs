@@ -155,8 +155,8 @@ fn text_width(text: &str) -> f64 {
 /// The label of a mark. That of a client's op says what it did, without the names of the client and the node.
 pub fn label(mark: &Mark, kind: &RowKind, lanes: &[String]) -> String {
     let action = match kind {
-        RowKind::Event { name } | RowKind::Action { name, .. } if mark.sort == MarkKind::Other => return name.clone(),
-        RowKind::Client { what, server } if mark.sort == MarkKind::Client && mark.label.is_empty() => {
+        RowKind::Event { name } | RowKind::Action { name, .. } if mark.kind == MarkKind::Other => return name.clone(),
+        RowKind::Client { what, server } if mark.kind == MarkKind::Client && mark.label.is_empty() => {
             server.as_ref().map_or(what.clone(), |server| format!("{what} (served by {server})"))
         }
         _ => return mark.label.clone(),
@@ -183,6 +183,6 @@ pub fn fault_name(note: &str) -> String {
 
 /// Gives each link fault its own line.
 fn labels(diagram: &Diagram) -> Vec<(Span, usize)> {
-    let links = diagram.spans.iter().filter(|span| span.lasts == SpanKind::Links);
+    let links = diagram.spans.iter().filter(|span| span.kind == SpanKind::Links);
     links.enumerate().map(|(line, span)| (span.clone(), line)).collect()
 }

@@ -26,7 +26,7 @@ pub(super) fn join_rows(roster: &Roster, lanes: &[usize], rows: &[RowEntry]) -> 
         // A node has joined when a period outside the cluster ends.
         let join_times = member.absences.iter().filter_map(|absence| absence.to);
         for time in join_times.filter(|time| (first_ns..=last_ns).contains(time)) {
-            let marks = vec![Mark { lane, sort: MarkKind::Other, label: "joined".to_owned() }];
+            let marks = vec![Mark { lane, kind: MarkKind::Other, label: "joined".to_owned() }];
             let row = Row { time, marks, note: "has joined, and is a member".to_owned(), ..Row::default() };
             joins.push(RowEntry { source: RowSource::Joined, row });
         }
@@ -62,7 +62,7 @@ pub(super) fn non_member_spans(
             }
             from -= 1;
         }
-        spans.push(Span { lasts: not_a_member, from, to });
+        spans.push(Span { kind: not_a_member, from, to });
     }
     spans
 }

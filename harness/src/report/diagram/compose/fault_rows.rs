@@ -86,7 +86,7 @@ impl DiagramDraft<'_> {
         if let Some(lane) = fault.node.and_then(|node| self.lane(node))
             && (label.is_some() || fault.is_action())
         {
-            row.marks.push(Mark { lane, sort: MarkKind::Other, label: label.unwrap_or_default() });
+            row.marks.push(Mark { lane, kind: MarkKind::Other, label: label.unwrap_or_default() });
         }
         self.entries.push(RowEntry { source: RowSource::Begin(at), row });
 
@@ -248,14 +248,14 @@ impl DiagramDraft<'_> {
         for (row, entry) in self.entries.iter().enumerate() {
             let RowSource::Begin(at) = entry.source else { continue };
             let fault = &self.history.faults[at];
-            let lasts = match fault.node.map(|node| self.lane(node)) {
+            let kind = match fault.node.map(|node| self.lane(node)) {
                 Some(Some(lane)) if fault.pauses() => SpanKind::Paused(lane),
                 Some(_) => continue,
                 None if !fault.nodes.is_empty() => continue,
                 None => SpanKind::Links,
             };
             // The span stays open if the fault's end has no row.
-            spans.push(Span { lasts, from: row, to: self.find_row(RowSource::End(at)) });
+            spans.push(Span { kind, from: row, to: self.find_row(RowSource::End(at)) });
         }
         for lane in 0..self.lanes.len() {
             spans.extend(self.down_spans(lane));
@@ -279,7 +279,7 @@ impl DiagramDraft<'_> {
             let row = self.find_row(RowSource::Op(at));
             match op.what {
                 OpMeaning::Exits(_) if row.is_some() || op.time < self.witness_period_ns().0 => {
-                    spans.push(Span { lasts: SpanKind::Down(lane), from: row.unwrap_or(0), to: None });
+                    spans.push(Span { kind: SpanKind::Down(lane), from: row.unwrap_or(0), to: None });
                 }
                 OpMeaning::Starts(_) => match spans.last_mut().filter(|span| span.to.is_none()) {
                     Some(span) if row.is_some() => span.to = row,

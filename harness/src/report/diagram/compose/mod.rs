@@ -156,7 +156,7 @@ fn build_draft<'a>(inputs: DiagramInputs<'a>, blamed: &'a [usize]) -> DiagramDra
     // Arrows have three sources: the totals of links, remote calls (such as HTTP requests) that a fault hit, and the
     // frames for the nodes that the witness is about (`concerned`).
     let concerned = lanes::concerned(witness, history);
-    let traffic_frames: Vec<DrawnFrame> = traffic.map_or_else(Vec::new, |traffic| traffic.passages(history));
+    let traffic_frames: Vec<DrawnFrame> = traffic.map_or_else(Vec::new, |traffic| traffic.drawn_frames(history));
     let call_faults = calls::shown(witness, history, blamed);
     let call_frames =
         Vec::from_iter(call_faults.into_iter().flat_map(|fault| calls::drawn_frames(fault, &history.nodes)));

@@ -56,7 +56,7 @@ impl DiagramDraft<'_> {
         events.stable_sort_by_key(|(_, time, ..)| self.distance_to_witness_ns(*time));
 
         for (at, time, lane, name) in events.into_iter().take(EVENTS_MAX) {
-            let marks = vec![Mark { lane, sort: MarkKind::Other, label: String::new() }];
+            let marks = vec![Mark { lane, kind: MarkKind::Other, label: String::new() }];
             let row = Row { time, marks, note: format!("event: {name}"), ..Row::default() };
             self.entries.push(RowEntry { source: RowSource::Op(at), row });
         }
@@ -80,7 +80,7 @@ impl DiagramDraft<'_> {
 
     /// The marks of an op's row. The end of the drain has one on each lane.
     fn marks(&self, op: &RelevantOp, lane: Option<usize>) -> Vec<Mark> {
-        let (sort, label) = match &op.what {
+        let (kind, label) = match &op.what {
             OpMeaning::Broadcast(message) => (MarkKind::Broadcast, format!("m{message}")),
             OpMeaning::Deliver(message) => (MarkKind::Delivery, format!("m{message}")),
             OpMeaning::Client(message) => {
@@ -92,7 +92,7 @@ impl DiagramDraft<'_> {
             OpMeaning::Other(f) => (MarkKind::Other, clipped(&harmless(f), LABEL_MAX)),
             OpMeaning::Drained => return self.final_delivery_marks(),
         };
-        lane.map(|lane| Mark { lane, sort, label }).into_iter().collect()
+        lane.map(|lane| Mark { lane, kind, label }).into_iter().collect()
     }
 
     /// The marks at the end of the drain: which nodes have the message, and which don't.
@@ -102,8 +102,8 @@ impl DiagramDraft<'_> {
         for (lane, node) in self.lanes.iter().enumerate() {
             let has = self.final_state.has(*node, *message);
             if !self.final_state.is_down(*node) && !self.roster.is_backend(*node) {
-                let sort = if has { MarkKind::Has } else { MarkKind::Lacks };
-                marks.push(Mark { lane, sort, label: String::new() });
+                let kind = if has { MarkKind::Has } else { MarkKind::Lacks };
+                marks.push(Mark { lane, kind, label: String::new() });
             }
         }
         marks

@@ -90,7 +90,7 @@ fn add_acts(acts: &Acts, messages: &[DrawnMessage], entries: &mut Vec<RowEntry>)
         }
         previous_time = time;
 
-        let mark = Mark { lane: act.node, sort: act.what.mark_kind(), label: act.what.label() };
+        let mark = Mark { lane: act.node, kind: act.what.mark_kind(), label: act.what.label() };
         let row = Row { time, marks: vec![mark], note, ..Row::default() };
         entries.push(RowEntry {
             source: RowSource::Act(at),
@@ -254,7 +254,7 @@ fn closing_row(acts: &Acts, violation: Option<&Witness>) -> Option<RowEntry> {
     let message = witnessed.into_iter().chain(delivered).find(|message| up.iter().any(|node| !has(*node, *message)))?;
 
     let mark_kind = |node: usize| if has(node, message) { MarkKind::Has } else { MarkKind::Lacks };
-    let marks = up.iter().map(|node| Mark { lane: *node, sort: mark_kind(*node), label: String::new() }).collect();
+    let marks = up.iter().map(|node| Mark { lane: *node, kind: mark_kind(*node), label: String::new() }).collect();
     let missing = up.iter().filter(|node| !has(**node, message)).map(|node| acts.nodes[*node].as_str());
     let note = format!("in the end, m{message} is missing at {}", listed(missing));
     let row = Row { time, marks, note, wrong: true, ..Row::default() };
@@ -311,14 +311,14 @@ fn spans(acts: &Acts, entries: &[RowEntry]) -> Vec<Span> {
             // Of the faults with rows, those without a label are the link faults and the pauses of whole nodes.
             RowSource::Begin(at) if acts.faults.all()[at].mark_label().is_none() => {
                 let node = acts.faults.all()[at].node;
-                let lasts = node.map_or(SpanKind::Links, SpanKind::Paused);
-                spans.push(Span { lasts, from: row, to: find(RowSource::End(at)) });
+                let kind = node.map_or(SpanKind::Links, SpanKind::Paused);
+                spans.push(Span { kind, from: row, to: find(RowSource::End(at)) });
             }
             RowSource::Act(at) if matches!(acts.all[at].what, ActKind::Crashes(_)) => {
                 let node = acts.all[at].node;
                 let restart = acts.all[at..].iter().position(|act| act.node == node && act.what == ActKind::Recovers);
                 let to = restart.and_then(|offset| find(RowSource::Act(at + offset)));
-                spans.push(Span { lasts: SpanKind::Down(node), from: row, to });
+                spans.push(Span { kind: SpanKind::Down(node), from: row, to });
             }
             _ => {}
         }

@@ -20,12 +20,7 @@ const TICK_WIDTH_MAX: usize = 5;
 const RESERVED: usize = 31;
 
 /// One line per operation, with the times of its request and its reply; empty if there are none.
-pub fn bars(bars: &[Bar], style: Style) -> String {
-    bars_with(bars, Times::Measured, style)
-}
-
-/// Like [`bars`], for a history that may have no times.
-pub(crate) fn bars_with(bars: &[Bar], times: Times, style: Style) -> String {
+pub(crate) fn bars(bars: &[Bar], times: Times, style: Style) -> String {
     let (placed, ticks) = place(bars);
     if placed.is_empty() {
         return String::new();
@@ -93,7 +88,7 @@ fn bar_text(placed: &Placed<'_>, tick_width: usize, ticks: usize, charset: Chars
 mod tests {
     use temblor_checkers::verdict::Bar;
 
-    use super::{Charset, Style, bars};
+    use super::{Charset, Style, Times, bars};
     use crate::report::diagram::text::Colours;
 
     fn bar(client: u32, what: &str, (begin_ns, end_ns): (u64, Option<u64>), is_wrong: bool) -> Bar {
@@ -109,7 +104,7 @@ mod tests {
             bar(1, "write 3", (2_000_000, None), false),
             bar(7, "read 2", (5_000_000, Some(6_000_000)), true),
         ];
-        let drawn = bars(&ops, Style { charset: Charset::Unicode, colours: Colours::Without });
+        let drawn = bars(&ops, Times::Measured, Style { charset: Charset::Unicode, colours: Colours::Without });
         // Without a first line that begins at the left, the blanks would not be compared.
         let drawn = format!("ms\n{drawn}");
         expect_test::expect![[r#"

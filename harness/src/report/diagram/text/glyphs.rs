@@ -73,7 +73,7 @@ impl Charset {
     /// The character for a glyph.
     pub fn glyph(self, glyph: Glyph) -> char {
         let (unicode, ascii) = match glyph {
-            Glyph::Mark(sort) => mark(sort),
+            Glyph::Mark(kind) => mark(kind),
             Glyph::HeadRight => ('▶', '>'),
             Glyph::HeadLeft => ('◀', '<'),
             Glyph::Lost => ('╳', 'x'),
@@ -102,8 +102,8 @@ impl Charset {
     }
 }
 
-fn mark(sort: MarkKind) -> (char, char) {
-    match sort {
+fn mark(kind: MarkKind) -> (char, char) {
+    match kind {
         MarkKind::Broadcast => ('◆', 'B'),
         MarkKind::Delivery => ('●', 'D'),
         MarkKind::Client => ('◇', 'c'),

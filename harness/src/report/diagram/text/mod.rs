@@ -12,7 +12,7 @@
 //!
 //! [`diagram()`] draws that picture. Other functions format the parts that the caller prints below it:
 //!
-//! - [`bars()`]: the clients' operations, each as a bar from its request to its reply;
+//! - `bars`: the clients' operations, each as a bar from its request to its reply;
 //! - [`orders`]: the orders in which nodes broadcast and delivered;
 //! - [`holders`]: which nodes have a message, and which lack it;
 //! - [`tables()`]: tables, such as that of the election terms;
@@ -32,8 +32,7 @@ pub use panels::{holders, legend, orders, others};
 pub use tables::tables;
 
 use super::Diagram;
-pub use bars::bars;
-pub(crate) use bars::bars_with;
+pub(crate) use bars::bars;
 use canvas::Canvas;
 
 /// The width in columns.

@@ -159,10 +159,10 @@ pub fn legend(diagram: &Diagram, style: Style) -> String {
 /// A symbol and its meaning for each kind of mark, arrow and node state that the diagram uses.
 fn legend_entries(diagram: &Diagram, style: Style) -> Vec<String> {
     let glyph = |glyph: Glyph| style.charset.glyph(glyph).to_string();
-    let sorts: BTreeSet<MarkKind> =
-        diagram.rows.iter().flat_map(|row| row.marks.iter().map(|mark| mark.sort)).collect();
+    let kinds: BTreeSet<MarkKind> =
+        diagram.rows.iter().flat_map(|row| row.marks.iter().map(|mark| mark.kind)).collect();
     let mut entries: Vec<String> =
-        sorts.iter().map(|sort| format!("{} {}", glyph(Glyph::Mark(*sort)), meaning(*sort))).collect();
+        kinds.iter().map(|kind| format!("{} {}", glyph(Glyph::Mark(*kind)), meaning(*kind))).collect();
 
     let outcomes: BTreeSet<Fate> = diagram.arrows.iter().map(|arrow| arrow.fate).collect();
     let shaft = |dashed: bool| style.charset.line(LEFT | RIGHT, dashed).to_string();
@@ -174,10 +174,10 @@ fn legend_entries(diagram: &Diagram, style: Style) -> Vec<String> {
         });
     }
 
-    if diagram.spans.iter().any(|span| matches!(span.lasts, SpanKind::Paused(_))) {
+    if diagram.spans.iter().any(|span| matches!(span.kind, SpanKind::Paused(_))) {
         entries.push(format!("{} paused", glyph(Glyph::Paused)));
     }
-    if diagram.spans.iter().any(|span| matches!(span.lasts, SpanKind::Out(_))) {
+    if diagram.spans.iter().any(|span| matches!(span.kind, SpanKind::Out(_))) {
         entries.push(format!("{} not a member", glyph(Glyph::Out)));
     }
     entries
@@ -199,8 +199,8 @@ fn fill_lines(entries: Vec<String>) -> Vec<String> {
     lines
 }
 
-fn meaning(sort: MarkKind) -> &'static str {
-    match sort {
+fn meaning(kind: MarkKind) -> &'static str {
+    match kind {
         MarkKind::Broadcast => "broadcast",
         MarkKind::Delivery => "delivery",
         MarkKind::Client => "request or reply of a client",

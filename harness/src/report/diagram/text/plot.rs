@@ -104,7 +104,7 @@ impl Layout {
 /// Gives each link fault the first column that is free during its rows. Without one, it gets no bracket.
 fn columns_of_brackets(spans: &[Span]) -> Vec<(usize, Span)> {
     let mut brackets: Vec<(usize, Span)> = Vec::new();
-    for span in spans.iter().filter(|span| span.lasts == SpanKind::Links) {
+    for span in spans.iter().filter(|span| span.kind == SpanKind::Links) {
         let free =
             (0..BRACKETS_MAX).find(|column| !brackets.iter().any(|(at, other)| at == column && overlap(span, other)));
         if let Some(column) = free {
@@ -179,7 +179,7 @@ fn node_state(diagram: &Diagram, lane: usize, y: usize, layout: &Layout) -> Opti
     });
     [SpanKind::Out(lane), SpanKind::Down(lane), SpanKind::Paused(lane)]
         .into_iter()
-        .find(|state| active.clone().any(|span| span.lasts == *state))
+        .find(|state| active.clone().any(|span| span.kind == *state))
 }
 
 fn draw_brackets(layout: &Layout, canvas: &mut Canvas) {
@@ -266,10 +266,10 @@ fn is_in_the_way(other: &Arrow, arrow: &Arrow) -> bool {
 fn draw_marks(row: &Row, y: usize, layout: &Layout, canvas: &mut Canvas) {
     for mark in &row.marks {
         // In the row of a missing message, the nodes that have it are not at fault.
-        let wrong = row.wrong && !matches!(mark.sort, MarkKind::Has);
+        let wrong = row.wrong && !matches!(mark.kind, MarkKind::Has);
         let paint = if wrong { Paint::Wrong } else { Paint::Strong };
         let x = layout.x(mark.lane);
-        canvas.glyph((x, y), Glyph::Mark(mark.sort), paint);
+        canvas.glyph((x, y), Glyph::Mark(mark.kind), paint);
         let limit_x = if mark.lane + 1 < layout.lanes { x + layout.lane_width } else { layout.x(layout.lanes) };
         draw_label(&mark.label, LabelAnchor { x, y, limit_x, paint }, canvas);
     }
