@@ -5,7 +5,6 @@
 //! **Why does the judge read a file twice when something is wrong?** Otherwise it would have to remember every line,
 //! just to name the few ops that prove a violation. Most histories have no violation, and are read once.
 
-use std::fmt;
 use std::io::{self, Read};
 
 use crate::judge::{Judge, JudgeError, Tail};
@@ -19,27 +18,18 @@ use crate::verdict::Verdict;
 pub use self::check as check_typed;
 
 /// Why there is no verdict.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum CheckError {
     /// The file is not a history.
+    #[error(transparent)]
     History(HistoryError),
     /// The history names a property that no checker knows.
+    #[error(transparent)]
     Judge(JudgeError),
     /// The file could not be opened a second time.
+    #[error("can't read it a second time: {0}")]
     Reopen(io::Error),
 }
-
-impl fmt::Display for CheckError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            CheckError::History(error) => error.fmt(f),
-            CheckError::Judge(error) => error.fmt(f),
-            CheckError::Reopen(error) => write!(f, "can't read it a second time: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for CheckError {}
 
 /// Judges a history. `open` returns its bytes from the beginning. It is called again if messages turn out to have
 /// groups, and if there is a violation. This starts no program, so the property of a custom checker is unknown.

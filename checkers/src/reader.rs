@@ -34,7 +34,7 @@ const LISTED_NODES_MAX: usize = 10;
 const NAME_MAX: usize = 255;
 
 /// Why a file is not a history, and where.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub struct HistoryError {
     /// The line, from 1.
     pub line: u64,
@@ -63,8 +63,6 @@ impl fmt::Display for HistoryError {
         }
     }
 }
-
-impl std::error::Error for HistoryError {}
 
 /// Reads one history.
 pub struct Reader<R> {

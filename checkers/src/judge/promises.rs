@@ -1,28 +1,22 @@
 //! Determines the promises of a history, and checks that each has a checker.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use crate::header::{Condition, Header};
 use crate::options::Options;
 use crate::table::CHECKERS;
 
 /// Why a history cannot be judged as asked.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JudgeError {
     /// No checker judges a promised or required property.
+    #[error("unknown property `{0}`; the properties are: {names}", names = property_names())]
     UnknownProperty(String),
 }
 
-impl fmt::Display for JudgeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let JudgeError::UnknownProperty(name) = self;
-        let known: Vec<_> = CHECKERS.iter().map(|checker| checker.name).collect();
-        write!(f, "unknown property `{name}`; the properties are: {}", known.join(", "))
-    }
+fn property_names() -> String {
+    Vec::from_iter(CHECKERS.iter().map(|checker| checker.name)).join(", ")
 }
-
-impl std::error::Error for JudgeError {}
 
 /// The promises: those of the options, else those of the header plus `survives`, else (in a foreign history) integrity.
 pub(super) fn promises(header: Option<&Header>, options: &Options) -> Result<BTreeMap<String, Condition>, JudgeError> {
