@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
-use crate::checksum::{CHECKSUM, checksum};
-use crate::excerpt::abridged;
 use crate::header::Header;
 use crate::messaging::Messaging;
 
@@ -32,7 +31,6 @@ pub(crate) const KEYS: [&str; 11] = [
 /// The guarantees of a real system.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Guarantees {
     /// The faults of disks and clocks that the system claims to survive, by their names.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -73,7 +71,6 @@ pub struct Guarantees {
 /// A failure that leaves a node partly working.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum PartialFailure {
     /// The node's disk stalls, or is slow.
     StalledDisk,
@@ -87,17 +84,16 @@ impl Guarantees {
         self.leader_overlap_us.unwrap_or(LEADER_OVERLAP_DEFAULT_US).saturating_mul(1_000)
     }
 
-    /// Parses the guarantees in the value of a first line, if it has any.
-    pub(crate) fn read(header: &Value) -> Result<Option<Self>, String> {
-        let read = header.get(KEY).filter(|value| value.is_object()).map(Self::deserialize).transpose();
-        read.map_err(|error| format!("the first line has invalid `{KEY}`: {}", abridged(&error.to_string())))
+    /// The header with these guarantees, and with a checksum over both.
+    pub fn header_with_checksum(&self, header: &Header) -> Header {
+        Header { guarantees: Some(self.clone()), ..header.clone() }.with_checksum()
     }
+}
 
-    /// The value of a first line with this header and these guarantees, with a checksum over both.
-    pub fn header_with_checksum(&self, header: &Header) -> Value {
-        let mut value = serde_json::json!(Header { checksum: None, ..header.clone() });
-        value[KEY] = serde_json::json!(self);
-        value[CHECKSUM] = checksum(&value).into();
-        value
+/// Deserializes the value under [`KEY`]. Anything but an object is ignored, since other tools may use the key too.
+pub(crate) fn if_object<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Guarantees>, D::Error> {
+    match Value::deserialize(deserializer)? {
+        object @ Value::Object(_) => Guarantees::deserialize(object).map(Some).map_err(D::Error::custom),
+        _ => Ok(None),
     }
 }

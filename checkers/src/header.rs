@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::checksum;
+use crate::guarantees::{self, Guarantees};
 use crate::options::{FifoGaps, Options};
 use crate::own::OwnChecker;
 
@@ -130,6 +131,9 @@ pub struct Header {
     /// What the versions `old` and `new` are, if nodes are upgraded. It does not affect the judgement.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub versions: BTreeMap<String, String>,
+    /// What a real system guarantees beyond its promises; absent for any other system.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "guarantees::if_object")]
+    pub guarantees: Option<Guarantees>,
     /// The checksum of all this, as the line has it; [`Header::with_checksum`] writes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checksum: Option<String>,

@@ -62,7 +62,7 @@ pub(super) struct FindingsBeforeReturn(Vec<JudgedProperty>);
 
 impl Judge {
     /// Starts the second judge with the first line, if that says that nodes may return.
-    pub(super) fn expect_return(&mut self, first_line: &Op, value: &Value, names: &Names) {
+    pub(super) fn expect_return(&mut self, first_line: &Op, names: &Names) {
         if !self.ledger.guarantees.as_ref().is_some_and(|guarantees| guarantees.faulty_return) {
             return;
         }
@@ -74,7 +74,7 @@ impl Judge {
             earlier.expect_groups();
         }
         earlier.observe_op(first_line, names);
-        earlier.read_first_line(value, names);
+        earlier.apply_guarantees(names);
         self.before_return = BeforeReturn::Expected(Box::new(earlier));
     }
 

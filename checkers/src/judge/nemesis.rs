@@ -99,10 +99,10 @@ impl Judge {
     fn advance_phase(&mut self, op: &Op, Other { f, value }: &Other, names: &Names) {
         match (f.as_str(), op.kind) {
             ("run", _) if op.index == 0 => {
-                self.read_first_line(value, names);
+                self.apply_guarantees(names);
                 // If nodes may return after the heal, start a second judge for the history up to their return, because
                 // their data could repair a loss and so hide it.
-                self.expect_return(op, value, names);
+                self.expect_return(op, names);
             }
             ("drained", Kind::Ok) => {
                 // The importer of another tool's history notes here why that may prove less than it seems to.

@@ -6,11 +6,8 @@
 //!
 //! For each client op, the judge calls `store_error` first, and then `track_service`.
 
-use serde_json::Value;
-
 use super::Judge;
 use crate::faults::RecoveryStep;
-use crate::guarantees::Guarantees;
 use crate::ledger::attempts::{Access, Completion, DataItem, OpenRequest};
 use crate::ledger::logs::monitor::LogMonitor;
 use crate::ledger::nodes::{CrashRecovery, MAX_NODES};
@@ -19,9 +16,9 @@ use crate::ledger::transactions::micro_ops::MicroOps;
 use crate::op::{Kind, Names, Node, Op, Process};
 
 impl Judge {
-    /// Reads what a real system guarantees, and its log patterns, from the history's header.
-    pub(super) fn read_first_line(&mut self, value: &Value, names: &Names) {
-        self.ledger.guarantees = Guarantees::read(value).ok().flatten();
+    /// Prepares the ledger for what the header says a real system guarantees, and for its log patterns.
+    pub(super) fn apply_guarantees(&mut self, names: &Names) {
+        self.ledger.guarantees = self.header.as_ref().and_then(|header| header.guarantees.clone());
         if let Some(guarantees) = self.ledger.guarantees.clone() {
             self.ledger.logs.declare(&guarantees.logs, names);
             self.ledger.declare(&guarantees.messaging, names);

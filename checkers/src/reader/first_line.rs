@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::checksum::{CHECKSUM, checksum};
 use crate::excerpt::{abridged, excerpt};
-use crate::guarantees::{self, Guarantees};
+use crate::guarantees;
 use crate::header::{FORMAT, Header};
 
 /// The keys that every header has.
@@ -47,11 +47,17 @@ pub(super) fn header(value: &Value) -> Result<Header, String> {
         _ => return Err(format!("the first line has no format version: {}", excerpt(value.to_string().as_bytes()))),
     }
     check_integrity(value)?;
-    let header = Header::deserialize(value)
-        .map_err(|error| format!("the first line is not a header: {}", abridged(&error.to_string())))?;
+    let header = Header::deserialize(value).map_err(|error| explain_invalid(value, &error))?;
     check_roles(&header)?;
-    Guarantees::read(value)?;
     Ok(header)
+}
+
+/// Says why the value of a first line can't be deserialized. serde's errors don't name the key that they are about.
+fn explain_invalid(value: &Value, error: &serde_json::Error) -> String {
+    match guarantees::if_object(&value[guarantees::KEY]) {
+        Err(error) => format!("the first line has invalid `{}`: {}", guarantees::KEY, abridged(&error.to_string())),
+        Ok(_) => format!("the first line is not a header: {}", abridged(&error.to_string())),
+    }
 }
 
 /// Checks that roles and spares are nodes, and that each node has one role if any has.
@@ -130,7 +136,33 @@ fn differs_by_one_letter(a: &str, b: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::differs_by_one_letter;
+    use serde_json::{Value, json};
+
+    use super::{differs_by_one_letter, header};
+
+    fn with_guarantees(guarantees: &Value) -> Value {
+        json!({ "format": 1, "system": "s", "nodes": ["n1"], "crashes": "stop", "faulty_max": 0, "ok": "taken",
+            "promises": {}, "guarantees": guarantees })
+    }
+
+    #[test]
+    fn the_checksum_comes_last_and_covers_the_guarantees() {
+        let mut written = json!(header(&with_guarantees(&json!({ "memory_safe": true }))).unwrap().with_checksum());
+        assert!(written.to_string().contains(r#""guarantees":{"memory_safe":true},"checksum":"#));
+        assert!(header(&written).unwrap().guarantees.unwrap().memory_safe);
+
+        written["guarantees"]["memory_safe"] = false.into();
+        assert!(header(&written).unwrap_err().starts_with("the first line was changed"));
+    }
+
+    #[test]
+    fn guarantees_are_only_read_from_an_object_which_must_be_valid() {
+        assert_eq!(header(&with_guarantees(&json!(["fifo"]))).unwrap().guarantees, None);
+        assert_eq!(
+            header(&with_guarantees(&json!({ "memory_safe": 1 }))).unwrap_err(),
+            "the first line has invalid `guarantees`: invalid type: integer `1`, expected a boolean"
+        );
+    }
 
     #[test]
     fn one_letter_makes_words_almost_the_same() {

@@ -53,6 +53,7 @@ pub fn header(n: usize, promises: &[&str]) -> Header {
         roles: Vec::new(),
         spares: Vec::new(),
         versions: Default::default(),
+        guarantees: None,
         checksum: None,
     }
 }

@@ -1,6 +1,7 @@
 //! Seeded runs of real systems, against the twins of crashes, single keys and healthy majorities. A line takes 1 ms.
 
 use serde_json::json;
+use temblor_checkers::guarantees::Guarantees;
 use temblor_checkers::header::{Crashes, Header};
 use temblor_checkers::options::{FifoGaps, Options};
 
@@ -13,9 +14,14 @@ const BOUND_US: u64 = 8_000;
 
 /// Holds a checker to its twin. Many of the runs have to violate the property, and many must not.
 fn agrees(name: &str, run: fn(&mut Dice) -> Vec<String>, twin: fn(&Past) -> usize) {
-    let header = Header { crashes: Crashes::Recover, settle_us: Some(BOUND_US), ..header(3, &[name]) };
-    let guarantees = json!({ "serves_within_us": BOUND_US, "memory_safe": true });
-    let first = format!("nemesis info run {}\nn1 n2 n3 start", json!({ "guarantees": guarantees }));
+    let guarantees = Guarantees { serves_within_us: Some(BOUND_US), memory_safe: true, ..Guarantees::default() };
+    let header = Header {
+        crashes: Crashes::Recover,
+        settle_us: Some(BOUND_US),
+        guarantees: Some(guarantees),
+        ..header(3, &[name])
+    };
+    let first = "nemesis info run {}\nn1 n2 n3 start";
     let mut violated = 0;
     for seed in 0..quick_tier::cases(SEEDS) {
         let script = format!("{first}\n{}\nnemesis ok drained", run(&mut Dice(seed)).join("\n"));

@@ -303,6 +303,8 @@ impl System {
             // The nodes that are not members until they join.
             spares: plan.spares(),
             versions: Default::default(),
+            // The executor adds those of a real system.
+            guarantees: None,
             checksum: None,
         })
     }

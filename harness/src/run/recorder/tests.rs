@@ -34,6 +34,7 @@ fn header() -> Header {
         roles: Vec::new(),
         spares: Vec::new(),
         versions: Default::default(),
+        guarantees: None,
         checksum: None,
     }
 }

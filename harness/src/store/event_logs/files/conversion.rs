@@ -154,14 +154,13 @@ impl Conversion<'_> {
             present.contains(node) || self.reading.is_empty(**node) || !self.settings.has_shared_files()
         });
         events.subscriptions = self.messaging.subscriptions;
-        let mut guarantees = Guarantees::default();
-        guarantees.messaging = self.messaging.clone();
+        let mut guarantees = Guarantees { messaging: self.messaging.clone(), ..Guarantees::default() };
         for (key, _) in self.patterns {
             let nodes = taking_part.clone().filter(|node| self.is_expected_to_log(**node, *key));
             guarantees.logs.insert(key.name().to_owned(), nodes.map(|node| names[*node].clone()).collect());
         }
         events.expect_acknowledgements(guarantees.logs.get(PatternKey::Acknowledged.name()).map_or(&[], Vec::as_slice));
-        let header = self.header(&names, events.naming);
+        let header = Header { guarantees: Some(guarantees), ..self.header(&names, events.naming) };
 
         // Match deliveries with broadcasts.
         let resolved = events.resolve(OrderPromises::of(&header), AlreadyRecorded::default());
@@ -169,7 +168,7 @@ impl Conversion<'_> {
         // Log files have no times, so all events are due at op 0 and time 0.
         let has_numeric_ids = false;
         let mut writer = Writer::new(out, &events, resolved, has_numeric_ids);
-        writer.write_op("nemesis", "info", "run", &guarantees.header_with_checksum(&header))?;
+        writer.write_op("nemesis", "info", "run", &json!(header.with_checksum()))?;
         writer.write_events_until(0, 0)?;
 
         // End as a run of temblor would: `drained` closes the wait for outstanding messages.

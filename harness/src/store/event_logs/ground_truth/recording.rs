@@ -69,13 +69,14 @@ fn history_of_run(observation: &Observation, setup: &Setup, folder: &Path) -> Fi
     let header = json!({ "format": 1, "system": "", "nodes": nodes, "crashes": "recover", "faulty_max": nodes.len(),
         "ok": "delivered", "promises": {} });
     let header = serde_json::from_value::<Header>(header).unwrap().judged_by(&options(setup));
+    let header = Header { guarantees: Some(guarantees(setup)), ..header };
 
     // Buffered lines don't show which messages were sent before the heal, so their user has to say that all were.
     let mut logs = EventLogs::new(&nodes, Naming::of(&patterns(setup)).unwrap(), setup.source == EventSource::Buffered);
     logs.subscriptions = setup.subscriptions;
     let reader = LineReader::new(&patterns(setup), str::to_owned);
     let mut run = Run { observation, setup, history: Vec::new(), now_ns: 0, logs, reader };
-    run.op("nemesis", "info", "run", guarantees(setup).header_with_checksum(&header));
+    run.op("nemesis", "info", "run", json!(header.with_checksum()));
     for observed in &observation.steps {
         run.observe(*observed);
     }

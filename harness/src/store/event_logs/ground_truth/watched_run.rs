@@ -54,7 +54,7 @@ impl WatchedRun {
         logs.subscriptions = guarantees.messaging.subscriptions;
         let mut run = Self {
             now_ms: 0,
-            header: serde_json::from_value(header).unwrap(),
+            header: Header { guarantees: Some(guarantees), ..serde_json::from_value(header).unwrap() },
             history: Vec::new(),
             logs,
             reader: LineReader::new(patterns, str::to_owned),
@@ -62,7 +62,7 @@ impl WatchedRun {
             buffers: Default::default(),
             faults: [0; NODES],
         };
-        run.op("nemesis", "info", "run", &guarantees.header_with_checksum(&run.header));
+        run.op("nemesis", "info", "run", &json!(run.header.with_checksum()));
         (0..NODES).for_each(|node| run.start(node));
         run
     }
