@@ -38,7 +38,6 @@ const ROUNDS_MIN: usize = 3;
 
 /// A node's copy of one part, such as `{"part":"shard-1","position":42,"members":["n1","n2"],"state":{"rows":7}}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PartCopy {
     /// The name of the part.
     pub part: String,
@@ -57,7 +56,6 @@ pub type Parts = BTreeMap<String, PartCopy>;
 /// When a round took place.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Occasion {
     /// Before any load.
     Start,

@@ -141,7 +141,6 @@ pub struct Header {
 
 /// The nodes that have one role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct NodeRole {
     /// The role's name.
     pub name: String,

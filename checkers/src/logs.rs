@@ -35,7 +35,6 @@ pub const FAULT_FREE: &str = "fault-free";
 /// When a program writes its lines. The later variants prove less.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Flushing {
     /// The description says that the program writes each line at once, and its log looks like that.
     Declared,
@@ -60,7 +59,6 @@ pub struct Owed {
 /// What is known once all logs have been read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Summary {
     /// Whether the user says that every message has had its time to arrive.
     pub settled: bool,

@@ -26,7 +26,6 @@ const NEED_WHOLE_ORDER: [&str; 6] =
 /// Which messages a receiver owes, and in which order it may get them again.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Messaging {
     /// From when on a receiver gets messages.
     pub subscriptions: Subscriptions,
@@ -52,7 +51,6 @@ pub struct Messaging {
 /// From when on a receiver gets messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Subscriptions {
     /// A receiver gets all messages.
     #[default]
@@ -64,7 +62,6 @@ pub enum Subscriptions {
 /// Whether redeliveries have to be in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Redelivery {
     /// Only a node's first delivery of a message counts.
     #[default]
@@ -75,7 +72,6 @@ pub enum Redelivery {
 
 /// The group that a witness is about.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Group {
     /// The numbers of the group's messages, in ascending order.
     pub messages: Vec<Message>,
@@ -85,7 +81,6 @@ pub struct Group {
 
 /// How many messages a history has under one name of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct GroupCount {
     /// The group's name.
     pub name: String,
@@ -97,7 +92,6 @@ pub struct GroupCount {
 
 /// The places at which receivers skipped messages for good.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Gaps {
     /// How many gaps there are.
     pub count: u64,

@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 /// One outage of a real system.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Outage {
     /// When the first request without an answer was sent, us since the run began.
     pub from_us: u64,

@@ -16,7 +16,6 @@ const SHAPE_MAX: usize = 40;
 
 /// The program that judges the requests of a history. With it, their names mean nothing to the other checkers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct OwnChecker {
     /// The name of the property that the program decides.
     pub property: String,

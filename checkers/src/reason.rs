@@ -16,7 +16,6 @@ const HARDLY_TESTED: &str = "the run was hardly tested";
 /// One reason why a run is inconclusive, or has nothing to judge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Reason {
     /// A node ended, or ran out of time, before the system was ever ready.
     NeverStarted {

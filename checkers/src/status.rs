@@ -8,7 +8,6 @@ const CRASH_SIGNALS: [(i32, &str); 7] =
 
 /// How a process has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ProcessStatus {
     /// The process exited with this code.
     Code(i32),

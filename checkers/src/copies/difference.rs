@@ -11,7 +11,6 @@ const CONTEXT_CHARS: usize = 6;
 
 /// The path from a value to a position within it. It is displayed as `.users[17].name`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DifferencePath {
     steps: Vec<Step>,
     /// How many characters to leave out of the string at its end.

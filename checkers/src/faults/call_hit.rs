@@ -7,7 +7,6 @@ use super::op::text;
 
 /// The `hit` of a `call` fault. `N` identifies a node: a history has names, but the proxy only knows positions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct CallHit<N = String> {
     /// The caller.
     pub from: N,
@@ -45,7 +44,6 @@ pub struct CallHit<N = String> {
 
 /// The caller's next attempt after a hit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct CallRetry<N = String> {
     /// The server.
     pub to: N,
@@ -57,7 +55,6 @@ pub struct CallRetry<N = String> {
 
 /// What the caller of a hit call got.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum CallerResult {
     /// The server's reply.
     Reply,

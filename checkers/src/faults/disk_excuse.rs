@@ -14,7 +14,6 @@ pub const FILES_INTACT: &str = "files-intact";
 
 /// What the faults of one node's disk still excuse.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct DiskExcuse {
     stage: Stage,
     files: Files,
@@ -44,7 +43,6 @@ enum Files {
 
 /// An event that brings the end of a [`DiskExcuse`] closer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RecoveryStep {
     /// The fault with this id has ended.
     FaultEnded(u64),

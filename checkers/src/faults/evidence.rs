@@ -138,7 +138,6 @@ pub struct ActionEvidence {
 /// The evidence of a `kill-process` or a `pause-process`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct DaemonEvidence {
     /// What the signal did to the daemon.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -165,7 +164,6 @@ pub struct MembershipEvidence {
 
 /// The evidence of a `call`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct CallEvidence {
     /// The call that the fault hit.
     pub hit: CallHit,

@@ -8,7 +8,6 @@ pub type Link = (String, String);
 
 /// The common part of a fault's ops. Fields are written in this order.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct FaultOp {
     /// The op's `f`, which is not a part of its value.
     #[serde(skip)]
@@ -62,7 +61,6 @@ pub struct FaultOp {
 
 /// The ops of the nemesis that readers distinguish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum FaultKind {
     /// SIGKILL for a node, alone or as a step of a larger fault.
     Kill,

@@ -16,7 +16,6 @@ use crate::op::{Event, Kind, Names, Op, Process};
 
 /// Follows the faults of a history. It holds only those in force; each caller keeps what it needs of the others.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct FaultTimeline {
     /// The faults in force, by id.
     open: BTreeMap<u64, FaultInterval>,
@@ -30,7 +29,6 @@ pub struct FaultTimeline {
 
 /// A line of a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Moment {
     /// The op's index.
     pub index: u64,
@@ -40,7 +38,6 @@ pub struct Moment {
 
 /// A fault from its beginning up to the line that the timeline has just read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct FaultInterval {
     /// The id of the fault.
     pub id: u64,
@@ -66,7 +63,6 @@ pub struct FaultInterval {
 
 /// Whether a fault had an effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Effect {
     /// The fault has no completion.
     Unknown,
@@ -78,7 +74,6 @@ pub enum Effect {
 
 /// What a line does to a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum FaultChange {
     /// The fault is in force from this line on.
     Began(FaultInterval),
@@ -96,7 +91,6 @@ pub enum FaultChange {
 
 /// The line that ends a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum EndedBy {
     /// The fault's own completion.
     Completion,

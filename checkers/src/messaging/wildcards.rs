@@ -11,7 +11,6 @@ const WILDCARDS: [char; 4] = ['*', '+', '#', '>'];
 /// A dialect of filters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Wildcards {
     /// A `*` at the end matches any text.
     #[default]

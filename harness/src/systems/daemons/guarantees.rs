@@ -66,8 +66,8 @@ impl Description {
         let survived = FAULTS
             .iter()
             .filter(|fault| fault.is_disk_or_clock_fault() && (is_claimed(fault.name) || is_claimed(fault.class)));
-        let mut guarantees = Guarantees::default();
-        guarantees.survives = survived.map(|fault| fault.name.to_owned()).collect();
+        let mut guarantees =
+            Guarantees { survives: survived.map(|fault| fault.name.to_owned()).collect(), ..Guarantees::default() };
 
         // A full disk damages nothing, so a system that survives it must also recover from it.
         let survives_full_disk = guarantees.survives.iter().any(|name| name == "disk-full");

@@ -9,12 +9,14 @@ use crate::host::text::listed;
 impl Description {
     /// The rules for a run with these nodes. An entry for a node overrides that for its role.
     pub(crate) fn messaging(&self, nodes: &[String]) -> Messaging {
-        let mut messaging = Messaging::default();
-        messaging.subscriptions = self.subscriptions;
-        messaging.redelivery = self.redelivery;
-        messaging.wildcards = self.wildcards;
-        messaging.routes = self.routes.clone();
-        messaging.restart_forgets = self.restart_forgets;
+        let mut messaging = Messaging {
+            subscriptions: self.subscriptions,
+            redelivery: self.redelivery,
+            wildcards: self.wildcards,
+            routes: self.routes.clone(),
+            restart_forgets: self.restart_forgets,
+            ..Messaging::default()
+        };
 
         let role_of = |node: &str| self.role_of(node).map(|role| self.roles[role].name.as_str());
         for node in nodes {

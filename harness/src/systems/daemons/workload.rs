@@ -245,10 +245,12 @@ impl RealSystem {
         let Some(table) = self.description.own_workload(workload) else { return Ok(None) };
         let Some(property) = self.description.custom_property(workload) else { return Ok(None) };
 
-        let mut checker = OwnChecker::default();
-        checker.property = property.to_owned();
-        checker.limit_us = table.check_limit;
-        checker.folder = self.folder.as_ref().map(|folder| folder.to_string_lossy().into_owned()).unwrap_or_default();
+        let mut checker = OwnChecker {
+            property: property.to_owned(),
+            limit_us: table.check_limit,
+            folder: self.folder.as_ref().map(|folder| folder.to_string_lossy().into_owned()).unwrap_or_default(),
+            ..OwnChecker::default()
+        };
         checker.command.clone_from(table.check.get_ref());
         self.pin_checker_program(&mut checker);
 

@@ -196,8 +196,7 @@ impl<'a> Machines<'a> {
             CallOrder::Release => None,
             CallOrder::Lift if self.goes_wrong(3) => Some(CallNotice::Ended { id, hit: Err("no such call came") }),
             CallOrder::Lift => {
-                let mut hit = CallHit::default();
-                hit.to = 1;
+                let mut hit = CallHit { to: 1, ..CallHit::default() };
                 hit.set_result(CallerResult::NoReply, 0);
                 Some(CallNotice::Ended { id, hit: Ok(Box::new(hit)) })
             }

@@ -98,8 +98,8 @@ pub(crate) fn read_note<'de, D: Deserializer<'de>>(from: D) -> Result<String, D:
 fn signature(property: &str, shape: &str, sentence: &str) -> Option<Signature> {
     match property {
         ASSERTIONS_HOLD => {
-            let mut details = Details::default();
-            details.is_unreachable = sentence.contains("\", which must be unreachable");
+            let details =
+                Details { is_unreachable: sentence.contains("\", which must be unreachable"), ..Details::default() };
             Some(Signature::of(&details))
         }
         TESTS_PASS => Some(signature_of_test(without_case(shape, sentence))),
@@ -126,9 +126,11 @@ fn signature_of_test(sentence: &str) -> Signature {
     let quote = sentence.split_once(": \"");
     let head = quote.map_or(sentence, |(head, _)| head);
     let is_status = |part: &&str| part.starts_with("signal ") || part.starts_with("code ");
-    let mut details = Details::default();
-    details.is_before_faults = head.ends_with("without any fault");
-    details.status = head.split(['(', ')']).find(is_status).map(str::to_owned);
-    details.message = quote.map(|(_, message)| message.strip_suffix('"').unwrap_or(message).to_owned());
+    let details = Details {
+        is_before_faults: head.ends_with("without any fault"),
+        status: head.split(['(', ')']).find(is_status).map(str::to_owned),
+        message: quote.map(|(_, message)| message.strip_suffix('"').unwrap_or(message).to_owned()),
+        ..Details::default()
+    };
     Signature::of(&details)
 }

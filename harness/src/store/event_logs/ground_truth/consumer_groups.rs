@@ -58,8 +58,7 @@ fn a_consumer_group_is_red_if_and_only_if_it_skips_or_swaps() {
             true => &[(PatternKey::Deliver, "handled <pos>")],
             false => &[(PatternKey::Broadcast, "sent <id>"), (PatternKey::Deliver, "handled <id>")],
         };
-        let mut messaging = Messaging::default();
-        messaging.consumer_groups = vec![(1..NODES).map(name).collect()];
+        let messaging = Messaging { consumer_groups: vec![(1..NODES).map(name).collect()], ..Messaging::default() };
 
         let mut run = WatchedRun::new("fifo-order", patterns, messaging, flushing);
         (0..MESSAGES).for_each(|message| run.log(0, format!("sent {message}")));

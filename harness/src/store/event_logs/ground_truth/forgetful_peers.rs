@@ -33,8 +33,7 @@ impl Peer {
 fn only_what_a_peer_still_has_binds_the_others() {
     let mut violations = 0;
     for mut rng in seeds() {
-        let mut messaging = Messaging::default();
-        messaging.restart_forgets = true;
+        let messaging = Messaging { restart_forgets: true, ..Messaging::default() };
         let patterns = [(PatternKey::Broadcast, "sent <id>"), (PatternKey::Deliver, "got <id>")];
         let mut run = WatchedRun::new("agreement", &patterns, messaging, Flushing::Declared);
 

@@ -39,9 +39,11 @@ fn assert_verdict((verdict, history): (PropertyVerdict, String), is_broken: bool
 fn a_subscriber_owes_exactly_the_topics_of_its_filter() {
     for mut rng in seeds() {
         let (wildcards, filters) = rng.pick(&FILTERS);
-        let mut messaging = Messaging::default();
-        messaging.wildcards = wildcards;
-        messaging.subscribes = (1..NODES).map(|node| (name(node), vec![filters[node - 1].0.to_owned()])).collect();
+        let messaging = Messaging {
+            wildcards,
+            subscribes: (1..NODES).map(|node| (name(node), vec![filters[node - 1].0.to_owned()])).collect(),
+            ..Messaging::default()
+        };
 
         // The first subscriber gets everything. One of the others gets nothing of one topic.
         let deprived_node = 2 + rng.below(2);
@@ -85,8 +87,7 @@ fn a_message_in_another_topic_is_red_unless_that_is_its_route() {
 #[test]
 fn a_confirmed_session_owes_what_is_sent_afterwards() {
     for mut rng in seeds() {
-        let mut messaging = Messaging::default();
-        messaging.subscriptions = Subscriptions::FromNow;
+        let messaging = Messaging { subscriptions: Subscriptions::FromNow, ..Messaging::default() };
         let confirmed = rng.below(MESSAGES / 2);
         let first = rng.below(MESSAGES / 2);
 
