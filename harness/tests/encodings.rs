@@ -52,7 +52,7 @@ fn a_byte_order_mark_changes_no_result() {
         ("p.json", &plan, "temblor run fifo -x sim --plan p.json --json"),
         ("h.jsonl", &history, "temblor check h.jsonl --json && temblor diff h.jsonl h.jsonl"),
         ("c.toml", CAMPAIGN, "temblor campaign c.toml >/dev/null && cat results/latest/campaign.toml"),
-        ("n1.log", "sent é\ngot é\n", &format!("temblor check n1.log {PATTERNS} --settled --json")),
+        ("n1.log", "sent é\ngot é\n", &format!("temblor check n1.log {PATTERNS} --json")),
         (
             "compose.json",
             &compose_file(),

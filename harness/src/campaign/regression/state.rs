@@ -56,7 +56,7 @@ impl RegressionState {
     /// Reads the state of the regression with this name. A damaged file only costs the clean tries in it.
     pub fn read(regressions: &Path, name: &str) -> Self {
         let Some((_, path)) = files(regressions, name).pop() else { return Self::default() };
-        let read = || anyhow::Ok(serde_json::from_str(read_text(&path, RECORD_MAX)?.trim_start_matches('\u{feff}'))?);
+        let read = || anyhow::Ok(serde_json::from_str(&read_text(&path, RECORD_MAX)?)?);
         read().unwrap_or_else(|error| {
             note(&wrap(&format!("{}: {error}; counting this failure's clean tries from zero", path.display()), 0));
             Self::default()

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use serde_json::Value;
+use temblor_checkers::encoding::decode;
 use temblor_checkers::reader::Reader;
 use temblor_workloads::plan::Plan;
 
@@ -61,7 +62,7 @@ pub fn diff(args: &DiffArgs) -> Result<Exit> {
 fn read(path: &Path) -> Result<Vec<u8>> {
     let file = history(path);
     let read = open_regular(&file)
-        .and_then(|file| bytes(file, HISTORY_MAX))
+        .and_then(|file| bytes(decode(file)?, HISTORY_MAX))
         .map_err(|error| usage(format!("failed to read {}: {error}", file.display())))?;
 
     // The comparison ignores the header's checksum, so let the reader verify it, to catch a changed header.

@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::{destination, note, write_atomically};
 use crate::cli::args::ExportArgs;
 use crate::host::exit::{Exit, usage};
-use crate::host::files::{is_there, open_within};
+use crate::host::files::{PLAN_MAX, is_there, open_within, read_text};
 use crate::host::info;
 use crate::host::text::{counted, first_listed, quoted_path, wrap};
 use crate::report::html::Invocation;
@@ -107,7 +107,10 @@ fn changed_files(description: &Path, identity: &Value) -> Vec<String> {
         description.file_name().map(|name| (name.to_string_lossy().into_owned(), &identity["description"]));
     let adapter = identity["adapter"].as_object().into_iter().flatten().map(|(name, hash)| (name.clone(), hash));
     let differs = |(name, recorded): &(String, &Value)| {
-        let current = std::fs::read(description.with_file_name(name)).map(|bytes| info::hash(&bytes));
+        let path = description.with_file_name(name);
+        // The hash of a description is that of its decoded text.
+        let content = if path == description { read_text(&path, PLAN_MAX).map(Vec::from) } else { std::fs::read(path) };
+        let current = content.map(|bytes| info::hash(&bytes));
         recorded.as_str().zip(current.ok()).is_some_and(|(recorded, current)| recorded != current)
     };
     description_hash.into_iter().chain(adapter).filter(differs).map(|(name, _)| name).collect()
