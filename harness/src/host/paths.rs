@@ -1,6 +1,5 @@
 //! Computes relative paths, so that files that refer to each other can move together.
 
-use std::ffi::OsStr;
 use std::io;
 use std::path::{Component, Path, PathBuf, absolute};
 
@@ -9,11 +8,12 @@ use std::path::{Component, Path, PathBuf, absolute};
 /// # Errors
 /// The current folder is gone.
 pub fn seen_from(folder: &Path, path: &Path) -> io::Result<PathBuf> {
-    let folder = normalized(&absolute(folder)?);
-    let path = normalized(&absolute(path)?);
-    let shared = folder.iter().zip(path.iter()).take_while(|(one, other)| one == other).count();
-    let up = folder.iter().skip(shared).map(|_| OsStr::new(".."));
-    Ok(up.chain(path.iter().skip(shared)).collect())
+    Ok(relative(&normalized(&absolute(folder)?), &normalized(&absolute(path)?)))
+}
+
+/// The relative path from `folder` to `path`, which have the same base. If there is none, the path stays as it is.
+pub(crate) fn relative(folder: &Path, path: &Path) -> PathBuf {
+    pathdiff::diff_paths(path, folder).unwrap_or_else(|| path.to_owned())
 }
 
 /// The name of a description's file without `.toml`, in any case; `None` if it has another ending.

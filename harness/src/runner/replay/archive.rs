@@ -17,13 +17,13 @@ use anyhow::{Context, Result};
 
 use super::{Files, PastRun};
 use crate::config::node_command::has_tag;
+use crate::host::paths::relative;
 use crate::host::terminal::note;
 use crate::host::text::{quoted_path, wrap};
 use crate::store::checker::sha256;
 use crate::store::history::{is_archive, unzipped_in};
 use crate::store::manifest::{Manifest, SYSTEM};
 use crate::systems::program::searched;
-use crate::systems::sources::relative;
 use crate::systems::trust::Consent;
 
 /// The folder among the results in which archives are unpacked.

@@ -14,13 +14,13 @@ mod references;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::Read as _;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 
 use crate::host::exit::usage;
 use crate::host::files::{PLAN_MAX, open_regular, read_text};
-use crate::host::paths::normalized;
+use crate::host::paths::{normalized, relative};
 use crate::host::size::shown;
 use crate::host::sort::StableSort;
 use crate::store::manifest::{FORMAT, Manifest};
@@ -357,12 +357,6 @@ fn is_hidden(path: &Path) -> bool {
 /// The nearest folder that contains both paths.
 fn common_ancestor<'a>(one: &'a Path, other: &Path) -> &'a Path {
     one.ancestors().find(|folder| other.starts_with(folder)).unwrap_or(Path::new("/"))
-}
-
-/// The relative path that leads from the folder `from` to `to`.
-pub(crate) fn relative(from: &Path, to: &Path) -> PathBuf {
-    let shared = from.components().zip(to.components()).take_while(|(one, other)| one == other).count();
-    from.components().skip(shared).map(|_| Component::ParentDir).chain(to.components().skip(shared)).collect()
 }
 
 #[cfg(test)]

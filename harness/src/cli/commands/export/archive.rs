@@ -12,6 +12,7 @@ use crate::cli::args::ExportArgs;
 use crate::host::exit::{Exit, usage};
 use crate::host::files::{PLAN_MAX, is_there, open_within, read_text};
 use crate::host::info;
+use crate::host::paths::relative;
 use crate::host::text::{counted, first_listed, quoted_path, wrap};
 use crate::report::html::Invocation;
 use crate::report::html::run::{REPORT, page_for};
@@ -21,7 +22,7 @@ use crate::store::folder::history_of;
 use crate::store::history::{History, refuse_campaign};
 use crate::store::manifest::{Project, SYSTEM};
 use crate::store::record::facts::{RunFile, SystemIdentity};
-use crate::systems::sources::{Sources, relative};
+use crate::systems::sources::Sources;
 
 /// Writes the archive, and tells the user what it contains and what a replay still needs.
 pub(super) fn pack(args: &ExportArgs) -> Result<Exit> {
