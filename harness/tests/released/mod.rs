@@ -12,12 +12,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use clap::error::ErrorKind;
+use temblor_workloads::plan::Plan;
 
 use crate::command::Temblor;
 use crate::runner::Need;
 
-const RELEASES: [&str; 8] =
-    ["621c35f", "8419b5c", "63564870", "c1b90ba7", "ec1ad2e5", "4d2e14ef", "8d9be70c", "b1e4b539"];
+const RELEASES: [&str; 9] =
+    ["621c35f", "8419b5c", "63564870", "c1b90ba7", "ec1ad2e5", "4d2e14ef", "8d9be70c", "b1e4b539", "a1060bfa"];
 
 fn folder(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(release)
@@ -132,4 +133,40 @@ fn a_saved_crash_of_a_thread_is_still_the_same_failure() {
     let temblor = copy_of("b1e4b539");
     let ended = temblor.violate_in_time("campaign search.toml --out campaigns");
     crate::described::assert_says(&ended, "1 known failure");
+}
+
+/// A copy of the release whose files have faults of calls, with the program that its description starts.
+fn orders() -> Temblor {
+    let temblor = copy_of("a1060bfa");
+    temblor.write("orders.py", include_str!("../stores/orders.py"));
+    temblor
+}
+
+#[apply(trial!)]
+fn plans_with_calls_and_silent_drops_are_written_as_they_were() {
+    for fault in ["call", "silent-drop"] {
+        let text = fs::read_to_string(folder("a1060bfa").join(format!("runs/{fault}/plan.json"))).unwrap();
+        assert_eq!(Plan::parse(&text).unwrap().to_json(), text);
+    }
+}
+
+#[apply(trial!)]
+#[needs(Need::PYTHON, Need::Machines)]
+fn stored_calls_and_silent_drops_take_effect() {
+    for fault in ["call", "silent-drop"] {
+        let ended = orders().run_in_time(&format!("run orders.toml --plan runs/{fault}/plan.json"), 0);
+        crate::described::assert_says(&ended, &format!("faults that took effect: {fault}"));
+    }
+}
+
+#[apply(trial!)]
+#[needs(Need::PYTHON, Need::Machines)]
+fn a_search_goes_on_with_the_items_that_its_release_would_try_next() {
+    let temblor = orders();
+    temblor.run_in_time("campaign search.toml --out learned --seed 2", 0);
+
+    // The stored worklist has two faults of the first call, which held.
+    let runs = temblor.json_lines("learned/latest/runs.jsonl");
+    let steps = Vec::from_iter(runs.iter().filter_map(|run| run["reached"]["item"]["step"].as_str()));
+    assert_eq!(steps, ["done, but closed at #2", "done, but closed at #3"]);
 }
