@@ -71,7 +71,6 @@ pub enum Occasion {
 /// The value of the op that ends a round.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct RoundEnd {
     /// When the round took place.
     pub when: Occasion,
@@ -90,7 +89,6 @@ pub struct RoundEnd {
 /// The value of the op that follows the last round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ComparisonEnd {
     /// When the rounds took place.
     pub when: Occasion,

@@ -46,7 +46,6 @@ pub enum Flushing {
 
 /// What a demand that has not ended yet still waits for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Owed {
     /// Until when to wait, in ns. The demand is over if that time has passed.
     pub until_ns: u64,

@@ -15,7 +15,6 @@ pub type PerLink<T> = Vec<(String, String, T)>;
 /// The evidence of a `pause` and its `resume`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct PauseEvidence {
     /// How long the node took to stop.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -28,7 +27,6 @@ pub struct PauseEvidence {
 /// The evidence of a `stutter`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct StutterEvidence {
     /// How often the node was seen stopped.
     pub stops: u64,
@@ -39,7 +37,6 @@ pub struct StutterEvidence {
 /// The evidence of a fault that kills nodes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct CrashEvidence {
     /// How long the fault waited for a write or a call.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -73,7 +70,6 @@ pub struct CrashEvidence {
 /// The fields of a `restart` that is a step of a fault.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct RestartEvidence {
     /// The number of the node's new incarnation.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -86,7 +82,6 @@ pub struct RestartEvidence {
 /// The evidence of a fault of links or connections.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct LinkEvidence {
     /// The connections that the fault closed.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -111,7 +106,6 @@ pub struct LinkEvidence {
 /// How long the messages on a link were held.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Delays {
     /// The median.
     pub p50_us: u64,
@@ -122,7 +116,6 @@ pub struct Delays {
 /// The evidence of an `action`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ActionEvidence {
     /// How long the command ran.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -153,7 +146,6 @@ pub struct DaemonEvidence {
 /// The evidence of a `leave` or a `join`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct MembershipEvidence {
     /// The members of the node's role afterwards.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -406,8 +406,7 @@ mod tests {
         conductor.apply(0, Input::Started(0));
         conductor.apply(0, Input::Ready { node: 0, reports_syncs: false });
 
-        let mut owed = Owed::default();
-        owed.lacks_delivery = true;
+        let owed = Owed { lacks_delivery: true, ..Owed::default() };
         let mut demands = 0;
         for now_ns in (0..2_000).map(|step| step * 10 * MS) {
             while conductor.wake(now_ns) || conductor.look(now_ns) {}

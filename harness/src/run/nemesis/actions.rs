@@ -83,10 +83,11 @@ impl Action {
         let result = if has_succeeded { Ok(()) } else { Err(format!("{status}: {output}")) };
         cx.notify(Notice::Acted { name: self.name.clone(), result });
 
-        let mut evidence = ActionEvidence::default();
-        evidence.took_us = Some(cx.us_since(self.begun_ns));
-        evidence.status = Some(status.to_string());
-        evidence.output = Some(output.clone());
+        let evidence = ActionEvidence {
+            took_us: Some(cx.us_since(self.begun_ns)),
+            status: Some(status.to_string()),
+            output: Some(output.clone()),
+        };
         self.op.conclude(Effect::observed_if(has_succeeded), evidence, cx)
     }
 

@@ -133,10 +133,12 @@ impl Flap {
             .iter()
             .map(|((from, to), frames)| (cx.name(*from).to_owned(), cx.name(*to).to_owned(), *frames));
 
-        let mut evidence = LinkEvidence::default();
-        evidence.blocked = Some(blocked.collect());
-        evidence.cut_at_us = Some(std::mem::take(&mut self.cut_at_us));
-        evidence.whole_at_us = Some(std::mem::take(&mut self.restored_at_us));
+        let evidence = LinkEvidence {
+            blocked: Some(blocked.collect()),
+            cut_at_us: Some(std::mem::take(&mut self.cut_at_us)),
+            whole_at_us: Some(std::mem::take(&mut self.restored_at_us)),
+            ..LinkEvidence::default()
+        };
         self.op.conclude(Effect::observed_if(!self.blocked.is_empty()), evidence, cx)
     }
 }

@@ -191,8 +191,5 @@ fn delays(impact: &FaultImpact) -> Option<Delays> {
         return None;
     }
 
-    let mut delays = Delays::default();
-    delays.p50_us = impact.residence.p50_ns / 1_000;
-    delays.p99_us = impact.residence.p99_ns / 1_000;
-    Some(delays)
+    Some(Delays { p50_us: impact.residence.p50_ns / 1_000, p99_us: impact.residence.p99_ns / 1_000 })
 }

@@ -107,8 +107,7 @@ pub(super) fn invoke_kill(id: u32, node: usize, cx: &mut Context<'_>) {
 
 /// Records that a node has died of a kill that was a step of the fault with this id.
 pub(super) fn complete_kill(id: u32, node: usize, status: ProcessStatus, cx: &mut Context<'_>) {
-    let mut evidence = CrashEvidence::default();
-    evidence.status = Some(status.to_string());
+    let evidence = CrashEvidence { status: Some(status.to_string()), ..CrashEvidence::default() };
     record(Type::Ok, &FaultOp::step("kill", id.into(), Some("kill"), cx.name(node)), evidence, cx);
 }
 

@@ -68,8 +68,7 @@ impl Pause {
     /// Handles the result of SIGSTOP.
     pub fn on_stopped(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> FaultStatus {
         let State::Stopping = self.state else { return FaultStatus::Running };
-        let mut evidence = PauseEvidence::default();
-        evidence.after_us = Some(signal.after_ns / 1_000);
+        let evidence = PauseEvidence { after_us: Some(signal.after_ns / 1_000), ..PauseEvidence::default() };
 
         // The pause misses if the kernel did not confirm the stop, or if the node only relays to a service elsewhere.
         if signal.seen && signal.relay.is_none() {
@@ -109,8 +108,7 @@ impl Pause {
     /// Handles the result of SIGCONT.
     pub fn on_continued(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> FaultStatus {
         let State::Continuing { since_ns, resume } = &mut self.state else { return FaultStatus::Running };
-        let mut evidence = PauseEvidence::default();
-        evidence.stopped_us = Some(cx.us_since(*since_ns));
+        let evidence = PauseEvidence { stopped_us: Some(cx.us_since(*since_ns)), ..PauseEvidence::default() };
         resume.complete(Effect::observed_if(signal.seen), evidence, cx);
 
         // After an exit, another fault may have stopped the node's next incarnation.

@@ -138,9 +138,7 @@ impl Stutter {
     fn conclude(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         cx.nodes[self.node].paused_by = None;
 
-        let mut evidence = StutterEvidence::default();
-        evidence.stops = self.stops;
-        evidence.stopped_in_all_us = self.stopped_in_all_ns / 1_000;
+        let evidence = StutterEvidence { stops: self.stops, stopped_in_all_us: self.stopped_in_all_ns / 1_000 };
         let effect = match self.bytes_written {
             0 => Effect::observed_if(self.stops > 0),
             bytes => Effect::Missed(runs_elsewhere(bytes)),

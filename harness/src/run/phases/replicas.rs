@@ -146,9 +146,7 @@ impl Replicas {
 
     /// Records the end of the first or the final comparison. `late_us` is the host's lag, if that excuses a difference.
     pub fn record_comparison_end(&self, late_us: Option<u64>, out: &mut Outputs) {
-        let mut end = ComparisonEnd::default();
-        end.when = self.occasion;
-        end.late_us = late_us;
+        let end = ComparisonEnd { when: self.occasion, late_us };
         if late_us.is_some() {
             out.recorder.blame.get_or_insert(Blame::Host);
         }
@@ -175,9 +173,7 @@ impl Replicas {
 
     /// Starts the command on each node that can be asked for its copy.
     pub fn begin_round(&mut self, run: &Run<'_>, nodes: &Nodes, out: &mut Outputs) {
-        let mut round = RoundEnd::default();
-        round.when = self.occasion;
-        round.within_us = run.layout.replicas.within_us;
+        let round = RoundEnd { when: self.occasion, within_us: run.layout.replicas.within_us, ..RoundEnd::default() };
 
         let longest_ns = if round.when == Occasion::Faults { BEFORE_HEAL_NS } else { u64::MAX };
         // A group is the nodes that run the same command, which may take `limit_us`.

@@ -73,8 +73,7 @@ impl MembershipChange {
 
         let reason = self.stuck_reason();
         if let Some(op) = &mut self.current_op {
-            let mut evidence = MembershipEvidence::default();
-            evidence.attempts = self.attempts;
+            let evidence = MembershipEvidence { attempts: self.attempts, ..MembershipEvidence::default() };
             op.complete(Effect::Missed(reason.clone()), evidence, cx);
             cx.note(format!("{name} did not {}: {reason}", op.fields.f));
         }

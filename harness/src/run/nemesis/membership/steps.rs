@@ -122,9 +122,10 @@ impl MembershipChange {
 
     fn complete_op(&mut self, cx: &mut Context<'_>) {
         let members = cx.nodes.members_of_same_role(self.node, cx.run);
-        let mut evidence = MembershipEvidence::default();
-        evidence.members = Some(members.into_iter().map(|member| cx.name(member).to_owned()).collect());
-        evidence.attempts = self.attempts;
+        let evidence = MembershipEvidence {
+            members: Some(members.into_iter().map(|member| cx.name(member).to_owned()).collect()),
+            attempts: self.attempts,
+        };
         self.current_op.take().expect("a part ends after it has begun").complete(Effect::Observed, evidence, cx);
     }
 

@@ -98,8 +98,8 @@ impl Reboot {
             return;
         }
 
-        let mut fields = RestartEvidence::default();
-        fields.incarnation = Some(cx.nodes[node].incarnation + 1);
+        let fields =
+            RestartEvidence { incarnation: Some(cx.nodes[node].incarnation + 1), ..RestartEvidence::default() };
         ops::record(Type::Invoke, &restart_op(self.id, node, cx), fields, cx);
 
         self.starts += 1;
