@@ -15,8 +15,6 @@ use crate::own::{Answer, OwnChecker};
 use crate::reader::{ErrorKind, HistoryError, Reader, TransactionLine};
 use crate::verdict::Verdict;
 
-pub use self::check as check_typed;
-
 /// Why there is no verdict.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckError {

@@ -6,7 +6,6 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
-use crate::header::Header;
 use crate::messaging::Messaging;
 
 /// The key in the first line.
@@ -82,11 +81,6 @@ impl Guarantees {
     /// How long two nodes may both lead, in ns.
     pub fn leader_overlap_ns(&self) -> u64 {
         self.leader_overlap_us.unwrap_or(LEADER_OVERLAP_DEFAULT_US).saturating_mul(1_000)
-    }
-
-    /// The header with these guarantees, and with a checksum over both.
-    pub fn header_with_checksum(&self, header: &Header) -> Header {
-        Header { guarantees: Some(self.clone()), ..header.clone() }.with_checksum()
     }
 }
 

@@ -16,5 +16,3 @@ pub mod summary;
 pub(crate) mod unexercised;
 pub(crate) mod verdict_json;
 pub mod violations;
-
-pub use html::*;

@@ -188,7 +188,7 @@ pub fn diagram(history: &History, verdict: &Verdict, (property, witness): Violat
         traffic.blame(diagnosis.blamed_suspects().iter().map(|suspect| suspect.id).collect());
     }
 
-    let mut diagram = diagram::compose_with(data.inputs(), &diagnosis);
+    let mut diagram = diagram::compose(data.inputs(), &diagnosis);
     // Add what only the history knows: which node served each request, the steps' lines in the user's file, the
     // system's own ids for messages, and the definition of the property.
     served::add(&mut diagram, witness, BufReader::new(history.bytes()?)).with_context(|| history.failed())?;

@@ -90,11 +90,6 @@ impl Recorder {
     /// # Errors
     /// The first line can't be written.
     pub fn begin(file: Option<Box<dyn Write>>, piece: usize, header: &Header) -> io::Result<Self> {
-        Self::begin_with(file, piece, &header.with_checksum())
-    }
-
-    /// Like [`Self::begin`], with this value in the first line.
-    pub(crate) fn begin_with(file: Option<Box<dyn Write>>, piece: usize, first: &impl Serialize) -> io::Result<Self> {
         let mut recorder = Self {
             file,
             piece,
@@ -112,7 +107,7 @@ impl Recorder {
         };
         recorder.begin_op();
         recorder.write_string("nemesis");
-        recorder.finish_line(Type::Info, "run", first);
+        recorder.finish_line(Type::Info, "run", &header.with_checksum());
         recorder.flush();
         match recorder.failure.take() {
             Some(error) => Err(error),

@@ -9,7 +9,7 @@ use temblor_workloads::lectures::Scene;
 use crate::host::terminal::Paint;
 use crate::report::diagram::figure::{self, Figure, Focus};
 use crate::report::diagram::text::Style;
-use crate::report::diagram::{compose, evidence, story};
+use crate::report::diagram::{compose_story, evidence, story};
 use crate::report::explanation::{drawing, headline, lines, picture};
 use crate::report::violations::{Violation, diagram, frames};
 use crate::store::history::{History, unpacked};
@@ -75,7 +75,7 @@ fn highlights(history: &History, style: Style) -> Result<Option<String>> {
     };
     let evidence = evidence::read(history.bytes()?, &witness).with_context(|| history.failed())?;
     let frames = frames(history, &witness, &evidence)?;
-    let diagram = compose("", &witness, &evidence, &frames, None);
+    let diagram = compose_story(&witness, &evidence, &frames);
     let sentence = lines(&witness.sentence, "", style, Paint::Strong);
     if witness.messages.is_empty() {
         // Each change of the leader has its own cause, so no sentence names one.

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use temblor_checkers::check::check_typed;
+use temblor_checkers::check::check;
 use temblor_checkers::logs::Owed;
 use temblor_checkers::options::Options;
 use temblor_checkers::status::ProcessStatus;
@@ -121,7 +121,7 @@ impl ProcessExecutor<'_> {
         }
         let history = self.setup.folder.file("history.jsonl");
         let preview = self.events_so_far()?.into_preview(&history, self.setup.header, self.clock.now_ns()).ok()?;
-        check_typed(|| Ok(preview.as_slice()), &Options::default()).ok()?.owed
+        check(|| Ok(preview.as_slice()), &Options::default()).ok()?.owed
     }
 
     /// A copy of the events, in which the logs of the running nodes end now.

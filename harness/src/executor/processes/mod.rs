@@ -323,10 +323,7 @@ fn conductor<'a>(setup: &Setup<'a>, tests: &[Test], file: Option<Box<dyn Write>>
     // A real system's guarantees come from its description, and are recorded in the header. The 0 is the recorder's
     // least size of a write, so it holds no ops back.
     let guarantees = launch.real.as_ref().map(|real| real.guarantees_in(plan));
-    let recorder = match &guarantees {
-        Some(guarantees) => Recorder::begin_with(file, 0, &guarantees.header_with_checksum(header)),
-        None => Recorder::begin(file, 0, header),
-    };
+    let recorder = Recorder::begin(file, 0, &Header { guarantees: guarantees.clone(), ..header.clone() });
     // The layout has the role of each node. Only the nodes of a real system can differ.
     let layout = launch.real.as_ref().map(|real| Layout {
         // The description may allow a downgrade only between patch releases of one series.

@@ -47,8 +47,7 @@ use temblor_checkers::verdict::{Step, Witness};
 use self::row_kind::RowKind;
 use crate::store::event_logs::quotes::Quote;
 
-pub use compose::compose;
-pub(crate) use compose::{DiagramInputs, compose_with};
+pub(crate) use compose::{DiagramInputs, compose, compose_story};
 
 /// The diagram shows a gap between two rows only if it is longer than the whole time divided by this.
 const GAP_DIVISOR: u64 = 12;

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use serde_json::Value;
+use temblor_checkers::header::Header;
 use temblor_checkers::status::ProcessStatus;
 use temblor_workloads::plan::Plan;
 
@@ -32,11 +33,11 @@ pub fn run_on(
     plan: &Plan,
     machines: &mut dyn FnMut(Command, u64) -> Vec<Input>,
 ) -> (Vec<u8>, Observed) {
-    let header = system.header(plan).unwrap();
     let description = &system.real().unwrap().description;
     let mut guarantees = description.guarantees();
     guarantees.faulty_return = !plan.faulty.is_empty();
-    let recorder = Recorder::begin_with(None, 0, &guarantees.header_with_checksum(&header)).unwrap();
+    let header = Header { guarantees: Some(guarantees.clone()), ..system.header(plan).unwrap() };
+    let recorder = Recorder::begin(None, 0, &header).unwrap();
     let task =
         Task { plan, header: &header, bound_ms: system.bound_ms(plan), init_timeout_us: 10_000_000, is_real: true };
     let layout = description.layout(plan, &header.spares, &description.test);

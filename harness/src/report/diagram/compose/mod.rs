@@ -86,17 +86,11 @@ struct DraftArrow {
     why: String,
 }
 
-/// The diagram of a witness of a property.
-pub fn compose(
-    property: &str,
-    witness: &Witness,
-    history: &HistoryExcerpt,
-    frames: &Frames,
-    traffic: Option<&Traffic>,
-) -> Diagram {
-    let inputs = DiagramInputs { property, witness, history, frames, traffic, roster: &Roster::default() };
+/// The diagram of a story, which shows a run without a violation.
+pub(crate) fn compose_story(witness: &Witness, history: &HistoryExcerpt, frames: &Frames) -> Diagram {
+    let inputs = DiagramInputs { property: "", witness, history, frames, traffic: None, roster: &Roster::default() };
     // Diagnose without further observations from the history, and without a result of shrinking (`None`).
-    compose_with(inputs, &Diagnosis::new(inputs, &Observations::default(), None))
+    compose(inputs, &Diagnosis::new(inputs, &Observations::default(), None))
 }
 
 /// All that a diagram is made from: a witness, and what is known about its run.
@@ -114,7 +108,7 @@ pub(crate) struct DiagramInputs<'a> {
 }
 
 /// The diagram of a witness that follows its diagnosis, with the sentences and tables around it.
-pub(crate) fn compose_with(inputs: DiagramInputs<'_>, diagnosis: &Diagnosis) -> Diagram {
+pub(crate) fn compose(inputs: DiagramInputs<'_>, diagnosis: &Diagnosis) -> Diagram {
     let DiagramInputs { witness, history, traffic, .. } = inputs;
     // Only a violation has faults to blame. `shape` names its kind, or is `story` if the witness shows a clean run.
     let is_violation = witness.shape != "story" && !witness.shape.is_empty();
