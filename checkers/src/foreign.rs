@@ -9,7 +9,6 @@
 //! or skipped.
 
 mod conversion;
-mod encoding;
 mod first_pass;
 mod forms;
 mod log;
@@ -29,7 +28,6 @@ use std::io::{self, Read, Write};
 use serde::Serialize;
 use serde_json::Value;
 
-pub use encoding::Utf8;
 pub use streams::{AsJson, Foreign, Source};
 
 use crate::check::check;

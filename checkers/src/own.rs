@@ -85,9 +85,8 @@ impl Answer {
 
     /// Parses what a program printed about a history with this number of ops. The error says what is wrong with the
     /// output.
-    pub fn parse(output: &[u8], ops: u64) -> Result<Self, String> {
-        let text = String::from_utf8_lossy(output);
-        match text.trim_start_matches('\u{feff}').trim() {
+    pub fn parse(output: &str, ops: u64) -> Result<Self, String> {
+        match output.trim() {
             "" => Err("printed nothing".to_owned()),
             object if object.starts_with('{') => {
                 let read = serde_json::from_str::<Output>(object);

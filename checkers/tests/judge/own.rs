@@ -31,7 +31,7 @@ fn history(write: &str, last: &str) -> String {
 }
 
 fn answered(history: &str, output: &str) -> Verdict {
-    let ask = |_: &_, ops| Some(Answer::parse(output.as_bytes(), ops).unwrap_or_else(Answer::unknown));
+    let ask = |_: &_, ops| Some(Answer::parse(output, ops).unwrap_or_else(Answer::unknown));
     check_with(|| Ok(history.as_bytes()), &Options::default(), ask).unwrap()
 }
 

@@ -9,7 +9,8 @@ use std::sync::OnceLock;
 
 use anyhow::{Context, Result, anyhow};
 use temblor_checkers::check::{CheckError, check_with};
-use temblor_checkers::foreign::{Reading, Settings, Utf8};
+use temblor_checkers::encoding::decode;
+use temblor_checkers::foreign::{Reading, Settings};
 use temblor_checkers::header::Header;
 use temblor_checkers::judge::{Judge, JudgeError};
 use temblor_checkers::options::{FifoGaps, Options};
@@ -189,7 +190,7 @@ impl History {
 
     /// The history in temblor's format, decompressed and transcoded to UTF-8.
     fn text(&self) -> io::Result<impl Read + '_> {
-        unpacked(self.converted.as_ref().map_or(&self.file, |converted| &converted.file)).map(Utf8::new)
+        unpacked(self.converted.as_ref().map_or(&self.file, |converted| &converted.file)).and_then(decode)
     }
 
     /// How the ops were interpreted, if the history comes from another tool.

@@ -53,6 +53,7 @@ pub use crate::config::options::Executor;
 use crate::config::options::SystemArgs;
 use crate::executor::processes::Interrupts;
 use crate::host::exit::Exit;
+use crate::host::files::{PLAN_MAX, read_named};
 use crate::host::text::{counted, quoted_path};
 use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::violations;
@@ -326,7 +327,7 @@ impl Check {
 
     fn drawn(&self, system: &System, seed: u64) -> Result<Plan> {
         if let Some(path) = &self.plan {
-            let text = std::fs::read_to_string(path).with_context(|| format!("failed to read {}", path.display()))?;
+            let text = read_named(path, PLAN_MAX).with_context(|| format!("failed to read {}", path.display()))?;
             let locate = |error: temblor_workloads::text::PlanError| anyhow!("{}, {error}", path.display());
             let mut plan = Plan::parse(&text).map_err(locate)?;
             plan.validate(&text, &system.setting(plan.nodes.clone())).map_err(locate)?;

@@ -10,6 +10,7 @@ use std::sync::LazyLock;
 
 use regex_lite::{Captures, Regex};
 use serde_json::{Value, json};
+use temblor_checkers::encoding::decode_lossy;
 
 use super::UserTests;
 use crate::host::text::clipped;
@@ -172,10 +173,7 @@ pub(crate) fn parse(line: &[u8]) -> Option<Value> {
             true => SURROGATE.replace_all(&token[0], r"\ufffd").into_owned(),
             false => format!("\"{}\"", &token[0]),
         };
-        serde_json::from_str(
-            TOKEN.replace_all(&String::from_utf8_lossy(line), repair_token).trim_start_matches('\u{feff}'),
-        )
-        .ok()
+        serde_json::from_str(&TOKEN.replace_all(&decode_lossy(line).ok()?, repair_token)).ok()
     })
 }
 

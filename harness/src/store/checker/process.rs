@@ -7,6 +7,7 @@ use std::process::{Child, Command, ExitStatus};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use temblor_checkers::encoding::decode_lossy;
 use temblor_checkers::own::Answer;
 
 use crate::host::containment::{Family, end_with_parent, status_text};
@@ -46,6 +47,7 @@ pub(super) fn answer(mut command: Command, limit: Duration, ops: u64) -> Result<
 
     let status = status?;
     let printed = tail(&outputs.stdout, STDOUT_MAX_MB << 20).map_err(|error| format!("left no output: {error}"))?;
+    let printed = decode_lossy(&printed[..]).map_err(|error| format!("printed no verdict: {error}"))?;
     match Answer::parse(&printed, ops) {
         // Many programs report a violation by their exit code too.
         Ok(answer) if status.success() || answer.is_violation() => Ok(answer),
