@@ -32,6 +32,8 @@ pub mod applied;
 mod census;
 pub mod check;
 mod checksum;
+#[doc(hidden)]
+pub mod colours;
 pub mod copies;
 mod delivery;
 mod edn;

@@ -7,7 +7,6 @@
 //! INFO  jepsen.util - 3 :invoke :write 4
 //! ```
 
-use std::borrow::Cow;
 use std::io::{BufRead, BufReader, Read};
 
 use jiff::civil::{DateTime, datetime};
@@ -16,6 +15,7 @@ use serde_json::Value;
 use super::ImportError;
 use super::forms::FORM_MAX;
 use super::op::{JepsenOp, kind};
+use crate::colours::without_colours;
 use crate::edn::{Dialect, Parser};
 use crate::excerpt::excerpt;
 use crate::op::Kind;
@@ -106,7 +106,8 @@ impl<R: Read> Log<R> {
 
     /// Parses the current line; `None` if it has no op.
     fn parse_line(&mut self) -> Result<Option<JepsenOp>, String> {
-        let text = without_colours(String::from_utf8_lossy(&self.text));
+        let text = String::from_utf8_lossy(&self.text);
+        let text = without_colours(&text);
         let facts = &mut self.facts;
         // Lines are split at LF, so an op after a CR would be lost.
         if text.trim_end().split('\r').skip(1).any(|line| Row::find(line).is_some()) {
@@ -200,17 +201,6 @@ impl<'a> Row<'a> {
         let is_abridged = parser.is_abridged;
         Ok(JepsenOp { time, error, is_abridged, ..JepsenOp::new(process, self.kind, f, value) })
     }
-}
-
-/// A line without the escape sequences that colour it in a terminal.
-fn without_colours(line: Cow<'_, str>) -> Cow<'_, str> {
-    if !line.contains('\x1b') {
-        return line;
-    }
-    let mut pieces = line.split("\x1b[");
-    let first = pieces.next();
-    let rests = pieces.map(|piece| piece.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';'));
-    Cow::Owned(first.into_iter().chain(rests.map(|rest| rest.strip_prefix('m').unwrap_or(rest))).collect())
 }
 
 /// The time of `2026-01-05 10:00:00,123` in a prefix, in ns since 1900. In local time, a log may predate 1970.

@@ -12,12 +12,12 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
 
 use serde_json::Value;
+use temblor_checkers::colours::without_colours;
 use temblor_checkers::verdict::Witness;
 
 use self::selection::{Importance, Selection};
 use crate::host::files::open_within;
 use crate::host::sort::StableSort;
-use crate::store::event_logs::reader::without_colours;
 use crate::store::logs;
 use crate::store::record::facts::RunFile;
 

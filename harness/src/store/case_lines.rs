@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 
 use regex_lite::Regex;
 use serde::{Deserialize, Serialize};
+use temblor_checkers::colours::without_colours;
 
-use super::event_logs::reader::without_colours;
 use super::test_output::TEXT_MAX;
 
 /// The longest part of a line that is looked at, in bytes.

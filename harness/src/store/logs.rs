@@ -5,8 +5,9 @@ use std::io::{BufRead as _, BufReader, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::Path;
 
+use temblor_checkers::colours::without_colours;
+
 use super::error_line::{self, Severity};
-use super::event_logs::reader::without_colours;
 use crate::host::files::{open_regular, open_within};
 
 /// The file beside the logs that says when they grew. Each line has the time of the run in ms, a length in bytes, and a

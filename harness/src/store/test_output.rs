@@ -1,9 +1,9 @@
 //! Finds the message that says why a test failed, in the output of pytest, unittest, Go, Rust, Node.js, JUnit and TAP
 //! runners.
 
+use temblor_checkers::colours::without_colours;
 use temblor_checkers::status::ProcessStatus;
 
-use super::event_logs::reader::without_colours;
 use super::failure_kinds::{FailureKind, exception_type};
 use crate::host::pattern::is_stack_frame;
 

@@ -11,6 +11,7 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
+use temblor_checkers::colours::without_colours;
 use temblor_checkers::messaging::GROUP_MAX;
 
 use super::json::{self, Fields, ObjectPattern};
@@ -245,22 +246,6 @@ impl<'a> Line<'a> {
     fn fields(&self) -> Option<&Fields<'a>> {
         self.fields.get_or_init(|| json::fields_in(self.text)).as_ref()
     }
-}
-
-/// A text without the escape sequences that set colours or move the cursor (ECMA-48).
-pub(crate) fn without_colours(text: &str) -> Cow<'_, str> {
-    let Some(escape) = memchr::memchr(0x1b, text.as_bytes()) else { return text.into() };
-    let mut plain = text[..escape].to_owned();
-    for sequence in text[escape + 1..].split('\x1b') {
-        let Some(rest) = sequence.strip_prefix(['[', '(']) else {
-            plain += sequence;
-            continue;
-        };
-        // Skip the parameters, and then the final byte.
-        let rest = rest.trim_start_matches(|c| (' '..='?').contains(&c));
-        plain += rest.strip_prefix(|c| ('@'..='~').contains(&c)).unwrap_or(rest);
-    }
-    plain.into()
 }
 
 /// Bytes as text. Invalid ones are escaped, so that different entries stay different.

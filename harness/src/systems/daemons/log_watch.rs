@@ -12,6 +12,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
+use temblor_checkers::colours::without_colours;
 use toml::Spanned;
 
 use super::forbidden::{Forbidden, ForbiddenMatch};
@@ -20,7 +21,7 @@ use super::process::Process;
 use super::tail::Tail;
 use super::write_counter::WriteCounter;
 use crate::store::event_logs::flushes::{Batch, Piece};
-use crate::store::event_logs::reader::{LineReader, decoded, without_colours};
+use crate::store::event_logs::reader::{LineReader, decoded};
 use crate::store::event_logs::texts::{LineMatch, PatternKey};
 use crate::store::logged_errors::LoggedError;
 use crate::store::stack_traces::{Trace, TraceReader};

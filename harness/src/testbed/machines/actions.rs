@@ -8,6 +8,7 @@ use std::process::ExitStatus;
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use temblor_checkers::colours::without_colours;
 
 use super::control::{CommandId, FAIL_ON_VARIABLE, FLOODED, Response, Successes};
 use super::init::{daemon, logged, spawn};
@@ -15,7 +16,6 @@ use super::machine_spec::{MachineSpec, Program};
 use super::resident;
 use crate::host::containment::{begin_session, status_text};
 use crate::host::pattern::contains;
-use crate::store::event_logs::reader::without_colours;
 use crate::testbed::clock::keep_true_clock;
 
 /// How many bytes at the end of the output are reported, for most commands and for a test.

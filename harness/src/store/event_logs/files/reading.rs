@@ -20,6 +20,8 @@ use anyhow::{Context as _, Result};
 use temblor_checkers::encoding::EncodingError;
 
 pub(super) use self::nodes::LogNode;
+use temblor_checkers::colours::without_colours;
+
 use self::nodes::reader_for;
 use super::excerpts::{self, Timeline, WrappedLine};
 use super::inputs::{Inputs, Log, distinct, number_in};
@@ -31,7 +33,7 @@ use crate::host::terminal::progress;
 use crate::host::text::counted;
 use crate::store::event_logs::matches::Matches;
 use crate::store::event_logs::quotes::Quotes;
-use crate::store::event_logs::reader::{LineReader, decoded, without_colours};
+use crate::store::event_logs::reader::{LineReader, decoded};
 use crate::store::event_logs::texts::{Naming, PatternKey};
 use crate::store::event_logs::{Arrival, EVENTS_MAX, EventLogs};
 
