@@ -17,11 +17,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
+use temblor_checkers::colours::without_colours;
 use temblor_checkers::encoding::EncodingError;
 
 pub(super) use self::nodes::LogNode;
-use temblor_checkers::colours::without_colours;
-
 use self::nodes::reader_for;
 use super::excerpts::{self, Timeline, WrappedLine};
 use super::inputs::{Inputs, Log, distinct, number_in};
