@@ -46,7 +46,7 @@ pub struct Setting {
     /// The nodes' names.
     pub nodes: Vec<String>,
     /// The main request of the system's workload, which is usually its write.
-    pub asks: Ask,
+    pub main_request: Ask,
     /// What links may do.
     pub links: Links,
     /// What crashes mean.
@@ -62,7 +62,7 @@ pub struct Setting {
     /// Whether nodes are known not to communicate with each other.
     pub silent: bool,
     /// Whether the nodes are the user's own program, whose time-outs are unknown.
-    pub foreign: bool,
+    pub has_user_nodes: bool,
     /// How many nodes may be faulty.
     pub faulty_max: u32,
     /// The system's patience, us, if known. Otherwise it is derived from `bound_ms`.
@@ -155,16 +155,6 @@ impl Setting {
         self.actions.iter().find(|action| action.name == name)
     }
 
-    /// The main request of the workload. This is the crate's own name for the released field `asks`.
-    pub(crate) fn main_request(&self) -> Ask {
-        self.asks
-    }
-
-    /// Whether the nodes are the user's own program. This is the crate's own name for the released field `foreign`.
-    pub(crate) fn has_user_nodes(&self) -> bool {
-        self.foreign
-    }
-
     /// Whether this is a real system. Only a description states the patience.
     pub(crate) fn is_real(&self) -> bool {
         self.patience_us.is_some()
@@ -182,6 +172,6 @@ impl Setting {
 
     /// Whether a fault can find the leader. The user's own nodes may elect one and never report it.
     pub(crate) fn reports_leader(&self) -> bool {
-        self.leader && !self.foreign
+        self.leader && !self.has_user_nodes
     }
 }

@@ -1,5 +1,5 @@
 //! The topologies of partitions, such as two halves or a ring. Each is a function from the node list to the directed
-//! links that are cut. Plans and the released API call a topology a shape, which has nothing to do with the shape of a
+//! links that are cut. Plans call a topology a shape, which has nothing to do with the shape of a
 //! failure.
 //!
 //! The topologies come from Jepsen and from the literature on partial partitions (Alfatafta et al. 2020).

@@ -160,9 +160,9 @@ fn check_requests(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
     for (at, operation) in plan.operations.iter().enumerate() {
         let place = Place::Operation(at);
         let name = operation.ask.name();
-        if !operation.ask.belongs_to(setting.main_request()) {
+        if !operation.ask.belongs_to(setting.main_request) {
             return Err(
-                place.flaw(format!("`{name}` is not a request for {system}; use `{}`", setting.main_request().name()))
+                place.flaw(format!("`{name}` is not a request for {system}; use `{}`", setting.main_request.name()))
             );
         }
 

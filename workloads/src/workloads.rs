@@ -91,7 +91,6 @@ pub(crate) enum Pattern {
 
 /// The requests that end a run.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Finals {
     /// No requests end the run.
     None,

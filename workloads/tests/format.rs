@@ -54,7 +54,7 @@ fn the_schema_accepts_every_drawn_plan() {
     let schema = Schema::new();
     for (asks, leader) in [(Ask::Broadcast, false), (Ask::Broadcast, true), (Ask::Charge, true)] {
         let setting = Setting {
-            asks,
+            main_request: asks,
             algorithm: "fifo".to_owned(),
             over: leader.then(|| "retransmit".to_owned()),
             nodes: (1..=5).map(|n| format!("n{n}")).collect(),

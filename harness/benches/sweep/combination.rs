@@ -95,7 +95,7 @@ impl Combination {
     }
 
     fn choose_workload(&mut self, chance: &mut Chance, setting: &Setting) {
-        let fit: Vec<_> = workloads::of(setting.asks).collect();
+        let fit: Vec<_> = workloads::of(setting.main_request).collect();
         let workload = chance.of(&fit).name;
         if workload != fit[0].name {
             self.choose("--workload", Value::Names(vec![workload.to_owned()]));
@@ -115,7 +115,7 @@ impl Combination {
     fn choose_faults(&mut self, chance: &mut Chance, setting: &Setting) {
         let beyond = chance.one_in(8);
         let matters = |fault: &&FaultEntry| {
-            let apart = matches!(setting.asks, Ask::Echo | Ask::Generate);
+            let apart = matches!(setting.main_request, Ask::Echo | Ask::Generate);
             let felt = !apart || matches!(fault.class, "kill" | "pause");
             fault.name != BITES
                 && !fault.needs_machines()

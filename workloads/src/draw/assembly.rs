@@ -138,21 +138,21 @@ impl PlanBuilder<'_> {
     pub(super) fn add_details(&mut self) {
         let setting = self.setting;
         self.draw_surroundings();
-        self.plan.surroundings.lease_ms = if setting.main_request() == Ask::Acquire { setting.lease_ms } else { None };
+        self.plan.surroundings.lease_ms = if setting.main_request == Ask::Acquire { setting.lease_ms } else { None };
         let may_extend = setting.is_real() && !self.plan.requested.is_empty() && !self.imitates_maelstrom();
         self.plan.surroundings.overtime_us =
             may_extend.then(|| EXTENSION_MAX.saturating_mul(self.setting.assumed_patience_us()));
 
         // An overwrite, or a dequeue without a reply, could hide a lost write. With `keeps_evidence`, clients read a
         // key after a fault before they overwrite it.
-        let may_hide_losses = setting.main_request() == Ask::Enqueue
+        let may_hide_losses = setting.main_request == Ask::Enqueue
             || self.workload.storage.is_some_and(|storage| storage.has_overwrites());
         self.plan.surroundings.keeps_evidence = may_hide_losses && !self.imitates_maelstrom();
         // To keep dequeues from hiding losses, some plans dequeue only after all faults have ended.
         self.maybe_postpone_dequeues();
 
         // Clients may add an element to a set twice, if the system allows that.
-        self.plan.surroundings.repeats_elements = setting.repeats_elements && setting.main_request() == Ask::Add;
+        self.plan.surroundings.repeats_elements = setting.repeats_elements && setting.main_request == Ask::Add;
         // In a real system, nodes that stay faulty return once the others are checked, and are then checked too.
         self.plan.surroundings.faulty_return = setting.is_real();
         self.add_torn_writes();

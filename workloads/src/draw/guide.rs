@@ -11,7 +11,6 @@ use crate::setting::ConnectionKind;
 
 /// What a search wants one plan of a real system to try, based on earlier runs.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Guide {
     /// The run's request rate.
     pub rate: Rate,
@@ -34,7 +33,6 @@ pub struct Guide {
 /// A run's request rate, relative to the system's usual one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Rate {
     /// A fraction of the usual rate, which leaves CPU time for more runs.
     Low,
@@ -48,12 +46,11 @@ pub enum Rate {
 /// A request to draw an earlier scene again. With a `spot`, the scene is repeated exactly, and gets another fault at
 /// that behaviour. Otherwise it is varied.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Revisit {
     /// The earlier scene. Without one, a new scene is drawn.
     pub scene: Option<DrawnScene>,
     /// The behaviour at which to aim a fault.
-    pub spot: Option<Spot>,
+    pub spot: Option<ObservedBehaviour>,
 }
 
 impl Revisit {
@@ -66,8 +63,7 @@ impl Revisit {
 /// A behaviour that a node showed in an earlier run, with the time at which it did. A later plan can aim a fault at it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
-pub struct Spot {
+pub struct ObservedBehaviour {
     /// The text of a [`crate::plan::Behaviour`].
     pub behaviour: String,
     /// Whether the node was starting, recovering or in service.
@@ -84,13 +80,9 @@ pub struct Spot {
     pub tries: u32,
 }
 
-/// The planner's own name for the released [`Spot`].
-pub(super) type ObservedBehaviour = Spot;
-
 /// The phase of its incarnation that a node is in.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Stage {
     /// The node is starting for the first time.
     FirstStart,
@@ -103,7 +95,6 @@ pub enum Stage {
 
 /// The choices from which a scene was drawn, so that a later plan can repeat it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct DrawnScene {
     /// The name of the main fault.
     pub(super) fault: String,
@@ -118,7 +109,7 @@ pub struct DrawnScene {
     pub at_us: u64,
     /// The id of the fault that is aimed at an observed behaviour, and that behaviour.
     #[serde(skip)]
-    pub aimed: Option<(u32, Spot)>,
+    pub aimed: Option<(u32, ObservedBehaviour)>,
     /// The id of each fault that is aimed at a kind of file, with the file's pattern.
     #[serde(skip)]
     pub files: Vec<(u32, String)>,

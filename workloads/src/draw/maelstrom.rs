@@ -18,7 +18,7 @@ impl PlanBuilder<'_> {
 
     /// Whether this is a plan of `temblor test` for the user's own nodes, with one fault at a time.
     pub(super) fn is_strict_maelstrom(&self) -> bool {
-        self.imitates_maelstrom() && self.setting.has_user_nodes() && self.options.interval_us.is_some()
+        self.imitates_maelstrom() && self.setting.has_user_nodes && self.options.interval_us.is_some()
     }
 
     /// Adds one fault at a time. Faults and the gaps between them last up to two intervals, and one on average. A run
@@ -63,7 +63,7 @@ impl PlanBuilder<'_> {
 
     /// Decides how clients and services treat the user's own nodes. The operations are in the order of their times.
     pub(super) fn draw_surroundings(&mut self) {
-        if self.setting.has_user_nodes() && self.options.latency_us > 0 {
+        if self.setting.has_user_nodes && self.options.latency_us > 0 {
             self.plan.surroundings.latency_us = self.options.latency_us;
             self.plan.surroundings.latency = self.options.latency;
         }

@@ -57,7 +57,7 @@ use victims::Victims;
 pub use crate::plan::Latency;
 pub use crate::spelling::nearest;
 pub use faults::crash_points::to_points;
-pub use guide::{DrawnScene, Guide, Rate, Revisit, Spot, Stage};
+pub use guide::{DrawnScene, Guide, Rate, Revisit, ObservedBehaviour, Stage};
 pub use mutation::mutate;
 pub use requested::selection::needs_peers;
 pub use storms::{StormLimits, draw_storm};
@@ -301,7 +301,7 @@ fn clients_max(pattern: Pattern, setting: &Setting, options: &Wishes) -> Option<
 /// Whether no adapter gets requests, so that only the user's own tests and programs make the load.
 fn has_no_requests(workload: &Workload, setting: &Setting) -> bool {
     // With `Ask::Own`, clients send the requests that the description defines, which are in `setting.requests`.
-    workload.requests.is_empty() && setting.main_request() == Ask::Own && setting.requests.is_empty()
+    workload.requests.is_empty() && setting.main_request == Ask::Own && setting.requests.is_empty()
 }
 
 fn check_size(setting: &Setting, options: &Wishes) -> Result<(), DrawError> {
@@ -384,7 +384,7 @@ impl<'a> PlanBuilder<'a> {
     /// node is the server, so one of its clients gets the request instead.
     fn add_workload_request(&mut self, node: &str, when: When) -> u64 {
         self.request_count += 1;
-        let is_payment_server = self.setting.main_request() == Ask::Charge && node == self.plan.nodes[0];
+        let is_payment_server = self.setting.main_request == Ask::Charge && node == self.plan.nodes[0];
         let node = if is_payment_server { self.any_client() } else { node.to_owned() };
         let (ask, key) = self.draw_request(self.request_count);
         let operation = Operation { when, node, ask, number: self.request_count, key };

@@ -28,7 +28,6 @@ const FAULTS: [&str; 9] =
 
 /// The limits within which a storm draws its length and rate.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct StormLimits {
     /// Whether the storm must have the length in the options.
     pub keeps_length: bool,
@@ -120,7 +119,7 @@ impl PlanBuilder<'_> {
 impl<'a> Storm<'a> {
     fn new(mut builder: PlanBuilder<'a>, role: usize) -> Self {
         let mut patience_us = builder.setting.assumed_patience_us();
-        if builder.setting.has_user_nodes() && builder.rng.one_in(2) {
+        if builder.setting.has_user_nodes && builder.rng.one_in(2) {
             patience_us = builder.rng.log_uniform(UNKNOWN_PATIENCE_US.0, UNKNOWN_PATIENCE_US.1);
         }
         let mut victims = builder.roles[role].nodes.clone();
@@ -314,7 +313,7 @@ impl<'a> Storm<'a> {
         }
         // Skip the probes only without crashes, after which no node may remember any request.
         let has_crashes = self.builder.plan.faults.iter().any(|fault| fault.fault.is_crash());
-        if !has_crashes && !setting.is_real() && !setting.has_user_nodes() && self.with_chance(50) {
+        if !has_crashes && !setting.is_real() && !setting.has_user_nodes && self.with_chance(50) {
             self.builder.plan.unprobed.clone_from(&setting.nodes);
         }
         if setting.consensus && self.builder.allows_fault("kill") && self.switches_on("partition", 50) {

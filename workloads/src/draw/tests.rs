@@ -30,7 +30,7 @@ pub(crate) fn setting(nodes: usize) -> Setting {
         nodes: (1..=nodes).map(|n| format!("n{n}")).collect(),
         links: Links::FairLoss,
         crashes: Crashes::Stop,
-        asks: Ask::Broadcast,
+        main_request: Ask::Broadcast,
         faulty_max: nodes as u32 - 1,
         bound_ms: 2_000,
         ..Setting::default()
@@ -477,7 +477,7 @@ fn very_short_very_slow_and_very_long_runs_can_be_drawn() {
 
 #[test]
 fn the_only_request_of_a_plan_changes_something() {
-    let counter = Setting { asks: Ask::Change, algorithm: "pn-counter".to_owned(), ..setting(1) };
+    let counter = Setting { main_request: Ask::Change, algorithm: "pn-counter".to_owned(), ..setting(1) };
     let little = Wishes { workload: "pn-counter".to_owned(), length_us: 1_000_000, rate: 1, ..options(&["none"]) };
     let first = (0..100).map(|seed| draw(&counter, &little, seed).unwrap().operations[0].ask);
     assert!(first.into_iter().all(|ask| ask == Ask::Change));

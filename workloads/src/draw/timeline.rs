@@ -86,7 +86,7 @@ impl Timeline<'_> {
     /// The only node that the others talk to, if there is one: a server, or a fixed leader.
     pub fn central_node(&self) -> Option<&String> {
         let has_centre =
-            self.setting.main_request() == Ask::Charge || self.setting.leader && !self.setting.nodes_restart();
+            self.setting.main_request == Ask::Charge || self.setting.leader && !self.setting.nodes_restart();
         if has_centre { self.plan.nodes.first() } else { None }
     }
 

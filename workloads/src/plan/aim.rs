@@ -11,7 +11,6 @@ use super::IoPoint;
 
 /// A role, one of its processes, or its links with another role.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Aim {
     /// The role. `leader` means its leader, and a fault of all nodes hits only its nodes. Empty if only a file or ports
     /// are named.

@@ -46,7 +46,7 @@ macro_rules! requests {
 
             /// The request's weight in the workload's mix. 0 if it is the only request, or not drawn at the steady
             /// rate.
-            pub fn parts(self) -> u32 {
+            pub fn weight(self) -> u32 {
                 match self { $(Ask::$ask => $weight),* }
             }
         }
@@ -148,11 +148,6 @@ requests! {
 }
 
 impl Ask {
-    /// The request's weight in the workload's mix. This is the crate's own name for the released [`Self::parts`].
-    pub(crate) fn weight(self) -> u32 {
-        self.parts()
-    }
-
     /// Whether clients send this request in a workload with the main request `principal`.
     pub fn belongs_to(self, principal: Ask) -> bool {
         match self {

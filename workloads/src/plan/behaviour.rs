@@ -11,7 +11,6 @@ pub const OPERATIONS_DONE: &str = "operations:done";
 
 /// A line in a log, a call on a disk, or a burst of packets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Behaviour<'a> {
     /// `log:saved snapshot *`: a line that has this text, in which `*` stands for anything.
     Logs(&'a str),

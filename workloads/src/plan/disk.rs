@@ -7,7 +7,6 @@ use super::Plan;
 /// The disk of each node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Disk {
     /// The file system's guarantees, which decide what a power failure may lose.
     pub profile: Profile,
@@ -21,7 +20,6 @@ pub struct Disk {
 /// The guarantees of a file system.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Profile {
     /// The guarantees of ext4 before Linux 5.6, or with `dioread_lock`: names change in the order of one journal, whose
     /// commits wait for appended data, and Linux writes old data back by itself. A plan that names no profile has this
@@ -38,7 +36,6 @@ pub enum Profile {
 /// A call on a disk: `{"call":"rename","file":"*.snap","nth":2,"after":true}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct IoPoint {
     /// The kind of call.
     pub call: Call,
@@ -64,7 +61,6 @@ pub struct IoPoint {
 /// The calls that change a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Call {
     /// A write to a file.
     Write,
@@ -97,7 +93,6 @@ pub enum Call {
 /// How a node crashes at a call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-#[non_exhaustive]
 pub enum Crash {
     /// SIGKILL. All data that the node has written stays.
     #[default]

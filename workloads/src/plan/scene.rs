@@ -11,7 +11,6 @@ use super::{Plan, When};
 /// a write has succeeded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Scene {
     /// When the scene begins, us.
     pub at_us: u64,
@@ -39,7 +38,6 @@ pub struct Scene {
 /// What has to be true of a real system for its plan to go on. Later load and faults could repair a wrong copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum SceneCheck {
     /// No two replicas keep different states at the same position. They may lag.
     NoDivergence,
@@ -51,7 +49,6 @@ pub enum SceneCheck {
 /// What a scene can wait for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-#[non_exhaustive]
 pub enum Condition {
     /// No node is starting.
     Ready,

@@ -5,7 +5,6 @@ use std::fmt;
 
 /// A variant with choices, written as `serializable+batch-limit=1+background=put,compact`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Selection {
     /// The variant that is not drawn, if any.
     pub base: Option<String>,

@@ -7,7 +7,6 @@ use super::{Disk, Kind, Link, Profile};
 /// How clients and services treat the nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Surroundings {
     /// Whether clients and services demand as much as Maelstrom's. PLAN.md has the list.
     pub strict: bool,
@@ -72,7 +71,6 @@ pub struct Surroundings {
 /// How an adapter is asked to close its store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum CloseBy {
     /// The adapter's input ends.
     Stdin,

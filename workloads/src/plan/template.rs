@@ -22,7 +22,6 @@ const DEPTH_MAX: usize = 16;
 /// The text `"1..5"` becomes one of these five numbers, `"{number}"` the unique number of the request (also within a
 /// longer text), and `{"one_of":[...]}` one of these values, unchanged. Other lists and objects are drawn item by item.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RequestTemplate {
     /// The `type` of the request, and the `f` of its ops.
     #[serde(rename = "type")]

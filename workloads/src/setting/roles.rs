@@ -7,7 +7,6 @@ use crate::spelling::nearest;
 
 /// What the planner knows about one role.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RoleSetting {
     /// The role's name.
     pub name: String,

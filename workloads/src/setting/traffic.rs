@@ -9,7 +9,6 @@ const PORTS_MAX: usize = 4;
 
 /// The connections that the nodes of one role open to a port of another role, or of their own.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ConnectionKind {
     /// The role that opens the connections.
     pub client: String,

@@ -21,7 +21,6 @@ const BODIES_MAX: usize = 12;
 
 /// A smaller plan that may still fail, with a few words for the progress display.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Candidate {
     /// How the candidate differs from the smallest plan so far, in a few words.
     pub what: String,

@@ -49,7 +49,6 @@ impl Mentioned {
 
 /// A part of shrinking on real processes, after which the result is worth confirming.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Step {
     /// Each of the best suspects alone in a short run, no fault at all, and then the suspects in pairs.
     Suspects,

@@ -25,7 +25,6 @@ const DETECTION_MAX_US: u64 = 2_000_000;
 
 /// A fault of the failing run. Its times are those of the plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RankedFault {
     /// The fault's id in the plan.
     pub id: u32,

@@ -17,7 +17,6 @@ const MARGIN_US: u64 = 1_000_000;
 
 /// What a violation points to. All times are those of the plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Suspects {
     /// The ids of the faults that the violation's explanation shows.
     pub faults: BTreeSet<u32>,

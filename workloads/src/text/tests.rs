@@ -258,7 +258,7 @@ fn check_against(fault: &str, change: impl Fn(&mut Setting), expected: Expect) {
         nodes: plan.nodes.clone(),
         links: Links::FairLoss,
         crashes: Crashes::Stop,
-        asks: Ask::Broadcast,
+        main_request: Ask::Broadcast,
         faulty_max: 1,
         bound_ms: 2_000,
         ..Setting::default()

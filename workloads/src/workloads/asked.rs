@@ -1,7 +1,7 @@
 //! A request that a client sends: its type, and its fields.
 //!
-//! Requests with a few numbers have their own variant of [`Asked`]. That public enum can't get new variants, so a new
-//! type of request is an [`Asked::Body`].
+//! Requests with a few numbers have their own variant of [`Asked`]. A request whose fields are in the plan, or
+//! follow from its number, is an [`Asked::Body`].
 
 use serde_json::{Map, Value, json};
 

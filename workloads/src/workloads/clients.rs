@@ -76,7 +76,6 @@ impl Clients for Stateless {}
 
 /// An operation of the plan or a probe, assigned to a client and a node.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Turn {
     pub(super) client: u32,
     pub(super) node: usize,
@@ -126,7 +125,6 @@ pub(super) const EMPTY_CONTEXT: RequestContext =
 
 /// The completion of a request.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Completion<'a> {
     pub(super) client: u32,
     pub(super) node: usize,
@@ -143,7 +141,6 @@ impl<'a> Completion<'a> {
 
 /// How a request ended.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Outcome<'a> {
     /// The request succeeded, with this result.
     Done(&'a Value),
@@ -166,7 +163,6 @@ impl Outcome<'_> {
 
 /// What clients may know about a run.
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub struct RunState<'a> {
     pub(super) plan: &'a Plan,
     /// Whether the heal has begun.
@@ -184,7 +180,6 @@ impl<'a> RunState<'a> {
 
 /// What follows from the end of a request.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Reaction {
     /// What the reply showed. The run ends once every node has shown all that was acknowledged.
     pub facts: Vec<Fact>,
@@ -202,7 +197,6 @@ impl Reaction {
 
 /// What a reply showed about its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Fact {
     /// The node acknowledged this element, so every node must eventually have it.
     Acknowledged(u64),
@@ -218,7 +212,6 @@ pub enum Fact {
 
 /// What becomes of a client after a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Next {
     /// The client is free for another request, if the outcome is known.
     #[default]
@@ -231,7 +224,6 @@ pub enum Next {
 
 /// The next step of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Step {
     /// A request to this node.
     Send(usize, Asked),

@@ -77,7 +77,6 @@ fn are_offsets(result: &Value) -> bool {
 
 /// A client's next offsets in up to three logs with consecutive keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Positions {
     first_key: u64,
     count: u8,

@@ -10,7 +10,6 @@ use crate::plan::Plan;
 
 /// A type of request.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct RequestType {
     /// The `type` of the request.
     pub name: &'static str,
@@ -47,7 +46,6 @@ type Form = (fn(&Value) -> bool, &'static str);
 
 /// What the success of a request shows about a system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Effect {
     /// The system accepts writes.
     Write,
@@ -63,7 +61,6 @@ pub enum Effect {
 
 /// How a history holds a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Record {
     /// In one line. A long value is shortened, because no checker looks at the rest.
     Short,

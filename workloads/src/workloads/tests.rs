@@ -28,7 +28,7 @@ pub(super) fn complete(clients: &mut dyn Clients, client: u32, asked: Asked, out
 fn drawn(asks: Ask, workload: &str, system: Setting) -> Plan {
     let nemesis = vec!["none".to_owned()];
     let wishes = Wishes { workload: workload.to_owned(), rate: 100, nemesis, ..Wishes::default() };
-    let plan = draw(&Setting { asks, ..system }, &wishes, 7).unwrap();
+    let plan = draw(&Setting { main_request: asks, ..system }, &wishes, 7).unwrap();
     assert_eq!(Plan::parse(&plan.to_json()).as_ref(), Ok(&plan));
     plan
 }

@@ -19,7 +19,7 @@ const CONTENDERS: u64 = 8;
 impl PlanBuilder<'_> {
     /// In most runs of a real system, some clients keep their locks until the end.
     pub(in crate::draw) fn maybe_add_long_holders(&mut self) {
-        let can_renew = self.setting.main_request() == Ask::Acquire && self.setting.renewals;
+        let can_renew = self.setting.main_request == Ask::Acquire && self.setting.renewals;
         if can_renew && !self.plan.operations.is_empty() && !self.rng.one_in(4) {
             let begin_us = self.rng.random_range(0..=self.plan.length_us / 8);
             self.add_long_holders(begin_us..self.plan.length_us);

@@ -32,7 +32,7 @@ impl PlanBuilder<'_> {
     /// Draws `count` requests in groups. Half of the groups are a single request, and the others a few at once. Some
     /// runs of a real system also have large bursts.
     pub(in crate::draw) fn draw_contended(&mut self, count: u64) {
-        let has_bursts = self.has_many_requests() && self.setting.main_request() != Ask::Acquire && self.rng.one_in(3);
+        let has_bursts = self.has_many_requests() && self.setting.main_request != Ask::Acquire && self.rng.one_in(3);
         if has_bursts {
             self.plan.clients_max = self.plan.clients_max.max(Some(BURST_CLIENTS * self.plan.nodes.len() as u32));
         }
@@ -51,7 +51,7 @@ impl PlanBuilder<'_> {
         }
 
         self.steady_count = count;
-        if self.setting.main_request() == Ask::Put {
+        if self.setting.main_request == Ask::Put {
             self.draw_watches();
         }
     }
@@ -71,7 +71,7 @@ impl PlanBuilder<'_> {
     /// How many requests use the same keys.
     fn requests_per_key_set(&self) -> u64 {
         let Setting { renewals, updates, .. } = *self.setting;
-        match self.setting.main_request() {
+        match self.setting.main_request {
             _ if !self.setting.is_real() => REQUESTS_PER_KEY_SET,
             Ask::Acquire if renewals || updates => {
                 REQUESTS_PER_KEY_SET.max(u64::from(self.options.rate) * LOCK_IN_USE_S)
@@ -86,13 +86,13 @@ impl PlanBuilder<'_> {
     /// The factor by which the lease exceeds the default one. Holders of long leases keep their locks for longer, so
     /// both the number of locks and the time that each is in use grow by this factor.
     fn lease_factor(&self) -> u64 {
-        let lease_ms = self.setting.lease_ms.filter(|_| self.setting.main_request() == Ask::Acquire);
+        let lease_ms = self.setting.lease_ms.filter(|_| self.setting.main_request == Ask::Acquire);
         lease_ms.map_or(1, |ms| (ms / crate::workloads::LEASE_MS).max(1))
     }
 
     /// Draws the type and key of the request with this number.
     pub(in crate::draw) fn draw_request(&mut self, number: u64) -> (Ask, u64) {
-        let main_request = self.setting.main_request();
+        let main_request = self.setting.main_request;
         // The `chat` and burst workloads consist of broadcasts alone. The others mix several types of request.
         let is_mixed = main_request != Ask::Broadcast || self.setting.reads && self.options.workload == "broadcast";
         // `temblor test` compares the cost of a request with that in Maelstrom, where half of them are reads.
@@ -143,7 +143,7 @@ mod tests {
             nemesis: vec!["none".to_owned()],
             ..Wishes::default()
         };
-        draw(&Setting { asks, ..setting(3) }, &options, 7).expect("it can be drawn")
+        draw(&Setting { main_request: asks, ..setting(3) }, &options, 7).expect("it can be drawn")
     }
 
     #[test]
@@ -161,7 +161,7 @@ mod tests {
     /// Valid plans of 6,000 requests for a real system that supports everything.
     fn of_real(asks: Ask, workload: &str) -> Vec<Plan> {
         let system = Setting {
-            asks,
+            main_request: asks,
             deletes: true,
             large_values: true,
             renewals: true,

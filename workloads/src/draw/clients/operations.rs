@@ -61,7 +61,7 @@ impl PlanBuilder<'_> {
     /// Shuffles the numbers of echo requests. An echo's text contains its number, so long texts then come before short
     /// ones too. That exposes a node that reuses a buffer without clearing it.
     fn shuffle_echo_numbers(&mut self) {
-        if self.setting.main_request() == Ask::Echo {
+        if self.setting.main_request == Ask::Echo {
             let mut numbers: Vec<u64> = self.plan.operations.iter().map(|operation| operation.number).collect();
             numbers.shuffle(&mut self.rng);
             self.plan.operations.iter_mut().zip(numbers).for_each(|(operation, number)| operation.number = number);

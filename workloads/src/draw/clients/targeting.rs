@@ -80,7 +80,7 @@ impl PlanBuilder<'_> {
 
     /// The node whose requests make frames cross a link: its sender, or the client if the sender is a payment server.
     fn requesting_node<'l>(&self, (from, to): &'l Link) -> &'l String {
-        let is_from_server = self.setting.main_request() == Ask::Charge && self.plan.nodes.first() == Some(from);
+        let is_from_server = self.setting.main_request == Ask::Charge && self.plan.nodes.first() == Some(from);
         if is_from_server { to } else { from }
     }
 }

@@ -17,7 +17,7 @@ const HUGE: (u64, u64) = (65_537, 200_000);
 impl PlanBuilder<'_> {
     /// Chooses the cold keys and the large values. The operations must be sorted by time.
     pub(in crate::draw) fn vary_data(&mut self) {
-        if self.setting.main_request() == Ask::Write && self.setting.is_real() {
+        if self.setting.main_request == Ask::Write && self.setting.is_real() {
             self.keep_cold_key();
             if self.has_many_requests() && self.rng.one_in(2) {
                 self.spread_cold_keys();
@@ -37,7 +37,7 @@ impl PlanBuilder<'_> {
         };
         let numbers: Vec<u64> =
             self.plan.operations.iter().filter(is_in_large_time).map(|operation| operation.number).collect();
-        let mut bytes_left = large_values_budget(self.setting.main_request())
+        let mut bytes_left = large_values_budget(self.setting.main_request)
             - self.plan.sizes.values().map(|size| u64::from(*size)).sum::<u64>();
         for number in numbers {
             let size = self.rng.log_uniform(KILOBYTES.0, HUGE.1);
@@ -91,7 +91,7 @@ impl PlanBuilder<'_> {
     fn draw_sizes(&mut self) {
         let numbers = self.plan.operations.iter().filter(|operation| operation.ask.has_value());
         let numbers: Vec<u64> = numbers.map(|operation| operation.number).collect();
-        let mut bytes_left = large_values_budget(self.setting.main_request());
+        let mut bytes_left = large_values_budget(self.setting.main_request);
 
         // Choose the density. Spread over the whole run, the large values should just use up the budget.
         let values_per_huge = [4, 16][self.rng.random_range(0..2)];

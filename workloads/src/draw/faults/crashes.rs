@@ -149,7 +149,7 @@ impl PlanBuilder<'_> {
     /// Builds a loss of unsynced data. In the payment workload it hits the first node, the only one that stores
     /// anything.
     fn draw_lose_unsynced(&mut self, node: String, lasts_us: u64) -> Kind {
-        let node = if self.setting.main_request() == Ask::Charge { self.plan.nodes[0].clone() } else { node };
+        let node = if self.setting.main_request == Ask::Charge { self.plan.nodes[0].clone() } else { node };
         // The share of the unsynced data that survives, in millionths.
         let keep_ppm = if self.rng.one_in(2) { 0 } else { self.rng.random_range(0..1_000_000) };
         // The crash usually waits for any write, and sometimes for one to a new file, as in a compaction.
@@ -162,7 +162,7 @@ impl PlanBuilder<'_> {
         // These faults need a write, and a node that stores little may only write at the beginning.
         let needs_early_write = match name {
             "lose-unsynced" => !self.setting.is_real(),
-            "power-failure" | "crash-at-io" => !self.setting.is_real() && !self.setting.has_user_nodes(),
+            "power-failure" | "crash-at-io" => !self.setting.is_real() && !self.setting.has_user_nodes,
             _ => false,
         };
         if needs_early_write {

@@ -332,7 +332,7 @@ impl Script<'_> {
         if let (Requests::First, Some(node)) = (requests, nodes.last()) {
             // Send one more write, to key 0. Otherwise the first write could be the plan's last request, which
             // `add_each_request` may turn into a read.
-            self.builder.add_request(self.now(), node.clone(), self.builder.setting.main_request(), 0);
+            self.builder.add_request(self.now(), node.clone(), self.builder.setting.main_request, 0);
             self.await_replies(&nodes);
         }
         self.send_each_kind();
@@ -347,7 +347,7 @@ impl Script<'_> {
         };
         for (nth, node) in (0..count).zip(nodes.iter().cycle()) {
             // The first two requests are writes. The others get a random type.
-            let ask = if nth < 2 { self.builder.setting.main_request() } else { self.builder.draw_request(nth + 1).0 };
+            let ask = if nth < 2 { self.builder.setting.main_request } else { self.builder.draw_request(nth + 1).0 };
             self.builder.add_request(self.now(), node.clone(), ask, nth % 2);
             self.await_replies(nodes);
         }

@@ -16,7 +16,6 @@ use crate::plan::{Ask, Condition};
 
 /// Where an item may stand in a chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum ChainPosition {
     /// The item needs a new cluster.
     First,
@@ -30,7 +29,6 @@ pub enum ChainPosition {
 
 /// The part of a plan that tries one item. Scenes are identified by their indices in the plan.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Episode {
     /// The name of the victim in the plan.
     pub victim: String,
@@ -88,7 +86,7 @@ impl<'a> Script<'a> {
 
     /// Whether each episode can be judged on its own, and leaves the cluster fit for the next.
     fn allows_chains(&self) -> bool {
-        let main_request = self.builder.setting.main_request();
+        let main_request = self.builder.setting.main_request;
         // Most workloads judge only the final reads, when a peer may have repaired the victim.
         let episode_can_show_damage =
             self.planner.compares_replicas || self.planner.judges_each_read || self.planner.setting.nodes.len() == 1;

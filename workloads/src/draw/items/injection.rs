@@ -171,7 +171,7 @@ impl Script<'_> {
     /// How long a stall or a cut lasts: beyond an election and a lease, if there are any, us.
     pub fn outage_us(&self) -> u64 {
         let setting = self.builder.setting;
-        let lease_ms = if setting.main_request() == Ask::Acquire { setting.lease_ms.unwrap_or(LEASE_MS) } else { 0 };
+        let lease_ms = if setting.main_request == Ask::Acquire { setting.lease_ms.unwrap_or(LEASE_MS) } else { 0 };
         self.builder
             .percent_of_patience(if self.planner.setting.nodes.len() > 1 { FAILURE_DETECTED + 60 } else { 100 })
             .max(3_000 * lease_ms)

@@ -75,7 +75,6 @@ pub struct ItemPlanner {
 
 /// One test of a situation: its recording, or one fault.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Item {
     /// The name of the situation: `is far behind (250 writes)`.
     pub situation: String,
@@ -115,7 +114,6 @@ enum Task {
 
 /// The plan for some items.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ItemPlan {
     /// The plan.
     pub plan: Plan,

@@ -245,7 +245,7 @@ impl Script<'_> {
     fn add_prelude(&mut self, writers: &[String]) {
         let Prelude { writes, restarts, actions, is_long, .. } = self.situation.prelude;
         // Transactions and locks would only conflict with each other in a burst.
-        if writes > 0 && !is_long && [Ask::Write, Ask::Add, Ask::Put].contains(&self.builder.setting.main_request()) {
+        if writes > 0 && !is_long && [Ask::Write, Ask::Add, Ask::Put].contains(&self.builder.setting.main_request) {
             self.write_in_burst(writers, writes);
         } else {
             self.send_prelude(writers);

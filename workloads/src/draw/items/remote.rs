@@ -10,7 +10,6 @@ const PREFIX: &str = "call:";
 
 /// A kind of remote call, as a step of a recording. Calls of one kind have the same roles, name and shape of payload.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RemoteCall {
     /// The roles of the caller and of the server.
     pub roles: (String, String),
@@ -34,7 +33,6 @@ pub struct RemoteCall {
 /// One call of a kind that a [`RemoteCall`] describes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Occurrence {
     /// The call's position among those of its kind, from 1.
     pub nth: u32,
@@ -53,7 +51,6 @@ pub struct Occurrence {
 /// What a call may do to the server's data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Access {
     /// The call changes nothing.
     Reads,

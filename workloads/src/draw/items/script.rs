@@ -357,7 +357,7 @@ impl<'a> Script<'a> {
 
         // The watch workload, whose writes are `Put`, gets its watchers at the nodes that serve clients.
         builder.plan.nodes = planner.setting.serving_nodes();
-        if builder.setting.main_request() == Ask::Put {
+        if builder.setting.main_request == Ask::Put {
             builder.draw_watches();
         }
 

@@ -20,7 +20,6 @@ const TAIL_BYTES: [u64; CrashState::VARIANTS as usize] = [150, 1, 5_000, 23, 700
 /// One fault on the victim's files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum CrashState {
     /// A crash at a call.
     AtCall {
@@ -43,7 +42,6 @@ pub enum CrashState {
 /// What a recording has shown about the victim's files.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct DiskSummary {
     /// The patterns of the files that have data in the end.
     pub files: BTreeSet<String>,

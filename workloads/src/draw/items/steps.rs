@@ -13,7 +13,6 @@ const LINES_MAX: usize = 40;
 
 /// A kind of call, a line of a log, an event or a burst of packets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Step {
     /// The step's name as an event in a plan.
     pub event: String,

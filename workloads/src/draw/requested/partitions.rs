@@ -47,7 +47,7 @@ impl PlanBuilder<'_> {
         let share_us = horizon_us / if self.plan.requested.len() > 1 { 4 } else { 2 };
         let lasts_us = lasts_us.min(share_us.max(patience_us * 5 / 4)).min(horizon_us * 2 / 3).max(1);
         // The user's own nodes get a longer split: many Maelstrom nodes wait for seconds before an election.
-        let lasts_us = if self.setting.has_user_nodes() {
+        let lasts_us = if self.setting.has_user_nodes {
             lasts_us.max((horizon_us * 9 / 20).min(USER_NODES_SPLIT_US))
         } else {
             lasts_us

@@ -29,7 +29,7 @@ fn selects_action(name: &str, action: &Action, setting: &Setting) -> bool {
 
 /// The workload of this name, if it is one of this system's.
 pub(in crate::draw) fn workload(name: &str, setting: &Setting) -> Result<&'static Workload, DrawError> {
-    if setting.main_request() == Ask::Own {
+    if setting.main_request == Ask::Own {
         // `Own` requests have free-form bodies. Some bundled workloads use them, but if the description defines its own
         // `requests`, its workload takes precedence over a bundled one of the same name.
         let bundled = workloads::find(name)
@@ -40,10 +40,10 @@ pub(in crate::draw) fn workload(name: &str, setting: &Setting) -> Result<&'stati
     // A workload applies if its main kind of request (`asks`) is the system's.
     let known: Vec<&str> = WORKLOADS.iter().map(|workload| workload.name).collect();
     let workload_entry = workloads::find(name).ok_or_else(|| unknown_error("workload", name, &known))?;
-    if workload_entry.asks == setting.main_request() {
+    if workload_entry.asks == setting.main_request {
         return Ok(workload_entry);
     }
-    let fit: Vec<&str> = workloads::of(setting.main_request()).map(|workload| workload.name).collect();
+    let fit: Vec<&str> = workloads::of(setting.main_request).map(|workload| workload.name).collect();
     let system = &setting.algorithm;
     Err(DrawError(format!("the workload {name} does not apply to {system}, which supports: {}", fit.join(", "))))
 }

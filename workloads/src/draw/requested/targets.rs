@@ -38,7 +38,7 @@ pub(in crate::draw) fn choose(
     for name in names {
         let allowed_faults = resolve(name, setting, options)?;
         // Nodes that only echo or generate ids need not communicate, so only process faults must have an effect.
-        let may_miss = matches!(setting.main_request(), Ask::Echo | Ask::Generate)
+        let may_miss = matches!(setting.main_request, Ask::Echo | Ask::Generate)
             && !allowed_faults.iter().all(|allowed| is_process_fault(allowed.fault));
         let must_hit = Aim::split(name).0 != "all" && !may_miss;
         if must_hit

@@ -157,7 +157,7 @@ impl<'a> PlanBuilder<'a> {
         let patience_us = self.setting.assumed_patience_us();
         let slowest_us = end_us / SCENE_MAX * 100;
         // The time-outs of the user's own nodes may be much longer than we assume.
-        let max_us = if self.setting.has_user_nodes() { slowest_us } else { slowest_us.min(patience_us) };
+        let max_us = if self.setting.has_user_nodes { slowest_us } else { slowest_us.min(patience_us) };
         if self.fault_kinds.is_empty() || self.plan.nodes.len() < 2 || max_us < patience_us / 8 {
             return false;
         }

@@ -76,7 +76,7 @@ impl PlanBuilder<'_> {
 
         for (nth, node) in (0..).zip(&nodes) {
             let at_us = time.start + self.percent_of_patience(READ_DELAY + nth * 2 * READ_DELAY);
-            self.add_scene_request(scene, When::AtUs(at_us), node, self.setting.main_request());
+            self.add_scene_request(scene, When::AtUs(at_us), node, self.setting.main_request);
             let last = nodes.len() - 1;
             let reader = if *node == nodes[last] { nodes[last - 1] } else { nodes[last] };
             self.add_scene_request(
@@ -106,7 +106,7 @@ impl PlanBuilder<'_> {
     fn add_many_clients(&mut self, scene: &SceneContext<'_>, at_us: u64) {
         self.allow_open_requests();
         for nth in 0..self.rng.log_uniform(AT_ONCE.0, AT_ONCE.1) {
-            let ask = match self.setting.main_request() {
+            let ask = match self.setting.main_request {
                 write if nth % 3 == 0 => write,
                 Ask::Put => Ask::Replay,
                 _ => self.read_request(),
@@ -122,7 +122,7 @@ impl PlanBuilder<'_> {
                 scene,
                 When::AtUs(time.start + (time.end - time.start) * part / 100),
                 node,
-                self.setting.main_request(),
+                self.setting.main_request,
             );
         }
     }
@@ -166,7 +166,7 @@ impl PlanBuilder<'_> {
     /// read follows the actual end of the fault with the id `awaited_fault`, unless the focus is killed for good.
     fn surround_with_requests(&mut self, scene: &SceneContext<'_>, at_us: u64, awaited_fault: Option<u32>) {
         let SceneContext { participants, time, .. } = scene;
-        let write = self.setting.main_request();
+        let write = self.setting.main_request;
         let read = self.read_request();
 
         // Read at every node first, since those that the previous scene restarted have just got ready.
@@ -201,9 +201,9 @@ impl PlanBuilder<'_> {
     pub(super) fn add_checks(&mut self, scene: &SceneContext<'_>, time: Range<u64>) {
         for (nth, ask) in (0..).zip([
             self.read_request(),
-            self.setting.main_request(),
+            self.setting.main_request,
             self.read_request(),
-            self.setting.main_request(),
+            self.setting.main_request,
         ]) {
             self.add_scene_request(
                 scene,
@@ -231,7 +231,7 @@ impl PlanBuilder<'_> {
                 self.key_at(at_us, steady_count),
                 When::AtUs(at_us),
                 peer,
-                self.setting.main_request(),
+                self.setting.main_request,
             );
         }
     }
@@ -249,14 +249,14 @@ impl PlanBuilder<'_> {
         }
 
         // In the payment workload the first node is the server, which is only reached through another node.
-        let serves = self.setting.main_request() == Ask::Charge && node == self.plan.nodes[0];
+        let serves = self.setting.main_request == Ask::Charge && node == self.plan.nodes[0];
         let node = if serves { self.any_client() } else { node.to_owned() };
         self.add_request(when, node, ask, key);
     }
 
     /// The type of request that shows a node's data, or the workload's write if it has no read.
     pub(in crate::draw) fn read_request(&self) -> Ask {
-        let write = self.setting.main_request();
+        let write = self.setting.main_request;
         // Broadcast nodes are read only if they are judged by their content, not by their reported deliveries.
         let can_read = self.setting.reads || write != Ask::Broadcast;
         if can_read { self.workload.read.unwrap_or(write) } else { write }

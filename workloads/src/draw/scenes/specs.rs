@@ -206,7 +206,7 @@ impl PlanBuilder<'_> {
             _ if is_requested => false,
             Short | NearPatience | VeryLong | Burst => true,
             // `Acquire` is the request of the lock workload.
-            NearLease | BeyondLease => is_real && self.setting.main_request() == Ask::Acquire,
+            NearLease | BeyondLease => is_real && self.setting.main_request == Ask::Acquire,
             // `rules` are broadcasts that deliveries trigger.
             Quiet => !needs_fixed_times && self.plan.rules.is_empty() && self.options.rate > 0,
             CatchingUp | LaggingCopy => nodes > 1 && has_secondary(ISOLATES),
@@ -227,8 +227,8 @@ impl PlanBuilder<'_> {
             OneLink | OneWay => has_links,
             OthersRestart => nodes > 1 && has_secondary(CRASHES),
             ManyClients => is_real,
-            LargeValues => self.setting.large_values && self.setting.main_request().has_value(),
-            LongHolders => self.setting.main_request() == Ask::Acquire && self.setting.renewals,
+            LargeValues => self.setting.large_values && self.setting.main_request.has_value(),
+            LongHolders => self.setting.main_request == Ask::Acquire && self.setting.renewals,
         }
     }
 }

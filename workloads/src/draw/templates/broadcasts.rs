@@ -190,7 +190,7 @@ impl PlanBuilder<'_> {
     /// Kills a node at the `anchor` of a template that starts at `begin_us`. The node restarts if the model allows it.
     fn kill_after(&mut self, node: String, begin_us: u64, anchor: Anchor) {
         // Nodes only report deliveries of broadcasts. For other requests, the moment has to be guessed.
-        let when = match self.setting.main_request() {
+        let when = match self.setting.main_request {
             Ask::Broadcast => When::After(anchor),
             _ => When::AtUs(begin_us + LEAD_US + self.rng.log_uniform(50, LEAD_US)),
         };

@@ -24,7 +24,7 @@ fn a_single_node_that_recovers_is_killed_and_paused() {
 #[test]
 fn no_fault_looks_for_a_leader_that_nobody_reports() {
     for system in
-        [real(3), Setting { foreign: true, ..durable() }, Setting { foreign: true, leader: true, ..setting(5) }]
+        [real(3), Setting { has_user_nodes: true, ..durable() }, Setting { has_user_nodes: true, leader: true, ..setting(5) }]
     {
         for plan in plans(system, &["all", "partition", "pause"]).take(500) {
             assert!(!plan.to_json().contains(LEADER), "{}", plan.to_json());
@@ -43,7 +43,7 @@ fn path_and_variant_of_a_real_system_do_not_change_its_plans() {
 /// The lengths of the partitions in a plan of `temblor test`, us.
 fn partitions(length_us: u64, interval_us: u64, seed: u64) -> Vec<u64> {
     let options = Wishes { length_us, interval_us: Some(interval_us), requests: Some(5), ..options(&["partition"]) };
-    let plan = draw(&Setting { foreign: true, ..setting(5) }, &options, seed).unwrap();
+    let plan = draw(&Setting { has_user_nodes: true, ..setting(5) }, &options, seed).unwrap();
     assert_eq!(check(&plan), Ok(()));
     plan.faults.iter().filter_map(|fault| fault.for_us).collect()
 }

@@ -3,7 +3,7 @@
 use super::scenes::{drawn, operated};
 use super::*;
 use crate::draw::scenes::grammar::{AXES, SceneChoice, pairs};
-use crate::draw::{Guide, Rate, Revisit, Spot, Stage, draw_guided, mutate};
+use crate::draw::{Guide, Rate, Revisit, ObservedBehaviour, Stage, draw_guided, mutate};
 use crate::faults::traits::ON_VERSION;
 use crate::plan::{Ask, Call, STARTS};
 use crate::setting::RoleSetting;
@@ -12,7 +12,7 @@ const SECOND: u64 = 1_000_000;
 
 /// Two replicated roles that can do and survive everything.
 fn fully_featured(asks: Ask) -> Setting {
-    let mut setting = Setting { asks, ..operated(6, 6) };
+    let mut setting = Setting { main_request: asks, ..operated(6, 6) };
     (setting.large_values, setting.renewals) = (true, true);
     setting.survives = ["disk", "io", "clock"].map(str::to_owned).into();
     let role = |name: &str, nodes: &[String]| RoleSetting {
@@ -127,7 +127,7 @@ fn a_search_draws_a_scene_again_and_aims_at_what_it_led_to() {
         let (behaviour, stage) =
             [("disk:rename *.tmp", Stage::Recovery), ("log:saved *", Stage::Service)][seed as usize % 2];
         let spot =
-            Spot { behaviour: behaviour.to_owned(), stage, node: "n2".to_owned(), after_us: SECOND, ..Spot::default() };
+            ObservedBehaviour { behaviour: behaviour.to_owned(), stage, node: "n2".to_owned(), after_us: SECOND, ..ObservedBehaviour::default() };
         let revisit = Revisit { scene: Some(scenes[0].clone()), spot: Some(spot) };
         let (plan, again) =
             draw_guided(&setting, &options, seed + 1_000, &Guide { revisits: vec![Some(revisit)], ..Guide::default() })
@@ -161,11 +161,11 @@ fn every_plan_of_a_search_is_within_any_model() {
         let is_early = |when: &When| plan.surroundings.from_first_start && due_us(when) < begun.min(SECOND / 2);
         assert!(!plan.operations.iter().any(|operation| is_early(&operation.when)), "seed {seed}");
         let behaviour = ["disk:sync log", "log:ready"][seed as usize / 3 % 2].to_owned();
-        let spot = (seed % 3 > 0).then(|| Spot {
+        let spot = (seed % 3 > 0).then(|| ObservedBehaviour {
             behaviour,
             node: "n1".to_owned(),
             after_us: seed * 3_000,
-            ..Spot::default()
+            ..ObservedBehaviour::default()
         });
         guide.first_start = (seed % 4 == 0).then(|| Revisit { scene: None, spot: spot.clone() });
         guide.revisits =
@@ -175,7 +175,7 @@ fn every_plan_of_a_search_is_within_any_model() {
 
 #[test]
 fn some_scenes_are_quiet_and_some_plans_end_with_reads_and_a_restart() {
-    let setting = Setting { asks: Ask::Write, ..operated(3, 3) };
+    let setting = Setting { main_request: Ask::Write, ..operated(3, 3) };
     let options = Wishes { workload: "lin-kv".to_owned(), length_us: 30 * SECOND, rate: 20, ..options(&["kill"]) };
     let (mut quiet, mut restarted) = (0, 0);
     for seed in 0..100 {

@@ -51,7 +51,7 @@ fn every_item_has_a_plan_within_the_model() {
     }
     for workload in WORKLOADS.iter().filter(|workload| workload.asks != Ask::Charge) {
         let options = Wishes { workload: workload.name.to_owned(), ..options("pause") };
-        assert!(!plans(&planner(Setting { asks: workload.asks, ..one_role(3) }, options)).is_empty());
+        assert!(!plans(&planner(Setting { main_request: workload.asks, ..one_role(3) }, options)).is_empty());
     }
 }
 

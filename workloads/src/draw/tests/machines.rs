@@ -49,7 +49,7 @@ fn a_named_fault_is_in_every_plan_of_any_length_and_model() {
 fn other_nodes_get_them_by_name() {
     for name in names().filter(|name| !crate::faults::find(name).unwrap().damages()) {
         for seed in 0..40 {
-            let plan = drawn(&Setting { foreign: seed % 2 == 0, ..durable() }, &[name, "kill"], 3_000_000, seed);
+            let plan = drawn(&Setting { has_user_nodes: seed % 2 == 0, ..durable() }, &[name, "kill"], 3_000_000, seed);
             assert!(plan.faults.iter().any(|fault| hits::matches_request(name, &fault.fault)), "{name}, seed {seed}");
         }
     }

@@ -25,7 +25,7 @@ pub(super) fn cluster(roles: Vec<RoleSetting>) -> Setting {
     let nodes = roles.iter().flat_map(|role| role.nodes.clone()).collect();
     let (faulty_max, patience_us) = (roles.iter().map(|role| role.faulty_max).sum(), Some(1_000_000));
     let real = Setting { crashes: Crashes::Recover, leader: true, consensus: true, patience_us, ..setting(1) };
-    let mut setting = Setting { nodes, faulty_max, asks: Ask::Add, ..real };
+    let mut setting = Setting { nodes, faulty_max, main_request: Ask::Add, ..real };
     setting.actions = roles.iter().flat_map(|role| &role.actions).map(|name| Action::new(name, Role::Leader)).collect();
     (setting.roles, setting.survives) = (roles, ["disk", "io", "clock"].map(str::to_owned).into());
     setting

@@ -95,7 +95,7 @@ fn what_was_requested_of_an_operator_is_in_every_plan_of_any_length_and_model() 
 
 #[test]
 fn our_own_algorithms_and_the_nodes_of_users_get_scenes_too() {
-    for setting in [durable(), setting(3), Setting { foreign: true, ..setting(5) }] {
+    for setting in [durable(), setting(3), Setting { has_user_nodes: true, ..setting(5) }] {
         let is_framed = |plan: &Plan| {
             within(
                 plan,

@@ -70,7 +70,7 @@ fn a_storm_scales_with_the_patience_and_keeps_its_limits() {
 
 #[test]
 fn a_storm_waits_for_the_tests_that_are_its_only_load() {
-    let setting = Setting { asks: Ask::Own, patience_us: Some(1_000_000), ..durable() };
+    let setting = Setting { main_request: Ask::Own, patience_us: Some(1_000_000), ..durable() };
     let plans = storms(&setting, &Wishes { workload: "tests".to_owned(), ..options(&["all"]) }, StormLimits::default());
     assert!(!plans.is_empty());
     for plan in plans {

@@ -76,7 +76,6 @@ struct OpenRequest {
 
 /// Where an operation of the plan goes.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Route {
     /// The operation to send.
     pub ask: Ask,
@@ -87,7 +86,6 @@ pub struct Route {
 
 /// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RequestEnd {
     /// The request succeeded. For a read, that includes "no such key".
     Served,

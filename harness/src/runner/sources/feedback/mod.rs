@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use temblor_workloads::draw::{DrawnScene, Spot, Stage};
+use temblor_workloads::draw::{DrawnScene, ObservedBehaviour, Stage};
 use temblor_workloads::generator::Generator;
 use temblor_workloads::plan::{Behaviour, Plan, TIME_MAX_US};
 use temblor_workloads::setting::ConnectionKind;
@@ -60,7 +60,7 @@ pub(crate) struct BehaviourStats {
     runs: u64,
     pub last_run: u64,
     /// Where the behaviour was seen last.
-    pub spot: Spot,
+    pub spot: ObservedBehaviour,
     /// The scene, or the recipe of the plan, that led to the behaviour.
     #[serde(skip_serializing_if = "Option::is_none")]
     scene: Option<DrawnScene>,
@@ -242,7 +242,7 @@ fn keep_greater<T: Copy + Default + Ord>(counts: &mut BTreeMap<String, T>, other
 }
 
 /// The key of a behaviour in `Memory::behaviours`.
-fn key(spot: &Spot) -> String {
+fn key(spot: &ObservedBehaviour) -> String {
     match spot.stage {
         Stage::FirstStart => format!("first start: {}", spot.behaviour),
         Stage::Recovery => format!("recovery: {}", spot.behaviour),

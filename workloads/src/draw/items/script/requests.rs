@@ -27,7 +27,7 @@ impl Script<'_> {
     /// registers, so that no write hides the loss of an earlier one.
     pub fn send(&mut self, nodes: &[String], count: u64, within_us: Option<u64>, mix: RequestMix) {
         let are_writes = mix == RequestMix::WritesOnly;
-        let write = self.builder.setting.main_request();
+        let write = self.builder.setting.main_request;
         let rate = u64::from(self.builder.options.rate);
         let within_us = within_us.unwrap_or(count * 1_000_000 / rate);
         let count = count.min(within_us.saturating_mul(rate).div_ceil(1_000_000));
@@ -80,18 +80,18 @@ impl Script<'_> {
     /// has its requests.
     pub fn send_each_kind(&mut self) {
         let setting = self.builder.setting;
-        if setting.main_request() == Ask::Broadcast {
+        if setting.main_request == Ask::Broadcast {
             return;
         }
 
-        for ask in Ask::ALL.iter().filter(|ask| **ask != setting.main_request()) {
-            let is_in_mix = ask.belongs_to(setting.main_request()) && ask.weight() > 0;
+        for ask in Ask::ALL.iter().filter(|ask| **ask != setting.main_request) {
+            let is_in_mix = ask.belongs_to(setting.main_request) && ask.weight() > 0;
             if !is_in_mix || ask.unsupported_by(setting).is_some() {
                 continue;
             }
             for node in self.serving_among(self.nodes()).into_iter().take(2) {
                 // Other lock operations, such as a renewal, first acquire their lock. So each gets an unused one.
-                let key = if setting.main_request() == Ask::Acquire {
+                let key = if setting.main_request == Ask::Acquire {
                     LOCKS + self.builder.request_count
                 } else {
                     self.first_key
@@ -115,7 +115,7 @@ impl Script<'_> {
     }
 
     fn has_leases(&self) -> bool {
-        self.builder.setting.main_request() == Ask::Acquire && self.builder.setting.renewals
+        self.builder.setting.main_request == Ask::Acquire && self.builder.setting.renewals
     }
 
     /// Makes clients of all nodes but the victim take locks, and renew them until all faults end.
@@ -159,7 +159,7 @@ impl Script<'_> {
     /// Deletes a key, if the workload can. Maintenance, such as a compaction, often mishandles a key whose latest
     /// change is a delete.
     pub fn delete(&mut self) {
-        let ask = match self.builder.setting.main_request() {
+        let ask = match self.builder.setting.main_request {
             Ask::Write if self.builder.setting.deletes => Ask::Delete,
             Ask::Put => Ask::Remove,
             _ => return,
