@@ -169,7 +169,7 @@ pub fn is_within(kind: &Kind, setting: &Setting) -> bool {
 }
 
 /// Whether the fault can disturb anything: if nodes do not communicate, links do not matter.
-pub fn matters(fault: &FaultEntry, setting: &Setting) -> bool {
+pub(crate) fn matters(fault: &FaultEntry, setting: &Setting) -> bool {
     match fault.class {
         ADMIN if fault.name == ACTION => !setting.actions.is_empty(),
         ADMIN => setting.is_real(),

@@ -14,7 +14,7 @@ pub struct Charge {
 }
 
 /// A card that is always declined.
-pub const DECLINED: &str = "4000 0000 0000 0002";
+pub(crate) const DECLINED: &str = "4000 0000 0000 0002";
 /// All cards.
 const CARDS: [&str; 7] = [
     "4000 0000 0000 0010",

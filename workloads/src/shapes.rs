@@ -52,7 +52,7 @@ pub const SHAPES: &[Shape] = &[
 ];
 
 /// The shape in every plan with requested partitions: two groups, for longer than an election or a retry takes.
-pub const SPLIT: &str = "split";
+pub(crate) const SPLIT: &str = "split";
 
 /// The shapes around the node that leads when the partition is due.
 pub const LEADER_SHAPES: &[(&str, &str)] = &[

@@ -140,7 +140,7 @@ impl Connection {
     }
 
     /// Whether the allowed faults can produce this pattern.
-    pub fn permits(&self, pattern: BreakPattern) -> bool {
+    pub(crate) fn permits(&self, pattern: BreakPattern) -> bool {
         let can_break = self.allows("partition") || self.allows("half-open");
         match pattern {
             BreakPattern::Outage(PartitionMode::Reset) => self.allows("partition"),
@@ -158,7 +158,7 @@ impl Connection {
     }
 
     /// The condition that the client has connected since the latest link fault.
-    pub fn connected(&self) -> Condition {
+    pub(crate) fn connected(&self) -> Condition {
         Condition::Connected { node: self.client.clone(), port: self.port }
     }
 

@@ -33,7 +33,7 @@ impl Timeline<'_> {
     }
 
     /// Whether a crash other than the fault `id` has a node down at some moment of `time`. No fault has the id 0.
-    pub fn is_down_besides(&self, node: &str, time: Range<u64>, id: u32) -> bool {
+    pub(crate) fn is_down_besides(&self, node: &str, time: Range<u64>, id: u32) -> bool {
         let mut others = self.plan.faults.iter().filter(|fault| fault.id != id && crashes_node(&fault.fault, node));
         others.any(|fault| self.keeps_down(fault, node, time.clone()))
     }
@@ -69,7 +69,7 @@ impl Timeline<'_> {
     }
 
     /// Whether `node` is paused at some moment of `time`.
-    pub fn is_paused(&self, node: &str, time: Range<u64>) -> bool {
+    pub(crate) fn is_paused(&self, node: &str, time: Range<u64>) -> bool {
         self.plan.faults.iter().any(|fault| match &fault.fault {
             Kind::Pause { node: paused } | Kind::Stutter { node: paused, .. } => {
                 paused == node && overlaps(fault, &time)
@@ -84,25 +84,25 @@ impl Timeline<'_> {
     }
 
     /// The only node that the others talk to, if there is one: a server, or a fixed leader.
-    pub fn central_node(&self) -> Option<&String> {
+    pub(crate) fn central_node(&self) -> Option<&String> {
         let has_centre =
             self.setting.main_request == Ask::Charge || self.setting.leader && !self.setting.nodes_restart();
         if has_centre { self.plan.nodes.first() } else { None }
     }
 
     /// Whether a link ever carries frames.
-    pub fn carries_frames(&self, (from, to): &Link) -> bool {
+    pub(crate) fn carries_frames(&self, (from, to): &Link) -> bool {
         self.central_node().is_none_or(|centre| centre == from || centre == to)
     }
 
     /// The links from a node that ever carry frames.
-    pub fn links_from(&self, from: &str) -> Vec<Link> {
+    pub(crate) fn links_from(&self, from: &str) -> Vec<Link> {
         let others = self.plan.nodes.iter().filter(|other| *other != from);
         others.map(|other| (from.to_owned(), other.clone())).filter(|link| self.carries_frames(link)).collect()
     }
 
     /// Whether both ends of a link are alive all this time, and its sender is not paused.
-    pub fn is_link_active(&self, link: &Link, time: Range<u64>) -> bool {
+    pub(crate) fn is_link_active(&self, link: &Link, time: Range<u64>) -> bool {
         let (from, to) = link;
         let is_up = |node: &str| self.victims.death_us(node) >= time.end && !self.is_down(node, time.clone());
         self.carries_frames(link) && is_up(from) && is_up(to) && !self.is_paused(from, time.clone())
@@ -119,7 +119,7 @@ impl Timeline<'_> {
     }
 
     /// Whether two nodes are up throughout `time`, with messages for a partition to block.
-    pub fn has_traffic(&self, time: Range<u64>) -> bool {
+    pub(crate) fn has_traffic(&self, time: Range<u64>) -> bool {
         let up = self.plan.nodes.iter().filter(|node| !self.is_down(node, time.clone()));
         up.take(2).count() == 2 && !self.is_silent(time)
     }
@@ -133,7 +133,7 @@ impl Timeline<'_> {
 
     /// The time until which two nodes that communicate are alive. If all talk only to a central node, that must be one
     /// of them.
-    pub fn communication_end_us(&self) -> u64 {
+    pub(crate) fn communication_end_us(&self) -> u64 {
         let mut deaths: Vec<u64> = self.plan.nodes.iter().map(|node| self.victims.death_us(node)).collect();
         deaths.sort_unstable();
         let second_to_last = deaths.len().checked_sub(2).map_or(0, |at| deaths[at]);

@@ -26,38 +26,38 @@ impl Victims {
     }
 
     /// Records that `node` crashes and restarts, unless it is a victim already.
-    pub fn record_restart(&mut self, node: &str) {
+    pub(crate) fn record_restart(&mut self, node: &str) {
         if !self.has_crashed(node) {
             self.record_death(node, u64::MAX);
         }
     }
 
     /// Records that `node` is killed for good, at `death_us` or later.
-    pub fn record_death(&mut self, node: &str, death_us: u64) {
+    pub(crate) fn record_death(&mut self, node: &str, death_us: u64) {
         self.crashed.push(CrashedNode { node: node.to_owned(), death_us });
     }
 
-    pub fn has_crashed(&self, node: &str) -> bool {
+    pub(crate) fn has_crashed(&self, node: &str) -> bool {
         self.crashed.iter().any(|crashed| crashed.node == node)
     }
 
     /// How much of the model's limit on crashes is used.
-    pub fn crash_count(&self) -> usize {
+    pub(crate) fn crash_count(&self) -> usize {
         self.crashed.len()
     }
 
-    pub fn first_crashed(&self) -> Option<&str> {
+    pub(crate) fn first_crashed(&self) -> Option<&str> {
         Some(&self.crashed.first()?.node)
     }
 
     /// When the plan kills `node` for good at the earliest, us; `u64::MAX` if it never does.
-    pub fn death_us(&self, node: &str) -> u64 {
+    pub(crate) fn death_us(&self, node: &str) -> u64 {
         let crashes = self.crashed.iter().filter(|crashed| crashed.node == node);
         crashes.map(|crashed| crashed.death_us).min().unwrap_or(u64::MAX)
     }
 
     /// The earliest [`Self::death_us`] of any victim. `None` if there are no victims.
-    pub fn first_death_us(&self) -> Option<u64> {
+    pub(crate) fn first_death_us(&self) -> Option<u64> {
         self.crashed.iter().map(|crashed| crashed.death_us).min()
     }
 

@@ -35,7 +35,7 @@ macro_rules! requests {
 
             /// The main request of this request's workload, which is usually its write. It stands for the whole
             /// workload.
-            pub fn principal(self) -> Ask {
+            pub(crate) fn principal(self) -> Ask {
                 match self { $(Ask::$ask => Ask::$main),* }
             }
 
@@ -170,7 +170,7 @@ impl Ask {
     ///
     /// The amounts that a node adds are multiples of the primes of all other nodes, but not of its own. So a wrong sum
     /// shows which adds are missing, even if the outcome of requests to a crashed node is unknown.
-    pub fn delta(self, number: u64, node: usize, nodes: usize) -> i64 {
+    pub(crate) fn delta(self, number: u64, node: usize, nodes: usize) -> i64 {
         let primes = &PRIMES[..nodes.clamp(1, PRIMES.len())];
         let own_index = node % primes.len();
         let others = primes.iter().enumerate().filter(|(index, _)| *index != own_index).map(|(_, prime)| prime);

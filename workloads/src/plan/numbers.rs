@@ -13,7 +13,7 @@ impl Kind {
     ///
     /// # Errors
     /// A sentence about the invalid parameter.
-    pub fn check_numbers(&self) -> Result<(), String> {
+    pub(crate) fn check_numbers(&self) -> Result<(), String> {
         match self {
             Kind::Loss { chance_ppm, .. } | Kind::Duplicate { chance_ppm, .. } => check_chance(*chance_ppm),
             Kind::Reorder { chance_ppm, delay_us, .. } => {
@@ -55,7 +55,7 @@ impl Kind {
 
     /// Gives the fault its simplest form: drop instead of hold, always instead of sometimes, round numbers, and no
     /// shape.
-    pub fn simplify(&mut self) {
+    pub(crate) fn simplify(&mut self) {
         match self {
             Kind::Partition { mode, shape, .. } => {
                 *mode = PartitionMode::Drop;
@@ -128,7 +128,7 @@ fn check_phases<const N: usize>(states: [(&str, u64); N]) -> Result<(), String> 
 ///
 /// # Errors
 /// A sentence, if the time is longer than a year.
-pub fn check_time(time_us: u64) -> Result<(), String> {
+pub(crate) fn check_time(time_us: u64) -> Result<(), String> {
     if time_us > TIME_MAX_US { Err(format!("{time_us} us is longer than a year")) } else { Ok(()) }
 }
 

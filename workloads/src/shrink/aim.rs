@@ -14,7 +14,7 @@ const INPUTS_MAX: u64 = 32;
 const OPERATIONS_MAX: usize = 8;
 
 /// Tries to keep only a single operation, with a crash moved to an earlier input.
-pub fn keep_one_operation(shrinker: &mut Shrinker<'_>) {
+pub(crate) fn keep_one_operation(shrinker: &mut Shrinker<'_>) {
     let messages: Vec<u64> = shrinker.best.operations.iter().map(|operation| operation.number).collect();
     for message in messages.into_iter().rev() {
         if shrinker.best.operations.len() <= 1 || !shrinker.goes_on() {
@@ -27,7 +27,7 @@ pub fn keep_one_operation(shrinker: &mut Shrinker<'_>) {
 }
 
 /// Tries a candidate as it is and, if it is small, with a crash at an earlier input. Returns whether one was accepted.
-pub fn attempt_with_moved_crashes(shrinker: &mut Shrinker<'_>, candidate: Plan) -> bool {
+pub(crate) fn attempt_with_moved_crashes(shrinker: &mut Shrinker<'_>, candidate: Plan) -> bool {
     let is_small = candidate.operations.len() + candidate.rules.len() <= OPERATIONS_MAX;
     shrinker.attempt(candidate.clone()) || is_small && try_earlier_inputs(shrinker, &candidate)
 }

@@ -132,7 +132,7 @@ impl Shrinker<'_> {
     }
 
     /// Accepts a candidate if it is valid and fails under its own seed. Returns whether it was accepted.
-    pub fn attempt_once(&mut self, candidate: Plan) -> bool {
+    pub(crate) fn attempt_once(&mut self, candidate: Plan) -> bool {
         if candidate == self.best || !self.goes_on() || validity::check(&candidate).is_err() {
             return false;
         }

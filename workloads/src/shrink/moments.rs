@@ -18,7 +18,7 @@ pub struct Moments {
 
 /// The plan with fixed times, in three forms. The first one replaces all events, and turns rules into operations. The
 /// second one keeps the triggers that count inputs. The third one keeps the events of all faults.
-pub fn with_fixed_times(plan: &Plan, moments: &Moments) -> Vec<Plan> {
+pub(crate) fn with_fixed_times(plan: &Plan, moments: &Moments) -> Vec<Plan> {
     // Give each operation the time at which it was sent.
     let mut with_timed_requests = plan.clone();
     let sent_at = |message: u64| moments.requests.get(&message).map(|at_us| When::AtUs(*at_us));
@@ -49,7 +49,7 @@ pub fn with_fixed_times(plan: &Plan, moments: &Moments) -> Vec<Plan> {
 
 /// The plan with times in place of its waits for the next event of some kind. If the end of a wait is unknown, it ends
 /// at once.
-pub fn without_waits(plan: &Plan, moments: &Moments) -> Plan {
+pub(crate) fn without_waits(plan: &Plan, moments: &Moments) -> Plan {
     let faults = plan.faults.iter().map(|fault| (&fault.when, moments.faults.get(&fault.id)));
     let requests = plan.operations.iter().map(|operation| (&operation.when, moments.requests.get(&operation.number)));
 

@@ -15,7 +15,7 @@ use crate::plan::{Operation, Plan, Rule};
 const ENTRIES_MAX: usize = 12;
 
 /// Removes pairs of entries that can only go together.
-pub fn remove_pairs(shrinker: &mut Shrinker<'_>) {
+pub(crate) fn remove_pairs(shrinker: &mut Shrinker<'_>) {
     skip_answered_messages(shrinker);
 
     // Try all pairs of indices, from the end of the plan. Two equal indices remove a single entry.
@@ -33,7 +33,7 @@ pub fn remove_pairs(shrinker: &mut Shrinker<'_>) {
 }
 
 /// Removes single entries, including messages that a rule answers.
-pub fn remove_singles(shrinker: &mut Shrinker<'_>) {
+pub(crate) fn remove_singles(shrinker: &mut Shrinker<'_>) {
     skip_answered_messages(shrinker);
     let mut index = entry_count(&shrinker.best);
     while index > 0 {
@@ -78,7 +78,7 @@ fn without_answered_message(plan: &Plan, index: usize) -> Plan {
 }
 
 /// The number of operations, rules and faults.
-pub fn entry_count(plan: &Plan) -> usize {
+pub(crate) fn entry_count(plan: &Plan) -> usize {
     plan.operations.len() + plan.rules.len() + plan.faults.len()
 }
 

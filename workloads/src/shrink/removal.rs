@@ -49,7 +49,7 @@ fn remove_faults(shrinker: &mut Shrinker<'_>) {
 }
 
 /// The plan with only these faults, and those that they wait for.
-pub fn keep_faults(plan: &Plan, faults: &BTreeSet<u32>) -> Plan {
+pub(crate) fn keep_faults(plan: &Plan, faults: &BTreeSet<u32>) -> Plan {
     let mut needed = BTreeSet::new();
     let mut to_visit = Vec::from_iter(faults.iter().copied());
     while let Some(id) = to_visit.pop() {
@@ -135,7 +135,7 @@ fn remove_nodes_from(fault: &mut Fault, removed: &BTreeSet<String>) -> bool {
 }
 
 /// Removes entries that wait for missing ones, until none is left, and the sizes and bodies of missing requests.
-pub fn without_dangling_entries(mut plan: Plan) -> Plan {
+pub(crate) fn without_dangling_entries(mut plan: Plan) -> Plan {
     loop {
         let counts_before = (plan.operations.len(), plan.rules.len(), plan.faults.len());
         let contents = PlanContents::of(&plan);

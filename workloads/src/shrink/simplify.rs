@@ -9,7 +9,7 @@ use crate::plan::{Kind, When, round};
 const ROUND_US: &[u64] = &[1_000_000, 100_000, 10_000, 1_000];
 
 /// Simplifies the remaining entries.
-pub fn simplify(shrinker: &mut Shrinker<'_>) {
+pub(crate) fn simplify(shrinker: &mut Shrinker<'_>) {
     for index in 0..shrinker.best.faults.len() {
         shorten(shrinker, index);
         simplify_fault(shrinker, index);

@@ -16,7 +16,7 @@ const SALT: u64 = 0x4C_45_41_50_53;
 
 /// Tries this many plans with a half, a quarter or an eighth of the operations and faults. Continues from each one that
 /// fails.
-pub fn try_small_subsets(shrinker: &mut Shrinker<'_>, tries: u64) {
+pub(crate) fn try_small_subsets(shrinker: &mut Shrinker<'_>, tries: u64) {
     for nth_try in 0..tries {
         if !shrinker.goes_on() {
             return;
@@ -29,7 +29,7 @@ pub fn try_small_subsets(shrinker: &mut Shrinker<'_>, tries: u64) {
 }
 
 /// Tries this many plans without a few entries. Returns whether one failed.
-pub fn try_large_subsets(shrinker: &mut Shrinker<'_>, tries: u64) -> bool {
+pub(crate) fn try_large_subsets(shrinker: &mut Shrinker<'_>, tries: u64) -> bool {
     let before = entry_count(&shrinker.best);
     for nth_try in 0..tries {
         if !shrinker.goes_on() || entry_count(&shrinker.best) < before {

@@ -8,7 +8,7 @@ use super::removal::without_dangling_entries;
 use crate::plan::{Anchor, Plan, Scene, Seen, When};
 
 /// Removes scenes with their entries, and then the waits of the remaining ones.
-pub fn remove_scenes(shrinker: &mut Shrinker<'_>) {
+pub(crate) fn remove_scenes(shrinker: &mut Shrinker<'_>) {
     thin_out(shrinker.best.scenes.len(), |range| {
         let plan = cut_period(&shrinker.best, period_of_scenes(&shrinker.best, range));
         shrinker.attempt(plan);
@@ -23,13 +23,13 @@ pub fn remove_scenes(shrinker: &mut Shrinker<'_>) {
 }
 
 /// The period that the scenes with these indices cover, us.
-pub fn period_of_scenes(plan: &Plan, scenes: Range<usize>) -> Range<u64> {
+pub(crate) fn period_of_scenes(plan: &Plan, scenes: Range<usize>) -> Range<u64> {
     let begin_us = |at: usize| plan.scenes.get(at).map_or(plan.length_us, |scene| scene.at_us.min(plan.length_us));
     begin_us(scenes.start)..begin_us(scenes.end)
 }
 
 /// The plan with an earlier end, without later entries.
-pub fn ending_at(plan: &Plan, length_us: u64) -> Plan {
+pub(crate) fn ending_at(plan: &Plan, length_us: u64) -> Plan {
     let mut plan = Plan { length_us, ..plan.clone() };
     let in_time = |when: &When| when.earliest_us().is_none_or(|at_us| at_us < length_us);
     plan.operations.retain(|operation| in_time(&operation.when));
@@ -39,12 +39,12 @@ pub fn ending_at(plan: &Plan, length_us: u64) -> Plan {
 }
 
 /// The part of the plan within `time`.
-pub fn keep_period(plan: &Plan, time: Range<u64>) -> Plan {
+pub(crate) fn keep_period(plan: &Plan, time: Range<u64>) -> Plan {
     cut_period(&ending_at(plan, time.end), 0..time.start)
 }
 
 /// The plan without this time and the entries that begin in it. Later ones move up.
-pub fn cut_period(plan: &Plan, time: Range<u64>) -> Plan {
+pub(crate) fn cut_period(plan: &Plan, time: Range<u64>) -> Plan {
     let moved = |at_us: u64| if at_us < time.end { at_us.min(time.start) } else { at_us - (time.end - time.start) };
 
     // Moves a trigger to its new time, and returns whether its entry stays.
@@ -82,7 +82,7 @@ pub fn cut_period(plan: &Plan, time: Range<u64>) -> Plan {
 }
 
 /// Describes a period: `scene 2`, `scenes 2 to 4`, or `1.5 to 4.0 s`.
-pub fn describe_period(plan: &Plan, time: &Range<u64>) -> String {
+pub(crate) fn describe_period(plan: &Plan, time: &Range<u64>) -> String {
     match (plan.scenes_until(time.start), plan.scenes_until(time.end.saturating_sub(1))) {
         (0, _) => format!("{:.1} to {:.1} s", time.start as f64 / 1e6, time.end as f64 / 1e6),
         (first, last) if first == last => format!("scene {first}"),

@@ -25,7 +25,7 @@ impl<'a> DefinedNames<'a> {
         Ok(Self { plan, nodes, messages: messages(plan)?, faults: faults(plan)? })
     }
 
-    pub fn check_node(&self, node: &str, place: Place) -> Result<(), Flaw> {
+    pub(crate) fn check_node(&self, node: &str, place: Place) -> Result<(), Flaw> {
         if self.nodes.contains(node) {
             return Ok(());
         }
@@ -59,7 +59,7 @@ impl<'a> DefinedNames<'a> {
         links.iter().try_for_each(|(from, to)| self.check_link((from, to), place))
     }
 
-    pub fn check_when(&self, when: &When, place: Place) -> Result<(), Flaw> {
+    pub(crate) fn check_when(&self, when: &When, place: Place) -> Result<(), Flaw> {
         match when {
             When::AtUs(at_us) => check_time_limit(*at_us, place),
             When::After(anchor) => self.check_anchor(anchor, place),
@@ -111,7 +111,7 @@ impl<'a> DefinedNames<'a> {
         )))
     }
 
-    pub fn check_fault(&self, fault: &Fault, place: Place) -> Result<(), Flaw> {
+    pub(crate) fn check_fault(&self, fault: &Fault, place: Place) -> Result<(), Flaw> {
         if let Some(for_us) = fault.for_us {
             check_time_limit(for_us, place)?;
         }

@@ -258,14 +258,6 @@ impl Asked {
         }
     }
 
-    /// The element that every node must have after this request, if any.
-    pub fn element(self) -> Option<u64> {
-        match self {
-            Self::Broadcast(element) | Self::Add(element) => Some(element),
-            _ => None,
-        }
-    }
-
     /// The key that the request reads, if it is one of the reads that a system owes after the heal.
     pub fn key_read(self) -> Option<u64> {
         match self {

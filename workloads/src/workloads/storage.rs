@@ -45,7 +45,7 @@ pub(super) enum Access {
 
 impl Access {
     /// Whether the access hides the earlier writes of its key.
-    pub fn replaces(self) -> bool {
+    pub(crate) fn replaces(self) -> bool {
         matches!(self, Self::Overwrite | Self::Delete)
     }
 }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
-use temblor_workloads::draw::{Spot, Stage};
+use temblor_workloads::draw::{ObservedBehaviour, Stage};
 use temblor_workloads::plan::{Behaviour, Call};
 use temblor_workloads::setting::ConnectionKind;
 use temblor_workloads::workloads::RequestEnd;
@@ -108,7 +108,7 @@ pub(crate) struct SeenStep {
 /// The first occurrence of a behaviour in a run. `spot` has where and when that was.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct FirstOccurrence {
-    pub spot: Spot,
+    pub spot: ObservedBehaviour,
     /// The beginning of its scene in the plan, in us; `None` outside all scenes.
     pub scene_us: Option<u64>,
 }
@@ -227,7 +227,7 @@ impl Coverage {
         if let Some(existing) = self.first_occurrences.get_mut(&key) {
             existing.spot.times += times;
         } else if self.first_occurrences.len() < BEHAVIOURS_MAX {
-            let mut spot = Spot::default();
+            let mut spot = ObservedBehaviour::default();
             spot.behaviour.clone_from(&key.1);
             spot.stage = stage;
             spot.node = run.name(nodes.swapped_with(node)).to_owned();
@@ -388,7 +388,7 @@ impl Sequences {
         for (sequence, (at_ns, times)) in &self.occurrences {
             let kinds =
                 sequence.to_be_bytes().into_iter().filter(|at| *at > 0).map(|at| &*self.kinds[usize::from(at) - 1]);
-            let mut spot = Spot::default();
+            let mut spot = ObservedBehaviour::default();
             spot.behaviour = kinds.collect::<Vec<_>>().join(", ");
             spot.after_us = at_ns.saturating_sub(main_phase_ns) / 1_000;
             spot.times = *times;

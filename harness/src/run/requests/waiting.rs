@@ -72,7 +72,7 @@ impl Requests {
                 plan.surroundings.queued_max_us.is_some_and(|limit_us| (cx.run.now_ns - since_ns) / 1_000 > limit_us);
             // An operation that has no share (`parts`) in the workload's steady mix begins something, such as a
             // watcher, and is never dropped.
-            match has_waited_too_long && plan.operations[at].ask.parts() > 0 {
+            match has_waited_too_long && plan.operations[at].ask.weight() > 0 {
                 true => self.waiting.count_dropped(since_ns),
                 false => self.send_operation(at, cx),
             }

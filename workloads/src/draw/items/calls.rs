@@ -303,7 +303,7 @@ fn recorded(recordings: &Recordings) -> Vec<(&Step, RemoteCall, Requests)> {
 impl Script<'_> {
     /// Writes the plan of a recording, or of an item with this fault. Returns the fault's id, and the indices of the
     /// plan's `scenes` (its waits for the system) during which calls count.
-    pub fn add_call_episode(&mut self, fault: Option<Kind>, requests: Requests) -> (Vec<u32>, Range<usize>) {
+    pub(crate) fn add_call_episode(&mut self, fault: Option<Kind>, requests: Requests) -> (Vec<u32>, Range<usize>) {
         let nodes = self.planner.setting.serving_nodes();
         let has_requests = !self.builder.has_no_requests();
         if has_requests && requests == Requests::Later {

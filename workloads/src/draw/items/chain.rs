@@ -58,7 +58,7 @@ impl Situation {
 }
 
 impl<'a> Script<'a> {
-    pub fn chain_position(&self, injection: &Injection) -> ChainPosition {
+    pub(crate) fn chain_position(&self, injection: &Injection) -> ChainPosition {
         let Situation { state, prelude, .. } = self.situation;
         // A node that joins is absent until then, so earlier episodes would lack their victim.
         if !self.allows_chains() || matches!(state, State::FirstStart | State::Joins) {
@@ -100,7 +100,7 @@ impl<'a> Script<'a> {
     }
 
     /// Adds the episodes of these items.
-    pub fn add_episodes(&mut self, items: &'a [Item], round: u32) -> Vec<Episode> {
+    pub(crate) fn add_episodes(&mut self, items: &'a [Item], round: u32) -> Vec<Episode> {
         let mut episodes = Vec::new();
         for (at, item) in items.iter().enumerate() {
             let first_scene = self.builder.plan.scenes.len();

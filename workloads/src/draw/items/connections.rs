@@ -90,7 +90,7 @@ impl ItemPlanner {
 
 impl Script<'_> {
     /// Writes the plan of an item that breaks `connection`.
-    pub fn add_break_episode(&mut self, connection: &Connection, pattern: BreakPattern) -> AddedBreak {
+    pub(crate) fn add_break_episode(&mut self, connection: &Connection, pattern: BreakPattern) -> AddedBreak {
         self.warm_up();
         // A client counts as ready long before it has connected.
         self.wait(connection.connected(), None);

@@ -17,7 +17,7 @@ pub(super) const PAGE_OF_WRITES: u64 = 150;
 
 impl Script<'_> {
     /// Writes the checks that follow the item's fault. `fault` is that fault with its id, or `None` for a recording.
-    pub fn add_ending(&mut self, fault: Option<(&Injection, u32)>) {
+    pub(crate) fn add_ending(&mut self, fault: Option<(&Injection, u32)>) {
         let mode = fault.map(|(injection, _)| &injection.mode);
         let victim = [self.victim.clone()];
         let mut fault_keeping_victim_down = fault.and_then(|(injection, id)| self.wait_out_fault(injection, id));
@@ -168,7 +168,7 @@ impl Script<'_> {
 
     /// Two minorities without the victim: the one that certainly has all writes, and the rest. Both are empty if no
     /// node can be isolated.
-    pub fn minorities_by_freshness(&self) -> (Vec<String>, Vec<String>) {
+    pub(crate) fn minorities_by_freshness(&self) -> (Vec<String>, Vec<String>) {
         let up_to_date = match self.situation.state {
             State::Leaves | State::FirstStart => return Default::default(),
             _ if self.allowed_isolation().is_none() || !self.has_peers() => return Default::default(),

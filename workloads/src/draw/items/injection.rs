@@ -77,7 +77,7 @@ impl FaultMode {
     }
 
     /// Whether the victim may be left with less than it has written.
-    pub fn loses_data(&self) -> bool {
+    pub(crate) fn loses_data(&self) -> bool {
         match self {
             Self::Exact(state) => !matches!(state, CrashState::AtCall { crash: Crash::Kill, .. }),
             _ => matches!(self, Self::PowerLoss | Self::PartialLoss | Self::Blackout),
@@ -96,18 +96,18 @@ impl Injection {
     }
 
     /// Whether the fault comes at the end of the situation, rather than at a step.
-    pub fn is_at_end(&self) -> bool {
+    pub(crate) fn is_at_end(&self) -> bool {
         self.step.is_none() && self.ends_situation()
     }
 
     /// Whether this is a crash before the last of several writes to a file.
-    pub fn precedes_last_write(&self) -> bool {
+    pub(crate) fn precedes_last_write(&self) -> bool {
         let is_last = self.nth > 1 && self.step.as_ref().is_some_and(|step| step.times == self.nth);
         is_last && self.mode == FaultMode::CrashBefore && self.call() == Some(Call::Write)
     }
 
     /// Whether the situation is over once the fault has struck.
-    pub fn ends_situation(&self) -> bool {
+    pub(crate) fn ends_situation(&self) -> bool {
         !matches!(self.mode, FaultMode::Action(_))
     }
 
@@ -133,7 +133,7 @@ impl Injection {
 
 impl Script<'_> {
     /// The fault with which the user permits this injection, if there is one.
-    pub fn allowed_fault_for(&self, injection: &Injection) -> Option<AllowedFault> {
+    pub(crate) fn allowed_fault_for(&self, injection: &Injection) -> Option<AllowedFault> {
         let call = injection.call();
         let is_first_occurrence = injection.nth == 1;
         let is_first_start = self.situation.state == State::FirstStart;
@@ -169,7 +169,7 @@ impl Script<'_> {
     }
 
     /// How long a stall or a cut lasts: beyond an election and a lease, if there are any, us.
-    pub fn outage_us(&self) -> u64 {
+    pub(crate) fn outage_us(&self) -> u64 {
         let setting = self.builder.setting;
         let lease_ms = if setting.main_request == Ask::Acquire { setting.lease_ms.unwrap_or(LEASE_MS) } else { 0 };
         self.builder
@@ -178,7 +178,7 @@ impl Script<'_> {
     }
 
     /// Adds a fault that waits for its step, before the situation begins. Returns its id.
-    pub fn arm(&mut self, injection: &Injection) -> Option<u32> {
+    pub(crate) fn arm(&mut self, injection: &Injection) -> Option<u32> {
         let (FaultMode::Action(name), node) = (&injection.mode, self.victim.clone()) else {
             return injection.step.is_some().then(|| self.inject(injection));
         };

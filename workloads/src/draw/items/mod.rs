@@ -212,11 +212,6 @@ impl Item {
             _ => false,
         }
     }
-
-    /// Whether one plan can try both items, in either order.
-    pub fn combines_with(&self, other: &Self) -> bool {
-        self.role() == other.role() && [self, other].iter().all(|item| item.position == ChainPosition::Anywhere)
-    }
 }
 
 impl ItemPlanner {
@@ -259,14 +254,6 @@ impl ItemPlanner {
     /// Whether neither requests nor tests make any load, so that the programs have to make their own.
     fn has_no_client_load(&self) -> bool {
         !self.has_tests && super::has_no_requests(self.workload, &self.setting)
-    }
-
-    /// Whether an item is a recording that every search should make early. On a single node, any prelude is long for
-    /// its run.
-    pub fn records_early(&self, item: &Item) -> bool {
-        let prelude = item.victim_situation.prelude;
-        let is_short = if self.setting.nodes.len() > 1 { prelude.is_short() } else { prelude.writes == 0 };
-        matches!(item.task, Task::Record) && is_short
     }
 
     /// The plan for one item, or for a chain of items of one role. `None` if the model does not allow it. `round`

@@ -27,7 +27,7 @@ const FOR_EVER_US: u64 = 3_600_000_000;
 // The builder's setting is that of the victim's role. `planner.setting` describes the whole system.
 impl Script<'_> {
     /// Whether the system, with the faults that the user allows, can have the situation.
-    pub fn is_possible(&self) -> bool {
+    pub(crate) fn is_possible(&self) -> bool {
         let Situation { state, prelude, .. } = self.situation;
         let node_count = self.nodes().len();
         let has_leader = self.builder.setting.leader;
@@ -72,7 +72,7 @@ impl Script<'_> {
     }
 
     /// Whether the nodes of the victim's role may depend on each other, unlike the clients of a server.
-    pub fn has_peers(&self) -> bool {
+    pub(crate) fn has_peers(&self) -> bool {
         let setting = &self.planner.setting;
         let role = &setting.roles[self.situation.role];
         !self.planner.is_client_role(self.situation.role) || setting.roles_communicate(role, role)
@@ -80,34 +80,34 @@ impl Script<'_> {
 
     /// Whether the other nodes have to serve while the first one is isolated. Only the main role (0) can have a fixed
     /// primary, without which nothing is served.
-    pub fn has_failover(&self) -> bool {
+    pub(crate) fn has_failover(&self) -> bool {
         self.situation.role > 0 || !self.planner.setting.fixed_primary
     }
 
     /// The largest minority that has neither the first node nor the last one.
-    pub fn minority(&self) -> Vec<String> {
+    pub(crate) fn minority(&self) -> Vec<String> {
         self.nodes().iter().skip(1).take((self.nodes().len() - 1) / 2).cloned().collect()
     }
 
     /// A minority with the first node. It is as large as [`Self::minority`], and disjoint from it.
-    pub fn first_minority(&self) -> Vec<String> {
+    pub(crate) fn first_minority(&self) -> Vec<String> {
         let minority = self.minority();
         self.nodes().iter().filter(|node| !minority.contains(node)).take(minority.len()).cloned().collect()
     }
 
     /// A trigger for the victim's next `event`.
-    pub fn at_victim_event(&self, event: &str) -> When {
+    pub(crate) fn at_victim_event(&self, event: &str) -> When {
         next_event(event, Some(&self.victim), self.now_us..self.now_us + FOR_EVER_US)
     }
 
     /// The trigger from which the victim's disk calls are counted.
-    pub fn call_counting_trigger(&self) -> When {
+    pub(crate) fn call_counting_trigger(&self) -> When {
         if self.counts_from_start { self.at_victim_event(STARTS) } else { self.now() }
     }
 
     /// Writes the plan of a recording, or of this fault. Returns the ids of the faults that must take effect for the
     /// run to count, and the positions of the situation's scenes.
-    pub fn add_situation_with_fault(&mut self, injection: Option<&Injection>) -> (Vec<u32>, Range<usize>) {
+    pub(crate) fn add_situation_with_fault(&mut self, injection: Option<&Injection>) -> (Vec<u32>, Range<usize>) {
         let fault_keeping_victim_down = self.prepare();
 
         // If the victim is isolated by a kill, its situation begins with a start too.
@@ -148,7 +148,7 @@ impl Script<'_> {
     }
 
     /// Waits for the system, and gives it some data.
-    pub fn warm_up(&mut self) {
+    pub(crate) fn warm_up(&mut self) {
         if self.situation.state == State::FirstStart {
             self.wait_until_it_works();
         } else {

@@ -103,12 +103,12 @@ impl<'a> Script<'a> {
     }
 
     /// A script that only answers what is possible in a situation. It writes no plan, so it needs no round or seed.
-    pub fn for_queries(planner: &'a ItemPlanner, situation: &'a Situation) -> Self {
+    pub(crate) fn for_queries(planner: &'a ItemPlanner, situation: &'a Situation) -> Self {
         Self::new(planner, situation, 0, 0)
     }
 
     /// Begins the episode with this number. It has the same requests wherever it stands, apart from their keys.
-    pub fn begin_episode(&mut self, situation: &'a Situation, number: usize) {
+    pub(crate) fn begin_episode(&mut self, situation: &'a Situation, number: usize) {
         self.situation = situation;
         self.victim = situation.victim(self.nodes());
         self.episode = number;
@@ -119,7 +119,7 @@ impl<'a> Script<'a> {
     }
 
     /// The first of these faults that the user allows for this role, without an aim if possible.
-    pub fn first_allowed(&self, names: &[&str]) -> Option<AllowedFault> {
+    pub(crate) fn first_allowed(&self, names: &[&str]) -> Option<AllowedFault> {
         names.iter().find_map(|name| {
             let allowed_faults = self.builder.allowed_faults.iter().filter(|allowed| allowed.fault.name == *name);
             allowed_faults.min_by_key(|allowed| allowed.aim.is_some()).cloned()
@@ -127,23 +127,23 @@ impl<'a> Script<'a> {
     }
 
     /// The fault that permits a plain crash with a restart.
-    pub fn allowed_crash(&self) -> Option<AllowedFault> {
+    pub(crate) fn allowed_crash(&self) -> Option<AllowedFault> {
         if self.builder.setting.nodes_restart() { self.first_allowed(&["kill", "restart"]) } else { None }
     }
 
     /// The fault that permits a crash at an I/O call. A kill may come at any moment, so it does too, unless it is aimed
     /// at a single process.
-    pub fn allowed_crash_at_call(&self) -> Option<AllowedFault> {
+    pub(crate) fn allowed_crash_at_call(&self) -> Option<AllowedFault> {
         let is_of_node = |allowed: &AllowedFault| allowed.aim.as_ref().is_none_or(|aim| aim.process.is_none());
         self.first_allowed(&["crash-at-io"]).or_else(|| self.allowed_crash().filter(is_of_node))
     }
 
-    pub fn allowed_power_failure(&self) -> Option<AllowedFault> {
+    pub(crate) fn allowed_power_failure(&self) -> Option<AllowedFault> {
         self.first_allowed(&["power-failure", "lose-unsynced"])
     }
 
     /// The fault that isolates a node from its peers.
-    pub fn allowed_isolation(&self) -> Option<AllowedFault> {
+    pub(crate) fn allowed_isolation(&self) -> Option<AllowedFault> {
         // A partition is of no use if it is limited to the links with another role.
         if let Some(partition) = self.first_allowed(&["partition"])
             && partition.aim.as_ref().is_none_or(|aim| aim.peer.as_ref().is_none_or(|peer| *peer == aim.role))
@@ -160,19 +160,19 @@ impl<'a> Script<'a> {
     }
 
     /// The nodes that are not isolated.
-    pub fn connected_nodes(&self) -> Vec<String> {
+    pub(crate) fn connected_nodes(&self) -> Vec<String> {
         let is_connected = |node: &&String| self.isolations.iter().all(|isolation| !isolation.nodes.contains(node));
         self.nodes().iter().filter(is_connected).cloned().collect()
     }
 
     /// The nodes that are not isolated, except the victim.
-    pub fn connected_peers(&self) -> Vec<String> {
+    pub(crate) fn connected_peers(&self) -> Vec<String> {
         self.connected_nodes().into_iter().filter(|node| *node != self.victim).collect()
     }
 
     /// The nodes from which `near` is cut off: those of the peer role in the user's aim, or else its own peers and all
     /// servers. Clients keep their links to a server if possible, so that they see what it does alone.
-    pub fn far_ends(&self, allowed: &AllowedFault, near: &[String]) -> Vec<String> {
+    pub(crate) fn far_ends(&self, allowed: &AllowedFault, near: &[String]) -> Vec<String> {
         let system = &self.planner.setting;
         let own_role = &system.roles[self.situation.role];
         let nodes_of = |roles: &[&RoleSetting]| {
@@ -236,7 +236,7 @@ impl<'a> Script<'a> {
     }
 
     /// Isolates just these nodes, and lets all others come back.
-    pub fn isolate_only(&mut self, nodes: &[String]) {
+    pub(crate) fn isolate_only(&mut self, nodes: &[String]) {
         let (remaining, healed): (Vec<_>, Vec<_>) = std::mem::take(&mut self.isolations)
             .into_iter()
             .partition(|isolation| isolation.nodes.iter().all(|node| nodes.contains(node)));
@@ -274,7 +274,7 @@ impl<'a> Script<'a> {
     }
 
     /// Runs an action on a node.
-    pub fn add_action(&mut self, name: &str, node: &str) -> u32 {
+    pub(crate) fn add_action(&mut self, name: &str, node: &str) -> u32 {
         self.add_fault(self.now(), None, Kind::Action { name: name.to_owned(), node: node.to_owned(), peer: None })
     }
 
@@ -296,12 +296,12 @@ impl<'a> Script<'a> {
     }
 
     /// Waits until the whole system works, for at most `settle_us`.
-    pub fn wait_until_it_works(&mut self) {
+    pub(crate) fn wait_until_it_works(&mut self) {
         self.wait_for_service(None);
     }
 
     /// Waits until the whole system works. The first node's name then stands for whichever node leads.
-    pub fn wait_and_look_up_leader(&mut self) {
+    pub(crate) fn wait_and_look_up_leader(&mut self) {
         let leader = if self.builder.setting.leader { self.nodes().first().cloned() } else { None };
         self.wait_for_service(leader);
     }
@@ -339,7 +339,7 @@ impl<'a> Script<'a> {
     }
 
     /// Those of `nodes` that serve clients or, if none does, all nodes that do.
-    pub fn serving_among(&self, nodes: &[String]) -> Vec<String> {
+    pub(crate) fn serving_among(&self, nodes: &[String]) -> Vec<String> {
         let serving = self.planner.setting.serving_nodes();
         let own_serving = Vec::from_iter(nodes.iter().filter(|node| serving.contains(node)).cloned());
         if own_serving.is_empty() { serving } else { own_serving }

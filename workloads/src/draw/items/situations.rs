@@ -66,7 +66,7 @@ impl Situation {
     }
 
     /// Whether the victim leads at the beginning.
-    pub fn starts_as_leader(&self) -> bool {
+    pub(crate) fn starts_as_leader(&self) -> bool {
         matches!(
             &self.state,
             State::Leads | State::IsDeposed | State::FirstStart | State::Acts(Action { on: Role::Leader, .. })
@@ -79,23 +79,23 @@ impl Situation {
     }
 
     /// Whether the situation begins with a start of the victim.
-    pub fn is_start(&self) -> bool {
+    pub(crate) fn is_start(&self) -> bool {
         matches!(self.state, State::Recovers | State::Joins | State::FirstStart)
     }
 
     /// Whether the victim starts or runs an action, which random plans seldom interrupt.
-    pub fn is_rare_work(&self) -> bool {
+    pub(crate) fn is_rare_work(&self) -> bool {
         self.is_start() || matches!(self.state, State::Acts(_))
     }
 
     /// Whether the victim's files may be damaged afterwards. A majority without it has to have every write.
-    pub fn allows_damage(&self) -> bool {
+    pub(crate) fn allows_damage(&self) -> bool {
         let is_needed = matches!(self.state, State::BacksUp | State::IsElected | State::Votes | State::IsNeeded);
         !is_needed && !self.prelude.peer_lags && !matches!(self.state, State::Leaves | State::FirstStart)
     }
 
     /// An event that the victim must show to prove that it reached the situation.
-    pub fn proof(&self) -> Option<&'static str> {
+    pub(crate) fn proof(&self) -> Option<&'static str> {
         (self.state == State::IsElected).then_some(LEADER)
     }
 

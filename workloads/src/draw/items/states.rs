@@ -153,7 +153,7 @@ impl ItemPlanner {
 }
 
 impl Script<'_> {
-    pub fn allowed_fault_for_state(&self, state: &CrashState) -> Option<AllowedFault> {
+    pub(crate) fn allowed_fault_for_state(&self, state: &CrashState) -> Option<AllowedFault> {
         match state {
             _ if !self.planner.has_disks => None,
             CrashState::AtCall { crash: Crash::Kill, .. } => self.allowed_crash_at_call(),
@@ -167,7 +167,7 @@ impl Script<'_> {
     }
 
     /// Adds the fault of a state, and returns its id.
-    pub fn inject_state(&mut self, state: &CrashState, allowed: AllowedFault) -> u32 {
+    pub(crate) fn inject_state(&mut self, state: &CrashState, allowed: AllowedFault) -> u32 {
         let kind = state.fault(&self.victim, self.round);
         match state {
             CrashState::AtCall { .. } => self.add_fault(self.call_counting_trigger(), allowed.aim, kind),

@@ -16,7 +16,7 @@ use crate::plan::{Condition, Direction, Kind, PartitionMode};
 
 impl Script<'_> {
     /// Where a plain fault may stand in a chain. One that uses up what the model allows needs a plan of its own.
-    pub fn sweep_position(&self, AllowedFault { fault, .. }: &AllowedFault) -> ChainPosition {
+    pub(crate) fn sweep_position(&self, AllowedFault { fault, .. }: &AllowedFault) -> ChainPosition {
         let is_disk_error = ["read-error", "fsync-error", "disk-full"].contains(&fault.name);
         let uses_up_crash_limit = (fault.is_crash() || is_disk_error)
             && (self.builder.limits_crashes() || !self.builder.setting.nodes_restart());
@@ -30,7 +30,7 @@ impl Script<'_> {
     }
 
     /// Writes the episode of the fault at this index in `allowed_faults`, and returns its id.
-    pub fn add_sweep_episode(&mut self, fault_index: usize) -> u32 {
+    pub(crate) fn add_sweep_episode(&mut self, fault_index: usize) -> u32 {
         self.builder.rng = Generator::new(mix(self.builder.plan.seed, &[self.episode as u64]));
         self.warm_up();
         let id = self.add_sweep_fault(&self.planner.allowed_faults[fault_index]);

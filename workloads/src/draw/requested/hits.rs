@@ -16,7 +16,7 @@ const PAUSE_VISIBLE_US: u64 = 200_000;
 
 impl Timeline<'_> {
     /// Whether a fault is certain to find its nodes alive. A link fault also needs requests that can be steered to it.
-    pub fn is_certain_to_hit(&self, fault: &Fault) -> bool {
+    pub(crate) fn is_certain_to_hit(&self, fault: &Fault) -> bool {
         let When::AtUs(begin_us) = fault.when else { return false };
         if begin_us > 0 && self.setting.decides_one_value() && !fault.fault.links().is_empty() {
             // Nodes that agree on a single value may have fallen silent by then.
@@ -74,7 +74,7 @@ impl Timeline<'_> {
     }
 
     /// Whether a sender has a link on which the fault `name` can act during `time`.
-    pub fn has_free_link(&self, from: &str, time: Range<u64>, name: &str) -> bool {
+    pub(crate) fn has_free_link(&self, from: &str, time: Range<u64>, name: &str) -> bool {
         // A connection that is reset need not carry anything.
         let may_be_cut = name == "reset-connections";
         self.links_from(from)
@@ -84,7 +84,7 @@ impl Timeline<'_> {
 
     /// Whether `fault` keeps a node down or paused during `time`, or cuts a link. Kills for good don't count, since
     /// they can't be undone.
-    pub fn disturbs(&self, fault: &Fault, time: Range<u64>) -> bool {
+    pub(crate) fn disturbs(&self, fault: &Fault, time: Range<u64>) -> bool {
         match &fault.fault {
             kind if kind.is_crash() => {
                 let mut nodes_hit =
@@ -98,7 +98,7 @@ impl Timeline<'_> {
 
     /// The ids of the faults that have to stay: for each requested name the last one that is certain to hit, and those
     /// that a request waits for.
-    pub fn required_faults(&self) -> BTreeSet<u32> {
+    pub(crate) fn required_faults(&self) -> BTreeSet<u32> {
         let best_match = |name: &String| {
             let matching = || self.plan.faults.iter().rev().filter(|fault| matches_request(name, &fault.fault));
             matching().find(|fault| self.is_certain_to_hit(fault)).or_else(|| matching().next())

@@ -21,7 +21,7 @@ pub(in crate::draw) struct DeferredChanges {
 impl DeferredChanges {
     /// Removes the requests in the periods that scenes want quiet. Those without a weight in the workload's
     /// mix stay, such as the start of a watcher.
-    pub fn empty_quiet_times(&mut self, plan: &mut Plan) {
+    pub(crate) fn empty_quiet_times(&mut self, plan: &mut Plan) {
         let quiet = std::mem::take(&mut self.quiet_times);
         let is_quiet = |when: &When| matches!(when, When::AtUs(at_us) if quiet.iter().any(|time| time.contains(at_us)));
         plan.operations.retain(|operation| operation.ask.weight() == 0 || !is_quiet(&operation.when));
@@ -38,7 +38,7 @@ impl DeferredChanges {
     }
 
     /// Aims each fault that damages data at the file that its scene chose.
-    pub fn aim_at_files(&mut self, plan: &mut Plan) {
+    pub(crate) fn aim_at_files(&mut self, plan: &mut Plan) {
         for fault in &mut plan.faults {
             if let Some(file) = self.files.remove(&fault.id) {
                 fault.on.get_or_insert_with(Aim::without_role).file = Some(file);

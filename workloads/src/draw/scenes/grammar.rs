@@ -252,17 +252,17 @@ impl SceneSpec {
         self.choices.contains(&choice)
     }
 
-    pub fn is_any(&self, choices: &[SceneChoice]) -> bool {
+    pub(crate) fn is_any(&self, choices: &[SceneChoice]) -> bool {
         choices.iter().any(|choice| self.is(*choice))
     }
 
     /// The situation in which the main fault comes.
-    pub fn situation(&self) -> SceneChoice {
+    pub(crate) fn situation(&self) -> SceneChoice {
         self.choices[InService.axis()]
     }
 
     /// What the main fault waits for.
-    pub fn trigger(&self) -> SceneChoice {
+    pub(crate) fn trigger(&self) -> SceneChoice {
         self.choices[AtFixedTime.axis()]
     }
 
@@ -284,12 +284,12 @@ impl SceneSpec {
 
 impl SceneChoice {
     /// The index of the choice's axis.
-    pub fn axis(self) -> usize {
+    pub(crate) fn axis(self) -> usize {
         AXES.iter().position(|axis| axis.iter().any(|(choice, _)| *choice == self)).expect("each value has an axis")
     }
 
     /// The choice's weight in a scene with this main fault. `usual` is its weight in [`AXES`].
-    pub fn odds(self, usual: u32, fault: &FaultEntry) -> u32 {
+    pub(crate) fn odds(self, usual: u32, fault: &FaultEntry) -> u32 {
         let factors = AFFINITIES.iter().filter(|(traits, choice, _)| *choice == self && fault.has(*traits));
         factors.fold(usual, |odds, (_, _, factor)| odds * factor)
     }

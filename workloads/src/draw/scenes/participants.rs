@@ -30,7 +30,7 @@ pub(super) struct Participants {
 
 impl Participants {
     /// The nodes at the other end of the links of `node`, which is any node of the scene.
-    pub fn link_peers_of(&self, node: &str) -> Vec<String> {
+    pub(crate) fn link_peers_of(&self, node: &str) -> Vec<String> {
         let mut link_peers = self.link_peers.clone();
         if self.link_peers.iter().any(|other| other == node) {
             link_peers.push(self.focus.clone());
@@ -40,12 +40,12 @@ impl Participants {
     }
 
     /// Whether all links of the focus lead to other roles.
-    pub fn is_between_roles(&self) -> bool {
+    pub(crate) fn is_between_roles(&self) -> bool {
         !self.link_peers.is_empty() && self.link_peers.iter().all(|node| !self.peers.contains(node))
     }
 
     /// Whether the links of the focus are exactly those within its role.
-    pub fn is_within_role(&self) -> bool {
+    pub(crate) fn is_within_role(&self) -> bool {
         self.link_peers.len() == self.peers.len() && self.link_peers.iter().all(|node| self.peers.contains(node))
     }
 }

@@ -40,7 +40,7 @@ impl Swarm {
 
     /// The factor for the weight of a choice. It is neutral for the first choice of each axis, which suits any system,
     /// and for the usual target and length, `Leader` and `Long`.
-    pub fn factor(&self, choice: SceneChoice) -> u32 {
+    pub(crate) fn factor(&self, choice: SceneChoice) -> u32 {
         let axis = AXES[choice.axis()];
         let is_usual = axis[0].0 == choice || matches!(choice, SceneChoice::Leader | SceneChoice::Long);
         if is_usual { 2 } else { FACTORS[(mix(self.seed, &[choice as u64]) % FACTORS.len() as u64) as usize] }

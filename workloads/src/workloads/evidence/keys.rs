@@ -59,7 +59,7 @@ pub(super) struct Keys {
 }
 
 impl KeyState {
-    pub fn may_have_data(&self) -> bool {
+    pub(crate) fn may_have_data(&self) -> bool {
         self.has_data || self.open_writes > 0
     }
 }
@@ -83,7 +83,7 @@ impl Keys {
     }
 
     /// Whether the key has data from before the latest disruption, and has not been read since.
-    pub fn is_unread(&self, key: StoredKey) -> bool {
+    pub(crate) fn is_unread(&self, key: StoredKey) -> bool {
         self.states.get(&key).is_some_and(|state| {
             state.may_have_data()
                 && state.first_write <= self.last_before_disruption
@@ -112,7 +112,7 @@ impl Keys {
     }
 
     /// Retires a key, if a substitute can take its place.
-    pub fn retire(&mut self, key: StoredKey) {
+    pub(crate) fn retire(&mut self, key: StoredKey) {
         if self.retired_count < self.substitutes_max && usize::from(u8::MAX - self.newest(key.0)) > IN_USE_MIN {
             self.retired_count += 1;
             self.state(key).is_retired = true;
@@ -133,7 +133,7 @@ impl Keys {
 
     /// The generations of a key of the plan that should be read after a disruption: the two that were written last
     /// before it, and the oldest one in use, to which writes return once it has been read.
-    pub fn keys_to_read(&self, key: u64) -> Vec<StoredKey> {
+    pub(crate) fn keys_to_read(&self, key: u64) -> Vec<StoredKey> {
         let mut written_before = Vec::from_iter(self.generations(key));
         written_before.retain(|(_, state)| state.may_have_data() && state.last_write <= self.last_before_disruption);
         written_before.sort_by_key(|(_, state)| std::cmp::Reverse(state.last_write));

@@ -61,7 +61,7 @@ impl Script<'_> {
 
     /// Makes `count` writes as fast as these nodes serve them. A system that batches them needs fewer syncs and
     /// packets.
-    pub fn write_in_burst(&mut self, nodes: &[String], count: u64) {
+    pub(crate) fn write_in_burst(&mut self, nodes: &[String], count: u64) {
         let begin_us = self.now_us;
         let first = self.builder.plan.operations.len();
         self.send(nodes, count, None, RequestMix::WritesOnly);
@@ -78,7 +78,7 @@ impl Script<'_> {
 
     /// Sends each further kind of request in the workload's mix to two nodes. A property is checked only if the history
     /// has its requests.
-    pub fn send_each_kind(&mut self) {
+    pub(crate) fn send_each_kind(&mut self) {
         let setting = self.builder.setting;
         if setting.main_request == Ask::Broadcast {
             return;
@@ -102,7 +102,7 @@ impl Script<'_> {
     }
 
     /// Sends `count` writes for the keys that are in use.
-    pub fn overwrite(&mut self, nodes: &[String], count: u64) {
+    pub(crate) fn overwrite(&mut self, nodes: &[String], count: u64) {
         let next_key = std::mem::replace(&mut self.next_key, self.first_key);
         self.send(nodes, count, None, RequestMix::WritesOnly);
         self.next_key = self.next_key.max(next_key);
@@ -119,7 +119,7 @@ impl Script<'_> {
     }
 
     /// Makes clients of all nodes but the victim take locks, and renew them until all faults end.
-    pub fn hold_locks(&mut self) {
+    pub(crate) fn hold_locks(&mut self) {
         if !self.has_leases() {
             return;
         }
@@ -140,7 +140,7 @@ impl Script<'_> {
     }
 
     /// Makes other clients ask for the locks of [`Self::hold_locks`], during half a lease.
-    pub fn contend_for_locks(&mut self) {
+    pub(crate) fn contend_for_locks(&mut self) {
         if !self.has_leases() {
             return;
         }
