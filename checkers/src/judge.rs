@@ -307,7 +307,7 @@ impl Judge {
             self.header.is_none() && self.counts.deliveries == 0 && !self.promises.contains_key("no-creation");
         self.counts.cut_short = self.close.is_none() && !needs_no_drained_line || tail == Tail::Torn;
         self.counts.indeterminate = self.counts.invoked.saturating_sub(self.counts.acknowledged + self.counts.failed);
-        self.counts.bites = self.ledger.faults.effects.by_class.clone();
+        self.counts.hits = self.ledger.faults.effects.by_class.clone();
 
         findings::collect(self, &processes, names)
     }

@@ -283,7 +283,8 @@ pub struct Counts {
     /// Deliveries reported by nodes.
     pub deliveries: u64,
     /// Faults that had an effect, by name, in alphabetical order.
-    pub bites: BTreeMap<String, u64>,
+    #[serde(rename = "bites")]
+    pub hits: BTreeMap<String, u64>,
     /// How long the service took to recover, by the fault's name.
     #[serde(default)]
     pub recoveries: BTreeMap<String, Recoveries>,

@@ -29,8 +29,8 @@ fn history(lines: &[&str]) -> Vec<Value> {
                 (json!(2), kind, "test", json!({ "node": "n2", "name": "load", "when": "during", "judges": false }))
             }
             ["exit", node] => (json!(node), "info", "exit", json!({ "status": "signal 9" })),
-            ["start", node, life] => {
-                (json!(node), "info", "start", json!({ "incarnation": life.parse::<u32>().unwrap() }))
+            ["start", node, incarnation] => {
+                (json!(node), "info", "start", json!({ "incarnation": incarnation.parse::<u32>().unwrap() }))
             }
             [kind, "left-out", id, _] => {
                 (json!("nemesis"), kind, "partition", json!({ "id": id.parse::<u64>().unwrap(), "shape": "for-good" }))

@@ -330,7 +330,7 @@ fn compose_sees_only_the_variables_that_are_passed() {
 }
 
 #[apply(trial!)]
-fn the_life_of_a_container_becomes_keys_of_its_process() {
+fn the_incarnation_of_a_container_becomes_keys_of_its_process() {
     let check = json!({ "test": ["CMD-SHELL", "ping"], "interval": "1m0.5s", "timeout": "250ms", "retries": 7 });
     let roles = &translated(&json!({
         "a": { "image": "a", "restart": "on-failure:3", "init": true, "tmpfs": ["/tmp:size=1m"], "healthcheck": check },

@@ -73,7 +73,7 @@ fn disturbances() -> Vec<(&'static str, Value)> {
 }
 
 /// How often a fault of links bit in all, by its own evidence.
-fn bites(op: &Value) -> u64 {
+fn hits(op: &Value) -> u64 {
     let keys = if op["f"] == "reset-connections" { ["closed"].as_slice() } else { &["blocked", "bites"] };
     let counted = keys.iter().filter_map(|key| op["value"][*key].as_array()).flatten();
     counted.filter_map(|link| link[2].as_u64()).sum()
@@ -91,12 +91,12 @@ fn each(judge: impl Fn(&'static str, Value) + Sync) {
 }
 
 #[apply(trial!)]
-fn every_fault_of_links_bites_on_each_of_its_links_and_proves_it() {
+fn every_fault_of_links_hits_on_each_of_its_links_and_proves_it() {
     each(|name, fault| {
         let (code, history) = run("eager", std::slice::from_ref(&fault));
         let told = last_op(&history, 1);
         assert_eq!((told["f"].as_str(), told["type"].as_str()), (Some(name), Some("ok")), "{told}");
-        assert!(bites(told) >= 2, "{told}");
+        assert!(hits(told) >= 2, "{told}");
         if name == "half-open" {
             assert_eq!(told["value"]["closed"], json!([["n1", "n2", 1], ["n1", "n3", 1]]), "{told}");
         }
@@ -108,7 +108,7 @@ fn every_fault_of_links_bites_on_each_of_its_links_and_proves_it() {
 }
 
 #[apply(trial!)]
-fn every_fault_of_links_bites_beside_another_on_the_same_links() {
+fn every_fault_of_links_hits_beside_another_on_the_same_links() {
     let late = json!({ "delay": { "delay_us": 2_000, "links": links() } });
     each(|_, fault| {
         let (code, history) = run("eager", &[fault.clone(), late.clone()]);
@@ -130,7 +130,7 @@ fn a_fault_on_a_link_that_carries_nothing_is_info_and_the_run_is_inconclusive() 
         fault[name][key] = idle.clone();
         let (code, history) = run_in(&Temblor::new(), "best-effort", std::slice::from_ref(&fault));
         let told = last_op(&history, 1);
-        assert_eq!((told["type"].as_str(), bites(told)), (Some("info"), 0), "{told}");
+        assert_eq!((told["type"].as_str(), hits(told)), (Some("info"), 0), "{told}");
         assert_eq!(code, Some(3), "{fault}");
     });
 }

@@ -47,7 +47,7 @@ fn ops_of<'h>(history: &'h [Value], f: &str, kind: &str) -> Vec<&'h Value> {
 }
 
 /// How many lives each node has begun.
-fn lives(history: &[Value]) -> Vec<usize> {
+fn incarnations(history: &[Value]) -> Vec<usize> {
     let of = |node: &str| history.iter().filter(|op| op["process"] == node && op["f"] == "start").count();
     ["n1", "n2", "n3"].map(of).to_vec()
 }
@@ -68,7 +68,7 @@ fn whoever_was_killed_comes_back_and_nothing_is_lost() {
         for executor in EXECUTORS {
             let (code, history, _) = run(executor, &fault, for_us);
             assert_eq!(code, Some(0), "{name} in {executor}");
-            assert_eq!(lives(&history), expected, "{name} in {executor}");
+            assert_eq!(incarnations(&history), expected, "{name} in {executor}");
             assert_eq!(ops_of(&history, "kill", "ok").len(), kills, "{name} in {executor}");
             let concluded = ops_of(&history, &name, "ok").iter().any(|value| value["id"] == 1);
             assert!(concluded, "{name} in {executor}");
@@ -85,7 +85,7 @@ fn a_node_that_crashes_while_it_recovers_recovers_all_the_same() {
     let fault = json!({ "crash-during-recovery": { "node": "n2", "down_us": 10_000, "up_us": 200 } });
     for executor in EXECUTORS {
         let (code, history, _) = run(executor, &fault, None);
-        assert_eq!((code, lives(&history)), (Some(0), vec![1, 3, 1]), "{executor}");
+        assert_eq!((code, incarnations(&history)), (Some(0), vec![1, 3, 1]), "{executor}");
         let told = ops_of(&history, "crash-during-recovery", "ok");
         assert_eq!((&told[0]["kills"], &told[0]["starts"]), (&json!(2), &json!(2)), "{executor}");
     }
@@ -127,7 +127,7 @@ fn who_syncs_whatever_it_writes_loses_what_it_is_just_writing() {
     let has_written = |_, history: &[Value]| waited_us(history) < wait_us;
     for executor in EXECUTORS {
         let (code, history, temblor) = run_until(executor, &fault, Some(150_000), has_written);
-        assert_eq!((lives(&history), &loss(&history)["kills"]), (vec![1, 2, 1], &json!(1)), "{executor}");
+        assert_eq!((incarnations(&history), &loss(&history)["kills"]), (vec![1, 2, 1], &json!(1)), "{executor}");
         let waited_us = waited_us(&history);
         assert!(waited_us < wait_us, "{executor}: it wrote, and was killed after {waited_us} us");
         // On a real machine the sync may be faster than the signal; then nothing was lost, and that is said.

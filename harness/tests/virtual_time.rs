@@ -184,7 +184,7 @@ fn what_a_pause_lets_go_at_once_is_no_spinning() {
 }
 
 #[apply(trial!)]
-fn a_life_is_not_blamed_for_what_an_earlier_one_left_unanswered() {
+fn an_incarnation_is_not_blamed_for_what_an_earlier_one_left_unanswered() {
     let faults = r#"{"id":1,"when":{"at_us":0},"for_us":9000000,"fault":{"pause":{"node":"n1"}}},
                     {"id":2,"when":{"at_us":6000000},"for_us":100000,"fault":{"kill":{"node":"n1"}}}"#;
     let verdict = eager(7_000_000, &[(10_000, "n1", 1), (20_000, "n2", 2)], faults);

@@ -280,7 +280,7 @@ bugs! {
         /// ids don't contain the node's name, so two nodes generate the same ones
         IdsWithoutName = "ids-without-name" breaks "ids-unique",
         /// the counter in the ids starts over after a crash
-        IdsWithoutLife = "ids-without-life" breaks "ids-unique" under "kill",
+        IdsWithoutIncarnation = "ids-without-life" breaks "ids-unique" under "kill",
     }
     "kv" {
         /// a leader answers reads without checking that it still leads

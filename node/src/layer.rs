@@ -88,7 +88,7 @@ pub struct NodeIdentity {
     pub me: NodeId,
     /// All nodes, including this one, in the order of `init`.
     pub nodes: Vec<NodeId>,
-    /// Which life this is, from 1.
+    /// Which incarnation this is, from 1.
     pub incarnation: u32,
     /// The seed of random choices.
     pub seed: u64,

@@ -23,7 +23,7 @@ use crate::stack::{Output, Stack, Stored};
 pub struct Node<C> {
     stack: Stack,
     journal: JournalWriter,
-    /// The records from earlier lives, until the start.
+    /// The records from earlier incarnations, until the start.
     records: Records,
     /// The changes of stable storage since the last sync.
     stored: Vec<Stored>,
@@ -71,7 +71,7 @@ enum Task {
 }
 
 impl<C> Node<C> {
-    /// A node with the files of its earlier lives. The actions come before everything else.
+    /// A node with the files of its earlier incarnations. The actions come before everything else.
     ///
     /// # Errors
     /// A record before the end of a file is damaged.

@@ -9,7 +9,7 @@ use crate::packet::{Key, Packet, Payload};
 /// A client's request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Request {
-    /// Its number, unique in this life of the node.
+    /// Its number, unique in this incarnation of the node.
     pub number: u64,
     /// Its type, such as `cas`.
     pub kind: String,

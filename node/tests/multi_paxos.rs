@@ -259,7 +259,7 @@ fn a_leader_that_is_silent_is_succeeded_and_follows_when_it_is_back() {
 }
 
 #[test]
-fn a_ballot_is_never_used_in_two_lives() {
+fn a_ballot_is_never_used_in_two_incarnations() {
     let (mut network, first, others) = led(3);
     // All crash, and the leader is the first to be back.
     (1..=3).for_each(|node| network.kill(node));

@@ -143,7 +143,7 @@ fn a_value_is_chosen_once_a_majority_has_accepted_one_proposal_with_it() {
 }
 
 #[test]
-fn a_number_is_never_used_in_two_lives() {
+fn a_number_is_never_used_in_two_incarnations() {
     let mut network = paxos(3);
     network.cut(&between(&[1], &[2, 3]));
     network.broadcast(1, 1);

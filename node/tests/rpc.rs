@@ -102,14 +102,14 @@ fn a_declined_card_is_not_charged() {
 }
 
 #[test]
-fn an_answer_to_an_earlier_life_is_none_to_this_one() {
+fn an_answer_to_an_earlier_incarnation_is_none_to_this_one() {
     let mut network = rpc("durable-keys");
     network.cut(&[(CLIENT, SERVER)]);
     network.charge(CLIENT, Charge { charge: 1, card: DECLINED.to_owned(), amount: 101 });
     network.kill(CLIENT);
     network.restart(CLIENT);
     charge(&mut network, 2);
-    // What the server would have answered to the first life.
+    // What the server would have answered to the first incarnation.
     network.forge((SERVER, CLIENT), r#"{"type":"declined","call":[1,1]}"#);
     assert!(network.nodes[&CLIENT].refused.is_empty());
 }

@@ -106,7 +106,7 @@ fn a_leader_delivers_what_a_quorum_has_acknowledged_and_a_follower_what_it_is_to
     assert!(network.count_steps((3, 2), "commit/") > 0);
 }
 
-/// Requests that a snapshot answered were open again in the next life: repeated for ever, they left no room for later ones.
+/// Requests that a snapshot answered were open again in the next incarnation: repeated for ever, they left no room for later ones.
 #[test]
 fn what_a_snapshot_had_delivered_keeps_no_later_request_from_its_turn() {
     assert_eq!(reached_after_a_snapshot_and_a_crash(zab(3), 100), 101);

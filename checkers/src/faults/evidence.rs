@@ -91,10 +91,12 @@ pub struct LinkEvidence {
     pub blocked: Option<PerLink<u64>>,
     /// The hits: how many messages any other fault affected.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub bites: Option<PerLink<u64>>,
+    #[serde(rename = "bites")]
+    pub hits: Option<PerLink<u64>>,
     /// The queueing delay of the affected messages.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub residence: Option<PerLink<Delays>>,
+    #[serde(rename = "residence")]
+    pub queueing_delay: Option<PerLink<Delays>>,
     /// When a flap cut its links, since the run began.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cut_at_us: Option<Vec<u64>>,
@@ -176,7 +178,7 @@ impl CallEvidence {
 impl LinkEvidence {
     /// How many messages the fault affected on all links.
     pub fn messages(&self) -> u64 {
-        self.blocked.iter().chain(&self.bites).flatten().fold(0, |sum, (_, _, count)| sum.saturating_add(*count))
+        self.blocked.iter().chain(&self.hits).flatten().fold(0, |sum, (_, _, count)| sum.saturating_add(*count))
     }
 }
 

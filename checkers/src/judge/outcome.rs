@@ -308,7 +308,7 @@ fn has_nothing_happened(judged: &[JudgedProperty], counts: &Counts, evidence: &E
 fn reason_for_unknown(verdict: &PropertyVerdict, kind: UnknownKind, counts: &Counts, ledger: &Ledger) -> Reason {
     let property = verdict.property.clone();
     let why = verdict.reason.clone().unwrap_or_default();
-    let has_effective_faults = !counts.bites.is_empty();
+    let has_effective_faults = !counts.hits.is_empty();
     // A crash may fall between storing a snapshot and reporting the deliveries in it. This excuse is not for replicated
     // logs, whose applied entries have a `comparison` across nodes.
     let may_lack_reports = ledger.comparison.is_none() && ledger.nodes.iter().any(|(_, node)| node.crashes > 0);

@@ -69,8 +69,8 @@ fn shown(verdict: &Verdict, imported: Option<Imported>) -> String {
             writeln!(text, "{}: {} {steps:?}", property.property, witness.sentence).unwrap();
         }
     }
-    if !verdict.counts.bites.is_empty() {
-        writeln!(text, "faults: {:?}", verdict.counts.bites).unwrap();
+    if !verdict.counts.hits.is_empty() {
+        writeln!(text, "faults: {:?}", verdict.counts.hits).unwrap();
     }
     for reading in reading.iter() {
         reading.assumed.iter().for_each(|clause| writeln!(text, "assumed: {clause}").unwrap());

@@ -21,7 +21,7 @@ fn correct(dice: &mut Dice, batch_max: u32) -> Vec<Line> {
     let mut lines = Vec::new();
     for node in 1..=3 {
         let mut next = 0;
-        for life in 1..=1 + dice.below(3) {
+        for incarnation in 1..=1 + dice.below(3) {
             next = dice.below(next as u32 + 1) as usize;
             while next < indexes.len() && dice.chance(90) {
                 let is_snapshot = dice.chance(15);
@@ -32,7 +32,7 @@ fn correct(dice: &mut Dice, batch_max: u32) -> Vec<Line> {
                 let number = next as u64 + 1;
                 lines.push(Line {
                     node,
-                    life,
+                    incarnation,
                     index: indexes[next],
                     message: (!is_snapshot).then_some(number),
                     state: has_states.then_some(number),
@@ -47,10 +47,10 @@ fn correct(dice: &mut Dice, batch_max: u32) -> Vec<Line> {
 fn violated(lines: &[Line]) -> [bool; 3] {
     let header = json!({ "format": 1, "system": "log", "nodes": ["n1", "n2", "n3"], "crashes": "recover", "faulty_max": 3, "ok": "taken", "promises": {} });
     let mut ops = vec![("nemesis".to_owned(), "run", header)];
-    for life in lines.chunk_by(|a, b| (a.node, a.life) == (b.node, b.life)) {
-        let node = format!("n{}", life[0].node);
+    for incarnation in lines.chunk_by(|a, b| (a.node, a.incarnation) == (b.node, b.incarnation)) {
+        let node = format!("n{}", incarnation[0].node);
         ops.push((node.clone(), "program-start", json!({})));
-        for Line { index, message, state, .. } in life {
+        for Line { index, message, state, .. } in incarnation {
             let f = if message.is_some() { "deliver" } else { "installed" };
             ops.push((node.clone(), f, json!({ "index": index, "message": message, "state": state })));
         }
@@ -70,7 +70,7 @@ fn a_correct_log_violates_nothing() {
     for seed in 0..quick_tier::cases(SEEDS) {
         let batch_max = 1 + seed as u32 % 4;
         let lines = correct(&mut Dice(seed), batch_max);
-        let place = |line: &Line| (line.node, line.life, line.index, line.message.is_some());
+        let place = |line: &Line| (line.node, line.incarnation, line.index, line.message.is_some());
         // Unless some node shows a batch, two parts of one look exactly like a fork.
         if batch_max > 1 && !lines.windows(2).any(|two| place(&two[0]) == place(&two[1])) {
             continue;

@@ -398,7 +398,7 @@ fn a_kill_can_show_that_all_logs_lag() {
 }
 
 #[test]
-fn a_restarted_logger_need_not_lag_like_its_last_life() {
+fn a_restarted_logger_need_not_lag_like_its_last_incarnation() {
     let mut lines = lines_of_killed(10, 900, 10);
     lines.push((1_200, "n2 info broadcast 77".to_owned()));
     assert_eq!(judged("fifo-order", &json!({}), lines).judgement, Judgement::Unknown);

@@ -31,35 +31,35 @@ const MESSAGES: u64 = 6;
 
 /// What a node reports in one life: a snapshot through a position, if not 0, and the deliveries behind it up to another.
 #[derive(Clone, Debug)]
-struct Life {
+struct Incarnation {
     through: u64,
     last: u64,
     /// One of the deliveries has the wrong message.
     wrong: Option<u64>,
 }
 
-fn life(wrong: impl Strategy<Value = Option<u64>>) -> impl Strategy<Value = Life> {
-    (0..=MESSAGES, 0..=MESSAGES, wrong).prop_map(|(through, last, wrong)| Life { through, last, wrong })
+fn incarnation(wrong: impl Strategy<Value = Option<u64>>) -> impl Strategy<Value = Incarnation> {
+    (0..=MESSAGES, 0..=MESSAGES, wrong).prop_map(|(through, last, wrong)| Incarnation { through, last, wrong })
 }
 
 /// The lives of n2 and of n3, the last of which comes as far as it can, and the order in which the nodes' lines are read.
-fn lives(wrong: impl Strategy<Value = Option<u64>> + Clone) -> impl Strategy<Value = ([Vec<Life>; 2], Vec<usize>)> {
+fn incarnations(wrong: impl Strategy<Value = Option<u64>> + Clone) -> impl Strategy<Value = ([Vec<Incarnation>; 2], Vec<usize>)> {
     let of_node = || {
-        prop::collection::vec(life(wrong.clone()), 1..4).prop_map(|mut lives| {
-            lives[0].through = 0;
-            lives.last_mut().expect("there is one at least").last = MESSAGES;
-            lives
+        prop::collection::vec(incarnation(wrong.clone()), 1..4).prop_map(|mut incarnations| {
+            incarnations[0].through = 0;
+            incarnations.last_mut().expect("there is one at least").last = MESSAGES;
+            incarnations
         })
     };
     ([of_node(), of_node()], prop::collection::vec(0..3usize, 0..60))
 }
 
 /// The lines of these lives, a step at a time: each snapshot as the node reports it, or spelled out as the deliveries that it stands for.
-fn lines_of(lives: &[Vec<Life>; 2], order: &[usize], is_spelled_out: bool) -> Vec<String> {
+fn lines_of(incarnations: &[Vec<Incarnation>; 2], order: &[usize], is_spelled_out: bool) -> Vec<String> {
     let first = (1..=MESSAGES).map(|m| format!("n1 delivers m{m} @{m}")).collect();
-    let others = (2..).zip(lives).map(|(node, lives)| {
-        let of_life = |(nth, life): (usize, &Life)| of_life(node, nth, life, is_spelled_out);
-        lives.iter().enumerate().flat_map(of_life).collect()
+    let others = (2..).zip(incarnations).map(|(node, incarnations)| {
+        let of_incarnation = |(nth, incarnation): (usize, &Incarnation)| of_incarnation(node, nth, incarnation, is_spelled_out);
+        incarnations.iter().enumerate().flat_map(of_incarnation).collect()
     });
     let mut waiting: Vec<std::collections::VecDeque<String>> = [first].into_iter().chain(others).collect();
     let broadcasts = (1..=MESSAGES).map(|m| format!("n{} broadcasts m{m}", m % 3 + 1));
@@ -73,23 +73,23 @@ fn lines_of(lives: &[Vec<Life>; 2], order: &[usize], is_spelled_out: bool) -> Ve
 }
 
 /// The steps of a life, each of one line or more.
-fn of_life(node: u8, nth: usize, life: &Life, is_spelled_out: bool) -> Vec<String> {
+fn of_incarnation(node: u8, nth: usize, incarnation: &Incarnation, is_spelled_out: bool) -> Vec<String> {
     let mut lines = Vec::new();
     if nth > 0 {
         let kill = format!("nemesis invoke kill {{\"class\":\"kill\",\"node\":\"n{node}\"}}");
         lines.push(format!("{kill};n{node} exits signal 9;n{node} starts"));
     }
     let delivery = |position: u64, message: u64| format!("n{node} delivers m{message} @{position}");
-    if life.through > 0 && is_spelled_out {
-        lines.push((1..=life.through).map(|at| delivery(at, at)).collect::<Vec<_>>().join(";"));
-    } else if life.through > 0 {
-        let bytes = (1..=life.through).flat_map(u64::to_le_bytes);
+    if incarnation.through > 0 && is_spelled_out {
+        lines.push((1..=incarnation.through).map(|at| delivery(at, at)).collect::<Vec<_>>().join(";"));
+    } else if incarnation.through > 0 {
+        let bytes = (1..=incarnation.through).flat_map(u64::to_le_bytes);
         let fnv = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01B3);
         let hash = bytes.fold(0xCBF2_9CE4_8422_2325, fnv);
-        lines.push(format!("n{node} installed {{\"through\":{},\"hash\":\"{hash:016x}\"}}", life.through));
+        lines.push(format!("n{node} installed {{\"through\":{},\"hash\":\"{hash:016x}\"}}", incarnation.through));
     }
-    let message = |at: u64| if life.wrong == Some(at) { at % MESSAGES + 1 } else { at };
-    lines.extend((life.through + 1..=life.last).map(|at| delivery(at, message(at))));
+    let message = |at: u64| if incarnation.wrong == Some(at) { at % MESSAGES + 1 } else { at };
+    lines.extend((incarnation.through + 1..=incarnation.last).map(|at| delivery(at, message(at))));
     lines
 }
 
@@ -107,13 +107,13 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: quick_tier::cases(1000), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_life_may_go_on_from_an_earlier_snapshot_than_the_life_before((lives, order) in lives(Just(None))) {
-        prop_assert_eq!(violated(&lines_of(&lives, &order, false)), Vec::<String>::new());
+    fn an_incarnation_may_go_on_from_an_earlier_snapshot_than_the_incarnation_before((incarnations, order) in incarnations(Just(None))) {
+        prop_assert_eq!(violated(&lines_of(&incarnations, &order, false)), Vec::<String>::new());
     }
 
     #[test]
-    fn a_snapshot_is_judged_like_the_deliveries_that_it_stands_for((lives, order) in lives(prop::option::weighted(0.2, 1..=MESSAGES))) {
-        let (short, long) = (violated(&lines_of(&lives, &order, false)), violated(&lines_of(&lives, &order, true)));
+    fn a_snapshot_is_judged_like_the_deliveries_that_it_stands_for((incarnations, order) in incarnations(prop::option::weighted(0.2, 1..=MESSAGES))) {
+        let (short, long) = (violated(&lines_of(&incarnations, &order, false)), violated(&lines_of(&incarnations, &order, true)));
         prop_assert_eq!(short.is_empty(), long.is_empty(), "{:?} {:?}", short, long);
     }
 

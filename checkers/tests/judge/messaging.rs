@@ -66,8 +66,8 @@ impl Case {
 
         let mut orders = vec![first.clone(), second.clone()];
         if self.is_in_order {
-            let lives = self.subscribers.iter().flat_map(|steps| steps.split(|step| *step == Step::Restart));
-            orders.extend(lives.map(|life| firsts(life, &all)));
+            let incarnations = self.subscribers.iter().flat_map(|steps| steps.split(|step| *step == Step::Restart));
+            orders.extend(incarnations.map(|incarnation| firsts(incarnation, &all)));
         }
 
         match property {

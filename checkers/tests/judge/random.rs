@@ -243,9 +243,9 @@ fn keeps_the_inclusions(verdict: &Verdict, header: &Header, ops: &[Op]) -> Resul
     let is = |name: &str, judgement: Judgement| find(verdict, name).judgement == judgement;
     for (stronger, weaker) in INCLUSIONS {
         // In later lives FIFO order is judged, in its weak form, and causal order is not.
-        let lives = stronger == "causal-order" && header.crashes == Crashes::Stop;
+        let incarnations = stronger == "causal-order" && header.crashes == Crashes::Stop;
         prop_assert!(
-            lives || !(is(stronger, Judgement::Valid) && is(weaker, Judgement::Invalid)),
+            incarnations || !(is(stronger, Judgement::Valid) && is(weaker, Judgement::Invalid)),
             "{stronger} holds without {weaker}"
         );
     }

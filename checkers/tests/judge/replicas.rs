@@ -88,7 +88,7 @@ fn drained(lines: Vec<String>) -> Vec<String> {
 
 /// Nothing is known of the log that n3 leads with. Its report of its log in a later life says nothing about that.
 #[test]
-fn a_leader_is_not_judged_by_what_a_later_life_tells_of_its_log() {
+fn a_leader_is_not_judged_by_what_a_later_incarnation_tells_of_its_log() {
     let lines = [
         "n3 starts",
         "n3 truncates 3",

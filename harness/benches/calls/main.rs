@@ -16,7 +16,7 @@ use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use temblor::systems::daemons::Real;
+use temblor::systems::daemons::RealSystem;
 
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/calls/stores.toml");
 const BODY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/calls/body.toml");
@@ -103,7 +103,7 @@ fn install_server(description: &str) -> Result<()> {
     if description == STORES {
         return succeed(command("minio").arg("--version")).or_else(|_| create("minio", &["minio-server"]));
     }
-    let real = Real::find(description, None)?.with_context(|| format!("{description} is missing"))?;
+    let real = RealSystem::find(description, None)?.with_context(|| format!("{description} is missing"))?;
     if real.missing().is_empty() {
         return Ok(());
     }

@@ -12,7 +12,7 @@ use crate::{campaign, different, finished};
 const KILLS: usize = 20;
 const RUNS: usize = 48;
 /// The longest time from a start to the kill, ms. It is drawn, so that kills come at all places.
-const LIFE_MAX_MS: u64 = 2_500;
+const UPTIME_MAX_MS: u64 = 2_500;
 /// The time that a process group may take to exit after its controller is killed.
 const GONE_AFTER: Duration = Duration::from_secs(5);
 const FILE: &str = r#"
@@ -40,8 +40,8 @@ pub fn measure() {
         let again = ["--resume", so_far.as_str(), "--jobs", "1"];
         let arguments: &[&str] = if kill == 0 { &first } else { &again };
         let mut child = campaign(folder.path(), arguments).spawn().expect("temblor starts");
-        let life = temblor_workloads::chance::of_bytes(&kill.to_le_bytes()) % LIFE_MAX_MS;
-        sleep(Duration::from_millis(300 + life));
+        let incarnation = temblor_workloads::chance::of_bytes(&kill.to_le_bytes()) % UPTIME_MAX_MS;
+        sleep(Duration::from_millis(300 + incarnation));
         let below: BTreeSet<u32> = Census::below(child.id()).pids().filter(|pid| *pid != child.id()).collect();
         if child.try_wait().expect("a child can be waited for").is_some() {
             println!("the campaign was over before kill {}: give it more runs", kill + 1);

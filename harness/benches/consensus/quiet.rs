@@ -53,7 +53,7 @@ impl Quiet {
         }
 
         let senders = BTreeSet::from_iter(plan.operations.iter().map(|operation| &operation.node));
-        let had_effect = |class| counts.bites.get(class).is_some_and(|hits| *hits > 0);
+        let had_effect = |class| counts.hits.get(class).is_some_and(|hits| *hits > 0);
         if counts.invoked < BROADCASTS_MIN
             || senders.len() < SENDERS_MIN.min(plan.nodes.len())
             || !plan.faults.iter().all(|fault| had_effect(class_of(&fault.fault)))
@@ -69,7 +69,7 @@ impl Quiet {
         self.runs += 1;
         self.operations += counts.invoked;
         self.deliveries += counts.deliveries;
-        for (fault, hits) in &counts.bites {
+        for (fault, hits) in &counts.hits {
             *self.hits.entry(fault.clone()).or_default() += hits;
         }
     }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use temblor::systems::daemons::Real;
+use temblor::systems::daemons::RealSystem;
 
 use crate::bugs::{Package, Source};
 
@@ -42,7 +42,7 @@ pub fn installed(Package { program, version, source }: Package, scratch: &Path) 
 
 /// The main program of a bundled system. If anything is missing, the command that temblor suggests has to suffice.
 fn described(system: &str, version: &str) -> Result<PathBuf> {
-    let real = Real::find(system, None)?.with_context(|| format!("{system} is not bundled"))?;
+    let real = RealSystem::find(system, None)?.with_context(|| format!("{system} is not bundled"))?;
     if !real.missing().is_empty() {
         let words = real.description.install.replace("apt-get install", "apt-get install -y --no-install-recommends");
         let (program, arguments) = words.split_once(' ').with_context(|| format!("{system} has no `install`"))?;

@@ -71,7 +71,7 @@ pub fn on_loopback(load: &Load) -> io::Result<f64> {
 pub fn between_machines(network: &MachineNetwork, load: &Load) -> io::Result<f64> {
     let place = |at: usize| (address(at), 2_379);
     let start = |command: &mut Command, at: usize| {
-        network.begin_life(at)?.enclose(command);
+        network.begin_incarnation(at)?.enclose(command);
         command.spawn()
     };
     measure(load, place, start, |at| network.within(at, || TcpStream::connect(place(at))))

@@ -138,7 +138,7 @@ fn start(network: &MachineNetwork, at: usize, folder: &Path) -> io::Result<Child
     fs::write(&file, serde_json::to_vec(&machine_spec)?)?;
     let mut command = Command::new(env::current_exe()?);
     command.arg("machine").arg(file).stdin(Stdio::piped()).stdout(Stdio::piped());
-    network.begin_life(at)?.enclose(&mut command);
+    network.begin_incarnation(at)?.enclose(&mut command);
     command.spawn()
 }
 

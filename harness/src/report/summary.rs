@@ -210,7 +210,7 @@ fn meaningful_promises(verdict: &Verdict) -> impl Iterator<Item = &PropertyVerdi
     let promised = verdict.properties.iter().filter(|property| property.standing == Standing::Promised);
     promised.filter(|property| match property.property.as_str() {
         // This only counts if a fault took effect. Otherwise the first election gives a leader in any case.
-        "eventual-leadership" => !verdict.counts.bites.is_empty(),
+        "eventual-leadership" => !verdict.counts.hits.is_empty(),
         // Every system implicitly promises not to crash (`survives`) and to serve again after faults (`recovers`).
         name => !IMPLIED.contains(&name),
     })
@@ -237,7 +237,7 @@ fn request_counts(counts: &Counts) -> String {
 /// copy moves some of them to their own names, such as `power-failure`.
 pub(crate) fn with_named_faults(verdict: &Verdict) -> Verdict {
     let mut shown = verdict.clone();
-    let effective_faults = &mut shown.counts.bites;
+    let effective_faults = &mut shown.counts.hits;
     for fault in FAULTS.iter().filter(|fault| has_own_count(fault)) {
         let own_count = verdict.effects.get(&(fault.class.to_owned(), fault.name.to_owned()));
         if let Some((own_count, class_count)) = own_count.zip(effective_faults.get_mut(fault.class)) {
@@ -256,7 +256,7 @@ fn has_own_count(fault: &FaultEntry) -> bool {
 }
 
 fn effective_faults_line(counts: &Counts) -> String {
-    let effective_faults = &counts.bites;
+    let effective_faults = &counts.hits;
     if effective_faults.is_empty() {
         return "faults that took effect: none recorded".to_owned();
     }

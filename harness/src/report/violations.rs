@@ -96,7 +96,7 @@ pub(crate) fn selected_lines(
 /// What faults did to the remote calls in the first witness of a run, without the last full stops.
 pub(crate) fn hit_calls(run: &Path, verdict: &Verdict) -> Result<Vec<String>> {
     // Faults of calls count under this class, so without it there is no need to read the history.
-    let effective_faults = &verdict.counts.bites;
+    let effective_faults = &verdict.counts.hits;
     if !effective_faults.contains_key("connection") {
         return Ok(Vec::new());
     }

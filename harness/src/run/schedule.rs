@@ -23,7 +23,7 @@ pub enum ScheduleEntry {
     /// The beginning of the fault at this position in the plan.
     Fault(usize),
     /// The end of the fault with this id.
-    Lift(u32),
+    HealFault(u32),
     /// A change of state in the fault with this id.
     Turn(u32),
     /// The reaction of the rule at this position in the plan.

@@ -38,8 +38,8 @@ impl BinWatch {
 
     /// Fails if a file has not been opened. The new ones count only if the run would pass as one with an upgrade.
     pub fn check(&self, verdict: &Verdict) -> Result<()> {
-        // `bites` counts the hits of each fault class, and upgrades have the class `VERSION`.
-        let has_upgraded = verdict.counts.bites.get(VERSION).is_some_and(|bites| *bites > 0);
+        // `hits` counts the hits of each fault class, and upgrades have the class `VERSION`.
+        let has_upgraded = verdict.counts.hits.get(VERSION).is_some_and(|hits| *hits > 0);
         let new = self.new.iter().filter(|_| has_upgraded && verdict.outcome == Outcome::Clean);
 
         // Reading a watch fails if it has no event, which means that nothing has opened its file.

@@ -239,14 +239,14 @@ const DAEMON: &str = "--daemon-with-assertions";
 pub fn play() -> Option<std::process::ExitCode> {
     std::env::args().find(|word| word == DAEMON)?;
     antithesis_sdk::antithesis_init();
-    let lives = std::fs::read_to_string("lives").unwrap_or_default() + "x";
-    std::fs::write("lives", &lives).unwrap();
-    antithesis_sdk::assert_always!(lives.len() != 2, "this is not the second life", &json!({ "lives": lives.len() }));
-    antithesis_sdk::assert_sometimes!(lives.len() > 99, "it gets old", &json!({}));
-    if lives.len() == 3 {
+    let incarnations = std::fs::read_to_string("lives").unwrap_or_default() + "x";
+    std::fs::write("lives", &incarnations).unwrap();
+    antithesis_sdk::assert_always!(incarnations.len() != 2, "this is not the second life", &json!({ "lives": incarnations.len() }));
+    antithesis_sdk::assert_sometimes!(incarnations.len() > 99, "it gets old", &json!({}));
+    if incarnations.len() == 3 {
         antithesis_sdk::assert_unreachable!("a third life", &json!({}));
     }
-    std::fs::write(format!("/tmp/life-{}", lives.len()), "").unwrap();
+    std::fs::write(format!("/tmp/life-{}", incarnations.len()), "").unwrap();
     loop {
         std::thread::park();
     }

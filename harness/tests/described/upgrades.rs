@@ -173,8 +173,8 @@ fn own_node() {
     let temblor = project();
     let test = |new: &str| format!("test -w g-set --bin old/store --upgrade-to {new} --env COLOUR=red {QUICK} -- a");
     temblor.run_in_time(&test("store-2"), 0);
-    let lives = "version old\nwith ['a'] red\nversion new\nwith ['a'] red\n";
-    assert_eq!(temblor.read("results/latest/nodes/n0.stderr"), lives);
+    let incarnations = "version old\nwith ['a'] red\nversion new\nwith ['a'] red\n";
+    assert_eq!(temblor.read("results/latest/nodes/n0.stderr"), incarnations);
     assert!(versions(&temblor)["new"].as_str().unwrap().starts_with("store-2 ("));
     assert_says(&temblor.run_in_time(&test("bad/store"), 1), "reads-invent-nothing");
     assert_says(&temblor.run("shrink results/latest -x lockstep").expect(2), "--executor processes");

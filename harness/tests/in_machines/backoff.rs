@@ -42,7 +42,7 @@ fn power_failure() {
     stage.network.unplug(1);
     sender.write_all(b"?").unwrap();
     assert_eq!(error_within(&sender, OUTAGE), ErrorKind::WouldBlock);
-    stage.network.begin_life(1).unwrap();
+    stage.network.begin_incarnation(1).unwrap();
     assert_eq!(error_within(&sender, SOON), ErrorKind::ConnectionReset);
     assert_eq!(error_within(&idle, SOON), ErrorKind::WouldBlock);
 }
@@ -53,19 +53,19 @@ fn power_failure_over_ipv6() {
     stage.network.unplug(0);
     accepted.write_all(b"?").unwrap();
     sleep(OUTAGE);
-    stage.network.begin_life(0).unwrap();
+    stage.network.begin_incarnation(0).unwrap();
     assert_eq!(error_within(&accepted, SOON), ErrorKind::ConnectionReset);
 }
 
 fn pending_connect() {
     let stage = Stage::set(2);
     stage.network.unplug(1);
-    let (caller, server) = (stage.network.begin_life(0).unwrap(), SocketAddr::from((address(1), 80)));
+    let (caller, server) = (stage.network.begin_incarnation(0).unwrap(), SocketAddr::from((address(1), 80)));
     // TCP sends its first SYN again after a second.
     let timeout = Duration::from_millis(950);
     let connecting = std::thread::spawn(move || caller.within(|| TcpStream::connect_timeout(&server, timeout)));
     sleep(Duration::from_millis(100));
-    stage.network.begin_life(1).unwrap();
+    stage.network.begin_incarnation(1).unwrap();
     assert_eq!(connecting.join().unwrap().unwrap_err().kind(), ErrorKind::ConnectionRefused);
 }
 
@@ -79,7 +79,7 @@ fn restart_during_cut() {
     ];
     let stages = faults.each_ref().map(|(kind, links)| {
         let stage = Stage::set(2);
-        stage.network.begin_life(1).unwrap();
+        stage.network.begin_incarnation(1).unwrap();
         let (mut sender, accepted) = stage.connect();
         stage.network.apply(1, kind, links);
         sender.write_all(b"?").unwrap();
@@ -87,9 +87,9 @@ fn restart_during_cut() {
     });
     sleep(OUTAGE);
     for (fault, (stage, sender, _)) in faults.iter().zip(&stages) {
-        stage.network.begin_life(1).unwrap();
+        stage.network.begin_incarnation(1).unwrap();
         assert_eq!(error_within(sender, Duration::from_millis(30)), ErrorKind::WouldBlock, "{fault:?}");
-        stage.network.lift(1);
+        stage.network.heal_fault(1);
         assert_eq!(error_within(sender, SOON), ErrorKind::ConnectionReset, "{fault:?}");
     }
 }
@@ -101,7 +101,7 @@ fn silent_drop() {
     assert_eq!(error_within(&accepted, DEADLINE), ErrorKind::ConnectionReset);
     sender.write_all(b"?").unwrap();
     assert_eq!(error_within(&sender, OUTAGE), ErrorKind::WouldBlock);
-    stage.network.lift(1);
+    stage.network.heal_fault(1);
     assert_eq!(error_within(&sender, SOON), ErrorKind::ConnectionReset);
 }
 
@@ -112,8 +112,8 @@ fn silent_drop_after_backoff() {
     sender.write_all(b"?").unwrap();
     sleep(OUTAGE);
     stage.network.apply(2, &Kind::disturbance("silent-drop", vec![], |_| 1), &[(0, 1)]);
-    stage.network.lift(2);
-    stage.network.lift(1);
+    stage.network.heal_fault(2);
+    stage.network.heal_fault(1);
     assert_eq!(error_within(&sender, SOON), ErrorKind::ConnectionReset);
 }
 
@@ -124,7 +124,7 @@ fn zero_window() {
     assert_eq!(sender.write_all(&vec![0; 64 << 20]).unwrap_err().kind(), ErrorKind::WouldBlock);
     stage.network.unplug(1);
     sleep(SOON);
-    stage.network.begin_life(1).unwrap();
+    stage.network.begin_incarnation(1).unwrap();
     assert_eq!(error_within(&sender, SOON), ErrorKind::ConnectionReset);
 }
 
@@ -135,8 +135,8 @@ fn boot_during_resetting_cut() {
     sender.write_all(b"?").unwrap();
     sleep(OUTAGE);
     stage.network.apply(1, &cut(PartitionMode::Reset), &[(1, 0)]);
-    stage.network.begin_life(1).unwrap();
-    stage.network.lift(1);
+    stage.network.begin_incarnation(1).unwrap();
+    stage.network.heal_fault(1);
     assert_eq!(error_within(&sender, SOON), ErrorKind::ConnectionReset);
 }
 
@@ -149,7 +149,7 @@ fn both_send() {
     // The acknowledgement of this is the last frame that the cut drops.
     carry(&accepted, &opened);
     sleep(Duration::from_millis(100));
-    stage.network.lift(1);
+    stage.network.heal_fault(1);
     accepted.set_read_timeout(Some(SOON)).unwrap();
     accepted.read_exact(&mut [0]).unwrap();
 }
@@ -161,8 +161,8 @@ fn held_then_dropped() {
     sender.write_all(b"?").unwrap();
     sleep(OUTAGE);
     stage.network.apply(2, &cut(PartitionMode::Drop), &[(0, 1)]);
-    stage.network.lift(1);
-    stage.network.lift(2);
+    stage.network.heal_fault(1);
+    stage.network.heal_fault(2);
     accepted.set_read_timeout(Some(SOON)).unwrap();
     accepted.read_exact(&mut [0]).unwrap();
 }
@@ -173,9 +173,9 @@ fn late_acknowledgement() {
     stage.network.apply(1, &cut(PartitionMode::Drop), &[(1, 0)]);
     carry(&idle, &accepted);
     sleep(SOON);
-    stage.network.lift(1);
+    stage.network.heal_fault(1);
     sleep(SOON);
     stage.network.unplug(1);
-    stage.network.begin_life(1).unwrap();
+    stage.network.begin_incarnation(1).unwrap();
     assert_eq!(error_within(&idle, SOON), ErrorKind::WouldBlock);
 }

@@ -5,7 +5,7 @@ use std::net::{TcpStream, UdpSocket};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use temblor::testbed::proxy::Bites;
+use temblor::testbed::proxy::FaultImpacts;
 use temblor_workloads::plan::{Kind, PartitionMode};
 
 use super::Case;
@@ -30,12 +30,12 @@ pub const CASES: [Case; 10] = [
     ("a connection over IPv6 is kept, cut and reset like any other", over_ipv6),
 ];
 
-fn frames(bites: &Bites) -> Vec<u64> {
-    bites.iter().map(|bite| bite.frames).collect()
+fn frames(hits: &FaultImpacts) -> Vec<u64> {
+    hits.iter().map(|bite| bite.frames).collect()
 }
 
-fn connections(bites: &Bites) -> u64 {
-    bites.iter().map(|bite| bite.connections).sum()
+fn connections(hits: &FaultImpacts) -> u64 {
+    hits.iter().map(|bite| bite.connections).sum()
 }
 
 fn goes_on_at_once() {
@@ -46,12 +46,12 @@ fn goes_on_at_once() {
     opened.write_all(b"?").unwrap();
     // TCP sends again after 0.2, 0.6, 1.4 and 3 s.
     sleep(Duration::from_millis(1_600));
-    let (bites, lifted) = (stage.network.lift(1), Instant::now());
+    let (hits, lifted) = (stage.network.heal_fault(1), Instant::now());
     accepted.read_exact(&mut [0]).unwrap();
     let after = lifted.elapsed();
     assert!(after < Duration::from_millis(500), "{after:?}");
     // The other direction may have lost an acknowledgement of what was sent before.
-    assert!(frames(&bites)[0] >= 1, "{bites:?}");
+    assert!(frames(&hits)[0] >= 1, "{hits:?}");
     let journal = stage.journal();
     assert!(journal.contains(r#""what":"dropped","fault":1}"#), "{journal}");
 }
@@ -61,11 +61,11 @@ fn over_ipv6() {
     let (mut opened, mut accepted) = stage.connect_to(temblor::testbed::machines::address6(1).into());
     stage.network.apply(1, &Kind::Delay { delay_us: 50_000, links: vec![] }, &[(0, 1)]);
     assert!(carry(&opened, &accepted) >= Duration::from_millis(50));
-    stage.network.lift(1);
+    stage.network.heal_fault(1);
     stage.network.apply(2, &cut(PartitionMode::Drop), &BOTH);
     opened.write_all(b"?").unwrap();
     stage.flush();
-    assert!(frames(&stage.network.lift(2))[0] >= 1);
+    assert!(frames(&stage.network.heal_fault(2))[0] >= 1);
     accepted.read_exact(&mut [0]).unwrap();
     assert_eq!(connections(&stage.network.reset(&[(0, 1)])), 1);
     assert_eq!([end(&opened), end(&accepted)], [ErrorKind::ConnectionReset; 2]);
@@ -77,7 +77,7 @@ fn cut_in_one_direction() {
     stage.network.apply(1, &cut(PartitionMode::Drop), &[(1, 0)]);
     from.send(b"?").unwrap();
     assert_eq!(to.recv(&mut [0]).unwrap(), 1);
-    assert_eq!(frames(&stage.network.lift(1)), [0]);
+    assert_eq!(frames(&stage.network.heal_fault(1)), [0]);
 }
 
 /// How reading from a connection ends.
@@ -92,7 +92,7 @@ fn partition_resets() {
     assert_eq!([end(&opened), end(&accepted)], [ErrorKind::ConnectionReset; 2]);
     let refused = stage.network.within(0, || TcpStream::connect((temblor::testbed::machines::address(1), 81)));
     assert_eq!(refused.unwrap_err().kind(), ErrorKind::ConnectionRefused);
-    assert_eq!(connections(&stage.network.lift(1)), 1);
+    assert_eq!(connections(&stage.network.heal_fault(1)), 1);
     drop((opened, accepted));
     let (opened, accepted) = stage.connect();
     carry(&opened, &accepted);
@@ -121,7 +121,7 @@ fn half_open() {
     opened.write_all(b"?").unwrap();
     opened.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
     assert_eq!(end(&opened), ErrorKind::WouldBlock);
-    assert_eq!(connections(&stage.network.lift(1)), 1);
+    assert_eq!(connections(&stage.network.heal_fault(1)), 1);
     opened.set_read_timeout(None).unwrap();
     assert_eq!(end(&opened), ErrorKind::ConnectionReset);
 }
@@ -133,9 +133,9 @@ fn silent_drop() {
     let (mut opened, accepted) = stage.connect();
     stage.network.apply(1, &Kind::disturbance("silent-drop", vec![], |_| 1), &BOTH);
     assert_eq!(end(&accepted), ErrorKind::ConnectionReset);
-    assert_eq!(connections(&stage.network.lift(1)), 1);
+    assert_eq!(connections(&stage.network.heal_fault(1)), 1);
     stage.network.apply(2, &Kind::HalfOpen { links: vec![] }, &BOTH);
-    stage.network.lift(2);
+    stage.network.heal_fault(2);
     opened.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
     assert_eq!(end(&opened), ErrorKind::WouldBlock);
     opened.write_all(b"?").unwrap();
@@ -160,7 +160,7 @@ fn single_packets() {
     let under = |kind: Kind| {
         stage.network.apply(1, &kind, &[(0, 1)]);
         let come = numbers((&from, &to));
-        (come, frames(&stage.network.lift(1))[0] as usize)
+        (come, frames(&stage.network.heal_fault(1))[0] as usize)
     };
     let sent = PACKETS as usize;
     let (come, lost) = under(Kind::Loss { chance_ppm: HALF, links: vec![] });
@@ -179,12 +179,12 @@ fn kept() {
     let (opened, accepted) = stage.connect();
     stage.network.apply(1, &Kind::Delay { delay_us: 50_000, links: vec![] }, &[(0, 1)]);
     assert!(carry(&opened, &accepted) >= Duration::from_millis(50));
-    let bites = stage.network.lift(1);
-    assert!(bites[0].residence.max_ns >= 50_000_000, "{bites:?}");
+    let hits = stage.network.heal_fault(1);
+    assert!(hits[0].queueing_delay.max_ns >= 50_000_000, "{hits:?}");
     // A packet of 53 bytes takes 53 ms.
     stage.network.apply(2, &Kind::Rate { bytes_per_second: 1_000, links: vec![] }, &[(0, 1)]);
     assert!(carry(&opened, &accepted) >= Duration::from_millis(53));
-    stage.network.lift(2);
+    stage.network.heal_fault(2);
     // Either fault would slow down every packet, whereas a busy host slows down only some.
     let fastest = (0..20).map(|_| carry(&opened, &accepted)).min().unwrap();
     assert!(fastest < Duration::from_millis(50), "{fastest:?}");
@@ -197,7 +197,7 @@ fn falls_silent() {
     drop(accepted);
     opened.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
     assert_eq!(end(&opened), ErrorKind::WouldBlock, "no FIN has come");
-    drop(stage.network.begin_life(1).unwrap());
+    drop(stage.network.begin_incarnation(1).unwrap());
     // The machine that has come back knows nothing of the connection.
     (&opened).write_all(b"?").unwrap();
     opened.set_read_timeout(None).unwrap();

@@ -6,7 +6,7 @@
 
 mod backoff;
 mod faults;
-mod lives;
+mod incarnations;
 mod multicast;
 mod runs;
 mod stage;
@@ -55,7 +55,7 @@ pub fn trials() -> Vec<Trial> {
 }
 
 fn cases() -> impl Iterator<Item = Case> {
-    faults::CASES.into_iter().chain(backoff::CASES).chain(lives::CASES).chain(multicast::CASES)
+    faults::CASES.into_iter().chain(backoff::CASES).chain(incarnations::CASES).chain(multicast::CASES)
 }
 
 fn pass(case: &str) {

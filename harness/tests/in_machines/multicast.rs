@@ -39,7 +39,7 @@ fn is_copied(group: &str) {
     let next = |at: usize| members[at].recv(&mut [0; 10_000]).unwrap();
     send(1);
     assert_eq!([0, 2].map(next), [1; 2], "{group}");
-    assert_eq!(Vec::from_iter(stage.network.lift(1).iter().map(|bite| bite.frames)), [1, 0], "{group}");
+    assert_eq!(Vec::from_iter(stage.network.heal_fault(1).iter().map(|bite| bite.frames)), [1, 0], "{group}");
     // The first one travels in fragments.
     for bytes in [9_000, 2] {
         send(bytes);

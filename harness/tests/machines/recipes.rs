@@ -72,8 +72,8 @@ pub fn upgrade_the_last_release() {
         temblor.shell(&format!("{git} today")).expect(0);
         let said = play_in(&temblor, name, &[job]);
         assert!(said.contains(&format!("outcomes: {job}=0")), "{said}");
-        let lives = temblor.shell("find jobs -name n1.stderr -exec grep version {} +").expect(0);
-        assert_eq!(lives.out, "version old\nversion new\n");
+        let incarnations = temblor.shell("find jobs -name n1.stderr -exec grep version {} +").expect(0);
+        assert_eq!(incarnations.out, "version old\nversion new\n");
     }
 }
 

@@ -71,7 +71,7 @@ fn differences(row: &Row, class: &str, run: &Observed) -> String {
     if run.code != Some(0) {
         wrong.push_str(&format!("exit {:?}, {:?}\n", run.code, run.verdict.outcome));
     }
-    if class != NONE && run.verdict.counts.bites.get(class).is_none_or(|bites| *bites == 0) {
+    if class != NONE && run.verdict.counts.hits.get(class).is_none_or(|hits| *hits == 0) {
         wrong.push_str(&format!("{class} never bit\n"));
     }
     for (property, cell) in &row.cells {

@@ -179,14 +179,14 @@ fn an_election_under_way_gets_another_settle() {
 #[needs(Need::Machines)]
 fn a_restart_does_not_hide_a_long_time_without_one_leader() {
     // The kill of n1 ends the first stretch, and its second life leads.
-    for (first_life, other, keys, code, text) in [
+    for (first_incarnation, other, keys, code, text) in [
         ("echo won 1; echo resigned", "true", FLUSHED, 1, "elected no leader"),
         ("echo won 1; echo resigned", "true", "", 3, FLUSHED),
         ("echo won 1", "echo won 2; sleep 4; echo resigned", FLUSHED, 1, "both stayed leaders"),
         ("echo won 1", "echo won 2; sleep 0.5; echo resigned", FLUSHED, 0, PLAIN_OK),
     ] {
         let script =
-            format!("if [ $1 = 2 ]; then {other}; elif [ -e old ]; then echo won 3; else touch old; {first_life}; fi");
+            format!("if [ $1 = 2 ]; then {other}; elif [ -e old ]; then echo won 3; else touch old; {first_incarnation}; fi");
         let temblor = election(&script, keys);
         temblor.write_plan("my.toml --nodes 2 --time-limit 4", &json!({ "faults": [kill(1, "n1", 3_000)] }));
         assert_says(&temblor.run_in_time("run my.toml --plan plan.json", code), text);

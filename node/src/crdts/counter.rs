@@ -2,7 +2,7 @@
 //! can also decrease counts subtractions separately, because a smaller sum would look like an earlier one (PN-Counter).
 //! (Maelstrom's workloads `g-counter` and `pn-counter`.)
 //!
-//! A restarted node begins at zero, so its lives count separately, like different nodes.
+//! A restarted node begins at zero, so its incarnations count separately, like different nodes.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use crate::packet::Payload;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Counter {
-    /// By nodes and their lives: `{"n1/1":{"plus":7,"minus":2}}`.
+    /// By nodes and their incarnations: `{"n1/1":{"plus":7,"minus":2}}`.
     tallies: BTreeMap<String, Tally>,
 }
 
@@ -29,7 +29,7 @@ pub struct GCounter {
     counter: Counter,
 }
 
-/// The counts of one node in one life.
+/// The counts of one node in one incarnation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Tally {
     plus: u64,

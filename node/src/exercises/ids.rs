@@ -1,6 +1,6 @@
-//! Unique ids: a node combines its name, its life and a counter, without asking others (Maelstrom's workload `unique-ids`).
+//! Unique ids: a node combines its name, its incarnation and a counter, without asking others (Maelstrom's workload `unique-ids`).
 //!
-//! A restarted node has lost its counter, so the id includes the number of the life; otherwise ids would repeat.
+//! A restarted node has lost its counter, so the id includes the number of the incarnation; otherwise ids would repeat.
 
 use serde_json::value::RawValue;
 
@@ -20,11 +20,11 @@ impl Layer for Ids {
     fn request(&mut self, _: To, packet: Packet, cx: &mut Context<'_>) {
         let Some((number, _)) = cx.read::<(u64, &RawValue)>(cx.me(), &packet) else { return };
         self.count += 1;
-        let (me, life, count) = (cx.me(), cx.identity.incarnation, self.count);
+        let (me, incarnation, count) = (cx.me(), cx.identity.incarnation, self.count);
         let id = match () {
-            () if cx.bug(Bug::IdsWithoutName) => format!("{life}-{count}"),
-            () if cx.bug(Bug::IdsWithoutLife) => format!("{me}-{count}"),
-            () => format!("{me}-{life}-{count}"),
+            () if cx.bug(Bug::IdsWithoutName) => format!("{incarnation}-{count}"),
+            () if cx.bug(Bug::IdsWithoutIncarnation) => format!("{me}-{count}"),
+            () => format!("{me}-{incarnation}-{count}"),
         };
         cx.answer(number, "id", Payload::encode(&id));
     }

@@ -17,8 +17,9 @@ use crate::packet::Packet;
 pub struct Command {
     /// Its sender.
     pub sender: NodeId,
-    /// The life of the sender for `seq`. A sender with its number on stable storage continues after a crash, and always uses 1.
-    pub life: u32,
+    /// The incarnation of the sender for `seq`. A sender with its number on stable storage continues after a crash, and always uses 1.
+    #[serde(rename = "life")]
+    pub incarnation: u32,
     /// From 0.
     pub seq: u64,
     /// The message, or the number of the request for an operation.
@@ -43,12 +44,12 @@ pub struct CommandBody {
 impl Command {
     /// The hash of a log after this entry, from the hash `before` and the entry's `term`.
     pub fn hashed(&self, before: PrefixHash, term: u64) -> PrefixHash {
-        let sender = u64::from(self.sender.0) << 32 | u64::from(self.life);
+        let sender = u64::from(self.sender.0) << 32 | u64::from(self.incarnation);
         [term, sender, self.seq, self.message].into_iter().fold(before, PrefixHash::and)
     }
 
     fn numbers(&self) -> (NodeId, u32, u64, u64) {
-        (self.sender, self.life, self.seq, self.message)
+        (self.sender, self.incarnation, self.seq, self.message)
     }
 }
 
@@ -89,9 +90,9 @@ impl CommandBody {
         None
     }
 
-    /// The same as the `seq`-th command of a sender in a life.
-    pub fn as_command(&self, sender: NodeId, life: u32, seq: u64) -> Command {
-        Command { sender, life, seq, message: self.message, operation: self.operation.clone() }
+    /// The same as the `seq`-th command of a sender in an incarnation.
+    pub fn as_command(&self, sender: NodeId, incarnation: u32, seq: u64) -> Command {
+        Command { sender, incarnation, seq, message: self.message, operation: self.operation.clone() }
     }
 
     /// Reports that a message was accepted for broadcast. Operations are only reported when they are applied.

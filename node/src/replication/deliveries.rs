@@ -23,7 +23,7 @@ use crate::layer::Context;
 use crate::machines::{Machines, is_new};
 use crate::reply::Reply;
 
-/// The source of a sequence of numbers: a sender in one of its lives.
+/// The source of a sequence of numbers: a sender in one of its incarnations.
 type Source = (NodeId, u32);
 
 /// The progress of the deliveries.
@@ -71,7 +71,7 @@ struct Written {
 impl Deliveries {
     /// Handles the next entry of the log. Returns the deliveries that follow.
     pub fn apply(&mut self, command: &Command, cx: &Context<'_>) -> Vec<ReadyCommand> {
-        let source = (command.sender, command.life);
+        let source = (command.sender, command.incarnation);
         if command.seq >= self.next.get(&source).copied().unwrap_or(0) {
             self.held.insert((source, command.seq), command.clone());
         }
@@ -94,12 +94,12 @@ impl Deliveries {
 
     /// Whether this command was delivered.
     pub fn delivered(&self, command: &Command) -> bool {
-        command.seq < self.next.get(&(command.sender, command.life)).copied().unwrap_or(0)
+        command.seq < self.next.get(&(command.sender, command.incarnation)).copied().unwrap_or(0)
     }
 
     /// Whether the log so far has this command, delivered or held back.
     pub fn holds(&self, command: &Command) -> bool {
-        self.delivered(command) || self.held.contains_key(&((command.sender, command.life), command.seq))
+        self.delivered(command) || self.held.contains_key(&((command.sender, command.incarnation), command.seq))
     }
 
     /// The incomplete state of a snapshot with a planted bug, which does not record the delivered messages.
@@ -135,7 +135,7 @@ impl Serialize for Deliveries {
         let next = self.next.iter().map(|(source, seq)| (*source, *seq)).collect();
         let (ops, messages): (Vec<&Command>, Vec<&Command>) =
             self.held.values().partition(|command| command.operation.is_some());
-        let held = messages.into_iter().map(|held| ((held.sender, held.life), held.seq, held.message)).collect();
+        let held = messages.into_iter().map(|held| ((held.sender, held.incarnation), held.seq, held.message)).collect();
         let (ops, machines) = (ops.into_iter().cloned().collect(), self.machines.clone());
         Written { position: self.position, hash: self.hash, next, held, ops, machines }.serialize(serializer)
     }
@@ -145,11 +145,11 @@ impl<'de> Deserialize<'de> for Deliveries {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let Written { position, hash, next, held, ops, machines } = Written::deserialize(deserializer)?;
         let message = |(source, seq, message): (Source, u64, u64)| {
-            let (sender, life) = source;
-            Command { sender, life, seq, message, operation: None }
+            let (sender, incarnation) = source;
+            Command { sender, incarnation, seq, message, operation: None }
         };
         let held = held.into_iter().map(message).chain(ops);
-        let held = held.map(|command| (((command.sender, command.life), command.seq), command)).collect();
+        let held = held.map(|command| (((command.sender, command.incarnation), command.seq), command)).collect();
         Ok(Self { position, hash, next: next.into_iter().collect(), held, machines })
     }
 }
@@ -162,7 +162,7 @@ mod tests {
     use crate::layer::{Context, NodeIdentity};
 
     fn command(sender: u32, seq: u64) -> Command {
-        Command { sender: NodeId(sender), life: 1, seq, message: u64::from(sender) * 100 + seq, operation: None }
+        Command { sender: NodeId(sender), incarnation: 1, seq, message: u64::from(sender) * 100 + seq, operation: None }
     }
 
     /// The new deliveries: positions and messages.

@@ -6,7 +6,7 @@
 //!     open := open ∪ {(i, seq, m)}; seq := seq + 1
 //! on delivery of (i, seq, m) at Ni do
 //!     open := open - {(i, seq, m)}; answer the client
-//! on a state that was not reached by deliveries here (a snapshot, of this node's earlier life or of another node) do
+//! on a state that was not reached by deliveries here (a snapshot, of this node's earlier incarnation or of another node) do
 //!     the same for all in open that it has delivered
 //! ```
 //!
@@ -77,33 +77,33 @@ impl OpenRequests {
         }
     }
 
-    /// The open requests in order, as commands of a node in this `life`.
-    pub fn open(&self, sender: NodeId, life: u32) -> impl DoubleEndedIterator<Item = Command> + '_ {
-        self.open.iter().map(move |(seq, asked)| asked.as_command(sender, life, *seq))
+    /// The open requests in order, as commands of a node in this `incarnation`.
+    pub fn open(&self, sender: NodeId, incarnation: u32) -> impl DoubleEndedIterator<Item = Command> + '_ {
+        self.open.iter().map(move |(seq, asked)| asked.as_command(sender, incarnation, *seq))
     }
 
-    /// The next requests to send, as commands of a node in this `life`, so that `window` requests are on their way.
-    pub fn next(&mut self, sender: NodeId, life: u32, window: usize) -> Vec<Command> {
+    /// The next requests to send, as commands of a node in this `incarnation`, so that `window` requests are on their way.
+    pub fn next(&mut self, sender: NodeId, incarnation: u32, window: usize) -> Vec<Command> {
         let on_their_way = self.open.range(..self.handed).take(window).count();
         let next = self.open.range(self.handed..).take(window - on_their_way);
-        let next: Vec<Command> = next.map(|(seq, asked)| asked.as_command(sender, life, *seq)).collect();
+        let next: Vec<Command> = next.map(|(seq, asked)| asked.as_command(sender, incarnation, *seq)).collect();
         self.handed = next.last().map_or(self.handed, |last| last.seq + 1);
         next
     }
 
     /// The same after a time-out or for a new leader, because earlier messages may be lost.
-    pub fn again(&mut self, sender: NodeId, life: u32, window: usize) -> Vec<Command> {
+    pub fn again(&mut self, sender: NodeId, incarnation: u32, window: usize) -> Vec<Command> {
         self.handed = 0;
-        self.next(sender, life, window)
+        self.next(sender, incarnation, window)
     }
 
-    /// Handles the turn of a command: delivers its message, and replies to its client if there is one in this `life`.
-    pub fn delivered(&mut self, delivery: ReadyCommand, life: u32, cx: &mut Context<'_>) {
+    /// Handles the turn of a command: delivers its message, and replies to its client if there is one in this `incarnation`.
+    pub fn delivered(&mut self, delivery: ReadyCommand, incarnation: u32, cx: &mut Context<'_>) {
         let ReadyCommand { command, outcome } = delivery;
         if let CommandResult::Delivered(position) = outcome {
             cx.deliver_at(position, command.message);
         }
-        if (command.sender, command.life) != (cx.me(), life) || self.open.remove(&command.seq).is_none() {
+        if (command.sender, command.incarnation) != (cx.me(), incarnation) || self.open.remove(&command.seq).is_none() {
             return;
         }
         let awaited = self.awaited.remove(&command.seq);
@@ -116,8 +116,8 @@ impl OpenRequests {
 
     /// Handles a state from a snapshot. Requests that it includes will not be delivered here, so they are answered now;
     /// otherwise they would be proposed forever and block later ones. The results of operations are not in a snapshot.
-    pub fn settle(&mut self, state: &Deliveries, life: u32, cx: &mut Context<'_>) {
-        let open: Vec<Command> = self.open(cx.me(), life).collect();
+    pub fn settle(&mut self, state: &Deliveries, incarnation: u32, cx: &mut Context<'_>) {
+        let open: Vec<Command> = self.open(cx.me(), incarnation).collect();
         for command in open.iter().filter(|command| state.delivered(command)) {
             self.open.remove(&command.seq);
             let awaited = self.awaited.remove(&command.seq);

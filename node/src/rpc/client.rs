@@ -53,7 +53,7 @@ impl Client {
         Self { mode, made: 0, calls: BTreeMap::new() }
     }
 
-    /// The client's life begins.
+    /// The client's incarnation begins.
     pub fn start(&mut self, cx: &mut Context<'_>) {
         cx.timer(TIMER, LOOK);
     }
@@ -62,8 +62,8 @@ impl Client {
     pub fn call(&mut self, charge: Charge, cx: &mut Context<'_>) -> Packet {
         self.made += 1;
         // A reply to a call from before a crash must not match a new call.
-        let life = if cx.bug(Bug::CallNumbersReused) { 1 } else { cx.identity.incarnation };
-        let call = CallId(life, self.made);
+        let incarnation = if cx.bug(Bug::CallNumbersReused) { 1 } else { cx.identity.incarnation };
+        let call = CallId(incarnation, self.made);
         let has_key = matches!(self.mode, RpcMode::MemoryKeys | RpcMode::DurableKeys);
         let key = has_key.then(|| format!("{}/{}/{}", cx.me(), cx.identity.incarnation, self.made));
         let waiting = Call { charge, key, sent: cx.now };

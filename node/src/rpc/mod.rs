@@ -9,7 +9,7 @@
 //! | --- | --- | --- | --- |
 //! | no-retry | sends a call once | charges whatever comes | at least once: links may double frames |
 //! | retry | sends it again and again | charges whatever comes | at least once |
-//! | memory-keys | the same, with an idempotency key | charges a key once a life | once, if the server did not crash |
+//! | memory-keys | the same, with an idempotency key | charges a key once an incarnation | once, if the server did not crash |
 //! | durable-keys | the same | charges a key once for good | exactly once |
 
 mod client;
@@ -49,7 +49,7 @@ pub struct Charge {
     pub amount: u64,
 }
 
-/// The identity of a call: the client's life and the number of the call, from 1.
+/// The identity of a call: the client's incarnation and the number of the call, from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct CallId(u32, u64);
 

@@ -117,7 +117,7 @@ fn run(build: &dyn Fn() -> Vec<Box<dyn Layer>>, bugs: PlantedBugs) -> u8 {
     }
 }
 
-/// A whole life: `init`, then all inputs until stdin ends.
+/// A whole incarnation: `init`, then all inputs until stdin ends.
 fn begin(build: &dyn Fn() -> Vec<Box<dyn Layer>>, bugs: PlantedBugs) -> Result<()> {
     let mut stdin = File::from(std::io::stdin().as_fd().try_clone_to_owned().context("failed to open stdin")?);
     let Some((init, rest)) = first(&mut stdin)? else { return Ok(()) };
@@ -139,7 +139,7 @@ fn begin(build: &dyn Fn() -> Vec<Box<dyn Layer>>, bugs: PlantedBugs) -> Result<(
     LocalSet::new().block_on(&runtime, live(core, &init, &rest))
 }
 
-/// A life in real time.
+/// An incarnation in real time.
 async fn live(core: Core, init: &Init, rest: &[u8]) -> Result<()> {
     let mut stdin = stdio::Stdin::open(rest).context("failed to open stdin")?;
     let core = Rc::new(RefCell::new(core));

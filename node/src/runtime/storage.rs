@@ -100,15 +100,15 @@ mod tests {
     use crate::stack::Stored::{Instead, Lazy, Record};
 
     #[test]
-    fn real_files_are_those_of_a_simulated_disk_in_every_life() {
+    fn real_files_are_those_of_a_simulated_disk_in_every_incarnation() {
         let directory = tempfile::tempdir().unwrap();
         let mut files = Files::new();
-        let lives = [
+        let incarnations = [
             vec![vec![Lazy(0, b"one".into())], vec![Record(1, b"other".into())]],
             vec![vec![Record(0, b"two".into())], vec![Instead(0, vec![b"snapshot".into()])]],
             vec![vec![Record(0, b"three".into())], vec![], vec![Record(1, b"last".into())]],
         ];
-        for (steps, found) in lives.into_iter().zip([0, 2, 2]) {
+        for (steps, found) in incarnations.into_iter().zip([0, 2, 2]) {
             let mut storage = Storage::new(Some(directory.path().to_owned()));
             assert_eq!(storage.files().unwrap(), files);
             let (mut journal, records, actions) = JournalWriter::open(&files).unwrap();

@@ -35,14 +35,14 @@ impl Layer for Ledger {
     }
 }
 
-/// One life of n1: starts with this directory, handles the lines, and returns its output.
-struct Life {
+/// One incarnation of n1: starts with this directory, handles the lines, and returns its output.
+struct Incarnation {
     core: Core,
     stdout: std::path::PathBuf,
 }
 
-impl Life {
-    fn start(directory: &std::path::Path) -> Life {
+impl Incarnation {
+    fn start(directory: &std::path::Path) -> Incarnation {
         let init = r#"{"src":"c0","dest":"n1","body":{"type":"init","msg_id":1,"node_id":"n1","node_ids":["n1","n2"],"observe":["deliver","synced"]}}"#;
         let init: Init = wire::read_init(init.as_bytes()).unwrap();
         let identity = NodeIdentity {
@@ -57,7 +57,7 @@ impl Life {
         let mut core = Core::open(stack, Some(directory.to_owned()), &init, File::create(&stdout).unwrap()).unwrap();
         core.begin();
         core.flush().unwrap();
-        Life { core, stdout }
+        Incarnation { core, stdout }
     }
 
     fn broadcast(&mut self, message: u64) {
@@ -73,43 +73,43 @@ impl Life {
 #[test]
 fn nothing_leaves_before_what_was_stored_is_durable() {
     let directory = tempfile::tempdir().unwrap();
-    let mut life = Life::start(directory.path());
-    life.broadcast(17);
-    assert_eq!(life.written(), "");
+    let mut incarnation = Incarnation::start(directory.path());
+    incarnation.broadcast(17);
+    assert_eq!(incarnation.written(), "");
     assert!(!directory.path().join("stable.log").exists());
 
-    life.core.flush().unwrap();
+    incarnation.core.flush().unwrap();
     expect_test::expect![[r#"
         {"src":"n1","dest":"observer","body":{"type":"synced","file":"stable.log","bytes":18}}
         {"src":"n1","dest":"n2","body":17}
         {"src":"n1","dest":"observer","body":{"type":"deliver","message":17}}
         {"src":"n1","dest":"c1","body":{"type":"broadcast_ok","in_reply_to":17}}
     "#]]
-    .assert_eq(&life.written());
+    .assert_eq(&incarnation.written());
 }
 
 #[test]
 fn what_can_t_be_stored_never_leaves() {
     let directory = tempfile::tempdir().unwrap();
-    let mut life = Life::start(directory.path());
+    let mut incarnation = Incarnation::start(directory.path());
     // A file that appears behind the node's back can't be created.
     std::fs::write(directory.path().join("stable.log"), b"").unwrap();
-    life.broadcast(17);
-    assert!(format!("{:#}", life.core.flush().unwrap_err()).contains("stable.log"));
-    assert_eq!(life.written(), "");
+    incarnation.broadcast(17);
+    assert!(format!("{:#}", incarnation.core.flush().unwrap_err()).contains("stable.log"));
+    assert_eq!(incarnation.written(), "");
 }
 
 #[test]
 fn after_a_crash_a_layer_gets_its_records_back_in_order() {
     let directory = tempfile::tempdir().unwrap();
-    let mut first = Life::start(directory.path());
+    let mut first = Incarnation::start(directory.path());
     first.broadcast(17);
     first.broadcast(18);
     first.core.flush().unwrap();
     first.broadcast(19);
     drop(first);
 
-    let second = Life::start(directory.path());
+    let second = Incarnation::start(directory.path());
     expect_test::expect![[r#"
         {"src":"n1","dest":"observer","body":{"type":"synced","file":"stable.log","bytes":36}}
         {"src":"n1","dest":"observer","body":{"type":"deliver","message":17}}

@@ -53,7 +53,7 @@ pub struct Init {
     pub node_id: NodeId,
     /// All nodes.
     pub node_ids: Vec<NodeId>,
-    /// Which life this is.
+    /// Which incarnation this is.
     #[serde(default)]
     pub incarnation: Option<u32>,
     /// The seed of random choices.
@@ -92,7 +92,7 @@ pub enum Clock {
 pub struct VirtualInstant {
     /// The virtual time, in ns.
     pub now: Nanos,
-    /// The number of the input in this life, from 1.
+    /// The number of the input in this incarnation, from 1.
     pub input: u64,
 }
 

@@ -58,7 +58,7 @@ pub struct Node {
     pub state: State,
     pub broadcast: Vec<u64>,
     pub delivered: Vec<u64>,
-    /// Its delivery log, where it keeps one: of all its lives.
+    /// Its delivery log, where it keeps one: of all its incarnations.
     pub log: BTreeMap<u64, u64>,
     /// Requests that it has answered, and refused.
     pub done: Vec<u64>,
@@ -133,7 +133,7 @@ impl Network {
         network
     }
 
-    /// Begins the next life of a node that was killed, with what it had stored.
+    /// Begins the next incarnation of a node that was killed, with what it had stored.
     pub fn restart(&mut self, at: u32) {
         let nodes = self.nodes.keys().copied().map(NodeId).collect();
         let layers = (self.build)();

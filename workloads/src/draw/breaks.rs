@@ -270,7 +270,7 @@ impl PlanBuilder<'_> {
 
         // The plan's clock stops while a scene waits, so only a scene can end the delay at the right time.
         added.time.end += 2 * REPAIR_ROUND_TRIPS * delay_us;
-        let end = Scene { until: Some(Vec::new()), lifts: vec![slow_id], ..Scene::new(added.time.end, 0, None) };
+        let end = Scene { until: Some(Vec::new()), heals: vec![slow_id], ..Scene::new(added.time.end, 0, None) };
         self.plan.scenes.push(end);
     }
 

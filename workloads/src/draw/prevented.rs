@@ -62,7 +62,7 @@ fn awaited_faults(plan: &Plan) -> BTreeSet<u32> {
     }
 
     for scene in &plan.scenes {
-        ids.extend(&scene.lifts);
+        ids.extend(&scene.heals);
         for condition in scene.until.iter().flatten() {
             if let Condition::Fault(id) = condition {
                 ids.insert(*id);

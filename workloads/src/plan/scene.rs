@@ -25,7 +25,8 @@ pub struct Scene {
     pub until: Option<Vec<Condition>>,
     /// The ids of the faults that are healed when the scene begins. Those that have not begun by then are dropped.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub lifts: Vec<u32>,
+    #[serde(rename = "lifts")]
+    pub heals: Vec<u32>,
     /// The ids of later faults that are dropped if a condition in `until` holds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub skips: Vec<u32>,
@@ -76,7 +77,7 @@ pub enum Condition {
 impl Scene {
     /// A scene that waits until the system works.
     pub(crate) fn new(at_us: u64, wait_us: u64, leader: Option<String>) -> Self {
-        Self { at_us, wait_us, leader, until: None, lifts: Vec::new(), skips: Vec::new(), check: None }
+        Self { at_us, wait_us, leader, until: None, heals: Vec::new(), skips: Vec::new(), check: None }
     }
 
     /// The nodes that the scene names.
@@ -91,7 +92,7 @@ impl Scene {
 
     /// Removes the references to all other nodes and faults. If nothing is left to wait for, the scene begins at once.
     pub(crate) fn retain(&mut self, nodes: &BTreeSet<String>, faults: &BTreeSet<u32>) {
-        self.lifts.retain(|id| faults.contains(id));
+        self.heals.retain(|id| faults.contains(id));
         self.skips.retain(|id| faults.contains(id));
         let Some(until) = self.until.as_mut().filter(|until| !until.is_empty()) else { return };
         until.retain_mut(|condition| match condition {

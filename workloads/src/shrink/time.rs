@@ -68,10 +68,10 @@ pub(crate) fn cut_period(plan: &Plan, time: Range<u64>) -> Plan {
         let mut scene = Scene { at_us: moved(scene.at_us), ..scene.clone() };
         if let Some(emptied) = emptied.filter(|_| scene.until.is_some()) {
             // The faults that the earlier scene healed must still end.
-            scene.lifts.extend(emptied.lifts);
+            scene.heals.extend(emptied.heals);
             // The node names in a scene with conditions depend on the earlier scene that found the leader.
             if emptied.until.is_none() {
-                scene = Scene { lifts: scene.lifts, ..emptied };
+                scene = Scene { heals: scene.heals, ..emptied };
             }
         }
         cut.scenes.push(scene);

@@ -1,7 +1,7 @@
 //! A run of `fifo` over eager reliable broadcast, as its history shows it.
 //!
 //! A node's report waits in its pipe until the recorder comes by, so a delivery may appear before its broadcast. Partitions
-//! isolate one node after another, which then lags by thousands of messages and catches up when they are lifted; half-way one
+//! isolate one node after another, which then lags by thousands of messages and catches up when they are healed; half-way one
 //! node is killed while requests to it are open.
 
 use std::collections::VecDeque;
@@ -70,7 +70,7 @@ impl<'f> Cluster<'f> {
         cluster.drain()
     }
 
-    /// Starts, lifts and applies what is due.
+    /// Starts, heals and applies what is due.
     fn faults(&mut self, lines: u64) -> io::Result<()> {
         // Of each share of the run the second third is disturbed.
         let share = (lines / PARTITIONS).max(30);
@@ -78,7 +78,7 @@ impl<'f> Cluster<'f> {
         let disturbed = (share / 3..2 * share / 3).contains(&within);
         match self.isolated {
             None if disturbed => self.isolate(nth)?,
-            Some(_) if !disturbed => self.lift(nth)?,
+            Some(_) if !disturbed => self.heal_fault(nth)?,
             _ => {}
         }
         if !self.dead && self.file.lines() > lines / 2 {
@@ -102,7 +102,7 @@ impl<'f> Cluster<'f> {
         )
     }
 
-    fn lift(&mut self, nth: u64) -> io::Result<()> {
+    fn heal_fault(&mut self, nth: u64) -> io::Result<()> {
         let node = self.isolated.take().expect("a partition is lifted once");
         let blocked = format!("\"blocked\":[[\"{}\",\"{}\",12]]", name(node), name((node + 1) % NODES));
         self.partition("ok", nth, &blocked)
@@ -209,7 +209,7 @@ impl<'f> Cluster<'f> {
     /// All faults are off, and whatever is owed is delivered.
     fn drain(&mut self) -> io::Result<()> {
         if self.isolated.is_some() {
-            self.lift(self.file.lines() / (self.file.lines() / PARTITIONS).max(30))?;
+            self.heal_fault(self.file.lines() / (self.file.lines() / PARTITIONS).max(30))?;
         }
         for node in 0..self.living() as usize {
             for sender in 0..NODES {

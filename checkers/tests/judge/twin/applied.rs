@@ -4,7 +4,7 @@
 #[derive(Clone, Copy, Debug)]
 pub struct Line {
     pub node: u32,
-    pub life: u32,
+    pub incarnation: u32,
     pub index: u64,
     pub message: Option<u64>,
     pub state: Option<u64>,
@@ -20,7 +20,7 @@ pub fn has_fork(lines: &[Line]) -> bool {
 pub fn has_gap(lines: &[Line]) -> bool {
     lines.windows(2).any(|two| {
         let is_skipped = |line: &Line| line.message.is_some() && two[0].index < line.index && line.index < two[1].index;
-        (two[0].node, two[0].life) == (two[1].node, two[1].life)
+        (two[0].node, two[0].incarnation) == (two[1].node, two[1].incarnation)
             && two[1].message.is_some()
             && lines.iter().any(is_skipped)
     })

@@ -12,7 +12,7 @@ use super::past::{f, node};
 
 /// Whether a line of a node counts: later lives in mode `stop` do not.
 fn counts(past: &Past, p: u16, at: usize) -> bool {
-    past.header.crashes == Crashes::Recover || past.life(p, at) == 0
+    past.header.crashes == Crashes::Recover || past.incarnation(p, at) == 0
 }
 
 /// Whether the lines can't be put into any order that keeps each node's own and has every broadcast before its deliveries.
@@ -46,7 +46,7 @@ fn causes(past: &Past) -> BTreeMap<u64, BTreeSet<u64>> {
     let all = past.messages();
     let mut causes: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();
     for m in &all {
-        let own = all.iter().filter(|other| before(past, **other, *m) && is_first_life(past, *m)).copied();
+        let own = all.iter().filter(|other| before(past, **other, *m) && is_first_incarnation(past, *m)).copied();
         let mut direct: BTreeSet<u64> = own.collect();
         if let (Some(sender), Some(at)) = (past.sender(*m), sent(past, *m))
             && counts(past, sender, at)
@@ -59,7 +59,7 @@ fn causes(past: &Past) -> BTreeMap<u64, BTreeSet<u64>> {
             let had = |other: &&u64| {
                 let is_before = |d: &usize| (since..at).contains(d) && past.is_compared(sender, *d);
                 sent(past, **other).is_some()
-                    && is_first_life(past, **other)
+                    && is_first_incarnation(past, **other)
                     && past.deliveries(sender, **other).iter().any(is_before)
             };
             direct.extend(all.iter().filter(had));
@@ -76,7 +76,7 @@ fn causes(past: &Past) -> BTreeMap<u64, BTreeSet<u64>> {
 }
 
 /// Whether the message belongs to a life of its sender that counts.
-fn is_first_life(past: &Past, m: u64) -> bool {
+fn is_first_incarnation(past: &Past, m: u64) -> bool {
     let Some(sender) = past.sender(m) else { return false };
     match past.broadcast(m) {
         Some(at) => counts(past, sender, at),

@@ -20,20 +20,20 @@ pub fn before(past: &Past, first: u64, second: u64) -> bool {
         let acknowledged = acknowledged.filter(|ok| asked(first).is_some_and(|invoke| invoke < *ok));
         acknowledged.zip(asked(second))
     };
-    pair.is_some_and(|(a, b)| a < b && past.life(sender, a) == past.life(sender, b))
+    pair.is_some_and(|(a, b)| a < b && past.incarnation(sender, a) == past.incarnation(sender, b))
 }
 
 pub fn fifo_order(past: &Past) -> Vec<Option<u16>> {
     let mut violations = Vec::new();
     for p in past.nodes() {
         for m in past.messages() {
-            for at in first_of_each_life(past, p, m) {
-                let life = past.life(p, at);
+            for at in first_of_each_incarnation(past, p, m) {
+                let incarnation = past.incarnation(p, at);
                 let weak = past.gaps == FifoGaps::Allowed
                     || past.lacks_past(p)
-                    || past.header.crashes == Crashes::Stop && life > 0;
+                    || past.header.crashes == Crashes::Stop && incarnation > 0;
                 let delivered =
-                    |other: &u64| past.deliveries(p, *other).iter().any(|d| *d < at && past.life(p, *d) == life);
+                    |other: &u64| past.deliveries(p, *other).iter().any(|d| *d < at && past.incarnation(p, *d) == incarnation);
                 let all = past.messages();
                 let violated = if weak {
                     all.iter().any(|later| before(past, m, *later) && delivered(later))
@@ -49,8 +49,8 @@ pub fn fifo_order(past: &Past) -> Vec<Option<u16>> {
     violations
 }
 
-fn first_of_each_life(past: &Past, p: u16, m: u64) -> Vec<usize> {
+fn first_of_each_incarnation(past: &Past, p: u16, m: u64) -> Vec<usize> {
     let all = past.deliveries(p, m);
-    let first = |at: &usize| !all.iter().any(|other| other < at && past.life(p, *other) == past.life(p, *at));
+    let first = |at: &usize| !all.iter().any(|other| other < at && past.incarnation(p, *other) == past.incarnation(p, *at));
     all.iter().copied().filter(first).collect()
 }

@@ -11,7 +11,7 @@ pub fn no_duplication(past: &Past) -> Vec<Option<u16>> {
         for m in past.messages().into_iter().filter(|m| past.sender(*m).is_some()) {
             let deliveries = past.deliveries(p, m);
             for (nth, at) in deliveries.iter().enumerate() {
-                let before = deliveries[..nth].iter().any(|earlier| past.life(p, *earlier) == past.life(p, *at));
+                let before = deliveries[..nth].iter().any(|earlier| past.incarnation(p, *earlier) == past.incarnation(p, *at));
                 let restarted =
                     nth > 0 && past.restarts(p).iter().any(|restart| (deliveries[nth - 1]..*at).contains(restart));
                 let excused = past.header.crashes == Crashes::Recover && restarted;

@@ -15,9 +15,9 @@ fn value(op: &Op) -> &Value {
 
 /// Whether a pause has begun since the node's last exit, and has no `resume`.
 fn is_paused(ops: &[Op], p: u16) -> bool {
-    let life = &ops[ops.iter().rposition(|op| node(op) == Some(p) && f(op) == "exit").unwrap_or(0)..];
-    let mut pauses = life.iter().filter(|op| f(op) == "pause" && value(op)["node"] == format!("n{}", p + 1));
-    pauses.any(|pause| !life.iter().any(|op| f(op) == "resume" && value(op) == value(pause)))
+    let incarnation = &ops[ops.iter().rposition(|op| node(op) == Some(p) && f(op) == "exit").unwrap_or(0)..];
+    let mut pauses = incarnation.iter().filter(|op| f(op) == "pause" && value(op)["node"] == format!("n{}", p + 1));
+    pauses.any(|pause| !incarnation.iter().any(|op| f(op) == "resume" && value(op) == value(pause)))
 }
 
 /// The healthy majority after a line, as bits. These histories have kills, pauses, partitions, losses and slow disks.

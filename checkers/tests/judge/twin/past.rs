@@ -79,7 +79,7 @@ impl<'a> Past<'a> {
     }
 
     /// Which life of a node, from 0, its line at this position belongs to, for the purposes of order and integrity.
-    pub fn life(&self, p: u16, at: usize) -> usize {
+    pub fn incarnation(&self, p: u16, at: usize) -> usize {
         match self.header.crashes {
             Crashes::Stop => self.restarts(p).into_iter().filter(|restart| *restart < at).count(),
             Crashes::Recover => 0,
@@ -89,7 +89,7 @@ impl<'a> Past<'a> {
     /// Whether what a node delivers at this position is judged by what others deliver: not after its first life in mode `stop`.
     pub fn is_compared(&self, p: u16, at: usize) -> bool {
         let left = || self.at(|op| node(op) == Some(p) && f(op) == "exit").iter().any(|exit| *exit < at);
-        self.header.crashes == Crashes::Recover || self.life(p, at) == 0 && !left()
+        self.header.crashes == Crashes::Recover || self.incarnation(p, at) == 0 && !left()
     }
 
     /// The exits of a node, each with whether a fault explains it.

@@ -49,8 +49,8 @@ fn has_bad_line(op: &Op) -> bool {
 /// The lives with a crash after the first such life, in a history that is one join of one node.
 pub fn crashes_in_join(past: &Past) -> usize {
     let is_crash = |op: &Op| matches!(&op.event, Event::Other(of) if of.value["crash"] == true || of.value["status"] == "signal 6");
-    let lives = past.ops.split(|op| matches!(op.event, Event::Start { .. }) || f(op) == "process-exit");
-    lives.filter(|life| life.iter().any(is_crash)).count().saturating_sub(1)
+    let incarnations = past.ops.split(|op| matches!(op.event, Event::Start { .. }) || f(op) == "process-exit");
+    incarnations.filter(|incarnation| incarnation.iter().any(is_crash)).count().saturating_sub(1)
 }
 
 /// The memory errors of nodes whose disks have given them I/O errors, and nothing worse, in a history of such faults and errors.

@@ -242,7 +242,7 @@ fn class_in_search(
         RunOutcome::NoVerdict(_) if is_plan_unfair && awaited.is_none() => {
             Class::new(RunOutcome::untested(Gap::Everything), &draft.class.why)
         }
-        RunOutcome::Ok if planned.items.is_some() && draft.line.bites.values().all(|count| *count == 0) => {
+        RunOutcome::Ok if planned.items.is_some() && draft.line.hits.values().all(|count| *count == 0) => {
             Class::new(RunOutcome::untested(Gap::Recording), "a recording without faults")
         }
         _ => draft.class.clone(),

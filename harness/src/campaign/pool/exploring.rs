@@ -109,7 +109,7 @@ fn batch_line(
 
     // An exploration's faults all count as class `io`, with one hit for each state on which the store was reopened.
     line.exercised = exercised;
-    line.bites = [("io".to_owned(), counts.reopened)].into();
+    line.hits = [("io".to_owned(), counts.reopened)].into();
     if let Some(kept) = &kept {
         line.folder = Some(CampaignFolder::run(run_number));
         if let KeptFor::ExcusedExits(exits) = &kept.reason {

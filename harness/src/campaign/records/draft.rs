@@ -103,7 +103,7 @@ impl Draft {
             failure: failure.map(|failure| FailureLine::new(failure, verdict)),
             ops: verdict.counts.ops,
             exercised: promised.map(|property| (property.property.clone(), property.exercised)).collect(),
-            bites: verdict.counts.bites.clone(),
+            hits: verdict.counts.hits.clone(),
             recovery_us: recoveries.map(|(fault, times)| (fault.clone(), times.longest_us)).collect(),
             ..draft.line
         };

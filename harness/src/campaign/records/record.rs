@@ -148,7 +148,8 @@ pub struct RunLine {
     /// How often each promised property could have failed.
     pub exercised: BTreeMap<String, u64>,
     /// How often each fault class had an effect.
-    pub bites: BTreeMap<String, u64>,
+    #[serde(rename = "bites")]
+    pub hits: BTreeMap<String, u64>,
     /// The longest recovery time of the service after a fault, in us, by fault.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub recovery_us: BTreeMap<String, u64>,
@@ -259,7 +260,7 @@ impl RunLine {
             failure: None,
             ops: 0,
             exercised: BTreeMap::new(),
-            bites: BTreeMap::new(),
+            hits: BTreeMap::new(),
             recovery_us: BTreeMap::new(),
             details: None,
             again: 0,

@@ -72,7 +72,7 @@ impl RunLine {
         self.again = self.again.saturating_add(other.again);
         self.took_ms = self.took_ms.saturating_add(other.took_ms);
         add_all(&mut self.exercised, &other.exercised);
-        add_all(&mut self.bites, &other.bites);
+        add_all(&mut self.hits, &other.hits);
         for (fault, us) in &other.recovery_us {
             let longest = self.recovery_us.entry(fault.clone()).or_default();
             *longest = (*longest).max(*us);

@@ -371,7 +371,7 @@ fn steps(plan: &Plan, fault: &Fault, observed: &Observed) -> Vec<Step> {
 
     // Steps are recorded by scene. The fault is armed until a scene heals it.
     let first = plan.scenes.iter().filter(|scene| scene.at_us <= from_us).count();
-    let scenes = first..=plan.scenes.iter().position(|scene| scene.lifts.contains(&fault.id)).unwrap_or(usize::MAX);
+    let scenes = first..=plan.scenes.iter().position(|scene| scene.heals.contains(&fault.id)).unwrap_or(usize::MAX);
     let mut events = Vec::new();
     for step in &observed.steps {
         if scenes.contains(&step.scene) && node.is_none_or(|node| *node == step.node) {

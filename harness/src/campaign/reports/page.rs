@@ -178,7 +178,7 @@ fn cell(summary: &Summary, cell: &CellSummary) -> Html {
         _ => "doubtful",
     };
     let runs = cell.results();
-    let effects: Vec<String> = cell.bites.iter().map(|(class, count)| format!("{class} {count}")).collect();
+    let effects: Vec<String> = cell.hits.iter().map(|(class, count)| format!("{class} {count}")).collect();
     let title = format!(
         "{}{}{}; faults that took effect, by class: {}",
         runs.join(", "),

@@ -105,7 +105,8 @@ pub struct CellSummary {
     /// The number of runs with each result.
     pub runs: BTreeMap<String, u64>,
     /// How often faults had an effect, by class.
-    pub bites: BTreeMap<String, u64>,
+    #[serde(rename = "bites")]
+    pub hits: BTreeMap<String, u64>,
     /// How often each promised property could have failed.
     pub exercised: BTreeMap<String, u64>,
     /// What its runs reached, if they recorded that, and further facts.

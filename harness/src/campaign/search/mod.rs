@@ -292,7 +292,7 @@ fn effects(cell: &Cell, plan: &Plan, observed: &Observed, line: &RunLine) -> BTr
         });
         let has_effect = |fault: &&Fault| match cell.system.real() {
             Some(_) => observed.effective.contains(&fault.id),
-            None => line.bites.get(class_of(&fault.fault)).is_some_and(|bites| *bites > 0),
+            None => line.hits.get(class_of(&fault.fault)).is_some_and(|hits| *hits > 0),
         };
         (name.clone(), matching.filter(has_effect).count() as u64)
     };

@@ -33,7 +33,7 @@ impl Status {
 
     pub(crate) fn add(&mut self, Runs { line: run, count }: Runs<'_>) {
         self.runs += count;
-        self.faults = run.bites.values().copied().fold(self.faults, u64::saturating_add);
+        self.faults = run.hits.values().copied().fold(self.faults, u64::saturating_add);
         let new = run.reached().and_then(|reached| reached.new_behaviours).unwrap_or(0);
         self.new_behaviours = self.new_behaviours.saturating_add(new);
         if run.is_expected() {

@@ -341,7 +341,7 @@ impl<'a> Case<'a> {
 
     /// Whether a fault of each of these classes had an effect.
     fn has_all(&self, classes: &[String]) -> bool {
-        classes.iter().all(|class| self.run.bites.contains_key(class))
+        classes.iter().all(|class| self.run.hits.contains_key(class))
     }
 
     fn is_saved_as(&self, regression: &str) -> bool {

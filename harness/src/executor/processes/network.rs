@@ -20,7 +20,7 @@ use crate::host::exit::usage;
 use crate::host::text::counted;
 use crate::store::record::facts::NetworkFacts;
 use crate::testbed::machines::{self, address, examine};
-use crate::testbed::proxy::{Awaited, Bites, FrameFormat, Proxy, ProxySettings};
+use crate::testbed::proxy::{Awaited, FaultImpacts, FrameFormat, Proxy, ProxySettings};
 
 /// The port of a node in its own machine: neither a usual port nor one that the system would choose.
 const PORT: u16 = 10_777;
@@ -145,15 +145,15 @@ impl Network {
     }
 
     /// Heals the fault `id`. Returns its hits on each link.
-    pub fn heal(&self, id: u32) -> Bites {
+    pub fn heal(&self, id: u32) -> FaultImpacts {
         match self {
-            Network::Frames(proxy) => proxy.lift(id),
-            Network::Packets(network) => network.lift(id),
+            Network::Frames(proxy) => proxy.heal_fault(id),
+            Network::Packets(network) => network.heal_fault(id),
         }
     }
 
     /// Resets every open connection on these links for the fault `id`.
-    pub fn reset(&self, id: u32, links: &[(usize, usize)]) -> Bites {
+    pub fn reset(&self, id: u32, links: &[(usize, usize)]) -> FaultImpacts {
         match self {
             Network::Frames(proxy) => proxy.reset(id, links),
             Network::Packets(network) => network.reset_for(id, links),

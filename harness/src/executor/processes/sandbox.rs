@@ -138,7 +138,7 @@ impl<'a> Sandbox<'a> {
         node: usize,
         machine_spec: &MachineSpec,
     ) -> io::Result<Self> {
-        Ok(Self { seed: mix(seed, &[node as u64]), ..Self::new(network.begin_life(node)?, machine_spec)? })
+        Ok(Self { seed: mix(seed, &[node as u64]), ..Self::new(network.begin_incarnation(node)?, machine_spec)? })
     }
 
     /// The machine of a launcher, without the user's variables in `unset`.

@@ -44,7 +44,7 @@ pub enum InitReply {
         observe: Vec<String>,
     },
     /// The node uses the real clock.
-    Real,
+    RealSystem,
     /// The node refused `init`, for this reason.
     Refused(String),
     /// The node replied with something else.
@@ -111,7 +111,7 @@ fn parse_init_reply(envelope: &Envelope<'_>, body: &Body<'_>) -> InitReply {
             let Clocked { clock, observe } = clocked.unwrap_or_default();
             match clock.as_deref() {
                 Some("virtual") => InitReply::Virtual { observe },
-                _ => InitReply::Real,
+                _ => InitReply::RealSystem,
             }
         }
         "error" => {

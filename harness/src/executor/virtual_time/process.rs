@@ -231,7 +231,7 @@ impl LockstepProcess {
                 self.is_initialized = true;
                 self.observe = observe;
             }
-            AnswerLine::Init(InitReply::Real) => return Err(NodeExit::Clockless),
+            AnswerLine::Init(InitReply::RealSystem) => return Err(NodeExit::Clockless),
             // Output before the refusal means that the node called a service, and waited for it in real time.
             AnswerLine::Init(InitReply::Refused(_)) if begin > 0 => return Err(NodeExit::Clockless),
             AnswerLine::Init(InitReply::Refused(why)) => return Err(NodeExit::Silent(why)),

@@ -140,7 +140,7 @@ impl Page<'_> {
     fn cause(&self) -> Html {
         let Some(first) = self.violations.first() else { return html! {} };
         let paragraphs = first.diagram.cause_paragraphs();
-        let effective_faults = &self.verdict.counts.bites;
+        let effective_faults = &self.verdict.counts.hits;
 
         html! {
             @for paragraph in &paragraphs { p class="cause" { (clipped(&harmless(paragraph), CAUSE_MAX)) } }

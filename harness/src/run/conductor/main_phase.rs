@@ -170,7 +170,7 @@ impl Conductor<'_> {
         // All later times of the plan shift by the length of the wait.
         self.run.phases.scenes.waited_ns += self.run.now_ns.saturating_sub(self.run.run_time_ns(scene.at_us));
         self.schedule.begin_scene(self.run.now_ns);
-        self.heal_or_drop(&scene.lifts);
+        self.heal_or_drop(&scene.heals);
         self.play_from(scene.at_us);
     }
 
@@ -180,7 +180,7 @@ impl Conductor<'_> {
             // The fault may still be waiting for its trigger.
             self.triggers.cancel_wait(*id, &self.run);
             if self.run.phases.scenes.faults.healed.insert(*id) {
-                self.schedule.push(self.run.now_ns, ScheduleEntry::Lift(*id));
+                self.schedule.push(self.run.now_ns, ScheduleEntry::HealFault(*id));
             }
         }
     }

@@ -91,7 +91,7 @@ impl Conductor<'_> {
             // A client that backed off because its node was down may send again.
             ScheduleEntry::Rested => self.requests.end_backoff(),
             ScheduleEntry::Fault(at) => self.begin_fault(at),
-            ScheduleEntry::Lift(id) => self.with_nemesis(|nemesis, cx| nemesis.heal(id, cx)),
+            ScheduleEntry::HealFault(id) => self.with_nemesis(|nemesis, cx| nemesis.heal(id, cx)),
             // A running fault is due to change its state, as a flapping link does.
             ScheduleEntry::Turn(id) => self.with_nemesis(|nemesis, cx| nemesis.on_timer(id, cx)),
             // A slow request stays open until its timeout, but another client may step in meanwhile.

@@ -71,8 +71,8 @@ impl Hits {
 /// The ends of the links on which a fault had an effect, or of all its links if the evidence doesn't tell them apart.
 fn ends_of_links(op: &FaultOp, evidence: &Value) -> Vec<String> {
     // Each of these lists a count per link: closed connections, blocked frames, and other hits.
-    let LinkEvidence { closed, blocked, bites, .. } = evidence::read(evidence);
-    let affected = [closed, blocked, bites].into_iter().flatten().flatten().filter(|(_, _, count)| *count > 0);
+    let LinkEvidence { closed, blocked, hits, .. } = evidence::read(evidence);
+    let affected = [closed, blocked, hits].into_iter().flatten().flatten().filter(|(_, _, count)| *count > 0);
     let mut links = Vec::from_iter(affected.map(|(from, to, _)| (from, to)));
     if links.is_empty() {
         links.extend(op.cut.iter().chain(&op.links).flatten().cloned());

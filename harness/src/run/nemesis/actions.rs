@@ -51,7 +51,7 @@ impl Action {
         if fault.for_us.is_none() {
             let limit_ns = cx.run.layout.role(node).action_limits.get(name).map(|us| us.saturating_mul(1_000));
             described_deadline_ns = limit_ns.map(|limit_ns| cx.now_ns.saturating_add(limit_ns));
-            cx.schedule_in(limit_ns.unwrap_or(LIMIT_NS), ScheduleEntry::Lift(fault.id));
+            cx.schedule_in(limit_ns.unwrap_or(LIMIT_NS), ScheduleEntry::HealFault(fault.id));
         }
         Ok(Self { id: fault.id, op, name: name.clone(), node, begun_ns: cx.now_ns, described_deadline_ns })
     }
@@ -62,7 +62,7 @@ impl Action {
             && cx.now_ns < described_deadline_ns
             && !cx.run.phases.is_plan_abandoned()
         {
-            cx.schedule.push(described_deadline_ns, ScheduleEntry::Lift(self.id));
+            cx.schedule.push(described_deadline_ns, ScheduleEntry::HealFault(self.id));
             cx.notify(Notice::ProlongHeal(described_deadline_ns));
             return FaultStatus::Running;
         }

@@ -104,7 +104,7 @@ impl CallFault {
     }
 
     pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
-        cx.outbox.push(Command::Call(self.id, CallOrder::Lift));
+        cx.outbox.push(Command::Call(self.id, CallOrder::Heal));
         FaultStatus::Running
     }
 

@@ -153,7 +153,7 @@ impl DaemonFault {
             }
             (State::Hit { since_ns }, Outcome::Done(_)) => self.on_undone(since_ns, cx),
             (State::Restarted, _) if outcome.failure().is_some() => {
-                cx.schedule_in(RETRY_NS, ScheduleEntry::Lift(self.id));
+                cx.schedule_in(RETRY_NS, ScheduleEntry::HealFault(self.id));
                 FaultStatus::Running
             }
             (State::Restarted, _) => self.conclude(Effect::Observed, cx),

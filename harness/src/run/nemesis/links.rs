@@ -104,10 +104,10 @@ impl LinkFault {
                 evidence.blocked = Some(frames);
             }
             LinkEffect::Delays => {
-                evidence.bites = Some(frames);
-                evidence.residence = Some(per_link(impacts, delays, cx));
+                evidence.hits = Some(frames);
+                evidence.queueing_delay = Some(per_link(impacts, delays, cx));
             }
-            LinkEffect::AffectsFrames => evidence.bites = Some(frames),
+            LinkEffect::AffectsFrames => evidence.hits = Some(frames),
         }
         self.op.conclude(Effect::observed_if(had_effect), evidence, cx)
     }
@@ -187,9 +187,9 @@ fn per_link<T>(impacts: &[FaultImpact], measure: fn(&FaultImpact) -> Option<T>, 
 
 /// The median and the 99th percentile of the delays on a link, if it has delayed any frame.
 fn delays(impact: &FaultImpact) -> Option<Delays> {
-    if impact.residence.frames == 0 {
+    if impact.queueing_delay.frames == 0 {
         return None;
     }
 
-    Some(Delays { p50_us: impact.residence.p50_ns / 1_000, p99_us: impact.residence.p99_ns / 1_000 })
+    Some(Delays { p50_us: impact.queueing_delay.p50_ns / 1_000, p99_us: impact.queueing_delay.p99_ns / 1_000 })
 }

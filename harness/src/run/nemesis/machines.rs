@@ -173,7 +173,7 @@ impl MachineFault {
         let awaits_read = matches!(self.scope, Scope::Reads) && self.state == State::Applied && is_starting;
 
         if awaits_read && !cx.run.phases.has_heal_begun {
-            cx.schedule_in(POLL_NS, ScheduleEntry::Lift(self.id));
+            cx.schedule_in(POLL_NS, ScheduleEntry::HealFault(self.id));
         } else {
             cx.outbox.push(Command::RestoreMachine { fault: self.id, node: self.node });
         }
@@ -188,7 +188,7 @@ impl MachineFault {
 
         // After a short write, the program gets a moment to try the rest.
         if self.has_failed_its_call() {
-            cx.schedule_in(POLL_NS, ScheduleEntry::Lift(self.id));
+            cx.schedule_in(POLL_NS, ScheduleEntry::HealFault(self.id));
         }
         FaultStatus::Running
     }

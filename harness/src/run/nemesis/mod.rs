@@ -118,7 +118,7 @@ impl Nemesis {
             cx.notify(Notice::Disruption);
         }
         if let Some(for_us) = fault.for_us {
-            cx.schedule_in(for_us * 1_000, ScheduleEntry::Lift(fault.id));
+            cx.schedule_in(for_us * 1_000, ScheduleEntry::HealFault(fault.id));
         }
         Ok(())
     }
@@ -165,7 +165,7 @@ impl Nemesis {
     /// Schedules the end of every running fault.
     pub fn heal_all(&mut self, cx: &mut Context<'_>) {
         for id in self.running.ids() {
-            cx.schedule_in(0, ScheduleEntry::Lift(id));
+            cx.schedule_in(0, ScheduleEntry::HealFault(id));
         }
     }
 

@@ -180,7 +180,7 @@ impl Rig {
     fn tick(&mut self) {
         self.now_ns = self.schedule.next_ns().expect("a timer is set");
         match self.schedule.pop(self.now_ns) {
-            Some(ScheduleEntry::Lift(id)) => self.call(|nemesis, cx| nemesis.heal(id, cx)),
+            Some(ScheduleEntry::HealFault(id)) => self.call(|nemesis, cx| nemesis.heal(id, cx)),
             Some(ScheduleEntry::Turn(id)) => self.call(|nemesis, cx| nemesis.on_timer(id, cx)),
             other => panic!("faults set no {other:?}"),
         }

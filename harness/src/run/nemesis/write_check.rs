@@ -43,7 +43,7 @@ impl WriteCheck {
     pub fn start_timer(&self, cx: &mut Context<'_>) -> FaultStatus {
         // No requests come during the heal, so there is nothing to wait for.
         let length_ns = if cx.run.phases.has_heal_begun { 0 } else { WAIT_NS };
-        cx.schedule_in(length_ns, ScheduleEntry::Lift(self.id));
+        cx.schedule_in(length_ns, ScheduleEntry::HealFault(self.id));
         FaultStatus::Running
     }
 
@@ -72,7 +72,7 @@ impl WriteCheck {
         let unavailable_peers =
             peers.iter().filter(|&&peer| !cx.nodes.is_reachable_member(peer) || cx.nodes[peer].stage != Stage::Ready);
         if unavailable_peers.count() >= faulty_max || others.is_acting_on(self.node, cx) {
-            cx.schedule_in(POLL_NS, ScheduleEntry::Lift(self.id));
+            cx.schedule_in(POLL_NS, ScheduleEntry::HealFault(self.id));
             return FaultStatus::Running;
         }
         Reboot::killing_and_restarting(self.id, self.node, cx).into_follow_up()

@@ -265,9 +265,9 @@ fn poll_conditions(wait: &mut SceneWait, until: &[Condition], cx: &mut Context<'
 
     let is_met = until.iter().any(|condition| is_condition_met(condition, wait.last_request_before_ready, cx));
     if is_met || awaits_only_removed_faults(until, cx.run, cx.scripts) {
-        // This scene ends (`lifts`) a fault once the user's tests have run under it. Report a test that hung.
+        // This scene ends (`heals`) a fault once the user's tests have run under it. Report a test that hung.
         if until.contains(&Condition::Tested)
-            && !scene.lifts.is_empty()
+            && !scene.heals.is_empty()
             && let Some(test) = cx.user_tests.overdue_test(cx.run)
         {
             let note = format!(

@@ -97,9 +97,9 @@ fn what_a_node_answers_or_a_fault_did_is_read_however_long_or_deep_it_is() {
         recorder.client(Type::Info, request, Some(("code 13", long.as_str().unwrap_or_default())));
         recorder.node("n1", "own-idea", &serde_json::json!({ "what": value }));
     }
-    let links: Vec<Value> = (0..200_000).map(|bites| serde_json::json!(["n1", "n2", bites])).collect();
+    let links: Vec<Value> = (0..200_000).map(|hits| serde_json::json!(["n1", "n2", hits])).collect();
     recorder.nemesis(Type::Ok, "loss", &serde_json::json!({ "id": 1, "class": "link", "bites": links }));
     let history = recorder.finish().expect("it is in memory");
     let verdict = check(|| Ok(history.as_slice()), &Options::default()).expect("every line is read");
-    assert_eq!((verdict.counts.ops, verdict.counts.bites.get("link")), (10, Some(&1)));
+    assert_eq!((verdict.counts.ops, verdict.counts.hits.get("link")), (10, Some(&1)));
 }

@@ -90,7 +90,7 @@ impl Scripts {
     pub(super) fn heal(&mut self, ids: Vec<u32>, run: &Run<'_>, nemesis: &Nemesis, schedule: &mut Schedule) -> Wait {
         let now_us = run.plan_time_us();
         for id in ids.iter().filter(|id| nemesis.is_running(**id)) {
-            schedule.push(run.now_ns, ScheduleEntry::Lift(*id));
+            schedule.push(run.now_ns, ScheduleEntry::HealFault(*id));
 
             // Record how long the fault lasted. An instant fault has no duration, unless it keeps a node down.
             let faults = self.validation.iter_mut().flat_map(|(_, plan)| &mut plan.faults);

@@ -59,7 +59,7 @@ impl Class {
 
     /// Makes a run hardly tested if it was meant to test these classes of faults, and one had no effect.
     pub fn under_faults(self, classes: &[&str], verdict: &Verdict) -> Self {
-        let has_no_effect = |class: &&&str| verdict.counts.bites.get(**class).is_none_or(|bites| *bites == 0);
+        let has_no_effect = |class: &&&str| verdict.counts.hits.get(**class).is_none_or(|hits| *hits == 0);
         match (&self.outcome, classes.iter().find(has_no_effect)) {
             (RunOutcome::Ok | RunOutcome::Untested { .. }, Some(class)) => {
                 Self::new(RunOutcome::untested(Gap::AllFaults), format!("{class} had no effect"))

@@ -113,8 +113,8 @@ impl RunOutcome {
     /// What a run with this reason did not test; `None` if the reason may hide a violation.
     pub(super) fn gap_of(reason: &Reason, verdict: &Verdict) -> Option<Gap> {
         Some(match reason {
-            // `bites` has the classes of the faults that had an effect.
-            Reason::NoEffect { .. } if !verdict.counts.bites.is_empty() => Gap::SomeFaults,
+            // `hits` has the classes of the faults that had an effect.
+            Reason::NoEffect { .. } if !verdict.counts.hits.is_empty() => Gap::SomeFaults,
             Reason::NoEffect { .. } | Reason::NoFaultHadEffect { .. } => Gap::AllFaults,
             Reason::TooFewAnswers { .. } | Reason::FaultsMissedTests { .. } | Reason::HiddenByFaults { .. } => {
                 Gap::Answers

@@ -126,7 +126,7 @@ pub(super) fn text(name: &str) -> Option<&'static str> {
 
 /// A real system, with the settings of the selected variant.
 #[derive(Clone, Debug)]
-pub struct Real {
+pub struct RealSystem {
     /// The parsed description.
     pub description: Description,
     /// The TOML source of the description.
@@ -145,8 +145,6 @@ pub struct Real {
     pub(super) python: OnceLock<Option<Python>>,
 }
 
-/// The name that the code uses for [`Real`].
-pub(crate) use Real as RealSystem;
 
 impl RealSystem {
     /// The system with this name, or from a file; `None` if there is none.

@@ -34,7 +34,7 @@ const PIECE_BYTES: u64 = 1 << 20;
 
 /// Follows one log. It reports the program's claims to lead, and whatever else the description looks for.
 #[derive(Debug)]
-pub struct Claims {
+pub struct LogReader {
     /// The file, and the position up to which it has been read (`at`).
     tail: Tail,
     /// Matches the description's patterns, such as `leader`.
@@ -57,8 +57,6 @@ pub struct Claims {
     stack_traces: TraceReader,
 }
 
-/// The name that the code uses for [`Claims`].
-pub(crate) use Claims as LogReader;
 
 /// A claim to lead, with the term if known.
 pub type Claim = Option<u64>;

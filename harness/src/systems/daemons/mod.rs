@@ -3,7 +3,7 @@
 //! A real system consists of a description and an adapter (`harness/docs/systems.md`). Some are bundled with temblor,
 //! and the others come from the user's files. The main role is the one whose size `--nodes` sets.
 //!
-//! Start with `description`, which parses and checks the file. `catalogue` finds a system and loads it as a [`Real`].
+//! Start with `description`, which parses and checks the file. `catalogue` finds a system and loads it as a [`RealSystem`].
 //! For a run, `layout` plans the cluster, `machine` builds each node's machine, and `log_watch` follows the logs.
 
 mod antithesis;
@@ -56,7 +56,7 @@ mod workload;
 mod write_counter;
 
 pub(crate) use antithesis::{ASSERTIONS_HOLD, IN_IMAGE as ANTITHESIS_TESTS, sdk_folder};
-pub use catalogue::{Real, bundled};
+pub use catalogue::{RealSystem, bundled};
 pub(crate) use catalogue::{RealSystem, files_of};
 pub use description::{Description, Model};
 pub(crate) use drawn::Choices;
@@ -64,7 +64,7 @@ pub(crate) use environment::SYSTEM_PATH;
 pub(crate) use forbidden::{Excuse, ForbiddenMatch};
 pub(crate) use launcher::{LaunchedServer, ServerPattern, Wait};
 pub(crate) use layout::{Layout, MemberView};
-pub use log_watch::Claims;
+pub use log_watch::LogReader;
 pub(crate) use log_watch::{Extent, LogEvent, LogReader, MatchedLine};
 pub(crate) use machine::AdminCommand;
 pub use machine::Membership;

@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_takes_or_keeps_and_what_it_kept_goes_on_when_it_is_lifted() {
+    fn a_cut_takes_or_keeps_and_what_it_kept_goes_on_when_it_is_healed() {
         for (mode, fate, later) in [
             (PartitionMode::Drop, Forwarding::Lost(1), ""),
             (PartitionMode::Reset, Forwarding::Reset(1), ""),
@@ -325,14 +325,14 @@ mod tests {
     }
 
     #[test]
-    fn a_delay_keeps_the_order_and_lets_go_when_it_is_lifted() {
+    fn a_delay_keeps_the_order_and_lets_go_when_it_is_healed() {
         let mut link = link(&[Kind::Delay { delay_us: 1, links: vec![] }]);
         let until = |ns| Forwarding::Waits(Some(1), Some(ns));
         assert_eq!([send(&mut link, b'a', 0), send(&mut link, b'b', 500)], [until(1_000), until(1_500)]);
         assert_eq!(release(&mut link, 999), (String::new(), Some(1_000)));
         assert_eq!(release(&mut link, 1_000), ("a".to_owned(), Some(1_500)));
         let effects = link.heal_fault(1).unwrap();
-        assert_eq!((effects.frames, effects.residence.summary().frames), (2, 1));
+        assert_eq!((effects.frames, effects.queueing_delay.summary().frames), (2, 1));
         assert_eq!(release(&mut link, 1_001), ("b".to_owned(), None));
     }
 

@@ -18,7 +18,7 @@ use super::tap::NetworkServices;
 use super::traffic::{ConnectionReport, Exchange};
 use super::veth::{Namespace, Veth};
 use crate::host::clock::RunClock;
-use crate::testbed::proxy::{Awaited, Bites, LinkCounters};
+use crate::testbed::proxy::{Awaited, FaultImpacts, LinkCounters};
 
 /// The network between machines. It ends when this is dropped.
 pub struct MachineNetwork {
@@ -68,7 +68,7 @@ impl MachineNetwork {
     ///
     /// # Errors
     /// The system refuses it.
-    pub fn begin_life(&self, machine: usize) -> io::Result<Namespace> {
+    pub fn begin_incarnation(&self, machine: usize) -> io::Result<Namespace> {
         if !self.namespaces.borrow()[machine].as_ref().is_some_and(|entry| entry.is_fresh) {
             self.plug_in(machine, None)?;
         }
@@ -128,17 +128,17 @@ impl MachineNetwork {
     }
 
     /// Resets the connections on these links that the fault `id` is for.
-    pub(crate) fn reset_for(&self, id: u32, links: &[(usize, usize)]) -> Bites {
+    pub(crate) fn reset_for(&self, id: u32, links: &[(usize, usize)]) -> FaultImpacts {
         self.router.with(|switch| switch.reset_for(Some(id), links))
     }
 
     /// Ends the fault `id`. Its delayed packets continue. Returns its effects on each link.
-    pub fn lift(&self, id: u32) -> Bites {
+    pub fn heal_fault(&self, id: u32) -> FaultImpacts {
         self.router.with(|switch| switch.heal_fault(id))
     }
 
     /// Resets every open connection on these links. Returns the effects on each link.
-    pub fn reset(&self, links: &[(usize, usize)]) -> Bites {
+    pub fn reset(&self, links: &[(usize, usize)]) -> FaultImpacts {
         self.router.with(|switch| switch.reset_connections(links))
     }
 

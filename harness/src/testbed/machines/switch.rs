@@ -29,7 +29,7 @@ use super::traffic::{ConnectionReport, Traffic};
 use crate::host::clock::RunClock;
 use crate::testbed::proxy::policy::FaultEffects;
 use crate::testbed::proxy::trace::{FrameOutcome, Trace};
-use crate::testbed::proxy::{Bites, FaultImpact, LinkCounters};
+use crate::testbed::proxy::{FaultImpacts, FaultImpact, LinkCounters};
 
 /// The settings of a network between machines.
 pub struct SwitchSettings {
@@ -390,9 +390,9 @@ impl Switch {
 
     /// Ends a fault. Its delayed frames continue, and connections that have lost frames wake up. Returns its effects on
     /// each link.
-    pub fn heal_fault(&mut self, id: u32) -> Bites {
+    pub fn heal_fault(&mut self, id: u32) -> FaultImpacts {
         let count = self.taps.len();
-        let mut impacts = Bites::new();
+        let mut impacts = FaultImpacts::new();
         for link_index in 0..self.links.len() {
             let was_half_open = self.links[link_index].policy.half_open() == Some(id);
             let Some(effects) = self.links[link_index].heal_fault(id) else { continue };
@@ -437,12 +437,12 @@ impl Switch {
     }
 
     /// Resets all connections on these links once. Returns the effects on each.
-    pub fn reset_connections(&mut self, links: &[(usize, usize)]) -> Bites {
+    pub fn reset_connections(&mut self, links: &[(usize, usize)]) -> FaultImpacts {
         self.reset_for(None, links)
     }
 
     /// Resets the connections on these links once, within the ports of the fault `id`. Returns the effects on each.
-    pub(super) fn reset_for(&mut self, id: Option<u32>, links: &[(usize, usize)]) -> Bites {
+    pub(super) fn reset_for(&mut self, id: Option<u32>, links: &[(usize, usize)]) -> FaultImpacts {
         let mut impacts = Vec::with_capacity(links.len());
         for link in links {
             let connections = self.break_connections(id, *link, ResetTarget::Both);

@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn when_its_fault_is_lifted_a_frame_set_aside_goes_on_and_with_its_connection_it_is_lost() {
+    fn when_its_fault_is_healed_a_frame_set_aside_goes_on_and_with_its_connection_it_is_lost() {
         let mut buffer = Buffer::default();
         buffer.push_reordered(by_seven(1_000), delayed(7, 1_000), b"a\n");
         buffer.reconsider(|_, _| Disposition::Stay);

@@ -5,7 +5,7 @@
 
 use serde::Serialize;
 
-use super::queueing_delay::{Residence, ResidenceSummary};
+use super::queueing_delay::{QueueingDelays, QueueingDelaySummary};
 
 /// The counters of one link.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -13,9 +13,9 @@ pub struct LinkCounters {
     /// The counts of connections, frames and bytes.
     pub tally: LinkTotals,
     /// The queueing delay of frames that neither a fault nor the receiver delayed: the proxy's own slowness.
-    pub own: Residence,
+    pub own: QueueingDelays,
     /// The queueing delay of frames that a fault delayed, and of those behind them.
-    pub kept: Residence,
+    pub kept: QueueingDelays,
 }
 
 /// The counts of one link. Sizes include the LF that ends a frame.
@@ -69,9 +69,11 @@ pub struct NetworkTotals {
     /// The sum of all links' counts.
     pub totals: LinkTotals,
     /// The queueing delay of frames that neither a fault nor a receiver delayed.
-    pub residence: ResidenceSummary,
+    #[serde(rename = "residence")]
+    pub queueing_delay: QueueingDelaySummary,
     /// The queueing delay of frames that a fault delayed.
-    pub residence_kept: ResidenceSummary,
+    #[serde(rename = "residence_kept")]
+    pub queueing_delay_kept: QueueingDelaySummary,
 }
 
 impl LinkCounters {
@@ -84,7 +86,7 @@ impl LinkCounters {
 
     /// Summarizes these counters, which are the sum over `links` links.
     pub fn facts(&self, links: usize) -> NetworkTotals {
-        NetworkTotals { links, totals: self.tally, residence: self.own.summary(), residence_kept: self.kept.summary() }
+        NetworkTotals { links, totals: self.tally, queueing_delay: self.own.summary(), queueing_delay_kept: self.kept.summary() }
     }
 }
 

@@ -53,7 +53,7 @@ use tokio::task::AbortHandle;
 
 pub use counters::{LinkCounters, LinkTotals, NetworkTotals};
 pub use framing::FrameFormat;
-pub use queueing_delay::{Residence, ResidenceSummary};
+pub use queueing_delay::{QueueingDelays, QueueingDelaySummary};
 
 use crate::host::clock::RunClock;
 use connection_limit::ConnectionLimit;
@@ -100,7 +100,7 @@ pub struct Awaited<'k> {
 }
 
 /// The effects of a fault on each of its links.
-pub type Bites = Vec<FaultImpact>;
+pub type FaultImpacts = Vec<FaultImpact>;
 
 /// The effects of a fault on one link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,14 +114,14 @@ pub struct FaultImpact {
     /// The number of connections that the fault closed.
     pub connections: u64,
     /// The queueing delay of the frames that the fault delayed.
-    pub residence: ResidenceSummary,
+    pub queueing_delay: QueueingDelaySummary,
 }
 
 impl FaultImpact {
     /// The effects on a link, from these counts.
     pub(crate) fn new((from, to): (usize, usize), effects: &FaultEffects) -> Self {
-        let FaultEffects { frames, connections, residence } = effects;
-        Self { from, to, frames: *frames, connections: *connections, residence: residence.summary() }
+        let FaultEffects { frames, connections, queueing_delay } = effects;
+        Self { from, to, frames: *frames, connections: *connections, queueing_delay: queueing_delay.summary() }
     }
 }
 
@@ -219,7 +219,7 @@ impl Proxy {
     }
 
     /// Ends the fault `id`. Its delayed frames continue in their order. Returns its effects on each link.
-    pub fn lift(&self, id: u32) -> Bites {
+    pub fn heal_fault(&self, id: u32) -> FaultImpacts {
         let mut impacts = Vec::new();
         for link in &self.inner.links {
             if let Some(effects) = link.heal_fault(id) {
@@ -230,7 +230,7 @@ impl Proxy {
     }
 
     /// Resets every open connection on these links for the fault `id`. Returns its effects on each link.
-    pub fn reset(&self, id: u32, links: &[(usize, usize)]) -> Bites {
+    pub fn reset(&self, id: u32, links: &[(usize, usize)]) -> FaultImpacts {
         let mut impacts = Vec::with_capacity(links.len());
         for &(from, to) in links {
             let connections = self.inner.link(from, to).break_connections(BreakCause::Fault(id));
@@ -240,11 +240,11 @@ impl Proxy {
     }
 
     /// Ends all faults. Returns the effects of each, by its id.
-    pub fn heal(&self) -> Vec<(u32, Bites)> {
+    pub fn heal(&self) -> Vec<(u32, FaultImpacts)> {
         let mut ids: Vec<u32> = self.inner.links.iter().flat_map(|link| link.faults()).collect();
         ids.sort_unstable();
         ids.dedup();
-        ids.into_iter().map(|id| (id, self.lift(id))).collect()
+        ids.into_iter().map(|id| (id, self.heal_fault(id))).collect()
     }
 
     /// Calls `call` once, when this frame has been read, even if it is then lost. Other links are not slowed down.

@@ -12,7 +12,7 @@ use temblor_workloads::link::{ActiveFault, Decision, FaultEffect, Frame, decide}
 use temblor_workloads::plan::PartitionMode;
 
 use super::queue::{Disposition, Gate};
-use super::queueing_delay::Residence;
+use super::queueing_delay::QueueingDelays;
 
 /// The ports of a packet's sender and receiver.
 pub(crate) type Ports = [u16; 2];
@@ -37,7 +37,7 @@ pub struct FaultEffects {
     /// The number of connections that the fault has closed.
     pub connections: u64,
     /// A histogram of how long the fault delayed the frames that have left since.
-    pub residence: Residence,
+    pub queueing_delay: QueueingDelays,
 }
 
 impl Policy {
@@ -139,7 +139,7 @@ impl Policy {
     /// Records how long a fault has delayed frames.
     pub fn kept(&mut self, id: u32, queueing_delay_ns: u64, frames: u64) {
         if let Some(index) = self.position(id) {
-            self.effects[index].residence.add(queueing_delay_ns, frames);
+            self.effects[index].queueing_delay.add(queueing_delay_ns, frames);
         }
     }
 
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn of_several_cuts_the_first_bites_and_of_several_delays_each() {
+    fn of_several_cuts_the_first_hits_and_of_several_delays_each() {
         let mut cuts = policy(&[delay(5), cut(PartitionMode::Drop), cut(PartitionMode::Hold)]);
         cuts.decide(7, Frame { from: 0, to: 1, key: b"a", bytes: 64, at_ns: 0 });
         assert_eq!([1, 2, 3].map(|id| frames(&mut cuts, id)), [Some(0), Some(1), Some(0)]);
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_of_a_lifted_partition_meet_the_cuts_that_remain() {
+    fn frames_of_a_healed_partition_meet_the_cuts_that_remain() {
         let all_lost = Kind::Loss { chance_ppm: 1_000_000, links: vec![] };
         for (rest, expected) in [
             (vec![], Disposition::Go),

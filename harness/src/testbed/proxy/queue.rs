@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_lifted_fault_held_goes_on_in_order_or_is_held_or_taken_by_another() {
+    fn what_a_healed_fault_held_goes_on_in_order_or_is_held_or_taken_by_another() {
         let mut queue = Queue::default();
         for (fault, frame) in [(1, b"a\n"), (2, b"b\n"), (1, b"c\n"), (3, b"d\n"), (1, b"e\n")] {
             queue.push(0, metadata(0, Gate::UntilHeal(fault)), frame);

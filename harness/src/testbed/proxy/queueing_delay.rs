@@ -8,7 +8,7 @@ use serde::Serialize;
 
 /// A histogram of queueing delays.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Residence {
+pub struct QueueingDelays {
     /// `buckets[k]` counts the delays from 2^(k-1) to 2^k ns.
     buckets: [u64; 65],
     max_ns: u64,
@@ -16,7 +16,7 @@ pub struct Residence {
 
 /// The summary of a histogram; all 0 if it is empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct ResidenceSummary {
+pub struct QueueingDelaySummary {
     /// How many frames.
     pub frames: u64,
     /// The median, in ns, exact to a factor of two.
@@ -27,13 +27,13 @@ pub struct ResidenceSummary {
     pub max_ns: u64,
 }
 
-impl Default for Residence {
+impl Default for QueueingDelays {
     fn default() -> Self {
         Self { buckets: [0; 65], max_ns: 0 }
     }
 }
 
-impl Residence {
+impl QueueingDelays {
     /// Counts `frames` with this queueing delay.
     pub fn add(&mut self, queueing_delay_ns: u64, frames: u64) {
         self.buckets[(u64::BITS - queueing_delay_ns.leading_zeros()) as usize] += frames;
@@ -51,9 +51,9 @@ impl Residence {
     }
 
     /// The histogram's count, median, 99th percentile and maximum.
-    pub fn summary(&self) -> ResidenceSummary {
+    pub fn summary(&self) -> QueueingDelaySummary {
         let frames: u64 = self.buckets.iter().sum();
-        ResidenceSummary {
+        QueueingDelaySummary {
             frames,
             p50_ns: self.percentile_ns(50, frames),
             p99_ns: self.percentile_ns(99, frames),
@@ -78,24 +78,24 @@ impl Residence {
 
 #[cfg(test)]
 mod tests {
-    use super::{Residence, ResidenceSummary};
+    use super::{QueueingDelays, QueueingDelaySummary};
 
     #[test]
     fn quantiles_are_upper_bounds_within_a_factor_of_two() {
-        let mut residence = Residence::default();
-        residence.add(1_000, 98);
-        residence.add(5_000, 1);
-        residence.add(70_000, 1);
-        let summary = ResidenceSummary { frames: 100, p50_ns: 1_023, p99_ns: 8_191, max_ns: 70_000 };
-        assert_eq!(residence.summary(), summary);
+        let mut queueing_delay = QueueingDelays::default();
+        queueing_delay.add(1_000, 98);
+        queueing_delay.add(5_000, 1);
+        queueing_delay.add(70_000, 1);
+        let summary = QueueingDelaySummary { frames: 100, p50_ns: 1_023, p99_ns: 8_191, max_ns: 70_000 };
+        assert_eq!(queueing_delay.summary(), summary);
     }
 
     #[test]
     fn an_empty_histogram_and_the_longest_stay_are_no_special_cases() {
-        assert_eq!(Residence::default().summary(), ResidenceSummary { frames: 0, p50_ns: 0, p99_ns: 0, max_ns: 0 });
-        let mut residence = Residence::default();
-        residence.add(u64::MAX, 1);
-        residence.merge(&Residence::default());
-        assert_eq!(residence.summary().p50_ns, u64::MAX);
+        assert_eq!(QueueingDelays::default().summary(), QueueingDelaySummary { frames: 0, p50_ns: 0, p99_ns: 0, max_ns: 0 });
+        let mut queueing_delay = QueueingDelays::default();
+        queueing_delay.add(u64::MAX, 1);
+        queueing_delay.merge(&QueueingDelays::default());
+        assert_eq!(queueing_delay.summary().p50_ns, u64::MAX);
     }
 }

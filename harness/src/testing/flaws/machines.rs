@@ -17,7 +17,7 @@ use crate::run::inputs::{Input, Signalled};
 use crate::run::node_output::{Indication, NodeOutput};
 use crate::run::outcome::{CommandStatus, Outcome};
 use crate::testbed::machines::calls::{CallNotice, CallOrder};
-use crate::testbed::proxy::{FaultImpact, ResidenceSummary};
+use crate::testbed::proxy::{FaultImpact, QueueingDelaySummary};
 
 /// A seeded random number generator that depends on no library's version.
 pub struct Rng {
@@ -168,8 +168,8 @@ impl<'a> Machines<'a> {
 
     fn impact(&mut self, (from, to): (usize, usize)) -> FaultImpact {
         let frames = self.rng.below(3);
-        let residence = ResidenceSummary { frames, p50_ns: 2_000, p99_ns: 4_000, max_ns: 5_000 };
-        FaultImpact { from, to, frames, connections: self.rng.below(2), residence }
+        let queueing_delay = QueueingDelaySummary { frames, p50_ns: 2_000, p99_ns: 4_000, max_ns: 5_000 };
+        FaultImpact { from, to, frames, connections: self.rng.below(2), queueing_delay }
     }
 
     /// The outcome of an operator's order; `None` if its command hangs.
@@ -194,8 +194,8 @@ impl<'a> Machines<'a> {
         match order {
             CallOrder::Arm { links, .. } => Some(CallNotice::Held { id, caller: links.first()?.0 }),
             CallOrder::Release => None,
-            CallOrder::Lift if self.goes_wrong(3) => Some(CallNotice::Ended { id, hit: Err("no such call came") }),
-            CallOrder::Lift => {
+            CallOrder::Heal if self.goes_wrong(3) => Some(CallNotice::Ended { id, hit: Err("no such call came") }),
+            CallOrder::Heal => {
                 let mut hit = CallHit { to: 1, ..CallHit::default() };
                 hit.set_result(CallerResult::NoReply, 0);
                 Some(CallNotice::Ended { id, hit: Ok(Box::new(hit)) })

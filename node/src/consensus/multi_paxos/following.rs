@@ -3,7 +3,7 @@
 use super::MultiPaxos;
 use super::message::{Message, Proposal, Record, Slot};
 use super::{
-    BATCH, LIFE, PASSED_ON, RETRY, RETRY_NS, RETRY_PURPOSE, SNAPSHOT_EVERY, SUSPECT, SUSPECT_NS, SUSPECT_PURPOSE,
+    BATCH, INCARNATION, PASSED_ON, RETRY, RETRY_NS, RETRY_PURPOSE, SNAPSHOT_EVERY, SUSPECT, SUSPECT_NS, SUSPECT_PURPOSE,
 };
 use crate::bugs::Bug;
 use crate::choice;
@@ -36,13 +36,13 @@ impl MultiPaxos {
         let request = self.replica.requests.take(asked.clone());
         cx.store(Record::Asked { request }.bytes());
         asked.taken(cx);
-        let newest = self.replica.requests.open(cx.me(), LIFE).next_back();
+        let newest = self.replica.requests.open(cx.me(), INCARNATION).next_back();
         self.pass_on(newest.into_iter().collect(), cx);
     }
 
     /// Forwards open requests to the active leader again.
     pub(super) fn pass_on_open(&mut self, cx: &mut Context<'_>) {
-        let open = self.replica.requests.again(cx.me(), LIFE, PASSED_ON);
+        let open = self.replica.requests.again(cx.me(), INCARNATION, PASSED_ON);
         if let Some(first) = open.first().filter(|_| cx.bug(Bug::RetryRenumbered)) {
             self.replica.requests.take(CommandBody { message: first.message, operation: first.operation.clone() });
         }
@@ -64,7 +64,7 @@ impl MultiPaxos {
         }
         // The active leader itself proposes open requests at its own pace.
         if self.followed.is_some_and(|ballot| ballot.node != cx.me()) {
-            let next = self.replica.requests.next(cx.me(), LIFE, PASSED_ON);
+            let next = self.replica.requests.next(cx.me(), INCARNATION, PASSED_ON);
             self.pass_on(next, cx);
         }
         if self.replica.slot_out >= self.acceptor.collected() + SNAPSHOT_EVERY {

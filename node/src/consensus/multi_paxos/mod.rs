@@ -72,7 +72,7 @@ const WINDOW: Slot = 1024;
 /// The number of slots between two snapshots.
 const SNAPSHOT_EVERY: Slot = 32;
 /// A sender's numbers continue after a crash.
-const LIFE: u32 = 1;
+const INCARNATION: u32 = 1;
 
 /// The timers.
 const ALIVE: u32 = 1;

@@ -4,7 +4,7 @@ use super::MultiPaxos;
 use super::leader::{Reign, Role};
 use super::message::{Message, PValue, Proposal, Slot};
 use super::scout::Scout;
-use super::{ALIVE, ALIVE_NS, BATCH, LIFE, PASSED_ON, WINDOW};
+use super::{ALIVE, ALIVE_NS, BATCH, INCARNATION, PASSED_ON, WINDOW};
 use crate::consensus::ballot::Ballot;
 use crate::id::NodeId;
 use crate::indication::Indication;
@@ -61,7 +61,7 @@ impl MultiPaxos {
         cx.indicate(Indication::Leader { term: ballot.term() });
         self.send_heartbeats(cx);
         pvalues.into_iter().for_each(|pvalue| self.send_all(Message::P2a { pvalue }, cx));
-        let own: Vec<Command> = self.replica.requests.open(cx.me(), LIFE).take(PASSED_ON).collect();
+        let own: Vec<Command> = self.replica.requests.open(cx.me(), INCARNATION).take(PASSED_ON).collect();
         self.propose(&own, cx);
     }
 

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use super::LIFE;
+use super::INCARNATION;
 use super::message::{Proposal, Slot};
 use crate::bugs::Bug;
 use crate::indication::Indication;
@@ -80,7 +80,7 @@ impl Replica {
             let (through, hash) = (self.deliveries.position(), self.deliveries.hash());
             cx.indicate(Indication::Installed { through, hash });
         }
-        self.requests.settle(&self.deliveries, LIFE, cx);
+        self.requests.settle(&self.deliveries, INCARNATION, cx);
     }
 
     /// Whether a slot is known to be decided.
@@ -109,6 +109,6 @@ impl Replica {
 
     fn perform(&mut self, command: Proposal, cx: &mut Context<'_>) {
         let delivered = command.map_or(Vec::new(), |command| self.deliveries.apply(&command, cx));
-        delivered.into_iter().for_each(|delivery| self.requests.delivered(delivery, LIFE, cx));
+        delivered.into_iter().for_each(|delivery| self.requests.delivered(delivery, INCARNATION, cx));
     }
 }

@@ -8,7 +8,7 @@ use crate::layer::{Context, To};
 use crate::replication::{Command, CommandBody};
 
 /// The numbers of a node's requests are on stable storage, so they continue after a crash.
-pub(super) const LIFE: u32 = 1;
+pub(super) const INCARNATION: u32 = 1;
 /// The most requests on their way to the leader after a retry; the others must wait anyway.
 const FORWARDED: usize = 64;
 
@@ -27,7 +27,7 @@ impl Raft {
         if cx.bug(Bug::AnswersUncommitted) {
             self.requests.answer_writes(cx);
         }
-        let command = self.requests.open(cx.me(), LIFE).next_back().expect("it is open");
+        let command = self.requests.open(cx.me(), INCARNATION).next_back().expect("it is open");
         match self.role {
             Role::Leader => self.propose(vec![command], cx),
             Role::Follower(Some(leader)) => cx.send(To::One(leader), Message::Propose { command }.packet()),
@@ -52,11 +52,11 @@ impl Raft {
     /// Sends open requests to the leader again, if known.
     pub(super) fn forward_open(&mut self, cx: &mut Context<'_>) {
         let Role::Follower(Some(leader)) = self.role else { return };
-        let mut again = self.requests.again(cx.me(), LIFE, FORWARDED);
+        let mut again = self.requests.again(cx.me(), INCARNATION, FORWARDED);
         if let Some(first) = again.first().filter(|_| cx.bug(Bug::RetryWritesAgain)) {
             let second = self.requests.take(CommandBody { message: first.message, operation: first.operation.clone() });
             self.persist_request(second, cx);
-            again.extend(self.requests.open(cx.me(), LIFE).next_back());
+            again.extend(self.requests.open(cx.me(), INCARNATION).next_back());
         }
         again.into_iter().for_each(|command| cx.send(To::One(leader), Message::Propose { command }.packet()));
     }
@@ -64,7 +64,7 @@ impl Raft {
     /// Sends the next requests after earlier ones were delivered.
     pub(super) fn forward_next(&mut self, cx: &mut Context<'_>) {
         let Role::Follower(Some(leader)) = self.role else { return };
-        let next = self.requests.next(cx.me(), LIFE, FORWARDED);
+        let next = self.requests.next(cx.me(), INCARNATION, FORWARDED);
         next.into_iter().for_each(|command| cx.send(To::One(leader), Message::Propose { command }.packet()));
     }
 }

@@ -1,6 +1,6 @@
 //! Commitment in Raft (sections 5.3 and 5.4.2), and its consequences.
 
-use super::clients::LIFE;
+use super::clients::INCARNATION;
 use super::{Raft, Role, quorum};
 use crate::bugs::Bug;
 use crate::indication::Indication;
@@ -42,6 +42,6 @@ impl Raft {
         let entry = self.log.entry(index).expect("what is committed is in the log");
         let Some(command) = entry.command else { return };
         let delivered = self.state.apply(&command, cx);
-        delivered.into_iter().for_each(|delivery| self.requests.delivered(delivery, LIFE, cx));
+        delivered.into_iter().for_each(|delivery| self.requests.delivered(delivery, INCARNATION, cx));
     }
 }

@@ -147,7 +147,7 @@ impl Raft {
         if !cx.bug(Bug::CountsEarlierTerms) {
             self.extend(vec![Entry { term: self.term, command: None }], cx);
         }
-        let open = self.requests.open(cx.me(), super::clients::LIFE).collect();
+        let open = self.requests.open(cx.me(), super::clients::INCARNATION).collect();
         self.propose(open, cx);
     }
 }

@@ -25,7 +25,7 @@ use crate::machines::Operation;
 use crate::packet::Key;
 use crate::replication::CommandBody;
 
-/// A read, identified by the life of its node and the number of its request.
+/// A read, identified by the incarnation of its node and the number of its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct ReadId(u32, u64);
 

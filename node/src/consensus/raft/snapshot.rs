@@ -1,7 +1,7 @@
 //! Raft's snapshots (section 7, figures 12 and 13). The state is small, so a snapshot is one frame: `offset` and `done` of figure
 //! 13 are left out.
 
-use super::clients::LIFE;
+use super::clients::INCARNATION;
 use super::log::Snapshot;
 use super::message::Message;
 use super::{COMPACT_MAX, COMPACT_MIN, Raft, Role};
@@ -80,7 +80,7 @@ impl Raft {
         if self.state.position() > 0 {
             cx.indicate(Indication::Installed { through: self.state.position(), hash: self.state.hash() });
         }
-        self.requests.settle(&self.state, LIFE, cx);
+        self.requests.settle(&self.state, INCARNATION, cx);
     }
 
     fn indicate_snapshot(&self, cx: &mut Context<'_>) {

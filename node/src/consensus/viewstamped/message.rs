@@ -6,10 +6,11 @@ use super::log::{Entry, Log};
 use crate::packet::{Key, Packet, Payload};
 use crate::replication::Command;
 
-/// A frame: a message, and the latest life of each replica that its sender knows, including its own.
+/// A frame: a message, and the latest incarnation of each replica that its sender knows, including its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Frame {
-    pub lives: Vec<u32>,
+    #[serde(rename = "lives")]
+    pub incarnations: Vec<u32>,
     pub m: Message,
 }
 
@@ -31,7 +32,7 @@ pub(super) enum Message {
     DoViewChange(DoViewChange),
     /// The view begins, with this log.
     StartView { view: u64, log: Log, commit: u64 },
-    /// A restarted replica asks for the state. The nonce is the number of its life, so it is never used twice.
+    /// A restarted replica asks for the state. The nonce is the number of its incarnation, so it is never used twice.
     Recovery { nonce: u32 },
     /// The sender's view, with the log if it is the primary.
     RecoveryResponse { view: u64, nonce: u32, log: Option<Log>, commit: u64 },

@@ -15,7 +15,7 @@
 //!     send (start-view v, log, k) to all others; execute what is committed
 //! on start-view v:           log := l; status := normal; send (prepare-ok v, n) for what is not committed
 //! recovery (4.3)
-//! on start of a later life:  status := recovering; send (recovery x) to all others, x a new nonce
+//! on start of a later incarnation:  status := recovering; send (recovery x) to all others, x a new nonce
 //! on recovery x, if normal:  send (recovery-response v, x, and if primary of v: log, k)
 //! on f + 1 responses to x, of them one of the primary of the latest view v in them:
 //!     view := v; log := its log; status := normal. Until then a replica takes no part in anything.
@@ -25,11 +25,11 @@
 //!
 //! Where it differs. **Lives**: a `do-view-change` may arrive when its sender has crashed and recovered into an earlier view, and
 //! would then vote with a log that is not the sender's any more; committed operations would be lost. So each frame tells of every
-//! replica the latest life that its sender knows, and a vote of an earlier life than a known one does not count: crash vectors
+//! replica the latest incarnation that its sender knows, and a vote of an earlier incarnation than a known one does not count: crash vectors
 //! (Michael, Ports, Sharma and Szekeres 2017, "Recovering Shared Objects Without Stable Storage"). **State transfer** of a later
 //! view: the paper has a replica drop what is not committed and then ask, which is a loss if the view changes in between; here
 //! the log stays until the new one is there. **Clients** are the nodes themselves, and instead of a client table there is the
-//! (sender, life, number) of each command: [`crate::replication`]. Views count from 1; view v's primary is node v modulo n.
+//! (sender, incarnation, number) of each command: [`crate::replication`]. Views count from 1; view v's primary is node v modulo n.
 //!
 //! A request only counts as accepted once it is delivered here, because nothing else survives a crash.
 //!
@@ -101,8 +101,8 @@ pub struct Viewstamped {
     /// The state of the service after `commit`.
     state: Deliveries,
     requests: OpenRequests,
-    /// The latest known life of each replica, in the order of the configuration.
-    lives: Vec<u32>,
+    /// The latest known incarnation of each replica, in the order of the configuration.
+    incarnations: Vec<u32>,
     /// Primary: the last known operation in each backup's log.
     prepared: BTreeMap<NodeId, u64>,
     /// Operations of this view that arrived too early.
@@ -133,9 +133,9 @@ impl Layer for Viewstamped {
     }
 
     fn start(&mut self, cx: &mut Context<'_>) {
-        self.lives = cx.identity.nodes.iter().map(|_| 1).collect();
+        self.incarnations = cx.identity.nodes.iter().map(|_| 1).collect();
         let me = cx.place(cx.me()).expect("a node is one of the nodes");
-        self.lives[me] = cx.identity.incarnation;
+        self.incarnations[me] = cx.identity.incarnation;
         cx.timer(RETRY, RETRY_NS);
         if cx.identity.incarnation > 1 {
             cx.indicate(Indication::Truncate { from: 1 });
@@ -153,7 +153,7 @@ impl Layer for Viewstamped {
 
     fn receive(&mut self, from: NodeId, packet: Packet, cx: &mut Context<'_>) {
         let Some(frame) = cx.read::<Frame>(from, &packet) else { return };
-        if !self.is_of_latest_life(from, &frame.lives, cx) {
+        if !self.is_of_latest_incarnation(from, &frame.incarnations, cx) {
             return;
         }
         match (self.status, frame.m) {
@@ -244,26 +244,26 @@ impl Viewstamped {
     }
 
     fn send(&self, to: To, m: Message, cx: &mut Context<'_>) {
-        cx.send(to, Frame { lives: self.lives.clone(), m }.packet());
+        cx.send(to, Frame { incarnations: self.incarnations.clone(), m }.packet());
     }
 
-    /// Records the lives that the sender knows. Contributions from an earlier life of a replica don't count any more, neither
+    /// Records the incarnations that the sender knows. Contributions from an earlier incarnation of a replica don't count any more, neither
     /// this frame nor older ones. (Crash vectors.)
-    fn is_of_latest_life(&mut self, from: NodeId, lives: &[u32], cx: &mut Context<'_>) -> bool {
-        let Some(sender) = cx.place(from).filter(|_| lives.len() == self.lives.len()) else {
+    fn is_of_latest_incarnation(&mut self, from: NodeId, incarnations: &[u32], cx: &mut Context<'_>) -> bool {
+        let Some(sender) = cx.place(from).filter(|_| incarnations.len() == self.incarnations.len()) else {
             cx.complain(format!("{from} knows another configuration"));
             return false;
         };
         for (place, node) in cx.identity.nodes.iter().enumerate() {
-            if lives[place] > self.lives[place] && *node != cx.me() {
-                self.lives[place] = lives[place];
+            if incarnations[place] > self.incarnations[place] && *node != cx.me() {
+                self.incarnations[place] = incarnations[place];
                 self.prepared.remove(node);
                 self.start_view_changes.remove(node);
                 self.do_view_changes.retain(|(of, _)| of != node);
                 self.responses.remove(node);
             }
         }
-        lives[sender] == self.lives[sender]
+        incarnations[sender] == self.incarnations[sender]
     }
 }
 

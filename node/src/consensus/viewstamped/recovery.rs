@@ -17,7 +17,7 @@ pub(super) struct Response {
 }
 
 impl Viewstamped {
-    /// 4.3, 1: a restarted replica asks all others, with the number of its life as a new nonce.
+    /// 4.3, 1: a restarted replica asks all others, with the number of its incarnation as a new nonce.
     pub(super) fn begin_recovery(&mut self, cx: &mut Context<'_>) {
         self.status = Status::Recovering;
         self.send(To::Others, Message::Recovery { nonce: cx.identity.incarnation }, cx);

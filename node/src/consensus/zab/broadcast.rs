@@ -2,7 +2,7 @@
 
 use super::history::{Transaction, Zxid};
 use super::message::Message;
-use super::{LIFE, Phase, Zab, quorum};
+use super::{INCARNATION, Phase, Zab, quorum};
 use crate::id::NodeId;
 use crate::layer::{Context, To};
 use crate::replication::{Command, CommandBody};
@@ -17,7 +17,7 @@ impl Zab {
         let request = self.requests.take(asked.clone());
         self.persist_request(request, cx);
         asked.taken(cx);
-        let command = self.requests.open(cx.me(), LIFE).next_back().expect("it is open");
+        let command = self.requests.open(cx.me(), INCARNATION).next_back().expect("it is open");
         match self.leader {
             Some(leader) if leader == cx.me() => self.propose(command, cx),
             Some(leader) => cx.send(To::One(leader), Message::Request { command }.packet()),
@@ -27,14 +27,14 @@ impl Zab {
 
     /// Open requests go to the leader again.
     pub(super) fn forward_open(&mut self, leader: NodeId, cx: &mut Context<'_>) {
-        let again = self.requests.again(cx.me(), LIFE, REPEATED);
+        let again = self.requests.again(cx.me(), INCARNATION, REPEATED);
         again.into_iter().for_each(|command| cx.send(To::One(leader), Message::Request { command }.packet()));
     }
 
     /// Sends the next requests after earlier ones were delivered.
     pub(super) fn forward_next(&mut self, cx: &mut Context<'_>) {
         let Some(leader) = self.leader.filter(|leader| *leader != cx.me()) else { return };
-        let next = self.requests.next(cx.me(), LIFE, REPEATED);
+        let next = self.requests.next(cx.me(), INCARNATION, REPEATED);
         next.into_iter().for_each(|command| cx.send(To::One(leader), Message::Request { command }.packet()));
     }
 

@@ -1,7 +1,7 @@
 //! Changes of a node's history, and the delivery of committed transactions.
 
 use super::history::{History, Snapshot, Transaction};
-use super::{KEPT_MAX, KEPT_MIN, LIFE, Zab};
+use super::{KEPT_MAX, KEPT_MIN, INCARNATION, Zab};
 use crate::bugs::Bug;
 use crate::indication::Indication;
 use crate::layer::Context;
@@ -60,7 +60,7 @@ impl Zab {
         if self.state.position() > 0 {
             cx.indicate(Indication::Installed { through: self.state.position(), hash: self.state.hash() });
         }
-        self.requests.settle(&self.state, LIFE, cx);
+        self.requests.settle(&self.state, INCARNATION, cx);
     }
 
     /// Delivers the committed transactions up to here, in order.
@@ -80,7 +80,7 @@ impl Zab {
     fn deliver(&mut self, index: u64, cx: &mut Context<'_>) {
         let Some(transaction) = self.history.transaction(index) else { return };
         let delivered = self.state.apply(&transaction.command, cx);
-        delivered.into_iter().for_each(|delivery| self.requests.delivered(delivery, LIFE, cx));
+        delivered.into_iter().for_each(|delivery| self.requests.delivered(delivery, INCARNATION, cx));
     }
 
     /// Shortens the history; nodes that are far behind get the snapshot.

@@ -94,7 +94,7 @@ const RETRY: u32 = 2;
 /// The purpose of the random time-outs.
 const TIMEOUTS: u64 = 0x007a_6162;
 /// The numbers of a node's requests are on stable storage, so they continue after a crash.
-const LIFE: u32 = 1;
+const INCARNATION: u32 = 1;
 
 /// Zab at one node.
 #[derive(Debug, Default)]

@@ -76,7 +76,7 @@ impl Zab {
         for node in cx.others().filter(|node| self.leading.acked.contains_key(node)) {
             self.send_commit_ld(node, cx);
         }
-        let open: Vec<Command> = self.requests.open(cx.me(), super::LIFE).collect();
+        let open: Vec<Command> = self.requests.open(cx.me(), super::INCARNATION).collect();
         open.into_iter().for_each(|command| self.propose(command, cx));
     }
 

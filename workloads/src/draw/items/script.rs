@@ -287,7 +287,7 @@ impl<'a> Script<'a> {
         if has_just_begun || plan.scenes.last().is_none_or(|scene| scene.at_us < self.now_us) {
             self.wait_for(Vec::new(), 0);
         }
-        self.builder.plan.scenes.last_mut().expect("one has begun").lifts.push(id);
+        self.builder.plan.scenes.last_mut().expect("one has begun").heals.push(id);
     }
 
     /// The time that the model gives the system to recover.

@@ -81,7 +81,7 @@ fn sum_up((system, under): Place<'_>, mark: RunMark, all: &[Runs<'_>], example: 
         mark,
         why: example.map_or(String::new(), |run| run.why.clone()),
         runs: counts(all),
-        bites: sum_by_name(all.iter().map(|runs| &runs.line.bites)),
+        hits: sum_by_name(all.iter().map(|runs| &runs.line.hits)),
         exercised: sum_by_name(all.iter().map(|runs| &runs.line.exercised)),
         details,
     }

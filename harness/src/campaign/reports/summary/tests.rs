@@ -32,7 +32,7 @@ fn run(definition: &Definition, seed: u64, k: u64) -> RunLine {
     let mut run = RunLine::failed(k, cell_of(definition, k), &Plan { seed: k, ..Plan::default() }, "");
     run.mark = RunMark::Ok;
     run.took_ms = chance(1, 50);
-    run.bites = [("pause".to_owned(), chance(2, 3))].into();
+    run.hits = [("pause".to_owned(), chance(2, 3))].into();
     run.recovery_us = [("pause".to_owned(), chance(3, 900))].into();
     match chance(4, 100) {
         drawn if drawn < seed % 8 * 6 => give_mark(&mut run, RunMark::NoVerdict, MarkReason::NeverStarted, "no port"),

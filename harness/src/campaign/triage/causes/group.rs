@@ -93,9 +93,9 @@ impl<'g> Group<'g> {
 
     /// How often faults that the group was never proven to need had an effect in a run.
     fn unneeded_hits(&self, case: &Case<'_>) -> u64 {
-        // `bites` counts the hits of each fault class.
+        // `hits` counts the hits of each fault class.
         let unneeded =
-            case.run.bites.iter().filter(|(class, _)| !self.needed_fault_sets().any(|faults| faults.contains(class)));
+            case.run.hits.iter().filter(|(class, _)| !self.needed_fault_sets().any(|faults| faults.contains(class)));
         unneeded.map(|(_, hits)| hits).sum()
     }
 
@@ -140,7 +140,7 @@ impl<'g> Group<'g> {
     fn untried_outliers_note(&self, example: &Case<'_>) -> String {
         // Until it is isolated, the example may need no fault at all. Crashes are told apart by their errors.
         // `size.1` is the number of faults in the smallest plan.
-        let has_faults = !example.run.bites.is_empty() && example.triage.is_some_and(|triage| triage.size.1 > 0);
+        let has_faults = !example.run.hits.is_empty() && example.triage.is_some_and(|triage| triage.size.1 > 0);
         if !example.is_isolated() || !has_faults || example.cause.crash_error().is_some() {
             return String::new();
         }
@@ -148,7 +148,7 @@ impl<'g> Group<'g> {
         let has_proof = self.needed_fault_sets().next().is_some();
         let mut outliers = Vec::new();
         for case in self.cases.iter().filter(|case| !case.is_isolated()) {
-            let shares_a_class = example.run.bites.keys().any(|class| case.run.bites.contains_key(class));
+            let shares_a_class = example.run.hits.keys().any(|class| case.run.hits.contains_key(class));
             let is_outlier = if has_proof { self.lacks_needed_fault(case) } else { !shares_a_class };
             if is_outlier {
                 outliers.push(case);

@@ -145,9 +145,9 @@ fn each_wording_of_a_failure_has_a_witness() {
 fn note_on(classes: &[&[&str]], faults: usize, state: &TriageState) -> String {
     let runs = Vec::from_iter((0..).zip(classes).map(|(k, classes)| {
         let cause = json!({ "property": "replicas-agree", "shape": "stuck", "sentence": "" });
-        let bites = BTreeMap::from_iter(classes.iter().map(|class| (class, 1)));
+        let hits = BTreeMap::from_iter(classes.iter().map(|class| (class, 1)));
         let run = json!({ "k": k, "system": "store", "under": "all", "nodes": 3, "executor": "processes", "workload": "",
-            "seed": k, "plan": "", "mark": "violation", "why": "", "ops": 1, "exercised": {}, "bites": bites, "took_ms": 1,
+            "seed": k, "plan": "", "mark": "violation", "why": "", "ops": 1, "exercised": {}, "bites": hits, "took_ms": 1,
             "at_ms": 1, "failure": cause, "reached": { "causes": [cause] } });
         serde_json::from_value::<RunLine>(run).expect("a run")
     }));

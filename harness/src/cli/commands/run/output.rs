@@ -156,8 +156,8 @@ pub(super) fn brief(plan: &Plan, FinishedRun { record, .. }: &FinishedRun) -> St
     let text = match &verdict.outcome {
         Outcome::Clean if excused_losses::of_run(verdict).is_none() => {
             let requests = verdict.counts.invoked;
-            // `bites` counts the faults that had an effect.
-            let faults = verdict.counts.bites.values().sum::<u64>();
+            // `hits` counts the faults that had an effect.
+            let faults = verdict.counts.hits.values().sum::<u64>();
             // A run without requests is measured in tests.
             let tests = verdict.properties.iter().find(|property| property.property == TESTS_PASS);
             let work = match tests {

@@ -62,7 +62,7 @@ pub(crate) async fn survey(command: Vec<String>, folder: &Path, logs: &Path, pat
     let view = View { logs: logs.to_owned(), roots: workspace.roots.clone(), kept: Vec::new(), copy: None };
     let job = LauncherSpec { command, folder: folder.to_owned(), patterns: Vec::new(), view };
     let machine_spec = job.machine_spec(BTreeMap::from([("PATH".to_owned(), path)]))?;
-    let mut process = LauncherProcess::start(&machine_spec, network.begin_life(0)?, Vec::new())?;
+    let mut process = LauncherProcess::start(&machine_spec, network.begin_incarnation(0)?, Vec::new())?;
 
     let watched = watch_launcher(&mut process).await;
     process.end().await;
@@ -83,7 +83,7 @@ pub(crate) async fn survey_suite(
         SuiteSpec { patterns: patterns.iter().map(|text| (text.clone(), None)).collect(), socket: None, private_copy };
     let machine_spec =
         machine_spec(logs.to_owned(), job.command(command)?, BTreeMap::from([("PATH".to_owned(), path)]));
-    let mut process = LauncherProcess::start(&machine_spec, network.begin_life(0)?, Vec::new())?;
+    let mut process = LauncherProcess::start(&machine_spec, network.begin_incarnation(0)?, Vec::new())?;
 
     let begun = Instant::now();
     let mut servers = vec![SuiteServers::default(); patterns.len()];

@@ -3,14 +3,14 @@
 use temblor_checkers::faults::CallHit;
 
 use super::*;
-use crate::testbed::proxy::{FaultImpact, Residence};
+use crate::testbed::proxy::{FaultImpact, QueueingDelays};
 
 const COUNTED: Step = |rig| count(rig, 2, 0);
 const HELD: Step = |rig| rig.call(|nemesis, cx| nemesis.on_call_held(1, 0, cx));
 const WRITTEN: Step = |rig| rig.call(|nemesis, cx| nemesis.on_concurrent_write(1, cx));
 
 fn count(rig: &mut Rig, frames: u64, connections: u64) {
-    let impact = FaultImpact { from: 0, to: 1, frames, connections, residence: Residence::default().summary() };
+    let impact = FaultImpact { from: 0, to: 1, frames, connections, queueing_delay: QueueingDelays::default().summary() };
     rig.event(Input::LinkHits { fault: 1, impacts: vec![impact] });
 }
 
@@ -57,7 +57,7 @@ fn a_fault_of_the_network_outlasts_an_exit_in_every_state() {
 }
 
 #[test]
-fn a_flap_that_is_lifted_during_a_cut_counts_that_cut_too() {
+fn a_flap_that_is_healed_during_a_cut_counts_that_cut_too() {
     let flap = on_link("flap", json!({ "up_us": 30, "down_us": 20 }));
     let mut rig = Rig::after(&flap, &[Rig::tick, COUNTED, Rig::tick, Rig::heal]);
     COUNTED(&mut rig);

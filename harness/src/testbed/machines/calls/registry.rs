@@ -36,7 +36,7 @@ pub(crate) enum CallOrder {
     /// End the fault's hold.
     Release,
     /// Heal the fault.
-    Lift,
+    Heal,
 }
 
 /// What the proxy reports.
@@ -151,7 +151,7 @@ impl Registry {
                 self.faults.insert(id, ArmedFault { fault: *fault, links, ports, ..ArmedFault::default() });
             }
             (CallOrder::Release, Some(armed)) => armed.is_released = true,
-            (CallOrder::Lift, Some(armed)) => _ = armed.healed_ns.get_or_insert(self.now_ns),
+            (CallOrder::Heal, Some(armed)) => _ = armed.healed_ns.get_or_insert(self.now_ns),
             (_, None) => {}
         }
     }

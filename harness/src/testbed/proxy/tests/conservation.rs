@@ -58,7 +58,7 @@ proptest! {
                         rig.proxy.apply(id, &kind, &[(0, 1)]);
                     }
                     Step::Heal(back) => {
-                        impacts += rig.proxy.lift(id.saturating_sub(back as u32)).len();
+                        impacts += rig.proxy.heal_fault(id.saturating_sub(back as u32)).len();
                     }
                     Step::Turn(turns) => {
                         for _ in 0..turns {

@@ -12,13 +12,13 @@ use crate::host::clock::RunClock;
 use crate::testbed::proxy::{Awaited, Proxy, ProxySettings};
 
 #[test]
-fn faults_are_lifted_at_once_on_a_link_whose_receiver_does_not_read() {
+fn faults_are_healed_at_once_on_a_link_whose_receiver_does_not_read() {
     check(async |rig| {
         let (mut sender, mut receiver) = rig.connect(0, 1).await;
         fill(rig, &mut sender).await;
         rig.proxy.apply(1, &cut(PartitionMode::Hold), &[(0, 1)]);
         // None of these calls can wait: they are no futures, and nothing else runs meanwhile.
-        assert_eq!(frames_hit(&rig.proxy.lift(1)), [(0, 1, 0)]);
+        assert_eq!(frames_hit(&rig.proxy.heal_fault(1)), [(0, 1, 0)]);
         assert_eq!(rig.proxy.heal(), []);
         assert!(rig.tally(0, 1).back_pressure > 0);
         let mut buffer = vec![0; 1 << 20];
@@ -30,7 +30,7 @@ fn faults_are_lifted_at_once_on_a_link_whose_receiver_does_not_read() {
 }
 
 #[test]
-fn a_partition_bites_although_the_receiver_does_not_read() {
+fn a_partition_hits_although_the_receiver_does_not_read() {
     check(async |rig| {
         let (mut sender, _receiver) = rig.connect(0, 1).await;
         fill(rig, &mut sender).await;
@@ -41,7 +41,7 @@ fn a_partition_bites_although_the_receiver_does_not_read() {
             sender.write_all(&sent).await.unwrap();
         }
         rig.until((0, 1), |tally| tally.dropped >= 300).await;
-        assert!(rig.proxy.lift(1)[0].frames >= 300);
+        assert!(rig.proxy.heal_fault(1)[0].frames >= 300);
     });
 }
 
@@ -54,7 +54,7 @@ fn a_reset_breaks_a_connection_whose_receiver_does_not_read() {
         expect_reset(&mut sender).await;
         let tally = rig.tally(0, 1);
         assert_eq!(tally.frames_in, tally.frames_out + tally.reset);
-        assert_eq!(frames_hit(&rig.proxy.lift(1)), [(0, 1, tally.reset)]);
+        assert_eq!(frames_hit(&rig.proxy.heal_fault(1)), [(0, 1, tally.reset)]);
     });
 }
 
@@ -67,7 +67,7 @@ fn a_full_queue_of_held_frames_holds_the_sender_back_and_is_let_go() {
         let tally = rig.tally(0, 1);
         assert_eq!((tally.frames_out, tally.frames_in), (0, tally.held));
         assert!(tally.bytes_in <= (16 << 20) + (128 << 10), "{} bytes wait in the proxy", tally.bytes_in);
-        rig.proxy.lift(1);
+        rig.proxy.heal_fault(1);
         let mut buffer = vec![0; 1 << 20];
         while rig.tally(0, 1).frames_out < whole {
             assert!(receiver.read(&mut buffer).await.unwrap() > 0);

@@ -20,7 +20,7 @@ fn a_cut_that_drops_loses_whole_frames_of_one_direction_and_says_how_many() {
         back.write_all(&frame("back")).await.unwrap();
         expect(&mut back_end, &frame("back")).await;
         rig.until((0, 1), |tally| tally.dropped == 5).await;
-        assert_eq!(frames_hit(&rig.proxy.lift(1)), [(0, 1, 5)]);
+        assert_eq!(frames_hit(&rig.proxy.heal_fault(1)), [(0, 1, 5)]);
         sender.write_all(&frames(7, 2)).await.unwrap();
         sender.shutdown().await.unwrap();
         assert_eq!(rest(&mut receiver).await, frames(7, 2));
@@ -37,8 +37,8 @@ fn a_fault_is_attached_before_the_first_byte() {
         sender.write_all(&frames(0, 2)).await.unwrap();
         sender.shutdown().await.unwrap();
         assert_eq!(rest(&mut receiver).await, b"");
-        assert_eq!(frames_hit(&rig.proxy.lift(1)), [(0, 1, 2), (1, 0, 0)]);
-        assert_eq!(rig.proxy.lift(1), []);
+        assert_eq!(frames_hit(&rig.proxy.heal_fault(1)), [(0, 1, 2), (1, 0, 0)]);
+        assert_eq!(rig.proxy.heal_fault(1), []);
     });
 }
 
@@ -58,12 +58,12 @@ fn chance_strikes_the_frames_that_the_shared_decision_names() {
         let survivors: Vec<usize> = (0..200).filter(|n| survives(n)).collect();
         let expected: Vec<u8> = survivors.iter().flat_map(|n| frame(&n.to_string())).collect();
         assert_eq!(rest(&mut receiver).await, expected);
-        assert_eq!(frames_hit(&rig.proxy.lift(3)), [(0, 1, 200 - survivors.len() as u64)]);
+        assert_eq!(frames_hit(&rig.proxy.heal_fault(3)), [(0, 1, 200 - survivors.len() as u64)]);
     });
 }
 
 #[test]
-fn a_cut_that_holds_lets_frames_go_in_their_order_when_it_is_lifted() {
+fn a_cut_that_holds_lets_frames_go_in_their_order_when_it_is_healed() {
     check(async |rig| {
         let (mut sender, mut receiver) = rig.connect(0, 1).await;
         rig.proxy.apply(1, &cut(PartitionMode::Hold), &[(0, 1)]);
@@ -72,7 +72,7 @@ fn a_cut_that_holds_lets_frames_go_in_their_order_when_it_is_lifted() {
             rig.until((0, 1), |tally| tally.held == 5 * (n as u64 + 1)).await;
         }
         assert_eq!(rig.tally(0, 1).frames_out, 0);
-        assert_eq!(frames_hit(&rig.proxy.lift(1)), [(0, 1, 100)]);
+        assert_eq!(frames_hit(&rig.proxy.heal_fault(1)), [(0, 1, 100)]);
         sender.write_all(&frames(100, 1)).await.unwrap();
         expect(&mut receiver, &frames(0, 101)).await;
         let held: Vec<_> = rig.trace().into_iter().filter(|line| line["what"] == "held").collect();
@@ -89,7 +89,7 @@ fn held_frames_outlive_the_connection_that_they_came_on() {
         sender.write_all(&frames(0, 3)).await.unwrap();
         drop(sender);
         rig.until((0, 1), |tally| tally.held == 3).await;
-        rig.proxy.lift(1);
+        rig.proxy.heal_fault(1);
         assert_eq!(rest(&mut receiver).await, frames(0, 3));
     });
 }
@@ -103,13 +103,13 @@ fn what_one_partition_held_another_still_holds_or_takes() {
         rig.until((0, 1), |tally| tally.held == 3).await;
         rig.proxy.apply(2, &cut(PartitionMode::Hold), &[(0, 1)]);
         rig.proxy.apply(3, &cut(PartitionMode::Drop), &[(0, 1)]);
-        rig.proxy.lift(1);
+        rig.proxy.heal_fault(1);
         // One more frame, held by the second, shows that the connection has looked at the change.
         sender.write_all(&frames(3, 1)).await.unwrap();
         rig.until((0, 1), |tally| tally.held == 4).await;
-        assert_eq!(frames_hit(&rig.proxy.lift(2)), [(0, 1, 4)]);
+        assert_eq!(frames_hit(&rig.proxy.heal_fault(2)), [(0, 1, 4)]);
         rig.until((0, 1), |tally| tally.dropped == 4).await;
-        assert_eq!(frames_hit(&rig.proxy.lift(3)), [(0, 1, 4)]);
+        assert_eq!(frames_hit(&rig.proxy.heal_fault(3)), [(0, 1, 4)]);
         sender.write_all(&frame("after")).await.unwrap();
         expect(&mut receiver, &frame("after")).await;
     });
@@ -129,7 +129,7 @@ fn a_cut_that_resets_breaks_what_is_open_and_what_is_opened_and_counts_the_frame
         let mut second_connection = rig.dial(0, 1).await;
         second_connection.write_all(&frames(0, 3)).await.unwrap();
         expect_reset(&mut second_connection).await;
-        assert_eq!(frames_hit(&rig.proxy.lift(1)), [(0, 1, 3)]);
+        assert_eq!(frames_hit(&rig.proxy.heal_fault(1)), [(0, 1, 3)]);
         assert_eq!((rig.tally(0, 1).reset, rig.tally(0, 1).resets), (3, 2));
         let mut at_last = rig.dial(0, 1).await;
         at_last.write_all(&frame("after")).await.unwrap();
@@ -146,7 +146,7 @@ fn a_reset_takes_what_is_written_and_not_read_yet() {
         assert_eq!(sender.try_write(&frames(0, 4)).unwrap(), frames(0, 4).len());
         rig.proxy.apply(1, &cut(PartitionMode::Reset), &[(0, 1)]);
         expect_reset(&mut sender).await;
-        assert_eq!(frames_hit(&rig.proxy.lift(1)), [(0, 1, 4)]);
+        assert_eq!(frames_hit(&rig.proxy.heal_fault(1)), [(0, 1, 4)]);
     });
 }
 
@@ -160,7 +160,7 @@ fn delay_keeps_the_order_lets_no_frame_go_early_and_reads_on_meanwhile() {
             rig.until((0, 1), |tally| tally.frames_in == n as u64 + 1).await;
         }
         expect(&mut receiver, &frames(0, 50)).await;
-        assert_eq!(frames_hit(&rig.proxy.lift(1)), [(0, 1, 50)]);
+        assert_eq!(frames_hit(&rig.proxy.heal_fault(1)), [(0, 1, 50)]);
         let lines = rig.trace();
         let queueing_delay = |line: &serde_json::Value| line["out"].as_u64().unwrap() - line["in"].as_u64().unwrap();
         assert!(
@@ -172,7 +172,7 @@ fn delay_keeps_the_order_lets_no_frame_go_early_and_reads_on_meanwhile() {
 }
 
 #[test]
-fn a_frame_behind_a_delayed_one_waits_for_it_and_a_lifted_delay_lets_go() {
+fn a_frame_behind_a_delayed_one_waits_for_it_and_a_healed_delay_lets_go() {
     check(async |rig| {
         let (mut sender, mut receiver) = rig.connect(0, 1).await;
         let an_hour_us = 3_600_000_000;
@@ -195,7 +195,7 @@ fn the_second_copy_follows_the_first_directly() {
         sender.write_all(&frames(0, 3)).await.unwrap();
         let twice: Vec<u8> = (0..3).flat_map(|n| frames(n, 1).repeat(2)).collect();
         expect(&mut receiver, &twice).await;
-        assert_eq!(frames_hit(&rig.proxy.lift(1)), [(0, 1, 3)]);
+        assert_eq!(frames_hit(&rig.proxy.heal_fault(1)), [(0, 1, 3)]);
         let words: Vec<_> = rig.trace().into_iter().map(|line| line["what"].clone()).collect();
         assert_eq!(words, ["passed", "doubled", "passed", "doubled", "passed", "doubled"]);
     });
@@ -220,10 +220,10 @@ fn a_frame_that_is_set_aside_arrives_later_and_counts_once_others_have_overtaken
         assert_eq!(rest(&mut receiver).await, expected);
         let last_in_order = *in_order.last().unwrap();
         let overtaken = aside.iter().filter(|n| **n < last_in_order).count() as u64;
-        let impacts = rig.proxy.lift(5);
+        let impacts = rig.proxy.heal_fault(5);
         assert_eq!(frames_hit(&impacts), [(0, 1, overtaken)]);
         assert_eq!((rig.tally(0, 1).overtaken, rig.tally(0, 1).delayed), (overtaken, aside.len() as u64));
-        let queueing_delay = impacts[0].residence;
+        let queueing_delay = impacts[0].queueing_delay;
         assert!(
             queueing_delay.frames == aside.len() as u64 && queueing_delay.p50_ns >= 50_000_000,
             "{queueing_delay:?}"
@@ -239,12 +239,12 @@ fn a_reordering_that_strikes_frames_behind_which_nothing_comes_has_not_bitten() 
         rig.proxy.apply(5, &reorder, &[(0, 1)]);
         sender.write_all(&frames(0, 5)).await.unwrap();
         expect(&mut receiver, &frames(0, 5)).await;
-        assert_eq!(frames_hit(&rig.proxy.lift(5)), [(0, 1, 0)]);
+        assert_eq!(frames_hit(&rig.proxy.heal_fault(5)), [(0, 1, 0)]);
     });
 }
 
 #[test]
-fn a_half_open_connection_ends_at_the_receiver_takes_what_the_sender_writes_and_resets_it_when_it_is_lifted() {
+fn a_half_open_connection_ends_at_the_receiver_takes_what_the_sender_writes_and_resets_it_when_it_is_healed() {
     check(async |rig| {
         let (mut sender, mut receiver) = rig.connect(0, 1).await;
         sender.write_all(&frames(0, 3)).await.unwrap();
@@ -257,7 +257,7 @@ fn a_half_open_connection_ends_at_the_receiver_takes_what_the_sender_writes_and_
         let mut second = rig.dial(0, 1).await;
         second.write_all(&frames(7, 2)).await.unwrap();
         rig.until((0, 1), |tally| tally.dropped == 6).await;
-        let impacts = rig.proxy.lift(1);
+        let impacts = rig.proxy.heal_fault(1);
         assert_eq!((frames_hit(&impacts), impacts[0].connections), (vec![(0, 1, 6)], 1));
         expect_reset(&mut sender).await;
         expect_reset(&mut second).await;
@@ -277,7 +277,7 @@ fn what_waits_for_a_receiver_is_lost_when_its_connection_becomes_half_open() {
         rig.proxy.apply(2, &Kind::HalfOpen { links: vec![] }, &[(0, 1)]);
         assert_eq!(rest(&mut receiver).await, b"");
         rig.until((0, 1), |tally| tally.dropped == 3).await;
-        assert_eq!(frames_hit(&rig.proxy.lift(2)), [(0, 1, 3)]);
+        assert_eq!(frames_hit(&rig.proxy.heal_fault(2)), [(0, 1, 3)]);
         expect_reset(&mut sender).await;
     });
 }
@@ -292,7 +292,7 @@ fn a_sender_that_closes_a_half_open_connection_is_forgotten() {
         let (mut sender, _) = tokio::join!(rig.dial(0, 1), async {});
         sender.write_all(&frame("x")).await.unwrap();
         rig.until((0, 1), |tally| tally.dropped == 1).await;
-        assert_eq!(rig.proxy.lift(1)[0].connections, 1);
+        assert_eq!(rig.proxy.heal_fault(1)[0].connections, 1);
         expect_reset(&mut sender).await;
     });
 }
@@ -304,7 +304,7 @@ fn a_delay_says_how_long_it_has_kept_frames() {
         rig.proxy.apply(1, &delay(20_000), &[(0, 1)]);
         sender.write_all(&frames(0, 10)).await.unwrap();
         expect(&mut receiver, &frames(0, 10)).await;
-        let queueing_delay = rig.proxy.lift(1)[0].residence;
+        let queueing_delay = rig.proxy.heal_fault(1)[0].queueing_delay;
         assert!(queueing_delay.frames == 10 && queueing_delay.p50_ns >= 20_000_000, "{queueing_delay:?}");
     });
 }

@@ -59,7 +59,7 @@ fn a_response_is_dropped_as_a_whole_and_its_client_hears_nothing() {
         server.write_all(&lost[..20]).await.unwrap();
         server.write_all(&lost[20..]).await.unwrap();
         rig.until((SERVER, CLIENT), |tally| tally.dropped == 1).await;
-        assert_eq!(frames_hit(&rig.proxy.lift(7)), [(SERVER, CLIENT, 1)]);
+        assert_eq!(frames_hit(&rig.proxy.heal_fault(7)), [(SERVER, CLIENT, 1)]);
         server.write_all(&response("charge/2")).await.unwrap();
         expect(&mut client, &response("charge/2")).await;
     });

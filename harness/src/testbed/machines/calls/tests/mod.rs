@@ -44,7 +44,7 @@ fn recorded(registry: &mut Registry) -> Vec<Identity> {
 }
 
 fn evidence(registry: &mut Registry) -> Value {
-    registry.execute(1, CallOrder::Lift);
+    registry.execute(1, CallOrder::Heal);
     let Some(CallNotice::Ended { hit, .. }) = registry.take_notices().pop() else { return Value::Null };
     hit.map_or_else(|why| json!(why), |hit| json!(hit))
 }
@@ -155,7 +155,7 @@ fn other_protocols_go_by_turns_and_get_no_status() {
 }
 
 #[test]
-fn a_connection_that_lost_a_pipelined_call_ends_even_if_its_fault_is_lifted_early() {
+fn a_connection_that_lost_a_pipelined_call_ends_even_if_its_fault_is_healed_early() {
     let (mut relay, mut registry) = (Relay::new(ROUTE), armed(json!({})));
     send(&mut relay, CALLER, [POST, GET].concat(), &mut registry);
     assert_eq!(evidence(&mut registry), "the call was still under way");

@@ -45,7 +45,7 @@ fn start(stage: &Stage, folder: &Path, daemon: &str, adapter: &str) -> (Child, F
     fs::write(&file, serde_json::to_vec(&machine_spec).unwrap()).unwrap();
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.arg("machine").arg(file).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    stage.network.begin_life(0).unwrap().enclose(command.process_group(0));
+    stage.network.begin_incarnation(0).unwrap().enclose(command.process_group(0));
     let family = Family::found(&mut command);
     (command.spawn().unwrap(), family)
 }
