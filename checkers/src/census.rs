@@ -4,7 +4,7 @@ use crate::ledger::Ledger;
 use crate::op::Node;
 
 /// The nodes of one role in the end.
-pub struct Census {
+pub(crate) struct Census {
     /// The role, if the system has roles.
     role: Option<String>,
     /// How many members the role has. A node that was still leaving or joining may be one, so it counts.
@@ -17,7 +17,7 @@ pub struct Census {
 
 impl Census {
     /// Counts each role that has members. `processes` are all nodes that ever were, or might have become, members.
-    pub fn of_roles(ledger: &Ledger, processes: &[Node]) -> Vec<Census> {
+    pub(crate) fn of_roles(ledger: &Ledger, processes: &[Node]) -> Vec<Census> {
         let members = &ledger.members;
         let census = |role_index: usize| {
             let role = members.roles.get(role_index);
@@ -43,17 +43,17 @@ impl Census {
     }
 
     /// Whether more nodes are faulty than the model allows.
-    pub fn is_exceeded(&self) -> bool {
+    pub(crate) fn is_exceeded(&self) -> bool {
         self.allowed.is_some_and(|allowed| self.faulty.len() > allowed)
     }
 
     /// Whether more than half of the nodes are correct.
-    pub fn has_majority(&self) -> bool {
+    pub(crate) fn has_majority(&self) -> bool {
         2 * self.faulty.len() < self.size
     }
 
     /// What to call the role's nodes in a sentence.
-    pub fn nodes(&self) -> String {
+    pub(crate) fn nodes(&self) -> String {
         self.role.as_ref().map_or("nodes".to_owned(), |role| format!("{role} nodes"))
     }
 }

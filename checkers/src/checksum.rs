@@ -7,10 +7,10 @@
 use serde_json::Value;
 
 /// The key of the checksum.
-pub const CHECKSUM: &str = "checksum";
+pub(crate) const CHECKSUM: &str = "checksum";
 
 /// The checksum of a header's value, as 16 hexadecimal digits.
-pub fn checksum(header: &Value) -> String {
+pub(crate) fn checksum(header: &Value) -> String {
     let mut hash = Fnv(0xCBF2_9CE4_8422_2325);
     let entries = header.as_object().into_iter().flatten().filter(|(key, _)| *key != CHECKSUM);
     hash.object(entries.collect());

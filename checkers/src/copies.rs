@@ -280,17 +280,17 @@ fn is_changing_everywhere(window: &[Round], part: &str) -> bool {
 
 impl Round {
     /// The names of all parts that any node holds.
-    pub fn parts(&self) -> BTreeSet<&str> {
+    pub(crate) fn parts(&self) -> BTreeSet<&str> {
         self.answers.values().flat_map(|parts| parts.keys()).map(String::as_str).collect()
     }
 
-    pub fn copy(&self, node: &str, part: &str) -> Option<&PartCopy> {
+    pub(crate) fn copy(&self, node: &str, part: &str) -> Option<&PartCopy> {
         self.answers.get(node)?.get(part)
     }
 
     /// The copies of a part that are compared. An excused node may stay behind, so it only counts at another node's
     /// position.
-    pub fn holders(&self, part: &str) -> Vec<(&str, &PartCopy)> {
+    pub(crate) fn holders(&self, part: &str) -> Vec<(&str, &PartCopy)> {
         let all = Vec::from_iter(self.answers.iter().filter_map(|(node, parts)| Some((&**node, parts.get(part)?))));
         let has_peer = |node: &str, copy: &PartCopy| {
             !copy.position.is_null()
@@ -300,7 +300,7 @@ impl Round {
     }
 
     /// Whether all correct members of a part, and no other nodes, have the same copy.
-    pub fn agrees(&self, part: &str) -> bool {
+    pub(crate) fn agrees(&self, part: &str) -> bool {
         let holders = self.holders(part);
         let Some((_, first)) = holders.first() else { return true };
 
@@ -311,7 +311,7 @@ impl Round {
     }
 
     /// Whether a correct node has answered without this part.
-    pub fn lacks(&self, node: &str, part: &str) -> bool {
+    pub(crate) fn lacks(&self, node: &str, part: &str) -> bool {
         !self.excused.contains(node) && self.answers.get(node).is_some_and(|parts| !parts.contains_key(part))
     }
 

@@ -7,7 +7,7 @@ use crate::op::{Message, Node};
 
 /// A delivery.
 #[derive(Clone, Copy, Debug)]
-pub struct Delivery {
+pub(crate) struct Delivery {
     /// The node.
     pub node: Node,
     /// The message.
@@ -31,7 +31,7 @@ pub struct Delivery {
 
 /// A delivery of a message that no node broadcast.
 #[derive(Clone, Copy, Debug)]
-pub struct SpuriousDelivery {
+pub(crate) struct SpuriousDelivery {
     /// The node.
     pub node: Node,
     /// The message.

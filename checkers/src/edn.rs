@@ -19,7 +19,7 @@ use crate::ledger::values::identity;
 /// The deepest nesting of a form.
 const DEPTH_MAX: usize = 100;
 /// The only key of the object that represents a set.
-pub const SET: &str = "#set";
+pub(crate) const SET: &str = "#set";
 
 /// The class of bytes that count as white space.
 const BLANK: u8 = 1;
@@ -28,13 +28,13 @@ const ENDS_WORD: u8 = 2;
 
 /// The language of a text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Dialect {
+pub(crate) enum Dialect {
     Edn,
     Json,
 }
 
 /// A position in a text. After an error it is where the error was found.
-pub struct Parser<'a> {
+pub(crate) struct Parser<'a> {
     text: &'a [u8],
     /// The index of the next byte.
     pub position: usize,
@@ -62,24 +62,24 @@ const fn classes(is_json: bool) -> [u8; 256] {
 }
 
 /// The items of a list or a set.
-pub fn items(value: &Value) -> Option<&[Value]> {
+pub(crate) fn items(value: &Value) -> Option<&[Value]> {
     value.get(SET).unwrap_or(value).as_array().map(Vec::as_slice)
 }
 
 /// A value as the key of a JSON object.
-pub fn key_text(key: &Value) -> String {
+pub(crate) fn key_text(key: &Value) -> String {
     key.as_str().map_or_else(|| identity(key), str::to_owned)
 }
 
 impl<'a> Parser<'a> {
-    pub fn new(text: &'a [u8], dialect: Dialect) -> Self {
+    pub(crate) fn new(text: &'a [u8], dialect: Dialect) -> Self {
         let classes = if dialect == Dialect::Edn { &const { classes(false) } } else { &const { classes(true) } };
         Self { text, position: 0, dialect, classes, is_abridged: false }
     }
 
     /// Skips white space and comments, and returns the byte after them.
     #[inline(always)]
-    pub fn peek(&mut self) -> Option<u8> {
+    pub(crate) fn peek(&mut self) -> Option<u8> {
         let mut at = self.position;
         while self.text.get(at).is_some_and(|byte| self.classes[usize::from(*byte)] & BLANK != 0) {
             at += 1;
@@ -107,7 +107,7 @@ impl<'a> Parser<'a> {
 
     /// Like [`peek`](Self::peek), but also skips forms that `#_` discards.
     #[inline(always)]
-    pub fn peek_form(&mut self, depth: usize) -> Result<Option<u8>, String> {
+    pub(crate) fn peek_form(&mut self, depth: usize) -> Result<Option<u8>, String> {
         match self.peek() {
             Some(b'#') => self.skip_discarded(depth),
             next => Ok(next),
@@ -124,13 +124,13 @@ impl<'a> Parser<'a> {
     }
 
     /// The text that was not parsed yet.
-    pub fn rest(&self) -> &'a [u8] {
+    pub(crate) fn rest(&self) -> &'a [u8] {
         &self.text[self.position..]
     }
 
     /// Parses the next form. `depth` is how deeply it is nested, 0 at the top level.
     #[inline]
-    pub fn form(&mut self, depth: usize) -> Result<Value, String> {
+    pub(crate) fn form(&mut self, depth: usize) -> Result<Value, String> {
         match self.natural() {
             Some(number) => Ok(number.into()),
             None => self.general_form(depth),
@@ -162,7 +162,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses a map. `entry` gets each key, which may not be UTF-8, and has to parse its value.
-    pub fn entries(
+    pub(crate) fn entries(
         &mut self,
         depth: usize,
         mut entry: impl FnMut(&mut Self, Cow<'a, [u8]>) -> Result<(), String>,
@@ -188,7 +188,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Skips the tag of a record, such as `#jepsen.history.Op`.
-    pub fn skip_tag(&mut self) -> Result<(), String> {
+    pub(crate) fn skip_tag(&mut self) -> Result<(), String> {
         if matches!(self.rest(), [b'#', letter, ..] if letter.is_ascii_alphabetic()) {
             self.word()?;
         }

@@ -6,7 +6,7 @@ const MAX_CHARS: usize = 75;
 const CHARS_PER_SIDE: usize = 100;
 
 /// The beginning of these bytes. Control characters and invalid UTF-8 are escaped, and no escape is cut.
-pub fn excerpt(bytes: &[u8]) -> String {
+pub(crate) fn excerpt(bytes: &[u8]) -> String {
     // A character has at most four bytes, so we never show more than this.
     let mut text = String::new();
     let mut shown = 0;
@@ -29,7 +29,7 @@ fn escaped_chars(chunk: std::str::Utf8Chunk<'_>) -> impl Iterator<Item = String>
 }
 
 /// The beginning and the end of a message, which quotes the input and then says what was expected.
-pub fn abridged(message: &str) -> String {
+pub(crate) fn abridged(message: &str) -> String {
     let text: Vec<char> = message.chars().flat_map(escaped).collect();
     if text.len() <= 2 * CHARS_PER_SIDE {
         return text.into_iter().collect();

@@ -20,7 +20,7 @@ const MIN_ROWS_TO_SWEEP: usize = 4_096;
 
 /// One row per message in flight, with a column for each node. The caller decides what the values mean.
 #[derive(Default)]
-pub struct InFlightTable {
+pub(crate) struct InFlightTable {
     /// The number of columns: the highest node index so far, plus one.
     width: usize,
     /// By message id: the index of its row, or [`NO_ROW`]. This covers all ids rather than a window of recent ones,
@@ -42,25 +42,25 @@ pub struct InFlightTable {
 impl InFlightTable {
     /// The row of a message, if it is in flight.
     #[inline]
-    pub fn get(&self, id: Id) -> Option<&[u32]> {
+    pub(crate) fn get(&self, id: Id) -> Option<&[u32]> {
         let offset = self.row_offset(id)?;
         Some(&self.cells[offset + 1..][..self.width])
     }
 
     /// The row of a message, mutable, if it is in flight.
     #[inline]
-    pub fn get_mut(&mut self, id: Id) -> Option<&mut [u32]> {
+    pub(crate) fn get_mut(&mut self, id: Id) -> Option<&mut [u32]> {
         let offset = self.row_offset(id)?;
         Some(&mut self.cells[offset + 1..][..self.width])
     }
 
     /// The number of columns in each row.
-    pub fn width(&self) -> usize {
+    pub(crate) fn width(&self) -> usize {
         self.width
     }
 
     /// Adds a row of zeros for a message that has none, wide enough for this node.
-    pub fn add(&mut self, ledger: &Ledger, id: Id, node: Node) {
+    pub(crate) fn add(&mut self, ledger: &Ledger, id: Id, node: Node) {
         self.widen(node.at() + 1);
         if self.row_offset(id).is_some() {
             return;
@@ -87,7 +87,7 @@ impl InFlightTable {
     }
 
     /// Counts a delivery of a message, without freeing its row.
-    pub fn count_delivery(&mut self, id: Id) {
+    pub(crate) fn count_delivery(&mut self, id: Id) {
         if let Some(offset) = self.row_offset(id) {
             self.cells[offset] += 1;
         }
@@ -95,7 +95,7 @@ impl InFlightTable {
 
     /// Counts a delivery of a message, and frees its row once all nodes have delivered it.
     #[inline]
-    pub fn delivered(&mut self, ledger: &Ledger, id: Id) {
+    pub(crate) fn delivered(&mut self, ledger: &Ledger, id: Id) {
         let Some(offset) = self.row_offset(id) else { return };
         self.cells[offset] += 1;
 
@@ -107,7 +107,7 @@ impl InFlightTable {
     }
 
     /// Widens all rows to make room for new nodes.
-    pub fn widen(&mut self, width: usize) {
+    pub(crate) fn widen(&mut self, width: usize) {
         if width <= self.width {
             return;
         }

@@ -41,7 +41,6 @@ use syntax::{Ops, Syntax};
 
 /// What is known about a foreign history besides its ops.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Settings {
     /// One of the [`models`]; otherwise the ops decide.
     pub model: Option<String>,
@@ -57,7 +56,6 @@ pub struct Settings {
 
 /// A history that was converted.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Imported {
     /// How the ops were interpreted; `None` if they were temblor's own, in another layout.
     pub reading: Option<Reading>,
@@ -69,7 +67,6 @@ pub struct Imported {
 
 /// How a foreign history was interpreted: the model, assumptions and omissions that its verdict rests on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Reading {
     /// The name of the model.
     pub model: String,
@@ -84,7 +81,6 @@ pub struct Reading {
 
 /// Requests that were skipped for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Skipped {
     /// The number of requests.
     pub count: u64,
@@ -96,7 +92,6 @@ pub struct Skipped {
 
 /// Why a history can't be converted.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct ImportError {
     /// The line of the file, from 1, if one is to blame.
     pub line: Option<u64>,

@@ -7,51 +7,51 @@
 //! are in `broadcasts` (the order of each sender's messages) and `incarnations` (starts, exits, and which nodes are
 //! faulty).
 
-pub mod answers;
-pub mod applied;
-pub mod attempts;
-pub mod bits;
+pub(crate) mod answers;
+pub(crate) mod applied;
+pub(crate) mod attempts;
+pub(crate) mod bits;
 mod broadcasts;
-pub mod changes;
-pub mod consumers;
-pub mod contact;
-pub mod copies;
-pub mod counters;
-pub mod delivery_log;
-pub mod elements;
-pub mod executions;
-pub mod fault_free;
-pub mod faults;
+pub(crate) mod changes;
+pub(crate) mod consumers;
+pub(crate) mod contact;
+pub(crate) mod copies;
+pub(crate) mod counters;
+pub(crate) mod delivery_log;
+pub(crate) mod elements;
+pub(crate) mod executions;
+pub(crate) mod fault_free;
+pub(crate) mod faults;
 mod incarnations;
-pub mod locks;
-pub mod logs;
-pub mod majority;
-pub mod members;
+pub(crate) mod locks;
+pub(crate) mod logs;
+pub(crate) mod majority;
+pub(crate) mod members;
 mod message_index;
-pub mod messages;
-pub mod nodes;
-pub mod objects;
-pub mod outages;
-pub mod parts;
-pub mod payments;
-pub mod reads;
-pub mod recovery;
+pub(crate) mod messages;
+pub(crate) mod nodes;
+pub(crate) mod objects;
+pub(crate) mod outages;
+pub(crate) mod parts;
+pub(crate) mod payments;
+pub(crate) mod reads;
+pub(crate) mod recovery;
 mod refusals;
-pub mod registers;
-pub mod replicas;
-pub mod replicated_log;
-pub mod reply;
-pub mod reports;
-pub mod requests;
-pub mod resources;
-pub mod service;
-pub mod streams;
-pub mod tenures;
-pub mod topics;
-pub mod transactions;
-pub mod values;
-pub mod volatile_state;
-pub mod watches;
+pub(crate) mod registers;
+pub(crate) mod replicas;
+pub(crate) mod replicated_log;
+pub(crate) mod reply;
+pub(crate) mod reports;
+pub(crate) mod requests;
+pub(crate) mod resources;
+pub(crate) mod service;
+pub(crate) mod streams;
+pub(crate) mod tenures;
+pub(crate) mod topics;
+pub(crate) mod transactions;
+pub(crate) mod values;
+pub(crate) mod volatile_state;
+pub(crate) mod watches;
 
 use crate::guarantees::Guarantees;
 use crate::header::{Acknowledges, Crashes};
@@ -62,7 +62,7 @@ use applied::AppliedLogs;
 use applied::comparison::Comparison;
 use attempts::OpenRequests;
 use bits::Bits;
-pub use broadcasts::StreamPosition;
+pub(crate) use broadcasts::StreamPosition;
 use counters::Counters;
 use faults::FaultLedger;
 use locks::Locks;
@@ -86,7 +86,7 @@ use transactions::History;
 use watches::Watches;
 
 /// The facts read so far.
-pub struct Ledger {
+pub(crate) struct Ledger {
     /// Whether reads are compared with earlier broadcasts.
     pub judges_reads: bool,
     /// The failure model: crash-stop or crash-recovery.
@@ -188,7 +188,7 @@ pub struct Ledger {
 
 impl Ledger {
     /// An empty ledger.
-    pub fn new(crashes: Crashes, ok: Acknowledges) -> Ledger {
+    pub(crate) fn new(crashes: Crashes, ok: Acknowledges) -> Ledger {
         Ledger {
             judges_reads: false,
             crashes,
@@ -242,23 +242,23 @@ impl Ledger {
     }
 
     /// Applies the rules of a messaging system that the checkers have to know.
-    pub fn declare(&mut self, messaging: &Messaging, names: &Names) {
+    pub(crate) fn declare(&mut self, messaging: &Messaging, names: &Names) {
         self.consumers.declare(messaging, names);
         self.volatile_state = messaging.restart_forgets.then(Default::default);
     }
 
     /// How soon a healthy majority must reply (the property `majority-serves`), if the system promises that.
-    pub fn serves_within_ns(&self) -> Option<u64> {
+    pub(crate) fn serves_within_ns(&self) -> Option<u64> {
         Some(self.guarantees.as_ref()?.serves_within_us?.saturating_mul(1_000))
     }
 
     /// Whether this node installed a snapshot of deliveries that no node reported. It may then have any message.
-    pub fn has_unknown_snapshot(&self, node: Node) -> bool {
+    pub(crate) fn has_unknown_snapshot(&self, node: Node) -> bool {
         self.node_with_unknown_snapshot == Some(node)
     }
 
     /// Records a node's claim to lead a term. Only the claims for the highest term are kept.
-    pub fn record_leader(&mut self, node: Node, term: u64) {
+    pub(crate) fn record_leader(&mut self, node: Node, term: u64) {
         match &mut self.highest_term_leaders {
             Some((highest, _)) if *highest > term => {}
             Some((highest, leaders)) if *highest == term => {

@@ -24,16 +24,16 @@
 //! - [`options::Options`] selects the properties, and [`table::CHECKERS`] lists them.
 //! - [`foreign`] converts the histories of Jepsen and Maelstrom.
 //!
-//! # Internals
-//! The other modules serve the `temblor` command. [`reader`] parses lines into an [`op::Op`] each, and [`judge`] passes
-//! them to the checkers.
+//! Everything else serves the `temblor` command, and may change in any release.
 
+#[doc(hidden)]
 pub mod applied;
 mod census;
 pub mod check;
 mod checksum;
 #[doc(hidden)]
 pub mod colours;
+#[doc(hidden)]
 pub mod copies;
 mod delivery;
 mod edn;
@@ -43,28 +43,41 @@ mod excerpt;
 pub mod faults;
 mod flight;
 pub mod foreign;
+#[doc(hidden)]
 pub mod guarantees;
+#[doc(hidden)]
 pub mod header;
+#[doc(hidden)]
 pub mod isolation;
+#[doc(hidden)]
 pub mod judge;
 mod latencies;
 mod ledger;
+#[doc(hidden)]
 pub mod linearizability;
+#[doc(hidden)]
 pub mod logs;
+#[doc(hidden)]
 pub mod messaging;
+#[doc(hidden)]
 pub mod op;
 pub mod options;
 mod orders;
 pub mod outage;
+#[doc(hidden)]
 pub mod own;
 mod proof;
 mod properties;
 mod property;
+#[doc(hidden)]
 pub mod reader;
 pub mod reason;
+#[doc(hidden)]
 pub mod schema;
 mod spread;
+#[doc(hidden)]
 pub mod statistics;
+#[doc(hidden)]
 pub mod status;
 pub mod steps;
 mod sums;

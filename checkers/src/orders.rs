@@ -12,7 +12,7 @@
 //! A position is an index in one node's deliveries. The judge calls [`Orders::deliver`] for each delivery. At the end,
 //! the checkers ask for [`Orders::fork`], [`Orders::inversions`] and [`Orders::find_cycle`].
 
-pub mod merge;
+pub(crate) mod merge;
 
 use crate::delivery::Delivery;
 use crate::flight::InFlightTable;
@@ -24,7 +24,7 @@ use merge::{Edge, Sequence, find_cycle};
 
 /// The delivery orders of all nodes.
 #[derive(Default)]
-pub struct Orders {
+pub(crate) struct Orders {
     /// The sequence of all nodes that have not diverged.
     sequence: Vec<Id>,
     /// Whether the sequence ends where the first node diverged, because the rest no longer matters.
@@ -61,7 +61,7 @@ struct Deliveries {
 
 /// Where a node left the common sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Divergence {
+pub(crate) struct Divergence {
     /// The position of the delivery, from 0.
     pub position: u32,
     /// The message that it delivered there.
@@ -71,11 +71,11 @@ pub struct Divergence {
 }
 
 /// A node, the message that it delivered at some position, and the line, if known.
-pub type ForkSide = (Node, Id, Option<Moment>);
+pub(crate) type ForkSide = (Node, Id, Option<Moment>);
 
 /// Two messages in different orders at two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Inversion {
+pub(crate) struct Inversion {
     /// The two nodes: the first delivered `early` before `late`, the second did the opposite.
     pub nodes: (Node, Node),
     /// The message that came first at the first node.
@@ -124,7 +124,7 @@ struct Pairs {
 impl Orders {
     /// Compares a delivery with the other nodes' orders. The ledger has already recorded it.
     #[inline]
-    pub fn deliver(&mut self, ledger: &Ledger, delivery: &Delivery) {
+    pub(crate) fn deliver(&mut self, ledger: &Ledger, delivery: &Delivery) {
         let node = delivery.node;
         // Skip repeated deliveries, and nodes that have lost their memory or installed a snapshot of unknown
         // deliveries.
@@ -161,29 +161,29 @@ impl Orders {
     }
 
     /// How many deliveries could have broken the order.
-    pub fn exercised(&self) -> u64 {
+    pub(crate) fn exercised(&self) -> u64 {
         self.exercised
     }
 
     /// How many deliveries could have broken gap-free order. None can if only one node delivers.
-    pub fn compared_positions(&self) -> u64 {
+    pub(crate) fn compared_positions(&self) -> u64 {
         let receivers = self.nodes.iter().filter(|deliveries| deliveries.length > 0).count();
         if receivers < 2 { 0 } else { self.compared_positions }
     }
 
     /// Whether the positions of some node mean nothing.
-    pub fn are_partial(&self) -> bool {
+    pub(crate) fn are_partial(&self) -> bool {
         self.nodes.iter().any(|deliveries| deliveries.partial_from.is_some())
     }
 
     /// Records that a node has joined which the history's first line did not announce.
-    pub fn joined_unannounced(&mut self) {
+    pub(crate) fn joined_unannounced(&mut self) {
         self.has_forgotten = !matches!(self.state, State::Agreeing);
     }
 
     /// The first position where two nodes differ, with the deliveries there: first that of the lowest node, then all
     /// different ones.
-    pub fn fork(&self) -> Option<(u32, Vec<ForkSide>)> {
+    pub(crate) fn fork(&self) -> Option<(u32, Vec<ForkSide>)> {
         let position = self.first_divergence()?;
 
         let mut sides: Vec<ForkSide> = Vec::new();
@@ -207,7 +207,7 @@ impl Orders {
     }
 
     /// One inversion for each pair of nodes that has one.
-    pub fn inversions(&self) -> &[Inversion] {
+    pub(crate) fn inversions(&self) -> &[Inversion] {
         match &self.state {
             State::Agreeing => &[],
             State::Comparing(pairs) => &pairs.inversions,
@@ -217,7 +217,7 @@ impl Orders {
 
     /// A cycle of messages that shows that no single order fits all nodes, though every two nodes agree. All message
     /// ids are below `messages`.
-    pub fn find_cycle(&self, messages: usize) -> Option<Vec<Edge>> {
+    pub(crate) fn find_cycle(&self, messages: usize) -> Option<Vec<Edge>> {
         if !matches!(&self.state, State::Comparing(pairs) if pairs.inversions.is_empty()) {
             return None;
         }

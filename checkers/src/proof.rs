@@ -21,7 +21,7 @@ use crate::wording;
 const EXTRA_SEARCH_LINES: u64 = 100_000;
 
 /// A violation, put into words.
-pub struct Proof {
+pub(crate) struct Proof {
     /// The sentence of the witness.
     pub sentence: String,
     /// The ops of the argument, in its order.
@@ -46,7 +46,7 @@ impl Proof {
 }
 
 /// An op that a proof cites, and why it matters.
-pub struct CitedOp {
+pub(crate) struct CitedOp {
     /// Identifies the op.
     pub op: OpRef,
     /// Why the op matters to the argument.
@@ -69,7 +69,7 @@ pub struct CitedOp {
 
 /// Describes an op to find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OpRef {
+pub(crate) enum OpRef {
     /// No search is needed: the checker gave the op to `CitedOp::known`.
     Here,
     /// The op with this index.
@@ -96,7 +96,7 @@ enum Match {
 
 impl CitedOp {
     /// Cites an op that the second reading must find.
-    pub fn find(op: OpRef, fact: impl Into<String>) -> CitedOp {
+    pub(crate) fn find(op: OpRef, fact: impl Into<String>) -> CitedOp {
         CitedOp {
             op,
             fact: fact.into(),
@@ -111,24 +111,24 @@ impl CitedOp {
     }
 
     /// Cites an op that a custom checker names.
-    pub fn of_program(index: u64, fact: String) -> CitedOp {
+    pub(crate) fn of_program(index: u64, fact: String) -> CitedOp {
         CitedOp { is_from_custom_checker: true, ..CitedOp::find(OpRef::Line(index), fact) }
     }
 
     /// Cites a known op: its line and time, its process, and what it did.
-    pub fn known(at: Moment, process: &str, what: String, fact: impl Into<String>) -> CitedOp {
+    pub(crate) fn known(at: Moment, process: &str, what: String, fact: impl Into<String>) -> CitedOp {
         let fact = fact.into();
         let step = Step::at(at, process.to_owned(), what, fact.clone());
         CitedOp { found: Some(step), is_final: true, ..CitedOp::find(OpRef::Here, fact) }
     }
 
     /// Cites a known delivery.
-    pub fn delivery(at: Moment, node: &str, message: Message, fact: impl Into<String>) -> CitedOp {
+    pub(crate) fn delivery(at: Moment, node: &str, message: Message, fact: impl Into<String>) -> CitedOp {
         CitedOp::known(at, node, format!("delivers m{message}"), fact).doing(Action::Delivers(message))
     }
 
     /// Sets what a known op did, for reports. For any other op, the second reading sets that.
-    pub fn doing(mut self, action: Action) -> CitedOp {
+    pub(crate) fn doing(mut self, action: Action) -> CitedOp {
         if let Some(step) = &mut self.found {
             step.action = action;
         }
@@ -136,28 +136,28 @@ impl CitedOp {
     }
 
     /// Adds the nodes, values and terms that the argument is about here, for reports.
-    pub fn about(mut self, subjects: impl IntoIterator<Item = Subject>) -> CitedOp {
+    pub(crate) fn about(mut self, subjects: impl IntoIterator<Item = Subject>) -> CitedOp {
         self.subjects.extend(subjects);
         self
     }
 
     /// Sets which failure this op reports, so that programs can distinguish failures.
-    pub fn with_details(self, details: Details) -> CitedOp {
+    pub(crate) fn with_details(self, details: Details) -> CitedOp {
         CitedOp { details: Some(Box::new(details)), ..self }
     }
 
     /// The details of the witness, which are kept with its last cited op.
-    pub fn details_mut(&mut self) -> &mut Details {
+    pub(crate) fn details_mut(&mut self) -> &mut Details {
         self.details.get_or_insert_default()
     }
 
     /// The index of the op, if it is known already.
-    pub fn line(&self) -> Option<u64> {
+    pub(crate) fn line(&self) -> Option<u64> {
         self.found.as_ref().map(|step| step.index)
     }
 
     /// Adds the interval of the operation.
-    pub fn with_bar(self, bar: Bar) -> CitedOp {
+    pub(crate) fn with_bar(self, bar: Bar) -> CitedOp {
         CitedOp { bar: Some(bar), ..self }
     }
 
@@ -276,7 +276,7 @@ fn mark_node(step: &mut Step, names: &Names) {
 }
 
 /// The search of a second reading for the cited ops.
-pub struct CitedOpSearch {
+pub(crate) struct CitedOpSearch {
     /// The citations of an op about a message, each as the index of its proof and its index in that proof.
     by_message: BTreeMap<Message, Vec<(usize, usize)>>,
     /// The citations of a line, in the same form.
@@ -293,7 +293,7 @@ pub struct CitedOpSearch {
 impl CitedOpSearch {
     /// Collects the ops that these proofs still lack. `waited` is the most lines by which any delivery in the history
     /// preceded its broadcast; the search goes that much further.
-    pub fn of(proofs: &[Proof], longest_wait: u64) -> CitedOpSearch {
+    pub(crate) fn of(proofs: &[Proof], longest_wait: u64) -> CitedOpSearch {
         let mut search = CitedOpSearch {
             by_message: BTreeMap::new(),
             by_line: BTreeMap::new(),
@@ -328,12 +328,12 @@ impl CitedOpSearch {
     }
 
     /// Whether the search can still find something.
-    pub fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         !self.is_done
     }
 
     /// Matches the next op of the second reading against the citations that may describe it.
-    pub fn offer(&mut self, op: &Op, proofs: &mut [Proof], names: &Names) {
+    pub(crate) fn offer(&mut self, op: &Op, proofs: &mut [Proof], names: &Names) {
         let message = match &op.event {
             Event::Request { message, .. } | Event::Broadcast(message) | Event::Deliver { message, .. } => {
                 Some(*message)
@@ -370,7 +370,7 @@ impl Proof {
     }
 
     /// The witness: the ops that were found, and the faults at the same nodes and links in that time.
-    pub fn into_witness(mut self, faults: &[RecordedFault], members: &Members, names: &Names) -> Witness {
+    pub(crate) fn into_witness(mut self, faults: &[RecordedFault], members: &Members, names: &Names) -> Witness {
         // The witness names the first of `nodes`. For a checker program, that is the node of the last op that has one.
         self.nodes.extend(self.cited_ops.iter().rev().filter_map(|cited_op| cited_op.node));
         let mut bars: Vec<Bar> = self.cited_ops.iter().filter_map(|cited_op| cited_op.bar.clone()).collect();

@@ -4,7 +4,7 @@
 //! message is final; [`crate::judge`] holds it back until then. So findings do not depend on how pipes race.
 
 use crate::census::Census;
-pub use crate::delivery::{Delivery, SpuriousDelivery};
+pub(crate) use crate::delivery::{Delivery, SpuriousDelivery};
 use crate::header::{Acknowledges, Condition};
 use crate::isolation::analysis::Analysis;
 use crate::ledger::Ledger;
@@ -13,8 +13,8 @@ use crate::ledger::logs::absence::Absences;
 use crate::ledger::logs::estimates::backlogs::Backlog;
 use crate::ledger::logs::{BROADCAST, Logs};
 use crate::ledger::messages::{Id, MessageFlag};
-pub use crate::ledger::reports::{LogError, Misbehaviour, NodeReport, ReportContent};
-pub use crate::ledger::requests::RecordedRequest;
+pub(crate) use crate::ledger::reports::{LogError, Misbehaviour, NodeReport, ReportContent};
+pub(crate) use crate::ledger::requests::RecordedRequest;
 use crate::messaging::Gaps;
 use crate::op::{Names, Node};
 use crate::options::FifoGaps;
@@ -24,14 +24,14 @@ use crate::statistics::Availability;
 use crate::steps::{Action, Subject};
 use crate::tally::Tally;
 use crate::text::LISTED;
-pub use crate::text::listed;
+pub(crate) use crate::text::listed;
 use crate::unknown::{Unknown, UnknownKind};
 use serde_json::Value;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 /// A checker at work on one history. Each property implements only the methods that it needs.
-pub trait Property {
+pub(crate) trait Property {
     /// Whether the checker wants deliveries. Called once.
     fn wants_deliveries(&self) -> bool {
         false
@@ -83,7 +83,7 @@ pub trait Property {
 }
 
 /// All that is known at the end of a history, from which a checker derives its finding.
-pub struct HistoryEnd<'a> {
+pub(crate) struct HistoryEnd<'a> {
     /// The facts of the whole history.
     pub ledger: &'a Ledger,
     /// The delivery orders of the nodes.
@@ -120,7 +120,7 @@ pub struct HistoryEnd<'a> {
 
 /// How a history ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RunEnd {
+pub(crate) enum RunEnd {
     /// `drained` is `ok`: everything still missing will never come.
     Drained,
     /// `drained` is `info`: the harness was late, so missing events prove nothing.
@@ -133,7 +133,7 @@ pub enum RunEnd {
 }
 
 /// The result of a checker. It starts as a tally of violations, and the builder methods add what weakens it.
-pub struct Finding {
+pub(crate) struct Finding {
     /// The violations, or unmet obligations if `doubt` is set.
     pub tally: Tally<Proof>,
     /// Why the violations prove nothing. If set, a property with violations is unknown instead of violated.
@@ -154,14 +154,14 @@ pub struct Finding {
 
 /// What a finding's violations prove.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub enum Severity {
+pub(crate) enum Severity {
     NoViolation,
     Doubtful,
     Proven,
 }
 
 /// A sentence that a checker adds to the verdict on its property.
-pub enum Note {
+pub(crate) enum Note {
     /// What was excused, if the property held.
     Excused(String),
     /// Why the promise does not cover these violations.
@@ -172,7 +172,7 @@ pub enum Note {
 
 impl Finding {
     /// The finding of a safety checker: a violation is a proof, whatever comes later.
-    pub fn of_safety(tally: Tally<Proof>, exercised: u64) -> Finding {
+    pub(crate) fn of_safety(tally: Tally<Proof>, exercised: u64) -> Finding {
         Finding {
             tally,
             doubt: None,
@@ -186,12 +186,12 @@ impl Finding {
     }
 
     /// A finding without violations, of a property that was not exercised.
-    pub fn empty() -> Finding {
+    pub(crate) fn empty() -> Finding {
         Finding::of_safety(Tally::new(), 0)
     }
 
     /// Whether there are violations, and whether they are in doubt.
-    pub fn severity(&self) -> Severity {
+    pub(crate) fn severity(&self) -> Severity {
         match (self.tally.total(), &self.doubt) {
             (0, _) => Severity::NoViolation,
             (_, Some(_)) => Severity::Doubtful,
@@ -200,7 +200,7 @@ impl Finding {
     }
 
     /// Combines two findings. A doubt about the violations in one does not extend to those in the other.
-    pub fn worst(mut self, mut other: Finding) -> Finding {
+    pub(crate) fn worst(mut self, mut other: Finding) -> Finding {
         if other.severity() > self.severity() {
             std::mem::swap(&mut self, &mut other);
         }
@@ -217,22 +217,22 @@ impl Finding {
 
     /// Makes the result unknown for this cause if there is no violation. A violation still counts. An earlier cause
     /// wins.
-    pub fn unknown_if_held(self, cause: Option<impl Into<Unknown>>) -> Finding {
+    pub(crate) fn unknown_if_held(self, cause: Option<impl Into<Unknown>>) -> Finding {
         Finding { unknown: self.unknown.or(cause.map(Into::into)), ..self }
     }
 
     /// Makes the result unknown for this cause if there are violations, which it puts in doubt. An earlier cause wins.
-    pub fn unknown_if_violated(self, cause: Option<impl Into<Unknown>>) -> Finding {
+    pub(crate) fn unknown_if_violated(self, cause: Option<impl Into<Unknown>>) -> Finding {
         Finding { doubt: self.doubt.or(cause.map(Into::into)), ..self }
     }
 
     /// Marks the property as not proven for this cause if it holds. It stays valid. An earlier cause wins.
-    pub fn unproven_if_held(self, cause: Option<String>) -> Finding {
+    pub(crate) fn unproven_if_held(self, cause: Option<String>) -> Finding {
         Finding { unproven: self.unproven.or(cause), ..self }
     }
 
     /// Adds notes on what was not judged, which the verdict shows if the property held.
-    pub fn with_notes(mut self, notes: impl IntoIterator<Item = Option<String>>) -> Finding {
+    pub(crate) fn with_notes(mut self, notes: impl IntoIterator<Item = Option<String>>) -> Finding {
         for added in notes.into_iter().flatten() {
             match &mut self.note {
                 Some(Note::Excused(text)) => *text += &format!("; {added}"),
@@ -243,7 +243,7 @@ impl Finding {
     }
 
     /// Adds the deliveries that logs lack without proving a violation.
-    pub fn with_absences(mut self, absences: &Absences, logs: &Logs) -> Finding {
+    pub(crate) fn with_absences(mut self, absences: &Absences, logs: &Logs) -> Finding {
         let losses = absences.excused_losses();
         self.has_excused_loss |= losses.is_some();
 
@@ -256,12 +256,12 @@ impl Finding {
 
 impl HistoryEnd<'_> {
     /// A node's name.
-    pub fn name(&self, node: Node) -> &str {
+    pub(crate) fn name(&self, node: Node) -> &str {
         self.names.name(node)
     }
 
     /// A message's name.
-    pub fn message(&self, id: Id) -> String {
+    pub(crate) fn message(&self, id: Id) -> String {
         format!("m{}", self.ledger.messages.get(id).number)
     }
 
@@ -287,51 +287,51 @@ impl HistoryEnd<'_> {
     }
 
     /// Cites the `drained` line, as the last op of a proof that an event never happened.
-    pub fn cite_end(&self, fact: String) -> CitedOp {
+    pub(crate) fn cite_end(&self, fact: String) -> CitedOp {
         CitedOp::known(self.last, "nemesis", "declares the run healed and drained".to_owned(), fact)
             .doing(Action::Drains)
     }
 
     /// The nodes that a sentence names with [`listed`], as subjects.
-    pub fn listed_nodes(&self, nodes: impl IntoIterator<Item = Node>) -> Vec<Subject> {
+    pub(crate) fn listed_nodes(&self, nodes: impl IntoIterator<Item = Node>) -> Vec<Subject> {
         nodes.into_iter().take(LISTED).map(|node| Subject::Node(self.name(node).to_owned())).collect()
     }
 
     /// Whether more nodes of some role are faulty than the model allows.
-    pub fn has_too_many_faulty(&self) -> bool {
+    pub(crate) fn has_too_many_faulty(&self) -> bool {
         self.censuses.iter().any(Census::is_exceeded)
     }
 
     /// The nodes that served clients at the beginning.
-    pub fn initial_replicas(&self) -> impl Iterator<Item = Node> {
+    pub(crate) fn initial_replicas(&self) -> impl Iterator<Item = Node> {
         let members = &self.ledger.members;
         self.processes.iter().copied().filter(|node| members.is_initial_member(*node) && members.serves(*node))
     }
 
     /// The replicas that are correct.
-    pub fn correct(&self) -> Vec<Node> {
+    pub(crate) fn correct(&self) -> Vec<Node> {
         self.group.iter().copied().filter(|node| !self.ledger.faulty(*node)).collect()
     }
 
     /// The correct replicas that owe deliveries.
-    pub fn correct_receivers(&self) -> Vec<Node> {
+    pub(crate) fn correct_receivers(&self) -> Vec<Node> {
         self.correct().into_iter().filter(|node| self.ledger.is_receiver(*node)).collect()
     }
 
     /// Whether an `ok` promises that the message is delivered even if its sender crashes later.
-    pub fn acknowledged_for_ever(&self) -> bool {
+    pub(crate) fn acknowledged_for_ever(&self) -> bool {
         self.ledger.ok == Acknowledges::Delivered
     }
 
     /// Whether a message has an acknowledgement that binds whatever becomes of its sender. One in a log always does.
-    pub fn is_acknowledged_for_ever(&self, id: Id) -> bool {
+    pub(crate) fn is_acknowledged_for_ever(&self, id: Id) -> bool {
         self.acknowledged_for_ever() && self.ledger.messages.get(id).is(MessageFlag::Acknowledged)
             || self.ledger.logs.sends.acknowledgement(id).is_some()
     }
 
     /// Whether what this node acknowledged must still exist at the end. That is so if the system promises it despite
     /// crashes, if the node left gracefully and handed its data over, or if it is a correct replica.
-    pub fn acknowledgements_count(&self, node: Node) -> bool {
+    pub(crate) fn acknowledgements_count(&self, node: Node) -> bool {
         let has_handed_over = self.ledger.members.has_left(node) && self.ledger.nodes.get(node).left_gracefully;
         self.acknowledged_for_ever() || has_handed_over || self.group.contains(&node) && !self.ledger.faulty(node)
     }
@@ -351,7 +351,7 @@ impl HistoryEnd<'_> {
     }
 
     /// Why an obligation that is still unmet proves no violation, if there is such a reason.
-    pub fn excuse_for_unmet_obligations(&self) -> Option<Unknown> {
+    pub(crate) fn excuse_for_unmet_obligations(&self) -> Option<Unknown> {
         match self.close {
             RunEnd::Drained => self.ledger.node_with_unknown_snapshot.map(|node| {
                 let why = format!("{} installed a snapshot of deliveries that no node reported", self.name(node));
@@ -362,7 +362,7 @@ impl HistoryEnd<'_> {
     }
 
     /// The finding of a liveness checker; `tally` has the unmet obligations.
-    pub fn finding_of_liveness(&self, tally: Tally<Proof>, exercised: u64) -> Finding {
+    pub(crate) fn finding_of_liveness(&self, tally: Tally<Proof>, exercised: u64) -> Finding {
         let doubt = self.excuse_for_unmet_obligations();
         let unknown = if self.correct().is_empty() {
             Some(format!("no node is correct{}", self.excused().map_or(String::new(), |it| format!(": {it}"))))
@@ -375,7 +375,7 @@ impl HistoryEnd<'_> {
     }
 
     /// The finding of a liveness checker that requires deliveries.
-    pub fn finding_of_deliveries(&self, tally: Tally<Proof>, exercised: u64, absences: &Absences) -> Finding {
+    pub(crate) fn finding_of_deliveries(&self, tally: Tally<Proof>, exercised: u64, absences: &Absences) -> Finding {
         let no_receiver = self.correct_receivers().is_empty().then_some("no node that receives messages is correct");
         let finding = self.finding_of_liveness(tally, exercised).unknown_if_held(no_receiver);
         finding.unknown_if_held(self.largest_backlog(absences)).with_absences(absences, &self.ledger.logs)
@@ -397,7 +397,7 @@ impl HistoryEnd<'_> {
     }
 
     /// Describes the nodes that are faulty because of their disks, each with the fault and its own error.
-    pub fn excused(&self) -> Option<String> {
+    pub(crate) fn excused(&self) -> Option<String> {
         let each = self.processes.iter().filter(|node| self.ledger.members.has(**node)).filter_map(|node| {
             let state = self.ledger.nodes.get(*node);
             let fault = &state.disk_fault.as_ref().filter(|_| state.is_excused())?.fault;

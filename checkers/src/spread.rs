@@ -23,7 +23,7 @@ const ONE: u128 = 1 << 60;
 
 /// The result of the test.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Spread {
+pub(crate) enum Spread {
     /// Chance explains how many messages missed a node; the second number is that of all messages.
     Plausible(u64, u64),
     /// Too many messages missed a node: their number, and a sentence.
@@ -35,7 +35,7 @@ pub enum Spread {
 }
 
 /// Judges how the messages of a history spread.
-pub fn spread(end: &HistoryEnd<'_>, fanout: u32) -> Spread {
+pub(crate) fn spread(end: &HistoryEnd<'_>, fanout: u32) -> Spread {
     if *end.close != RunEnd::Drained {
         return Spread::Unknown("the run did not drain in time".to_owned());
     }

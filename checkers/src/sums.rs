@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 const MAX_WORD_SHIFTS: u128 = 1 << 26;
 
 /// The possible sums of a selection of numbers.
-pub struct Sums {
+pub(crate) struct Sums {
     /// The least sum: all negative numbers.
     least: i128,
     greatest: i128,
@@ -23,7 +23,7 @@ pub struct Sums {
 
 impl Sums {
     /// The sums of these numbers, given with their counts.
-    pub fn of(numbers: &BTreeMap<i64, u64>) -> Sums {
+    pub(crate) fn of(numbers: &BTreeMap<i64, u64>) -> Sums {
         let with_counts = || numbers.iter().map(|(number, count)| (i128::from(*number), i128::from(*count)));
         let least = with_counts().filter(|(number, _)| *number < 0).map(|(number, count)| number * count).sum();
         let greatest = with_counts().filter(|(number, _)| *number > 0).map(|(number, count)| number * count).sum();
@@ -50,7 +50,7 @@ impl Sums {
     }
 
     /// Whether some selection has this sum.
-    pub fn has(&self, sum: i128) -> bool {
+    pub(crate) fn has(&self, sum: i128) -> bool {
         if !(self.least..=self.greatest).contains(&sum) {
             return false;
         }
@@ -63,7 +63,7 @@ impl Sums {
     }
 
     /// The least and the greatest sum.
-    pub fn ends(&self) -> (i128, i128) {
+    pub(crate) fn ends(&self) -> (i128, i128) {
         (self.least, self.greatest)
     }
 }

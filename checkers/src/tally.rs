@@ -8,7 +8,7 @@ use crate::op::Node;
 use crate::proof::Proof;
 
 /// How many violations per property become witnesses.
-pub const KEPT: usize = 10;
+pub(crate) const KEPT: usize = 10;
 /// How many independent violations of each sender are kept, to choose different causes from.
 const CANDIDATES: usize = 200;
 
@@ -16,7 +16,7 @@ const _: () = assert!(SHAPES <= CANDIDATES);
 
 /// Whether a violation is independent of earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ViolationKind {
+pub(crate) enum ViolationKind {
     /// No earlier violation explains this one.
     Independent,
     /// This violation follows from an earlier one.
@@ -24,7 +24,7 @@ pub enum ViolationKind {
 }
 
 /// The violations of one property.
-pub struct Tally<V> {
+pub(crate) struct Tally<V> {
     /// Index 0 has the violations without a sender, and index n + 1 those of node n.
     by_sender: Vec<SenderViolations<V>>,
     /// Whether the checker has chosen the witnesses itself.
@@ -42,18 +42,18 @@ struct SenderViolations<V> {
 
 impl<V> Tally<V> {
     /// Creates an empty tally.
-    pub fn new() -> Tally<V> {
+    pub(crate) fn new() -> Tally<V> {
         Tally { by_sender: Vec::new(), keeps_all: false }
     }
 
     /// Creates an empty tally for up to [`SHAPES`] violations that all become witnesses.
-    pub fn keeping_all() -> Tally<V> {
+    pub(crate) fn keeping_all() -> Tally<V> {
         Tally { keeps_all: true, ..Tally::new() }
     }
 
     /// Counts a violation about a message of `sender`. It is built and kept only if it is among the first few by the
     /// sort key `order`.
-    pub fn add(&mut self, sender: Option<Node>, kind: ViolationKind, order: u64, violation: impl FnOnce() -> V) {
+    pub(crate) fn add(&mut self, sender: Option<Node>, kind: ViolationKind, order: u64, violation: impl FnOnce() -> V) {
         let index = sender.map_or(0, |node| node.at() + 1);
         if index >= self.by_sender.len() {
             self.by_sender.resize_with(index + 1, SenderViolations::new);
@@ -73,7 +73,7 @@ impl<V> Tally<V> {
     }
 
     /// Adds all violations of another tally.
-    pub fn merge(&mut self, other: Tally<V>) {
+    pub(crate) fn merge(&mut self, other: Tally<V>) {
         for (index, violations) in
             other.by_sender.into_iter().enumerate().filter(|(_, violations)| violations.count > 0)
         {
@@ -91,12 +91,12 @@ impl<V> Tally<V> {
     }
 
     /// Counts more violations like one that has been added.
-    pub fn count_more(&mut self, sender: Option<Node>, more: u64) {
+    pub(crate) fn count_more(&mut self, sender: Option<Node>, more: u64) {
         self.by_sender[sender.map_or(0, |node| node.at() + 1)].count += more;
     }
 
     /// The kept violations about messages of this sender, mutable.
-    pub fn kept_mut(&mut self, sender: Node) -> impl Iterator<Item = &mut V> {
+    pub(crate) fn kept_mut(&mut self, sender: Node) -> impl Iterator<Item = &mut V> {
         let violations = self.by_sender.get_mut(sender.at() + 1);
         violations
             .into_iter()
@@ -105,7 +105,7 @@ impl<V> Tally<V> {
     }
 
     /// Converts every kept violation.
-    pub fn map<W>(self, mut convert: impl FnMut(V) -> W) -> Tally<W> {
+    pub(crate) fn map<W>(self, mut convert: impl FnMut(V) -> W) -> Tally<W> {
         let mut convert_all =
             |kept: Vec<(u64, V)>| kept.into_iter().map(|(order, violation)| (order, convert(violation))).collect();
         let by_sender = self.by_sender.into_iter();
@@ -120,12 +120,12 @@ impl<V> Tally<V> {
     }
 
     /// The number of all violations.
-    pub fn total(&self) -> u64 {
+    pub(crate) fn total(&self) -> u64 {
         self.count(|_| true)
     }
 
     /// The number of violations about messages of senders for which `counts` returns true.
-    pub fn count(&self, is_counted_sender: impl Fn(Option<Node>) -> bool) -> u64 {
+    pub(crate) fn count(&self, is_counted_sender: impl Fn(Option<Node>) -> bool) -> u64 {
         let by_sender = self.by_sender.iter().enumerate();
         by_sender.filter(|(index, _)| is_counted_sender(sender(*index))).map(|(_, violations)| violations.count).sum()
     }

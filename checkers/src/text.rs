@@ -6,15 +6,15 @@ use std::sync::{Mutex, PoisonError};
 use serde_json::Value;
 
 /// How many names a list in a sentence has.
-pub const LISTED: usize = 3;
+pub(crate) const LISTED: usize = 3;
 
 /// A value as JSON, shortened for a sentence.
-pub fn excerpt(value: &Value) -> String {
+pub(crate) fn excerpt(value: &Value) -> String {
     shortened(&value.to_string())
 }
 
 /// Names joined for a sentence: `n1`, `n1 and n2`, `n1, n2 and n3`, `n1, n2, n3 and 2 more`.
-pub fn listed(mut names: Vec<String>) -> String {
+pub(crate) fn listed(mut names: Vec<String>) -> String {
     if names.len() > LISTED {
         let more = names.len() - LISTED;
         names.truncate(LISTED);
@@ -28,7 +28,7 @@ pub fn listed(mut names: Vec<String>) -> String {
 }
 
 /// A text, shortened for a sentence.
-pub fn shortened(text: &str) -> String {
+pub(crate) fn shortened(text: &str) -> String {
     match text.char_indices().nth(40) {
         Some((end, _)) => format!("{}...", &text[..end]),
         None => text.to_owned(),
@@ -36,12 +36,12 @@ pub fn shortened(text: &str) -> String {
 }
 
 /// An error or a line of a log, in quotes and on one line.
-pub fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     format!("\"{}\"", on_one_line(text))
 }
 
 /// The part of an error or of a log line that [`quoted`] shows.
-pub fn on_one_line(text: &str) -> String {
+pub(crate) fn on_one_line(text: &str) -> String {
     let words: String = text.split_whitespace().collect::<Vec<_>>().join(" ");
     match words.char_indices().nth(200) {
         Some((end, _)) => format!("{}...", &words[..end]),
@@ -50,12 +50,12 @@ pub fn on_one_line(text: &str) -> String {
 }
 
 /// A length of time: `4.4 s`.
-pub fn seconds(ns: u64) -> String {
+pub(crate) fn seconds(ns: u64) -> String {
     format!("{:.1} s", ns as f64 / 1e9)
 }
 
 /// Interns a text of a history, for use as the shape of a violation. A system has few shapes, so they are never freed.
-pub fn interned(text: &str) -> &'static str {
+pub(crate) fn interned(text: &str) -> &'static str {
     static KNOWN: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
     let text: String = text.chars().take(200).collect();
     let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);

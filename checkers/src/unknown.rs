@@ -2,7 +2,7 @@
 
 /// Why a checker can't decide.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unknown {
+pub(crate) struct Unknown {
     pub kind: UnknownKind,
     /// The cause, for people.
     pub why: String,
@@ -10,7 +10,7 @@ pub struct Unknown {
 
 /// The causes that commands distinguish. The first five may only mean that the run tested too little.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum UnknownKind {
+pub(crate) enum UnknownKind {
     /// No client sent the kind of request that the property is about.
     NoRequests,
     /// No node delivered a message, and nothing suggests a mistake in the set-up.
@@ -28,14 +28,14 @@ pub enum UnknownKind {
 }
 
 impl Unknown {
-    pub fn checker_error(why: String) -> Self {
+    pub(crate) fn checker_error(why: String) -> Self {
         UnknownKind::CheckerError.because(why)
     }
 }
 
 impl UnknownKind {
     /// An [`Unknown`] of this kind.
-    pub fn because(self, why: impl Into<String>) -> Unknown {
+    pub(crate) fn because(self, why: impl Into<String>) -> Unknown {
         Unknown { kind: self, why: why.into() }
     }
 }

@@ -227,7 +227,7 @@ pub struct DownNodes {
 pub const NEVER_STARTED: &str = "the system never started";
 
 /// The beginning of the `reason` of a property that holds only because something was excused, or never demanded.
-pub const NOT_PROVEN: &str = "not proven: ";
+pub(crate) const NOT_PROVEN: &str = "not proven: ";
 
 impl PropertyVerdict {
     /// Why the property is not proven, if it holds only because something was excused, or never demanded.

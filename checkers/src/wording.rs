@@ -9,7 +9,7 @@ use crate::text::shortened;
 const MAX_FIELDS: usize = 6;
 
 /// A client's op as a verb phrase.
-pub fn of_client(kind: Kind, other: &Other) -> String {
+pub(crate) fn of_client(kind: Kind, other: &Other) -> String {
     let Other { f, value } = other;
     let json = |name: &str| shortened(&value.get(name).unwrap_or(&Value::Null).to_string());
     let node = value.get("node").and_then(Value::as_str).unwrap_or("a node");
@@ -39,7 +39,7 @@ pub fn of_client(kind: Kind, other: &Other) -> String {
 }
 
 /// A node's op that begins, shows or ends its leadership, as a verb phrase.
-pub fn of_election(Other { f, value }: &Other) -> Option<String> {
+pub(crate) fn of_election(Other { f, value }: &Other) -> Option<String> {
     let term = value["term"].as_u64().map_or(String::new(), |term| format!(" in term {term}"));
     Some(match (f.as_str(), value["leader"].as_str()) {
         ("follows" | "steps-down", Some(leader)) => format!("follows {}{term}", shortened(leader)),
@@ -119,7 +119,7 @@ fn describe_known_request(
 }
 
 /// Describes a request that has no wording of its own: `asks n1: transfer amount 3, from 0, to 1`.
-pub fn of_any_request(kind: Kind, Other { f, value }: &Other) -> String {
+pub(crate) fn of_any_request(kind: Kind, Other { f, value }: &Other) -> String {
     let node = value.get("node").and_then(Value::as_str).unwrap_or("a node");
     let fields =
         value.as_object().into_iter().flatten().filter(|(name, _)| !["node", ERROR_CODE].contains(&name.as_str()));

@@ -11,10 +11,10 @@ use temblor_checkers::reader::{LINE_MAX, Reader};
 
 use crate::judge::cases::compare;
 
-pub const HEADER: &str = r#"{"index":0,"time":0,"process":"nemesis","type":"info","f":"run","value":{"format":1,"system":"fifo","nodes":["n1","n2","n3"],"crashes":"stop","faulty_max":2,"ok":"taken","promises":{"no-creation":"always"}}}"#;
+pub(crate) const HEADER: &str = r#"{"index":0,"time":0,"process":"nemesis","type":"info","f":"run","value":{"format":1,"system":"fifo","nodes":["n1","n2","n3"],"crashes":"stop","faulty_max":2,"ok":"taken","promises":{"no-creation":"always"}}}"#;
 
 /// Judges these bytes, and compares what a user would read.
-pub fn check(bytes: impl AsRef<[u8]>, expected: Expect) {
+pub(crate) fn check(bytes: impl AsRef<[u8]>, expected: Expect) {
     expected.assert_eq(&response_to(bytes.as_ref()));
 }
 
@@ -33,7 +33,7 @@ fn check_after_header(lines: &str, expected: Expect) {
     check(format!("{HEADER}\n{lines}"), expected);
 }
 
-pub fn deliver(index: u64, message: &str) -> String {
+pub(crate) fn deliver(index: u64, message: &str) -> String {
     format!(r#"{{"index":{index},"time":{index},"process":"n1","type":"info","f":"deliver","value":{message}}}"#) + "\n"
 }
 

@@ -19,7 +19,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
-use temblor::runner::generator::fresh_seed;
+use temblor::internal::fresh_seed;
 
 use bugs::{BUGS, Package, Source, Violation};
 use packages::installed;

@@ -11,10 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use temblor::config::options::SystemArgs;
-use temblor::executor::virtual_time::{Lockstep, RunIo, run};
-use temblor::systems::System;
-use temblor::systems::launch::Launch;
+use temblor::internal::{Launch, Lockstep, RunIo, System, SystemArgs, run};
 use temblor_workloads::draw::{Wishes, draw};
 use temblor_workloads::plan::Plan;
 

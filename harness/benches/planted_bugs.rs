@@ -10,11 +10,7 @@
 mod figures;
 
 use anyhow::{Context, Result, ensure};
-use temblor::config::options::{Executor, SystemArgs};
-use temblor::runner::generator::varied;
-use temblor::runner::planted_bugs::{GuidedTrials, violates};
-use temblor::runner::trial::Trials;
-use temblor::systems::System;
+use temblor::internal::{Executor, GuidedTrials, System, SystemArgs, Trials, varied, violates};
 use temblor_checkers::verdict::Verdict;
 use temblor_node::bugs::{BUGS, BugEntry};
 

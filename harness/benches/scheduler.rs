@@ -10,7 +10,7 @@ use std::env;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use temblor::testing::simulate_search;
+use temblor::internal::simulate_search;
 
 const CAMPAIGN: &str = "time = '8h'\nsearch = {}\n[[scenario]]\nsystems = ['etcd']\nfaults = ['all']\n";
 

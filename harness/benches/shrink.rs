@@ -11,7 +11,7 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use temblor::runner::generator::fresh_seed;
+use temblor::internal::fresh_seed;
 use temblor_workloads::plan::Plan;
 
 const BUDGET: Duration = Duration::from_secs(300);

@@ -5,15 +5,13 @@
 
 use std::time::Instant;
 
-use temblor::config::options::SystemArgs;
-use temblor::executor::virtual_time::{RunIo, Simulated, run};
-use temblor::systems::System;
+use temblor::internal::{RunIo, Simulated, System, SystemArgs, run};
 use temblor_node::algorithms::{self, Settings};
 use temblor_node::bugs::PlantedBugs;
 use temblor_workloads::draw::{Wishes, draw};
 
 fn main() {
-    println!("machine: {}", temblor::host::info::describe());
+    println!("machine: {}", temblor::internal::describe());
     for (nemesis, rate) in [("none", 50), ("all", 50), ("none", 2_000)] {
         let (inputs, ops, seconds) = measure(nemesis, rate);
         println!(

@@ -16,12 +16,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use temblor::config::options::{Executor, SystemArgs};
-use temblor::report::summary::closing;
-use temblor::runner::generator::{storm, varied};
-use temblor::runner::planted_bugs::violates;
-use temblor::runner::trial::Trials;
-use temblor::systems::System;
+use temblor::internal::{Executor, System, SystemArgs, Trials, closing, storm, varied, violates};
 use temblor_checkers::reason::Reason;
 use temblor_checkers::verdict::Outcome;
 use temblor_node::algorithms::{self, Algorithm};

@@ -21,25 +21,24 @@
 //! # What you need
 //! - [`Check`] configures and starts the runs. [`testing`] has more examples, and the types of the results.
 //! - [`node`] lets you write an algorithm as a layer, which [`Check::layers`] simulates without any process.
-//!
-//! # Internals
-//! All other modules implement the command. They stay compatible between releases, but tests don't need them. [`cli`] reads the command
-//! line, and [`runner`] creates a plan. [`run`] conducts it on an [`executor`], with real processes on a [`testbed`] or in virtual time.
-//! [`temblor_checkers`] then checks the history. `ARCHITECTURE.md` in the repository has a map.
 
-pub mod campaign;
-pub mod cli;
-pub mod config;
-pub mod executor;
-pub mod host;
-pub mod report;
-pub mod run;
-pub mod runner;
-pub mod store;
-pub mod systems;
-pub mod testbed;
+mod campaign;
+mod cli;
+mod config;
+mod executor;
+mod host;
+#[doc(hidden)]
+pub mod internal;
+mod report;
+mod run;
+mod runner;
+mod store;
+mod systems;
+mod testbed;
 pub mod testing;
 
+#[doc(hidden)]
+pub use cli::main;
 /// The building blocks of a node's layers.
 pub use temblor_node as node;
 pub use testing::Check;

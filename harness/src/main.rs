@@ -10,5 +10,5 @@ use std::process::ExitCode;
 static ALLOCATOR: allocator::ExitWhenExhausted = allocator::ExitWhenExhausted;
 
 fn main() -> ExitCode {
-    temblor::cli::main()
+    temblor::main()
 }

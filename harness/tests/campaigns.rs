@@ -335,7 +335,7 @@ fn presets_conform_to_the_schema_of_campaign_files() {
     let (mut schemas, mut compiler) = (Schemas::new(), Compiler::new());
     compiler.add_resource("schema.json", schema).expect("the schema is a document");
     let index = compiler.compile("schema.json", &mut schemas).unwrap_or_else(|error| panic!("{error:#}"));
-    let presets = temblor::campaign::presets::PRESETS.iter().map(|preset| preset.text);
+    let presets = temblor::internal::PRESETS.iter().map(|preset| preset.text);
     for text in presets.chain([MIXED, SLOW]) {
         let value: Value = toml::from_str(text).expect("TOML");
         schemas.validate(&value, index).unwrap_or_else(|error| panic!("{text}\n{error:#}"));

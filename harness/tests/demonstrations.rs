@@ -11,7 +11,7 @@ use crate::command::{Ended, Temblor};
 use crate::runner::Trial;
 
 /// Two trials for each bug.
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let both = BUGS.iter().flat_map(|bug| {
         [
             Trial::needing(&[], format!("{}_violates_{}", bug.name, bug.property), || with_the_bug(bug)),

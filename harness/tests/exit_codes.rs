@@ -4,7 +4,7 @@ use crate::command::{Ended, Temblor};
 use expect_test::{Expect, expect};
 
 /// A clean history of two nodes.
-pub const CLEAN: &str = r#"{"index":0,"time":0,"process":"nemesis","type":"info","f":"run","value":{"format":1,"system":"hand-made","nodes":["n1","n2"],"crashes":"stop","faulty_max":1,"ok":"taken","promises":{"no-creation":"always","agreement":"always"}}}
+pub(crate) const CLEAN: &str = r#"{"index":0,"time":0,"process":"nemesis","type":"info","f":"run","value":{"format":1,"system":"hand-made","nodes":["n1","n2"],"crashes":"stop","faulty_max":1,"ok":"taken","promises":{"no-creation":"always","agreement":"always"}}}
 {"index":1,"time":1,"process":"n1","type":"info","f":"start","value":{"incarnation":1}}
 {"index":2,"time":2,"process":"n2","type":"info","f":"start","value":{"incarnation":1}}
 {"index":3,"time":3,"process":1,"type":"invoke","f":"broadcast","value":{"node":"n1","message":17}}
@@ -17,7 +17,7 @@ pub const CLEAN: &str = r#"{"index":0,"time":0,"process":"nemesis","type":"info"
 "#;
 
 /// A plan by hand: n1 broadcasts, and a link that carries nothing in best-effort broadcast is cut.
-pub const PLAN: &str = r#"{
+pub(crate) const PLAN: &str = r#"{
   "format": 1,
   "algorithm": "best-effort",
   "seed": 7,
@@ -34,7 +34,7 @@ pub const PLAN: &str = r#"{
 "#;
 
 /// A folder with histories of every kind.
-pub fn histories() -> Temblor {
+pub(crate) fn histories() -> Temblor {
     let temblor = Temblor::new();
     temblor.write("clean.jsonl", CLEAN);
     temblor.write("violation.jsonl", CLEAN.replace("\"deliver\",\"value\":17", "\"deliver\",\"value\":18"));
@@ -52,7 +52,7 @@ fn first_lines(count: usize) -> String {
 
 /// Runs a command: its exit code, and what it says on stderr, which must fit.
 #[track_caller]
-pub fn check(temblor: &Temblor, words: &str, code: i32, said: Expect) -> Ended {
+pub(crate) fn check(temblor: &Temblor, words: &str, code: i32, said: Expect) -> Ended {
     let ended = temblor.run_in_time(words, code);
     let text = temblor.plain(&ended.err);
     said.assert_eq(&text);
@@ -63,7 +63,7 @@ pub fn check(temblor: &Temblor, words: &str, code: i32, said: Expect) -> Ended {
 
 /// Runs commands that all end with this code, and compares what they say.
 #[track_caller]
-pub fn check_all(temblor: &Temblor, code: i32, commands: &[&str], said: Expect) {
+pub(crate) fn check_all(temblor: &Temblor, code: i32, commands: &[&str], said: Expect) {
     let session = commands.iter().map(|words| {
         let text = temblor.plain(&temblor.run_in_time(words, code).err);
         fits(&text);
@@ -74,7 +74,7 @@ pub fn check_all(temblor: &Temblor, code: i32, commands: &[&str], said: Expect) 
 
 /// At most 80 columns, but for what can't be broken.
 #[track_caller]
-pub fn fits(text: &str) {
+pub(crate) fn fits(text: &str) {
     let long = text.lines().find(|line| line.chars().count() > 80 && line.trim().contains(' '));
     assert_eq!(long, None, "longer than 80 columns");
 }

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::Command;
 
 use expect_test::expect_file;
-use temblor::host::text::columns;
+use temblor::internal::columns;
 
 mod calls;
 mod clusters;

@@ -139,7 +139,7 @@ const NOT_FOR_SEARCHES: &[(&str, &str)] = &[
 /// Those about the series of runs, which the functions at the end of this file test. Every run here has `--seed` and `--out`.
 const OF_SERIES: &str = "--runs --for --jobs --keep-going --fail-fast --fail-untested --fail-unexercised --no-feedback --shard --verbose --resume --trust --verify --seed --out --times --variant";
 
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let all = GROUPS.iter().flat_map(|group| MODES.map(|mode| (group, mode)));
     let of_test =
         OF_TEST.iter().flat_map(|group| ["test", "test --runs 2", "test --for 1us"].map(|mode| (group, mode)));
@@ -206,7 +206,7 @@ fn honours(Group { base, flags, .. }: &Group, mode: &str) {
 }
 
 fn flags_of(verb: &str) -> BTreeSet<String> {
-    let command = temblor::cli::command();
+    let command = temblor::internal::command();
     command
         .find_subcommand(verb)
         .unwrap()
@@ -225,7 +225,7 @@ fn every_flag_has_a_row_and_a_verb_without_it_refuses_it_by_name() {
         let own = flags_of(verb);
         assert_eq!(Vec::from_iter(own.difference(&tested)), [""; 0], "{verb}");
         for flag in tested.difference(&own).filter(|flag| *flag != "--") {
-            let refusal = temblor::cli::command().try_get_matches_from(["temblor", verb, flag]).unwrap_err();
+            let refusal = temblor::internal::command().try_get_matches_from(["temblor", verb, flag]).unwrap_err();
             let is_alias = refusal.kind() == clap::error::ErrorKind::InvalidValue;
             assert!(is_alias || refusal.to_string().contains(flag), "{verb} {flag}: {refusal}");
         }

@@ -115,7 +115,7 @@ fn a_new_system_on_s3_gives_every_client_the_dummy_keys() {
 #[apply(trial!)]
 fn a_copy_of_a_bundled_system_has_every_file_that_it_names() {
     let temblor = Temblor::new();
-    for (system, description) in temblor::systems::daemons::bundled() {
+    for (system, description) in temblor::internal::bundled() {
         temblor.run(&format!("new system mine --like {system} --folder {system}")).expect(0);
         let named = description.split("{here}/").skip(1).filter_map(|rest| rest.split(['"', '\'', ' ']).next());
         let library = (description.contains(".py") && description.contains("adapter")).then_some("adapter.py");

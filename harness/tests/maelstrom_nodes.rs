@@ -11,7 +11,7 @@ use crate::runner::{Need, Trial};
 const NODES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/maelstrom_nodes");
 
 /// A trial for each sentence.
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let cases: [(&str, fn()); 27] = [
         ("clients wait until each node knows its neighbours", clients_wait),
         ("a node that ignores its neighbours is waited for no longer than it has to start", ignores_neighbours),

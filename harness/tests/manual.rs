@@ -1,6 +1,6 @@
 //! Every complete description in the manual starts. Transcripts and `described/own.rs` run those of their own pages.
 
-pub mod transcripts;
+pub(crate) mod transcripts;
 
 use std::fs;
 

@@ -49,7 +49,7 @@ const CASES: &[Case] = &[
 ];
 
 /// A trial for each.
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let trial = |(name, program, case): &'static Case| Trial::needing(&[Need::Program(program)], *name, case);
     CASES.iter().map(trial).collect()
 }
@@ -125,7 +125,7 @@ fn written_for(language: &str, workload: &str) -> Temblor {
     temblor
 }
 
-pub fn build(folder: &Path, words: &[&str]) {
+pub(crate) fn build(folder: &Path, words: &[&str]) {
     let mut command = Command::new(words[0]);
     // Programs in Rust share their built dependencies. Some have the same name, so each must be newer than the last build.
     let _turn = (words[0] == "cargo").then(|| {

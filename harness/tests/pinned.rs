@@ -43,7 +43,7 @@ fn digest(history: &[u8]) -> String {
     hex(&Sha256::digest(history))
 }
 
-pub fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

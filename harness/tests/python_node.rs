@@ -32,7 +32,7 @@ const CASES: &[Case] = &[
 ];
 
 /// A trial for each.
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let trial = |(name, case): &'static Case| Trial::needing(&[Need::PYTHON], *name, case);
     CASES.iter().map(trial).collect()
 }

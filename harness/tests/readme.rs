@@ -18,12 +18,12 @@ use temblor_workloads::workloads::WORKLOADS;
 
 use crate::command::Temblor;
 
-pub fn root() -> PathBuf {
+pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the package stands in the workspace").to_owned()
 }
 
 /// README and the pages of `harness/docs`.
-pub fn pages() -> Vec<PathBuf> {
+pub(crate) fn pages() -> Vec<PathBuf> {
     let folder = fs::read_dir(root().join("harness/docs")).expect("the pages are there");
     let pages = folder.map(|entry| entry.expect("the folder can be read").path()).filter(|path| path.is_file());
     std::iter::once(root().join("README.md")).chain(pages).collect()
@@ -267,8 +267,8 @@ fn algorithms() -> String {
 }
 
 fn presets() -> String {
-    let row = |preset: &temblor::campaign::presets::Preset| format!("| `{}` | {} |", preset.name, preset.what);
-    table("| preset | what it is for |", temblor::campaign::presets::PRESETS.iter().map(row))
+    let row = |preset: &temblor::internal::Preset| format!("| `{}` | {} |", preset.name, preset.what);
+    table("| preset | what it is for |", temblor::internal::PRESETS.iter().map(row))
 }
 
 fn checkers() -> String {

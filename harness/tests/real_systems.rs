@@ -37,7 +37,7 @@ const RUNS: &[(&str, &str)] = &[
 ];
 
 /// What has to be installed for a bundled system.
-pub fn needs(system: &str) -> Vec<Need> {
+pub(crate) fn needs(system: &str) -> Vec<Need> {
     use Need::{Driver, Program};
     let own: &[Need] = match system {
         "automerge" => &[Program("node"), Need::Automerge],
@@ -65,7 +65,7 @@ pub fn needs(system: &str) -> Vec<Need> {
     [own, &[Need::PYTHON, Need::Machines]].concat()
 }
 
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let run = |&(system, flags)| {
         let words = format!("run {system} {flags}");
         Trial::needing(&needs(system), words.trim().to_owned(), move || {
@@ -125,7 +125,7 @@ pub fn trials() -> Vec<Trial> {
 
 #[apply(trial!)]
 fn every_bundled_system_is_started() {
-    for (name, _) in temblor::systems::daemons::bundled() {
+    for (name, _) in temblor::internal::bundled() {
         assert!(RUNS.iter().any(|(system, _)| *system == name), "no test starts {name}");
     }
 }

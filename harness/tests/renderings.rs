@@ -8,13 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use crate::command::Temblor;
-use temblor::report::diagram::text::{Charset, Colours, Style};
-use temblor::report::diagram::{Diagram, Fate};
-use temblor::report::explanation;
-use temblor::report::html::DrawnViolation;
-use temblor::report::mermaid::mermaid;
-use temblor::report::violations::{diagram, violations};
-use temblor::store::history::History;
+use temblor::internal::{
+    Charset, Colours, Diagram, DrawnViolation, Fate, History, Style, diagram, in_full, mermaid, violations,
+};
 use temblor_checkers::options::Options;
 use temblor_checkers::verdict::Witness;
 use temblor_node::bugs::{BUGS, BugEntry};
@@ -169,11 +165,11 @@ fn what_a_sentence_names_is_drawn_and_every_property_has_its_pictures() {
         of_property.entry(shown.bug.property).or_insert(shown);
     }
     for (property, Shown { witness, diagram, .. }) in &of_property {
-        let text = explanation::in_full(property, witness, diagram, STYLE);
+        let text = in_full(property, witness, diagram, STYLE);
         assert!(text.lines().all(|line| line.chars().count() <= 80), "{property}:\n{text}");
         compare(&format!("{property}.txt"), &text, &mut troubles);
         // Each sign has another one in the same place.
-        let plain = explanation::in_full(property, witness, diagram, Style { charset: Charset::Ascii, ..STYLE });
+        let plain = in_full(property, witness, diagram, Style { charset: Charset::Ascii, ..STYLE });
         assert!(plain.is_ascii() && plain.lines().count() == text.lines().count(), "{property}:\n{plain}");
         if IN_ASCII.contains(property) {
             compare(&format!("{property}-ascii.txt"), &plain, &mut troubles);

@@ -117,7 +117,7 @@ fn run(temblor: &Temblor, name: &str, executor: &str) -> Course {
 }
 
 /// A trial for each fault.
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     // Only real systems have operators and members. They have one executor, and so have machines and upgrades.
     let faults = FAULTS.iter().filter(|fault| !["admin", "membership", "version"].contains(&fault.class));
     let names = faults.filter(|fault| !fault.needs_machines()).map(|fault| fault.name);

@@ -30,7 +30,7 @@ const SYSTEMS: &[(&str, bool)] = &[
 const EXECUTORS: [&str; 2] = ["lockstep", "processes"];
 
 /// A trial for each system and executor.
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let all = SYSTEMS.iter().flat_map(|system| EXECUTORS.map(|executor| (system, executor)));
     let trials = all.map(|(system, executor)| {
         let (name, lazily) = *system;

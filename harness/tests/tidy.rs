@@ -107,7 +107,7 @@ fn the_harness_has_twelve_modules_and_each_imports_only_from_those_before_it() {
             assert!(order[..at].contains(&&*needed) || needed == "node", "{module} imports crate::{needed}");
         }
     }
-    assert_eq!(Vec::from_iter(needs.keys()), ["lib", "main"]);
+    assert_eq!(Vec::from_iter(needs.keys()), ["internal", "lib", "main"]);
 }
 
 #[apply(trial!)]

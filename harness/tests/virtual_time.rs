@@ -4,13 +4,10 @@
 use std::path::Path;
 use std::{env, fs};
 
-use temblor::config::options::{Executor, SystemArgs};
-use temblor::executor::virtual_time::{Cluster, Lockstep, RunIo, VirtualReport, run};
-use temblor::runner::generator::varied;
-use temblor::runner::planted_bugs::violates;
-use temblor::runner::trial::Trials;
-use temblor::systems::launch::Launch;
-use temblor::systems::{Subject, System};
+use temblor::internal::{
+    Cluster, Executor, Launch, Lockstep, RunIo, Subject, System, SystemArgs, Trials, VirtualReport, run, varied,
+    violates,
+};
 use temblor_checkers::check::check;
 use temblor_checkers::options::Options;
 use temblor_checkers::reason::Reason;

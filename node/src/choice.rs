@@ -7,7 +7,13 @@ use crate::id::NodeId;
 use crate::layer::NodeIdentity;
 
 /// Chooses up to `count` of these nodes, uniformly, in the order of the list.
-pub fn chosen(identity: &NodeIdentity, purpose: u64, subject: &[u64], nodes: &[NodeId], count: usize) -> Vec<NodeId> {
+pub(crate) fn chosen(
+    identity: &NodeIdentity,
+    purpose: u64,
+    subject: &[u64],
+    nodes: &[NodeId],
+    count: usize,
+) -> Vec<NodeId> {
     let state = subject.iter().fold(mix(identity.seed ^ mix(purpose)), |state, part| mix(state ^ mix(*part)));
     let mut ranked: Vec<(u64, NodeId)> = nodes.iter().map(|node| (mix(state ^ u64::from(node.0)), *node)).collect();
     ranked.sort_unstable();
@@ -18,7 +24,7 @@ pub fn chosen(identity: &NodeIdentity, purpose: u64, subject: &[u64], nodes: &[N
 }
 
 /// A uniform number below `limit`, for example the time until a node becomes a candidate.
-pub fn number_below(identity: &NodeIdentity, purpose: u64, subject: &[u64], limit: u64) -> u64 {
+pub(crate) fn number_below(identity: &NodeIdentity, purpose: u64, subject: &[u64], limit: u64) -> u64 {
     let state = subject.iter().fold(mix(identity.seed ^ mix(purpose)), |state, part| mix(state ^ mix(*part)));
     mix(state) % limit
 }

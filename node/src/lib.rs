@@ -35,32 +35,47 @@
 //! - [`serve`] runs your layers as a node's process.
 //! - [`layers`] has the broadcast algorithms, which you can stack below your own. [`algorithms::ALGORITHMS`] lists all bundled ones.
 //!
-//! # Internals
-//! The other modules implement the bundled algorithms and their planted bugs. Only [`runtime`] does I/O.
+//! Everything else serves the `temblor` command, and may change in any release.
 
 pub mod algorithms;
+#[doc(hidden)]
 pub mod bugs;
-pub mod choice;
+mod choice;
+#[doc(hidden)]
 pub mod consensus;
-pub mod crdts;
-pub mod exercises;
+mod crdts;
+mod exercises;
 pub mod id;
+#[doc(hidden)]
 pub mod indication;
+#[doc(hidden)]
 pub mod journal;
 pub mod layer;
 pub mod layers;
+#[doc(hidden)]
 pub mod machines;
+#[doc(hidden)]
 pub mod model;
+#[doc(hidden)]
 pub mod node;
 pub mod packet;
+#[doc(hidden)]
 pub mod promises;
+#[doc(hidden)]
 pub mod records;
-pub mod registers;
-pub mod replication;
+mod registers;
+mod replication;
+#[doc(hidden)]
 pub mod reply;
+#[doc(hidden)]
 pub mod request;
+#[doc(hidden)]
 pub mod rpc;
+#[doc(hidden)]
 pub mod runtime;
+#[doc(hidden)]
 pub mod stack;
 
-pub use runtime::{NodeArgs, main, serve};
+pub use runtime::serve;
+#[doc(hidden)]
+pub use runtime::{NodeArgs, main};

@@ -32,7 +32,7 @@ use crate::request::Request;
 
 /// For whom a node waits before it answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RegisterMode {
+pub(crate) enum RegisterMode {
     /// For a quorum, and reads write back what they have found.
     WithWriteBack,
     /// For a quorum, and reads write nothing.
@@ -43,7 +43,7 @@ pub enum RegisterMode {
 
 /// One node's copies, and the requests that wait for others.
 #[derive(Debug)]
-pub struct Registers {
+pub(crate) struct Registers {
     mode: RegisterMode,
     copies: BTreeMap<String, Copy>,
     open: BTreeMap<u64, Open>,
@@ -107,7 +107,7 @@ impl Message {
 
 impl Registers {
     /// Registers of which each node has a copy.
-    pub fn new(mode: RegisterMode) -> Self {
+    pub(crate) fn new(mode: RegisterMode) -> Self {
         Self { mode, copies: BTreeMap::new(), open: BTreeMap::new() }
     }
 

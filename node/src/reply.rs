@@ -15,7 +15,7 @@ pub const MALFORMED: u32 = 12;
 /// The key does not exist.
 pub const NO_SUCH_KEY: u32 = 20;
 /// The request's condition is not met.
-pub const PRECONDITION_FAILED: u32 = 22;
+pub(crate) const PRECONDITION_FAILED: u32 = 22;
 /// The transaction conflicts with another one, and had no effect.
 pub(crate) const CONFLICT: u32 = 30;
 

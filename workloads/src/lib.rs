@@ -25,27 +25,39 @@
 //! - [`draw::draw`] generates one for a system ([`setting::Setting`]) from your options ([`draw::Wishes`]) and a seed.
 //! - [`faults::FAULTS`] and [`workloads::WORKLOADS`] list what a plan can contain.
 //!
-//! # Internals
-//! The other modules serve the `temblor` command: they validate and shrink plans, and decide how a faulty link treats
-//! each message.
+//! Everything else serves the `temblor` command, and may change in any release.
 
+#[doc(hidden)]
 pub mod chance;
+#[doc(hidden)]
 pub mod demonstrations;
 pub mod draw;
 pub mod faults;
+#[doc(hidden)]
 pub mod generator;
+#[doc(hidden)]
 pub mod lectures;
+#[doc(hidden)]
 pub mod link;
+#[doc(hidden)]
 pub mod occurrences;
+#[doc(hidden)]
 pub mod payments;
 pub mod plan;
+#[doc(hidden)]
 pub mod reboot;
+#[doc(hidden)]
 pub mod schema;
 pub mod setting;
+#[doc(hidden)]
 pub mod shapes;
+#[doc(hidden)]
 pub mod shrink;
 mod spelling;
+#[doc(hidden)]
 pub mod text;
+#[doc(hidden)]
 pub mod topology;
+#[doc(hidden)]
 pub mod validity;
 pub mod workloads;

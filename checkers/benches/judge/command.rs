@@ -15,12 +15,12 @@ use crate::generate::{self, Shape};
 use crate::{Temporary, measure, transactions};
 
 /// With this argument the program runs `check` once and exits.
-pub const VERB: &str = "--measure-command";
+pub(crate) const VERB: &str = "--measure-command";
 /// How often each command runs; the median counts.
 const ROUNDS: usize = 5;
 
 /// Measures the second of these programs, or else the release build, and compares it with the first one.
-pub fn benchmark(lines: u64, programs: &[PathBuf]) -> io::Result<()> {
+pub(crate) fn benchmark(lines: u64, programs: &[PathBuf]) -> io::Result<()> {
     let built = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("release/temblor");
     let (older, program) = (programs.first(), programs.get(1).unwrap_or(&built));
     if !program.is_file() {
@@ -80,7 +80,7 @@ fn median(mut values: Vec<f64>) -> String {
 }
 
 /// The main function of the process that runs the command.
-pub fn child(program: &str, path: &Path) -> io::Result<()> {
+pub(crate) fn child(program: &str, path: &Path) -> io::Result<()> {
     let began = Instant::now();
     let output = Command::new(program).arg("check").arg(path).output()?;
     if !output.status.success() {

@@ -4,7 +4,7 @@ use crate::generate::Written;
 
 /// The result of one measurement.
 #[derive(Clone, Copy, Debug)]
-pub struct Figures {
+pub(crate) struct Figures {
     /// How long it took, ns.
     pub took_ns: u64,
     /// The time on a core, ns. If this is far less than `took_ns`, the host was busy.
@@ -15,10 +15,10 @@ pub struct Figures {
 
 impl Figures {
     /// The headings for [`Figures::row`].
-    pub const HEADING: &str = "                seconds  on core   lines/s      ns   MB/s  peak MB   messages";
+    pub(crate) const HEADING: &str = "                seconds  on core   lines/s      ns   MB/s  peak MB   messages";
 
     /// A line of the table.
-    pub fn row(&self, name: &str, of: &Written) -> String {
+    pub(crate) fn row(&self, name: &str, of: &Written) -> String {
         let (seconds, on_core) = (self.took_ns as f64 / 1e9, self.on_core_ns as f64 / 1e9);
         let (lines, bytes) = (of.lines as f64, of.bytes as f64);
         format!(
@@ -32,12 +32,12 @@ impl Figures {
     }
 
     /// As one line for the parent process.
-    pub fn to_line(self) -> String {
+    pub(crate) fn to_line(self) -> String {
         format!("{} {} {}", self.took_ns, self.on_core_ns, self.peak_kb)
     }
 
     /// Parses such a line.
-    pub fn from_line(line: &str) -> Option<Figures> {
+    pub(crate) fn from_line(line: &str) -> Option<Figures> {
         let mut numbers = line.split_whitespace().map(|number| number.parse().ok());
         let mut next = || numbers.next().flatten();
         Some(Figures { took_ns: next()?, on_core_ns: next()?, peak_kb: next()? })

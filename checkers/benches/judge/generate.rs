@@ -10,11 +10,11 @@ use std::path::Path;
 
 use broadcasts::{Broadcasts, Order};
 use cluster::Cluster;
-pub use file::{File, Written, header};
+pub(crate) use file::{File, Written, header};
 
 /// The shape of a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shape {
+pub(crate) enum Shape {
     /// Reliable broadcast in no order.
     Plain,
     /// A run of `fifo` with faults; nothing is wrong.
@@ -37,7 +37,7 @@ pub enum Shape {
 
 impl Shape {
     /// All of them.
-    pub const ALL: [Shape; 9] = [
+    pub(crate) const ALL: [Shape; 9] = [
         Shape::Plain,
         Shape::Fifo,
         Shape::Causal,
@@ -50,7 +50,7 @@ impl Shape {
     ];
 
     /// Its name.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Shape::Plain => "plain",
             Shape::Fifo => "fifo",
@@ -65,12 +65,12 @@ impl Shape {
     }
 
     /// Whether all promises hold.
-    pub fn is_clean(self) -> bool {
+    pub(crate) fn is_clean(self) -> bool {
         !matches!(self, Shape::Integrity | Shape::Swapped)
     }
 
     /// Its description.
-    pub fn what(self) -> &'static str {
+    pub(crate) fn what(self) -> &'static str {
         match self {
             Shape::Plain => "5 nodes, everything delivered once, in no order",
             Shape::Fifo => "5 nodes, partitions and unequal lag, one node killed half-way",
@@ -90,7 +90,7 @@ const TOTAL: [&str; 6] =
 const MANY: usize = 50;
 
 /// Writes a history of about this many lines.
-pub fn generate(shape: Shape, lines: u64, path: &Path) -> io::Result<Written> {
+pub(crate) fn generate(shape: Shape, lines: u64, path: &Path) -> io::Result<Written> {
     let mut file = File::create(path)?;
     match shape {
         Shape::Plain => broadcasts(&mut file, Order::Any, file::NODES, lines)?,

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 /// The machine and the commit, in one line each.
-pub fn describe() -> String {
+pub(crate) fn describe() -> String {
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
     let kernel = read("/proc/sys/kernel/osrelease");
     format!("machine: {}, {cores} cores, kernel {}\ncommit:  {}", processor(), kernel.trim(), commit())

@@ -16,11 +16,11 @@ use crate::figures::Figures;
 use crate::generate::Shape;
 
 /// With this argument the program measures one case and exits.
-pub const VERB: &str = "--measure";
+pub(crate) const VERB: &str = "--measure";
 
 /// What is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Case {
+pub(crate) enum Case {
     /// Reading the file and counting its lines.
     Scan,
     /// Reading ops.
@@ -31,10 +31,10 @@ pub enum Case {
 
 impl Case {
     /// All, in the order in which they are measured.
-    pub const ALL: [Case; 3] = [Case::Scan, Case::Reader, Case::Check];
+    pub(crate) const ALL: [Case; 3] = [Case::Scan, Case::Reader, Case::Check];
 
     /// Its name in the table.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Case::Scan => "newline scan",
             Case::Reader => "reader",
@@ -44,12 +44,12 @@ impl Case {
 }
 
 /// Measures a case in another process.
-pub fn in_child(case: Case, shape: Shape, path: &Path) -> io::Result<Figures> {
+pub(crate) fn in_child(case: Case, shape: Shape, path: &Path) -> io::Result<Figures> {
     of_child(&[VERB, case.name(), shape.name()], path)
 }
 
 /// The figures that this program reports when it gets these arguments and a path.
-pub fn of_child(arguments: &[&str], path: &Path) -> io::Result<Figures> {
+pub(crate) fn of_child(arguments: &[&str], path: &Path) -> io::Result<Figures> {
     let output = Command::new(std::env::current_exe()?).args(arguments).arg(path).output()?;
     let (text, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     let figures = Figures::from_line(&text).filter(|_| output.status.success());
@@ -57,7 +57,7 @@ pub fn of_child(arguments: &[&str], path: &Path) -> io::Result<Figures> {
 }
 
 /// The main function of that other process.
-pub fn child(case: &str, shape: &str, path: &Path) -> io::Result<()> {
+pub(crate) fn child(case: &str, shape: &str, path: &Path) -> io::Result<()> {
     let case = Case::ALL.into_iter().find(|known| known.name() == case);
     let shape = Shape::ALL.into_iter().find(|known| known.name() == shape);
     let (Some(case), Some(shape)) = (case, shape) else { return Err(io::Error::other("no such case")) };
@@ -71,7 +71,7 @@ pub fn child(case: &str, shape: &str, path: &Path) -> io::Result<()> {
 }
 
 /// Prints the figures of this process, for its parent.
-pub fn report(began: Instant) -> io::Result<()> {
+pub(crate) fn report(began: Instant) -> io::Result<()> {
     let took_ns = began.elapsed().as_nanos() as u64;
     println!("{}", Figures { took_ns, on_core_ns: on_core_ns()?, peak_kb: peak_kb()? }.to_line());
     Ok(())

@@ -24,7 +24,7 @@ use history::Data;
 use store::{Isolation, Run};
 
 /// With this argument the program judges one file and exits.
-pub const VERB: &str = "--measure-transactions";
+pub(crate) const VERB: &str = "--measure-transactions";
 
 /// The name of each history, its store, and the level that it keeps.
 const HISTORIES: [(&str, Data, Isolation, &str); 4] = [
@@ -35,7 +35,7 @@ const HISTORIES: [(&str, Data, Isolation, &str); 4] = [
 ];
 
 /// Measures each history, the longest with so many transactions.
-pub fn benchmark(most: u64) -> io::Result<()> {
+pub(crate) fn benchmark(most: u64) -> io::Result<()> {
     println!("20 clients, 10 keys at a time, 32 writes per key, 1 to 4 micro-operations; reading included\n");
     println!(
         "{:<19}{:>13}{:>9}{:>9}{:>9}{:>9}{:>9}",
@@ -62,7 +62,7 @@ pub fn benchmark(most: u64) -> io::Result<()> {
 }
 
 /// The main function of the process that is measured.
-pub fn child(level: &str, path: &Path) -> io::Result<()> {
+pub(crate) fn child(level: &str, path: &Path) -> io::Result<()> {
     let (began, options) = (Instant::now(), Options { require: Some(vec![level.to_owned()]), ..Options::default() });
     let verdict = check(|| File::open(path), &options).map_err(io::Error::other)?;
     if verdict.outcome != Outcome::Clean {
@@ -72,7 +72,7 @@ pub fn child(level: &str, path: &Path) -> io::Result<()> {
 }
 
 /// Writes a strictly serializable history of lists with so many lines.
-pub fn write_lists(lines: u64, path: &Path) -> io::Result<()> {
+pub(crate) fn write_lists(lines: u64, path: &Path) -> io::Result<()> {
     write(Run { data: Data::Lists, isolation: Isolation::Strict, clients: 20, transactions: lines / 2, seed: 1 }, path)
 }
 

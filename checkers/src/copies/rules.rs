@@ -45,7 +45,7 @@ struct CopySeries<'a> {
 type Content<'a> = (&'a BTreeSet<String>, Vec<Option<&'a Value>>);
 
 impl DisagreementKind {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Diverged => "diverged",
             Self::Members => "members",

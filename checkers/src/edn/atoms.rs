@@ -36,7 +36,7 @@ impl<'a> Parser<'a> {
 
     /// Consumes the next form if it is just up to 18 digits, as most are. Otherwise the cursor stays.
     #[inline(always)]
-    pub fn natural(&mut self) -> Option<u64> {
+    pub(crate) fn natural(&mut self) -> Option<u64> {
         let rest = self.rest();
         let mut number = 0;
         for (length, byte) in rest.iter().take(19).enumerate() {
@@ -54,7 +54,7 @@ impl<'a> Parser<'a> {
 
     /// The name of the next form, if it is a keyword. It may not be UTF-8.
     #[inline(always)]
-    pub fn keyword(&mut self) -> Option<&'a [u8]> {
+    pub(crate) fn keyword(&mut self) -> Option<&'a [u8]> {
         (self.peek() == Some(b':')).then(|| &self.word_bytes()[1..])
     }
 

@@ -72,7 +72,7 @@ struct PendingOp {
 }
 
 /// Writes the ops to `out`.
-pub fn convert(
+pub(super) fn convert(
     mut ops: Ops<impl Read>,
     first_pass: FirstPass,
     (candidate, setup): (Candidate, Setup),

@@ -26,7 +26,7 @@ use crate::text::{excerpt, shortened};
 const FUNCTIONS_MAX: usize = 64;
 
 /// What the first pass has found so far.
-pub struct FirstPass {
+pub(super) struct FirstPass {
     syntax: Syntax,
     /// The models that may explain the history.
     candidates: Vec<Candidate>,
@@ -55,7 +55,7 @@ pub struct FirstPass {
 }
 
 /// A model, and how well the requests so far fit it.
-pub struct Candidate {
+pub(super) struct Candidate {
     pub row: &'static ModelRow,
     pub model: Box<dyn Model>,
     /// How many requests had values that the model expects.
@@ -68,7 +68,7 @@ pub struct Candidate {
 }
 
 /// The result of the first pass.
-pub enum ScanResult {
+pub(super) enum ScanResult {
     Foreign(Box<FirstPass>),
     /// The ops are temblor's own. `is_canonical` says whether they are JSON lines with all their keys, which need no
     /// conversion.
@@ -78,7 +78,7 @@ pub enum ScanResult {
 }
 
 /// Reads all ops, or those up to the first that is in temblor's own format.
-pub fn scan(input: impl Read, syntax: Syntax, settings: &Settings) -> Result<ScanResult, ImportError> {
+pub(super) fn scan(input: impl Read, syntax: Syntax, settings: &Settings) -> Result<ScanResult, ImportError> {
     let mut first_pass = FirstPass::new(syntax, settings)?;
     let mut ops = Ops::new(input, syntax);
     // The line numbers of the first ops show whether the file has one op per line.
@@ -192,7 +192,7 @@ impl FirstPass {
     }
 
     /// The model that fits most requests, and how to judge the history by it.
-    pub fn choose(&mut self, settings: &Settings) -> Result<(Candidate, Setup), ImportError> {
+    pub(super) fn choose(&mut self, settings: &Settings) -> Result<(Candidate, Setup), ImportError> {
         // A tie goes to the model for which the requests make sense together, and then to the first in the table.
         let candidates = std::mem::take(&mut self.candidates).into_iter().rev();
         let mut best = candidates
@@ -245,7 +245,7 @@ impl FirstPass {
     }
 
     /// Describes the file's syntax, for the title of the verdict.
-    pub fn source(&self) -> &'static str {
+    pub(super) fn source(&self) -> &'static str {
         match self.syntax {
             Syntax::Forms(Dialect::Edn) => "Jepsen's ops in EDN",
             Syntax::Forms(Dialect::Json) => "Jepsen's ops in JSON",

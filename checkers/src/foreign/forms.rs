@@ -7,12 +7,12 @@ use super::ImportError;
 use crate::edn::{Dialect, Parser};
 
 /// The longest op, in bytes. The final read of a set may have a million elements.
-pub const FORM_MAX: usize = 16 << 20;
+pub(crate) const FORM_MAX: usize = 16 << 20;
 /// The least number of bytes to read at a time.
 const CHUNK_BYTES: usize = 256 << 10;
 
 /// A reader of top-level forms.
-pub struct Forms<R> {
+pub(super) struct Forms<R> {
     input: R,
     dialect: Dialect,
     buffer: Vec<u8>,
@@ -36,7 +36,7 @@ enum Token<T> {
 }
 
 impl<R: Read> Forms<R> {
-    pub fn new(input: R, dialect: Dialect) -> Self {
+    pub(super) fn new(input: R, dialect: Dialect) -> Self {
         Self {
             input,
             dialect,
@@ -50,7 +50,7 @@ impl<R: Read> Forms<R> {
     }
 
     /// The next form as `parse` reads it, and its first line; `None` at the end.
-    pub fn next<T>(
+    pub(super) fn next<T>(
         &mut self,
         parse: impl Fn(&mut Parser<'_>) -> Result<T, String>,
     ) -> Result<Option<(u64, T)>, ImportError> {

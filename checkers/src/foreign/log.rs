@@ -25,12 +25,12 @@ const LOGGERS: [&str; 2] = ["jepsen.util", "jepsen.print"];
 /// The prefix of each line in the logs that Porcupine is tested with.
 const PORCUPINE: &str = "INFO  jepsen.util -";
 /// How much of the text before the first op to keep, in bytes.
-pub const PREAMBLE_MAX: usize = 1 << 20;
+pub(crate) const PREAMBLE_MAX: usize = 1 << 20;
 /// The most bytes from one op to the next.
 const BYTES_BETWEEN_OPS_MAX: usize = 256 << 20;
 
 /// A reader of the ops in a log or a table.
-pub struct Log<R> {
+pub(super) struct Log<R> {
     input: BufReader<R>,
     /// The current line.
     text: Vec<u8>,
@@ -42,7 +42,7 @@ pub struct Log<R> {
 
 /// What the lines so far show, besides their ops.
 #[derive(Clone, Debug, Default)]
-pub struct LogFacts {
+pub(super) struct LogFacts {
     /// Whether ops have the prefix of a logger.
     pub is_log: bool,
     /// Whether the file begins like the test logs of the checker Porcupine. In those, a failed compare-and-set proves
@@ -68,18 +68,18 @@ struct Row<'a> {
 }
 
 /// Whether this text has a line of a log with an op.
-pub fn has_logged_op(text: &str) -> bool {
+pub(crate) fn has_logged_op(text: &str) -> bool {
     text.lines().filter_map(Row::find).any(|row| !row.prefix.is_empty())
 }
 
 impl<R: Read> Log<R> {
-    pub fn new(input: R) -> Self {
+    pub(super) fn new(input: R) -> Self {
         let input = BufReader::with_capacity(1 << 18, input);
         Self { input, text: Vec::new(), line: 0, has_ops: false, facts: LogFacts::default() }
     }
 
     /// The next op; `None` at the end.
-    pub fn next(&mut self) -> Result<Option<JepsenOp>, ImportError> {
+    pub(super) fn next(&mut self) -> Result<Option<JepsenOp>, ImportError> {
         let mut bytes_since_op = 0;
         loop {
             self.text.clear();

@@ -29,7 +29,7 @@ use transactions::Transactions;
 ///
 /// The importer calls `scan` for each request in the first pass, then `configure` once, and then `translate` for each
 /// request in the second pass.
-pub trait Model {
+pub(super) trait Model {
     /// Collects evidence from a request in the first pass. Returns whether its values have the shapes that the model
     /// expects.
     fn scan(&mut self, request: &Request) -> bool;
@@ -62,7 +62,7 @@ pub trait Model {
 }
 
 /// What is known about a history besides its requests.
-pub struct Context<'a> {
+pub(super) struct Context<'a> {
     pub settings: &'a Settings,
     /// What the test's log and results say.
     pub test: TestOptions,
@@ -79,7 +79,7 @@ pub struct Context<'a> {
 }
 
 /// How to check a history, as its model has decided.
-pub struct Setup {
+pub(super) struct Setup {
     pub model: &'static str,
     /// What was tested, for the title of the verdict.
     pub subject: &'static str,
@@ -104,7 +104,7 @@ pub struct Setup {
 }
 
 /// A model's entry in [`MODELS`].
-pub struct ModelRow {
+pub(super) struct ModelRow {
     pub name: &'static str,
     /// The model's names in Maelstrom and elle-cli.
     pub aliases: &'static [&'static str],
@@ -177,7 +177,7 @@ const TRANSACTIONS: ModelRow = ModelRow {
 };
 
 /// Every model. If several fit a history equally well, the first plausible one is chosen.
-pub const MODELS: &[ModelRow] = &[
+pub(crate) const MODELS: &[ModelRow] = &[
     REGISTER,
     ModelRow { name: "cas-register", start: || Box::new(Registers::of_knossos()), ..VARIANT },
     ModelRow { name: "single-register", start: || Box::new(Registers::with(Layout::Single)), ..VARIANT },
@@ -270,18 +270,18 @@ pub const MODELS: &[ModelRow] = &[
 ];
 
 impl ModelRow {
-    pub fn is_called(&self, name: &str) -> bool {
+    pub(super) fn is_called(&self, name: &str) -> bool {
         self.name == name || self.aliases.contains(&name)
     }
 
-    pub fn has_function(&self, f: &str) -> bool {
+    pub(crate) fn has_function(&self, f: &str) -> bool {
         self.functions.contains(&f)
     }
 }
 
 impl Setup {
     /// The defaults from a model's row, which [`Model::configure`] then adjusts.
-    pub fn of(row: &ModelRow, context: &Context<'_>) -> Setup {
+    pub(super) fn of(row: &ModelRow, context: &Context<'_>) -> Setup {
         Setup {
             model: row.name,
             subject: row.subject,

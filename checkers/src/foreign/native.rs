@@ -17,7 +17,7 @@ const NODE_FUNCTIONS: [&str; 6] = ["broadcast", "deliver", "start", "exit", "lea
 const OP_INTERVAL_NS: u64 = 1_000_000;
 
 /// Whether only temblor's format has such an op.
-pub fn is_native(op: &JepsenOp) -> bool {
+pub(crate) fn is_native(op: &JepsenOp) -> bool {
     match &op.process {
         _ if op.is_of_nemesis() => op.f == "run" && op.value.is_object() || op.f == "drained",
         Value::String(_) => op.kind == Kind::Info && NODE_FUNCTIONS.contains(&op.f.as_str()) && op.error.is_null(),
@@ -26,7 +26,7 @@ pub fn is_native(op: &JepsenOp) -> bool {
 }
 
 /// Writes the ops as JSON lines.
-pub fn convert(input: impl Read, dialect: Dialect, out: &mut impl Write) -> Result<Imported, ImportError> {
+pub(super) fn convert(input: impl Read, dialect: Dialect, out: &mut impl Write) -> Result<Imported, ImportError> {
     let mut forms = Forms::new(input, dialect);
     let mut lines = Vec::new();
     let mut time = 0;
@@ -48,7 +48,7 @@ pub fn convert(input: impl Read, dialect: Dialect, out: &mut impl Write) -> Resu
 }
 
 /// Replaces each EDN set by a list, since JSON has no sets.
-pub fn sets_to_lists(value: &mut Value) {
+pub(crate) fn sets_to_lists(value: &mut Value) {
     if let Some(items) = value.get_mut(SET) {
         *value = items.take();
     }

@@ -34,7 +34,7 @@ const NAME_MAX: usize = 40;
 
 /// The faults in force.
 #[derive(Default)]
-pub struct Nemesis {
+pub(super) struct Nemesis {
     /// Whether a plain `start` begins a partition.
     starts_partitions: bool,
     /// The action that was recorded once so far.
@@ -54,7 +54,7 @@ struct Fault {
 
 impl Nemesis {
     /// Records in the first pass whether `start` means a partition.
-    pub fn scan(&mut self, op: &JepsenOp) {
+    pub(super) fn scan(&mut self, op: &JepsenOp) {
         let value_starts_with =
             |word: &str| op.value[0] == word || op.value.as_str().is_some_and(|text| text.starts_with(word));
         self.starts_partitions |= op.f == "start" && (value_starts_with("isolated") || value_starts_with("Cut off"));
@@ -62,7 +62,7 @@ impl Nemesis {
 
     /// Translates an op in the second pass. A fault targets all `nodes`, since the file does not say which client uses
     /// which.
-    pub fn translate(&mut self, op: &JepsenOp, nodes: &[String]) -> Vec<Line> {
+    pub(super) fn translate(&mut self, op: &JepsenOp, nodes: &[String]) -> Vec<Line> {
         // A momentary fault ends at the next op. The second record of an action adds nothing.
         let mut lines = self.end_faults(|fault| !fault.is_lasting);
         if self.half_recorded_action.take().is_some_and(|f| f == op.f) && op.kind != Kind::Invoke {
@@ -100,7 +100,7 @@ impl Nemesis {
     }
 
     /// Ends the faults that are still in force.
-    pub fn finish(&mut self) -> Vec<Line> {
+    pub(super) fn finish(&mut self) -> Vec<Line> {
         self.end_faults(|_| true)
     }
 

@@ -8,7 +8,7 @@ use crate::op::Kind;
 
 /// One op of a foreign history.
 #[derive(Clone, Debug)]
-pub struct JepsenOp {
+pub(super) struct JepsenOp {
     /// The op's first line in the file, from 1.
     pub line: u64,
     /// The op's time in ns, if the file has one.
@@ -68,7 +68,7 @@ impl Field {
 impl JepsenOp {
     /// Parses `{:process 3, :type :invoke, :f :write, :value 4}` or `[3 :invoke :write 4]`. An op is large, so it stays
     /// in a box.
-    pub fn parse(parser: &mut Parser<'_>) -> Result<Box<JepsenOp>, String> {
+    pub(super) fn parse(parser: &mut Parser<'_>) -> Result<Box<JepsenOp>, String> {
         let text = parser.rest();
         let mut op = Box::new(JepsenOp::new(Value::Null, Kind::Info, Value::Null, Value::Null));
         let mut kind = None;
@@ -152,7 +152,7 @@ impl JepsenOp {
 
     /// An op with only the parts that every syntax has.
     #[inline]
-    pub fn new(process: Value, kind: Kind, f: Value, value: Value) -> JepsenOp {
+    pub(super) fn new(process: Value, kind: Kind, f: Value, value: Value) -> JepsenOp {
         JepsenOp {
             line: 0,
             time: None,
@@ -169,7 +169,7 @@ impl JepsenOp {
     }
 
     /// Whether the op belongs to the process that injects faults.
-    pub fn is_of_nemesis(&self) -> bool {
+    pub(crate) fn is_of_nemesis(&self) -> bool {
         matches!(self.process.as_str(), Some("nemesis" | ":nemesis"))
     }
 }
@@ -185,7 +185,7 @@ fn function_name(f: Value) -> String {
 }
 
 /// The type with this name, with or without the colon of a keyword.
-pub fn kind(word: &str) -> Option<Kind> {
+pub(super) fn kind(word: &str) -> Option<Kind> {
     kind_from_name(word.strip_prefix(':').unwrap_or(word).as_bytes())
 }
 
@@ -196,7 +196,7 @@ fn kind_from_name(word: &[u8]) -> Option<Kind> {
 }
 
 /// The name of a type.
-pub fn name(kind: Kind) -> &'static str {
+pub(super) fn name(kind: Kind) -> &'static str {
     match kind {
         Kind::Invoke => "invoke",
         Kind::Ok => "ok",

@@ -10,7 +10,7 @@ const AUXILIARY_CHECKERS: [&str; 9] =
 
 /// What is known about the test that wrote a history.
 #[derive(Clone, Debug, Default)]
-pub struct TestOptions {
+pub(super) struct TestOptions {
     pub is_maelstrom: bool,
     /// The consistency models that the test checked, by Elle's names.
     pub consistency_models: Vec<String>,
@@ -24,7 +24,7 @@ pub struct TestOptions {
 
 impl TestOptions {
     /// Reads the beginning of a log, and `results.edn`. Either may be empty.
-    pub fn of(log: &str, results: &str) -> TestOptions {
+    pub(super) fn of(log: &str, results: &str) -> TestOptions {
         let models = ["expected-consistency-model", "consistency-models", "consistency-model"];
         let models = models.iter().find_map(|name| find_option(log, name)).unwrap_or_default();
         let consistency_models = match (items(&models), models.as_str()) {

@@ -15,11 +15,11 @@ use crate::op::Kind;
 use crate::text::{excerpt, shortened};
 
 /// Clients without a number of their own are numbered from here on.
-pub const FIRST_NAMED_CLIENT: u32 = 1 << 31;
+pub(crate) const FIRST_NAMED_CLIENT: u32 = 1 << 31;
 
 /// A request of a client. Positions count the ops of the file, from 0.
 #[derive(Clone, Debug)]
-pub struct Request {
+pub(super) struct Request {
     /// The position of the invocation.
     pub begin: u64,
     /// The position of the completion, or [`NEVER`].
@@ -45,7 +45,7 @@ pub struct Request {
 }
 
 /// What an op does to its client's request.
-pub enum Paired {
+pub(super) enum Paired {
     /// The op begins a request that a later op completes.
     Begins,
     /// The op is the last one of this request.
@@ -56,7 +56,7 @@ pub enum Paired {
 
 /// The open requests of all clients.
 #[derive(Default)]
-pub struct Pairing {
+pub(super) struct Pairing {
     /// By client: the request that awaits its completion.
     open: BTreeMap<u32, Box<Request>>,
     /// The numbers given to the clients that the file identifies by name.
@@ -111,26 +111,26 @@ impl Request {
     }
 
     /// Whether the request was acknowledged.
-    pub fn is_ok(&self) -> bool {
+    pub(super) fn is_ok(&self) -> bool {
         self.outcome == Kind::Ok
     }
 
     /// The request's function and values, for an error message.
-    pub fn describe(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let invocation = format!("`{} {}`", shortened(&self.f), excerpt(&self.invoke_value));
         let has_result = self.is_ok() && self.reply_value != self.invoke_value;
         if has_result { format!("{invocation} with the reply {}", excerpt(&self.reply_value)) } else { invocation }
     }
 
     /// The request's argument. Some clients choose that themselves, so that only the reply has it.
-    pub fn argument(&self) -> &Value {
+    pub(super) fn argument(&self) -> &Value {
         if self.invoke_value.is_null() && self.is_ok() { &self.reply_value } else { &self.invoke_value }
     }
 }
 
 impl Pairing {
     /// Pairs the client's op at this position, and moves its values into the request.
-    pub fn pair(&mut self, op: &mut JepsenOp, position: u64) -> Result<Paired, ImportError> {
+    pub(super) fn pair(&mut self, op: &mut JepsenOp, position: u64) -> Result<Paired, ImportError> {
         let client = self.client(&op.process);
         let error = |what: &str| ImportError::at(op.line, format!("process {} {what}", process_name(&op.process)));
         match (op.kind, self.open.remove(&client)) {
@@ -166,7 +166,7 @@ impl Pairing {
     }
 
     /// The requests that never completed.
-    pub fn finish(&mut self) -> Vec<Request> {
+    pub(super) fn finish(&mut self) -> Vec<Request> {
         let mut incomplete = std::mem::take(&mut self.abandoned);
         incomplete.extend(std::mem::take(&mut self.open).into_values().map(|open| *open));
         self.unanswered.extend(incomplete.iter().map(|request| request.begin));

@@ -11,11 +11,11 @@ use super::op::JepsenOp;
 use crate::edn::{Dialect, Parser};
 
 /// The number of bytes that show the syntax.
-pub const HEAD_BYTES: u64 = 64 << 10;
+pub(super) const HEAD_BYTES: u64 = 64 << 10;
 
 /// How a history is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Syntax {
+pub(super) enum Syntax {
     /// Maps or lists, one after the other or in a list.
     Forms(Dialect),
     /// A table or a log.
@@ -23,7 +23,7 @@ pub enum Syntax {
 }
 
 /// A reader of a file's ops, in either syntax.
-pub enum Ops<R> {
+pub(super) enum Ops<R> {
     Forms(Forms<R>),
     Lines(Log<R>),
 }
@@ -31,7 +31,7 @@ pub enum Ops<R> {
 impl Syntax {
     /// The syntax of a file that begins with `head`; `None` if the reader of temblor's own format should accept or
     /// refuse it.
-    pub fn of(head: &[u8]) -> Option<Syntax> {
+    pub(super) fn of(head: &[u8]) -> Option<Syntax> {
         let first_line = head.trim_ascii_start().split(|byte| *byte == b'\n').next().unwrap_or_default();
         let has = |text: &[u8], word: &str| memmem::find(text, word.as_bytes()).is_some();
         // Even a damaged header must not be read as something else.
@@ -80,7 +80,7 @@ fn dialect(head: &[u8]) -> Option<Dialect> {
 }
 
 impl<R: Read> Ops<R> {
-    pub fn new(input: R, syntax: Syntax) -> Self {
+    pub(super) fn new(input: R, syntax: Syntax) -> Self {
         match syntax {
             Syntax::Forms(dialect) => Ops::Forms(Forms::new(input, dialect)),
             Syntax::Lines => Ops::Lines(Log::new(input)),
@@ -88,7 +88,7 @@ impl<R: Read> Ops<R> {
     }
 
     /// The next op; `None` at the end.
-    pub fn next(&mut self) -> Result<Option<Box<JepsenOp>>, ImportError> {
+    pub(super) fn next(&mut self) -> Result<Option<Box<JepsenOp>>, ImportError> {
         match self {
             Ops::Forms(forms) => Ok(forms.next(JepsenOp::parse)?.map(|(line, mut op)| {
                 op.line = line;
@@ -99,12 +99,12 @@ impl<R: Read> Ops<R> {
     }
 
     /// Whether the ops are items of one list.
-    pub fn is_list(&self) -> bool {
+    pub(crate) fn is_list(&self) -> bool {
         matches!(self, Ops::Forms(forms) if forms.is_list)
     }
 
     /// What a table or a log showed besides its ops.
-    pub fn into_facts(self) -> LogFacts {
+    pub(super) fn into_facts(self) -> LogFacts {
         match self {
             Ops::Forms(_) => LogFacts::default(),
             Ops::Lines(log) => log.facts,

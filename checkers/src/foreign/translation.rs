@@ -8,13 +8,13 @@ use super::requests::Request;
 use crate::op::Kind;
 
 /// The node of all requests, since foreign histories name none.
-pub const DEFAULT_NODE: &str = "system";
+pub(crate) const DEFAULT_NODE: &str = "system";
 
 /// The fields of a value, beside its node.
-pub type Fields<'a> = &'a [(&'a str, &'a Value)];
+pub(super) type Fields<'a> = &'a [(&'a str, &'a Value)];
 
 /// An op without index and time.
-pub struct Line {
+pub(super) struct Line {
     /// `None` for the nemesis.
     pub client: Option<u32>,
     /// The keys from `type` on, as JSON.
@@ -23,7 +23,7 @@ pub struct Line {
 
 /// The lines of one request.
 #[derive(Default)]
-pub struct Translation {
+pub(super) struct Translation {
     /// The lines that replace the request's invocation.
     pub invocation: Vec<Line>,
     /// The lines that replace the request's completion.
@@ -35,19 +35,19 @@ pub struct Translation {
 
 /// Appends a text, and a value as JSON.
 #[inline]
-pub fn put(out: &mut Vec<u8>, text: &str, value: &impl Serialize) {
+pub(crate) fn put(out: &mut Vec<u8>, text: &str, value: &impl Serialize) {
     out.extend_from_slice(text.as_bytes());
     serde_json::to_writer(out, value).expect("it is plain data");
 }
 
 impl Line {
     /// An op of a client.
-    pub fn new(client: u32, kind: Kind, f: &str, node: &str, fields: Fields<'_>) -> Line {
+    pub(super) fn new(client: u32, kind: Kind, f: &str, node: &str, fields: Fields<'_>) -> Line {
         Line::of(client, kind, f, node, fields.iter().copied())
     }
 
     /// An op of a client, whose fields may have any serializable type.
-    pub fn of<'a, T: Serialize + 'a>(
+    pub(super) fn of<'a, T: Serialize + 'a>(
         client: u32,
         kind: Kind,
         f: &str,
@@ -68,14 +68,14 @@ impl Line {
     }
 
     /// A first part of a client's long reply.
-    pub fn part(client: u32, fields: &Value) -> Line {
+    pub(super) fn part(client: u32, fields: &Value) -> Line {
         let mut value = fields.clone();
         value["client"] = client.into();
         Line::of_nemesis(Kind::Info, "part", &value)
     }
 
     /// An op of the nemesis.
-    pub fn of_nemesis(kind: Kind, f: &str, value: &Value) -> Line {
+    pub(crate) fn of_nemesis(kind: Kind, f: &str, value: &Value) -> Line {
         let text = format!("\"type\":\"{}\",\"f\":{},\"value\":{value}", name(kind), Value::from(f));
         Line { client: None, text: text.into_bytes() }
     }
@@ -84,12 +84,12 @@ impl Line {
 impl Translation {
     /// Translates a request at [`DEFAULT_NODE`], as function `f` with the fields `arguments`. If it is acknowledged,
     /// the fields of `result` are added to its completion, or replace others there.
-    pub fn of(request: &Request, f: &str, arguments: Fields<'_>, result: Fields<'_>) -> Translation {
+    pub(super) fn of(request: &Request, f: &str, arguments: Fields<'_>, result: Fields<'_>) -> Translation {
         Translation::at(DEFAULT_NODE, request, f, arguments, result)
     }
 
     /// Like [`Translation::of`], but at the given node.
-    pub fn at(node: &str, request: &Request, f: &str, arguments: Fields<'_>, result: Fields<'_>) -> Translation {
+    pub(super) fn at(node: &str, request: &Request, f: &str, arguments: Fields<'_>, result: Fields<'_>) -> Translation {
         let result = if request.is_ok() { result } else { &[] };
         let unchanged = arguments.iter().filter(|(name, _)| result.iter().all(|(other, _)| other != name));
         Translation {
@@ -100,7 +100,7 @@ impl Translation {
     }
 
     /// A translation without lines, for a request that is skipped.
-    pub fn skipped(why: &'static str) -> Translation {
+    pub(crate) fn skipped(why: &'static str) -> Translation {
         Translation { skipped: Some(why), ..Translation::default() }
     }
 }

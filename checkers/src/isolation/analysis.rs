@@ -43,7 +43,7 @@ const FIRST_RULES: [(Cycles, Timing); 6] = [
 
 /// What a history shows about all levels.
 #[derive(Debug)]
-pub struct Analysis {
+pub(crate) struct Analysis {
     /// In the order of [`LEVELS`].
     pub levels: Vec<Status>,
     /// How many reads returned a written value.
@@ -52,7 +52,7 @@ pub struct Analysis {
 
 /// What a history shows about a level.
 #[derive(Debug)]
-pub enum Status {
+pub(crate) enum Status {
     /// The level holds.
     Holds,
     /// The level is broken: one explanation for each kind of anomaly, the worst first, with the number of cases.
@@ -73,7 +73,7 @@ struct Decisions(Vec<(Rule, Decision)>);
 
 impl Analysis {
     /// Analyses a history, with a larger search budget for the levels that are promised.
-    pub fn of(history: &History, is_promised: &dyn Fn(&Level) -> bool) -> Analysis {
+    pub(crate) fn of(history: &History, is_promised: &dyn Fn(&Level) -> bool) -> Analysis {
         // First assume nothing where the history is ambiguous, so that every violation is certain.
         let versions = Versions::of(history, Interpretation::Cautious);
         let mut levels = level_statuses(&versions, is_promised);

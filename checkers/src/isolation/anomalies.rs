@@ -6,7 +6,7 @@ use crate::ledger::transactions::micro_ops::Scalar;
 /// An anomaly that shows without a search for cycles. Fields of type `u32`, except `position`, are the numbers of
 /// micro-operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Anomaly {
+pub(super) enum Anomaly {
     /// A read has an element more often than it was appended.
     Duplicate { read: u32, element: Scalar },
     /// A read returns what a failed transaction wrote.
@@ -31,11 +31,11 @@ pub enum Anomaly {
 
 /// The first anomaly of each kind, and how many there are.
 #[derive(Debug, Default)]
-pub struct Anomalies(pub Vec<(Anomaly, u64)>);
+pub(super) struct Anomalies(pub Vec<(Anomaly, u64)>);
 
 /// A kind of cycle, by its edges: ww (overwrites), wr (reads from) and rw (misses a write). The worst kind comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Phenomenon {
+pub(super) enum Phenomenon {
     /// Only ww.
     G0,
     /// ww and wr.
@@ -49,7 +49,7 @@ pub enum Phenomenon {
 }
 
 /// The name of a lost update, which is shown as a cycle.
-pub const LOST_UPDATE: &str = "lost-update";
+pub(crate) const LOST_UPDATE: &str = "lost-update";
 
 /// The names of cycles, indexed by [`Phenomenon`] and then by [`Timing`].
 const CYCLE_NAMES: [[&str; 3]; 5] = [
@@ -80,7 +80,7 @@ const UNTIMED_NAMES: [&str; 14] = [
 
 impl Anomaly {
     /// The anomaly's name.
-    pub fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Anomaly::Duplicate { .. } => "duplicate-elements",
             Anomaly::Aborted { .. } => "G1a",
@@ -95,7 +95,7 @@ impl Anomaly {
     }
 
     /// Whether a level forbids this anomaly.
-    pub fn breaks(self, level: &Level) -> bool {
+    pub(super) fn breaks(self, level: &Level) -> bool {
         match self {
             Anomaly::Duplicate { .. } | Anomaly::NoList { .. } => true,
             Anomaly::LostUpdate { .. } => level.rule.cycles.include(Cycles::Cursor),
@@ -107,7 +107,7 @@ impl Anomaly {
 
 impl Anomalies {
     /// Counts an anomaly, and keeps it if it is the earliest of its kind.
-    pub fn add(&mut self, anomaly: Anomaly) {
+    pub(super) fn add(&mut self, anomaly: Anomaly) {
         let kind = std::mem::discriminant(&anomaly);
         match self.0.iter_mut().find(|(first, _)| std::mem::discriminant(first) == kind) {
             Some((first, count)) => (*first, *count) = (anomaly.min(*first), *count + 1),
@@ -118,12 +118,12 @@ impl Anomalies {
 
 impl Phenomenon {
     /// The phenomenon's name, for a cycle that needs this order in time.
-    pub fn name(self, timing: Timing) -> &'static str {
+    pub(super) fn name(self, timing: Timing) -> &'static str {
         CYCLE_NAMES[self as usize][timing as usize]
     }
 
     /// What a cycle of this kind and length means, in a few words.
-    pub fn description(self, timing: Timing, length: usize) -> &'static str {
+    pub(super) fn description(self, timing: Timing, length: usize) -> &'static str {
         match (self, timing) {
             (Phenomenon::G0, _) => "write cycle",
             (Phenomenon::G1c, _) => "circular information flow",
@@ -137,13 +137,13 @@ impl Phenomenon {
 }
 
 /// The position of the anomaly with this name among all, the worst first.
-pub fn severity(name: &str) -> usize {
+pub(crate) fn severity(name: &str) -> usize {
     let timed = |timing: Timing| CYCLE_NAMES.map(|names| names[timing as usize]);
     let all = UNTIMED_NAMES.into_iter().chain(timed(Timing::Session)).chain(timed(Timing::RealTime));
     all.take_while(|other| *other != name).count()
 }
 
 /// Whether the anomaly with this name is a cycle.
-pub fn is_cycle(name: &str) -> bool {
+pub(crate) fn is_cycle(name: &str) -> bool {
     name == LOST_UPDATE || CYCLE_NAMES.as_flattened().contains(&name)
 }

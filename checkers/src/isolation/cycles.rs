@@ -12,10 +12,10 @@ use crate::ledger::transactions::NONE;
 
 /// How much work a search may still do, in edges.
 #[derive(Debug)]
-pub struct Budget(pub u64);
+pub(super) struct Budget(pub u64);
 
 /// The strongly connected components of a graph.
-pub struct Components {
+pub(super) struct Components {
     /// All vertices. Outside cycles, each comes after its predecessors, and otherwise as late as its number allows.
     pub order: Vec<u32>,
     /// How many components have a cycle.
@@ -25,7 +25,7 @@ pub struct Components {
 }
 
 /// Shortest paths that end at one vertex, by their number of dependencies.
-pub struct Paths {
+pub(super) struct Paths {
     /// The vertices that the last search reached, nearest first.
     pub reached: Vec<u32>,
     /// By vertex: the next vertex on its path and the edge to it, if the last search reached it.
@@ -64,7 +64,7 @@ struct Frame<'a> {
 
 /// The two ends of the path that a search looks for, and a limit on its length.
 #[derive(Clone, Copy)]
-pub struct Goal {
+pub(super) struct Goal {
     /// Where the paths end.
     pub end: u32,
     /// The search stops when it finds a path from here.
@@ -75,19 +75,19 @@ pub struct Goal {
 
 impl Budget {
     /// Uses up some of the budget.
-    pub fn spend(&mut self, amount: usize) {
+    pub(crate) fn spend(&mut self, amount: usize) {
         self.0 = self.0.saturating_sub(amount as u64);
     }
 
     /// Whether nothing is left.
-    pub fn is_spent(&self) -> bool {
+    pub(crate) fn is_spent(&self) -> bool {
         self.0 == 0
     }
 }
 
 impl Components {
     /// The components of a graph.
-    pub fn of(graph: &Graph) -> Components {
+    pub(super) fn of(graph: &Graph) -> Components {
         let vertices = graph.in_edges.len();
         let mut components =
             Components { order: Vec::with_capacity(vertices), cyclic_count: 0, component_of: vec![NONE; vertices] };
@@ -115,7 +115,7 @@ impl Components {
     ///
     /// Each cycle is looked for from its first transaction, so a search only visits later ones, and most searches end
     /// at once.
-    pub fn shortest_cycle(&self, graph: &Graph, mut budget: Budget) -> Vec<Edge> {
+    pub(crate) fn shortest_cycle(&self, graph: &Graph, mut budget: Budget) -> Vec<Edge> {
         let layout = graph.layout;
         let mut paths = Paths::new(graph);
         let mut shortest = Vec::new();
@@ -198,13 +198,13 @@ impl Frame<'_> {
 
 impl Paths {
     /// Allocates the buffers for searches in a graph.
-    pub fn new(graph: &Graph) -> Paths {
+    pub(super) fn new(graph: &Graph) -> Paths {
         Paths { reached: Vec::new(), next: vec![None; graph.in_edges.len()], queue: VecDeque::new() }
     }
 
     /// Searches backwards along the `in_edges` of each vertex. Returns whether there is a path from the origin. This is
     /// a 0-1 breadth-first search: edges that add no length go to the front of the queue.
-    pub fn search<I: Iterator<Item = InEdge>>(
+    pub(super) fn search<I: Iterator<Item = InEdge>>(
         &mut self,
         goal: Goal,
         in_edges: impl Fn(u32) -> I,
@@ -252,12 +252,12 @@ impl Paths {
     }
 
     /// Whether the last search reached a vertex.
-    pub fn has_reached(&self, vertex: u32) -> bool {
+    pub(super) fn has_reached(&self, vertex: u32) -> bool {
         self.next[vertex as usize].is_some()
     }
 
     /// The path that the last search found from a vertex to its end: each edge with its target.
-    pub fn path(&self, from: u32, end: u32) -> Vec<(u32, InEdge)> {
+    pub(super) fn path(&self, from: u32, end: u32) -> Vec<(u32, InEdge)> {
         let mut path = Vec::new();
         let mut vertex = from;
         while let Some((to, in_edge)) = self.next[vertex as usize] {
@@ -272,7 +272,7 @@ impl Paths {
 }
 
 /// Converts a path into edges between transactions. An edge without a dependency only extends the previous edge.
-pub fn edges_between_transactions(layout: Layout, path: &[(u32, InEdge)]) -> Vec<Edge> {
+pub(crate) fn edges_between_transactions(layout: Layout, path: &[(u32, InEdge)]) -> Vec<Edge> {
     let mut edges: Vec<Edge> = Vec::new();
     for (to, in_edge) in path {
         let from = layout.owner(in_edge.from);

@@ -2,7 +2,7 @@
 
 /// A list of lists, indexed by number.
 #[derive(Debug)]
-pub struct FlatLists<T> {
+pub(super) struct FlatLists<T> {
     /// Where each list begins, and where the last one ends.
     starts: Vec<u32>,
     items: Vec<T>,
@@ -10,34 +10,34 @@ pub struct FlatLists<T> {
 
 impl<T> FlatLists<T> {
     /// An empty collection.
-    pub fn new() -> FlatLists<T> {
+    pub(super) fn new() -> FlatLists<T> {
         FlatLists { starts: vec![0], items: Vec::new() }
     }
 
     /// Adds an item to the list that is not closed yet.
-    pub fn push(&mut self, item: T) {
+    pub(super) fn push(&mut self, item: T) {
         self.items.push(item);
     }
 
     /// Ends a list.
-    pub fn close(&mut self) {
+    pub(super) fn close(&mut self) {
         self.starts.push(self.items.len() as u32);
     }
 
     /// How many lists there are.
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.starts.len() - 1
     }
 
     /// The list with this number.
-    pub fn get(&self, number: u32) -> &[T] {
+    pub(super) fn get(&self, number: u32) -> &[T] {
         &self.items[self.starts[number as usize] as usize..self.starts[number as usize + 1] as usize]
     }
 }
 
 impl FlatLists<u32> {
     /// Sorts `(list, item)` pairs into `list_count` lists, keeping their order.
-    pub fn sorted(list_count: usize, pairs: impl Iterator<Item = (u32, u32)> + Clone) -> FlatLists<u32> {
+    pub(super) fn sorted(list_count: usize, pairs: impl Iterator<Item = (u32, u32)> + Clone) -> FlatLists<u32> {
         // This is a counting sort. First count the items of each list and add the counts up.
         // Each list then begins at `starts[list + 1]`.
         let mut starts = vec![0_u32; list_count + 2];

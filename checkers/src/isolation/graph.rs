@@ -23,7 +23,7 @@ const FEW_READERS: usize = 4;
 
 /// Why one transaction comes before another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Dependency {
+pub(super) enum Dependency {
     /// The second overwrote the first.
     Ww,
     /// The second read from the first.
@@ -38,7 +38,7 @@ pub enum Dependency {
 
 /// An edge between transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Edge {
+pub(super) struct Edge {
     /// The earlier transaction.
     pub from: u32,
     /// The later transaction.
@@ -53,7 +53,7 @@ pub struct Edge {
 
 /// An edge between vertices, as stored at its target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct InEdge {
+pub(super) struct InEdge {
     /// The source.
     pub from: u32,
     /// `None` out of a helper vertex, and from a start to its commit.
@@ -62,7 +62,7 @@ pub struct InEdge {
 
 /// How transactions map to vertices.
 #[derive(Clone, Copy, Debug)]
-pub struct Layout {
+pub(super) struct Layout {
     rule: Rule,
     /// Each transaction has a commit vertex, perhaps a start, and perhaps a helper, in this order.
     vertices_per_transaction: u32,
@@ -71,7 +71,7 @@ pub struct Layout {
 }
 
 /// The dependency graph for one rule.
-pub struct Graph {
+pub(super) struct Graph {
     /// How transactions map to vertices.
     pub layout: Layout,
     /// By vertex: the edges that lead to it.
@@ -99,27 +99,27 @@ struct Builder<'a> {
 
 impl Layout {
     /// The vertex at which a transaction takes effect.
-    pub fn commit(self, transaction: u32) -> u32 {
+    pub(super) fn commit(self, transaction: u32) -> u32 {
         transaction * self.vertices_per_transaction
     }
 
     /// The vertex at which a transaction reads.
-    pub fn start(self, transaction: u32) -> u32 {
+    pub(super) fn start(self, transaction: u32) -> u32 {
         self.commit(transaction) + u32::from(self.has_snapshots())
     }
 
     /// The transaction that a vertex belongs to. Those of the helpers of versions are beyond the last one.
-    pub fn owner(self, vertex: u32) -> u32 {
+    pub(super) fn owner(self, vertex: u32) -> u32 {
         vertex / self.vertices_per_transaction
     }
 
     /// The transaction that commits at this vertex, if any.
-    pub fn committing(self, vertex: u32) -> Option<u32> {
+    pub(crate) fn committing(self, vertex: u32) -> Option<u32> {
         Some(self.owner(vertex)).filter(|owner| self.commit(*owner) == vertex && *owner < self.transactions)
     }
 
     /// The source and the target of an edge.
-    pub fn ends(self, from: u32, to: u32, dependency: Dependency) -> (u32, u32) {
+    pub(super) fn ends(self, from: u32, to: u32, dependency: Dependency) -> (u32, u32) {
         match dependency {
             Dependency::Rw => (self.start(from), self.commit(to)),
             Dependency::Ww if self.rule.cycles == Cycles::Prefix => (self.commit(from), self.commit(to)),
@@ -141,7 +141,7 @@ impl Layout {
 impl Graph {
     /// Builds the graph for a rule. Some rules forbid a transaction to miss a write of one that it has seen. For those,
     /// the graph lacks the rw edges that depend on what was seen, which the module `visibility` checks.
-    pub fn of(versions: &Versions<'_>, rule: Rule) -> Graph {
+    pub(super) fn of(versions: &Versions<'_>, rule: Rule) -> Graph {
         let history = versions.history;
         let mut layout = Layout { rule, vertices_per_transaction: 1, transactions: history.transactions.len() as u32 };
         if layout.has_snapshots() {

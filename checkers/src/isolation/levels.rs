@@ -5,7 +5,7 @@
 
 /// An isolation level.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Level {
+pub(crate) struct Level {
     /// The name of the level's property.
     pub name: &'static str,
     /// The level's other names in Elle.
@@ -24,7 +24,7 @@ pub struct Level {
 
 /// The cycles that a level forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Rule {
+pub(crate) struct Rule {
     /// The kinds of cycles, by their data dependencies.
     pub cycles: Cycles,
     /// The order that counts as a dependency too.
@@ -33,7 +33,7 @@ pub struct Rule {
 
 /// Kinds of cycles, by their edges: ww (overwrites), wr (reads from) and rw (misses a write).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cycles {
+pub(crate) enum Cycles {
     /// Cycles of ww edges only (G0).
     Writes,
     /// Cycles of ww and wr edges (G1c, circular information flow).
@@ -60,7 +60,7 @@ pub enum Cycles {
 
 /// An order of transactions in time. Each includes the one before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Timing {
+pub(crate) enum Timing {
     /// No order in time counts.
     Unconstrained,
     /// A transaction follows the earlier ones of its client.
@@ -71,26 +71,26 @@ pub enum Timing {
 
 impl Level {
     /// The level with this name.
-    pub fn named(name: &str) -> Option<&'static Level> {
+    pub(crate) fn named(name: &str) -> Option<&'static Level> {
         LEVELS.iter().find(|level| level.name == name)
     }
 
     /// Whether every history that keeps this level keeps the other one too.
-    pub fn implies(&self, other: &Level) -> bool {
+    pub(crate) fn implies(&self, other: &Level) -> bool {
         self.rule.implies(other.rule) && self.is_internally_consistent >= other.is_internally_consistent
     }
 }
 
 impl Rule {
     /// Whether this rule forbids all that the other one forbids.
-    pub fn implies(self, other: Rule) -> bool {
+    pub(crate) fn implies(self, other: Rule) -> bool {
         self.timing >= other.timing && self.cycles.include(other.cycles)
     }
 }
 
 impl Cycles {
     /// Whether a history without these cycles has none of the others either.
-    pub fn include(self, other: Cycles) -> bool {
+    pub(crate) fn include(self, other: Cycles) -> bool {
         let next_weaker: &[Cycles] = match self {
             Cycles::Writes => &[],
             Cycles::Flow => &[Cycles::Writes],
@@ -111,7 +111,7 @@ const BISWAS: &str = "Biswas and Enea 2019";
 const ELLE: &str = "Kingsbury, Elle's consistency models";
 
 /// Every level, each after all that it implies.
-pub const LEVELS: [Level; 22] = [
+pub(crate) const LEVELS: [Level; 22] = [
     Level {
         name: "read-uncommitted",
         aliases: &["PL-1"],

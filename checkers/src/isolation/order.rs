@@ -13,10 +13,10 @@ use crate::ledger::transactions::NONE;
 use crate::linearizability::hashing::NumberMap;
 
 /// How many excluding cycles a [`Justification`] keeps.
-pub const EXCLUDING_CYCLES_MAX: usize = 32;
+pub(crate) const EXCLUDING_CYCLES_MAX: usize = 32;
 
 /// A topological order of a graph's vertices, and the position of a sweep through it.
-pub struct DynamicOrder<'a> {
+pub(super) struct DynamicOrder<'a> {
     /// The versions of all keys.
     pub versions: &'a Versions<'a>,
     /// The edges that are certain.
@@ -72,7 +72,7 @@ struct Overwrite {
 
 /// The guesses and cycles from which an edge follows.
 #[derive(Clone, Debug, Default)]
-pub struct Justification {
+pub(super) struct Justification {
     /// The numbers of the guessed assumptions that the edge rests on, sorted.
     pub guesses: Vec<u32>,
     /// The cycles that the opposite orders of writes would close, and that therefore force the edge.
@@ -83,7 +83,7 @@ pub struct Justification {
 
 /// A cycle that an assumption would close.
 #[derive(Debug)]
-pub struct Conflict {
+pub(super) struct Conflict {
     /// The cycle, beginning with the edge of the assumption.
     pub cycle: Vec<Edge>,
     /// The justification of the cycle's other edges.
@@ -92,7 +92,7 @@ pub struct Conflict {
 
 impl Justification {
     /// Merges another justification into this one.
-    pub fn join(&mut self, other: &Justification) {
+    pub(super) fn join(&mut self, other: &Justification) {
         self.guesses.extend(&other.guesses);
         self.guesses.sort_unstable();
         self.guesses.dedup();
@@ -101,7 +101,7 @@ impl Justification {
     }
 
     /// Adds an excluding cycle, unless it is empty.
-    pub fn cite(&mut self, cycle: &[Edge]) {
+    pub(crate) fn cite(&mut self, cycle: &[Edge]) {
         if !cycle.is_empty() {
             self.add_cycle(cycle.into());
         }
@@ -118,13 +118,18 @@ impl Justification {
 }
 
 /// Whether two cycles have the same edges.
-pub fn is_same_cycle(one: &[Edge], other: &[Edge]) -> bool {
+pub(crate) fn is_same_cycle(one: &[Edge], other: &[Edge]) -> bool {
     one.len() == other.len() && one.iter().all(|edge| other.contains(edge))
 }
 
 impl<'a> DynamicOrder<'a> {
     /// Begins with these vertices, which must be in a topological order.
-    pub fn new(versions: &'a Versions<'a>, graph: &'a Graph, vertices: Vec<u32>, budget: Budget) -> DynamicOrder<'a> {
+    pub(super) fn new(
+        versions: &'a Versions<'a>,
+        graph: &'a Graph,
+        vertices: Vec<u32>,
+        budget: Budget,
+    ) -> DynamicOrder<'a> {
         let mut positions = vec![0; vertices.len()];
         vertices.iter().zip(0..).for_each(|(vertex, position)| positions[*vertex as usize] = position);
         DynamicOrder {
@@ -145,7 +150,7 @@ impl<'a> DynamicOrder<'a> {
     }
 
     /// The transaction that commits next in the sweep; `None` at the end.
-    pub fn next_transaction(&mut self) -> Option<u32> {
+    pub(crate) fn next_transaction(&mut self) -> Option<u32> {
         loop {
             match self.graph.layout.committing(*self.vertices.get(self.sweep_position as usize)?) {
                 Some(transaction) => return Some(transaction),
@@ -155,7 +160,7 @@ impl<'a> DynamicOrder<'a> {
     }
 
     /// Moves the sweep past the transaction that commits next.
-    pub fn advance_past(&mut self, transaction: u32) {
+    pub(crate) fn advance_past(&mut self, transaction: u32) {
         for version in self.versions.written_by(transaction) {
             let key = self.versions.history.op(version).key;
             let previous = std::mem::replace(&mut self.current_versions[key as usize], version);
@@ -167,7 +172,7 @@ impl<'a> DynamicOrder<'a> {
     }
 
     /// Takes the sweep back to a position, if it is past it.
-    pub fn rewind(&mut self, position: u32) {
+    pub(super) fn rewind(&mut self, position: u32) {
         while let Some(Overwrite { key, previous, .. }) = self.overwrite_log.pop_if(|last| last.position >= position) {
             self.current_versions[key as usize] = previous;
             self.overwritten_at[previous as usize] = NONE;
@@ -176,28 +181,28 @@ impl<'a> DynamicOrder<'a> {
     }
 
     /// The last version of a key that the sweep has passed.
-    pub fn current_version(&self, key: u32) -> u32 {
+    pub(crate) fn current_version(&self, key: u32) -> u32 {
         self.current_versions[key as usize]
     }
 
     /// The position at which a version was overwritten, if the sweep has passed it.
-    pub fn overwritten_at(&self, version: u32) -> Option<u32> {
+    pub(crate) fn overwritten_at(&self, version: u32) -> Option<u32> {
         Some(self.overwritten_at[version as usize]).filter(|position| *position != NONE)
     }
 
     /// The position of a transaction's commit.
-    pub fn position(&self, transaction: u32) -> u32 {
+    pub(super) fn position(&self, transaction: u32) -> u32 {
         self.positions[self.graph.layout.commit(transaction) as usize]
     }
 
     /// Whether the order agrees with an edge.
-    pub fn agrees_with(&self, edge: &Edge) -> bool {
+    pub(crate) fn agrees_with(&self, edge: &Edge) -> bool {
         let (from, to) = self.graph.layout.ends(edge.from, edge.to, edge.dependency);
         self.positions[from as usize] < self.positions[to as usize]
     }
 
     /// Whether a ww edge leads from one transaction to the other one.
-    pub fn overwrites(&self, from: u32, to: u32) -> bool {
+    pub(crate) fn overwrites(&self, from: u32, to: u32) -> bool {
         let (from, to) = self.graph.layout.ends(from, to, Dependency::Ww);
         let in_edge = InEdge { from, dependency: Some(Dependency::Ww) };
         self.graph.in_edges.get(to).contains(&in_edge)
@@ -205,12 +210,12 @@ impl<'a> DynamicOrder<'a> {
     }
 
     /// The number that the next assumption gets.
-    pub fn next_assumption_number(&self) -> u32 {
+    pub(crate) fn next_assumption_number(&self) -> u32 {
         self.assumption_count
     }
 
     /// Adds edges, unless they close a cycle. They must all lead to the same transaction.
-    pub fn assume(&mut self, edges: Vec<Edge>, justification: Justification) -> Result<(), Conflict> {
+    pub(crate) fn assume(&mut self, edges: Vec<Edge>, justification: Justification) -> Result<(), Conflict> {
         edges.iter().try_for_each(|edge| self.reorder_for(edge))?;
         for edge in &edges {
             let (from, to) = self.graph.layout.ends(edge.from, edge.to, edge.dependency);
@@ -224,7 +229,7 @@ impl<'a> DynamicOrder<'a> {
     }
 
     /// Takes back a guess and all that rests on it. Returns the first edge of the guess.
-    pub fn retract(&mut self, guess: u32) -> Edge {
+    pub(crate) fn retract(&mut self, guess: u32) -> Edge {
         let first = self.assumptions[&guess].edges[0];
         self.budget.spend((self.assumption_count - guess) as usize);
 
@@ -242,7 +247,7 @@ impl<'a> DynamicOrder<'a> {
 
     /// Searches backwards from `goal.end` along the certain and the added edges that `admits` accepts. Ignores the
     /// vertices before the position `earliest`. Returns whether it reached `goal.origin`.
-    pub fn search(&mut self, goal: Goal, earliest: u32, admits: impl Fn(&InEdge) -> bool) -> bool {
+    pub(super) fn search(&mut self, goal: Goal, earliest: u32, admits: impl Fn(&InEdge) -> bool) -> bool {
         let in_edges = |vertex: u32| {
             let added_edges = self.added_edges.get(&vertex).into_iter().flatten().map(|added| &added.in_edge);
             let all = self.graph.in_edges.get(vertex).iter().chain(added_edges).copied();
@@ -252,7 +257,7 @@ impl<'a> DynamicOrder<'a> {
     }
 
     /// The path that the last search found between two vertices, and the justification of its edges.
-    pub fn path(&self, from: u32, end: u32) -> (Vec<Edge>, Justification) {
+    pub(super) fn path(&self, from: u32, end: u32) -> (Vec<Edge>, Justification) {
         let path = self.paths.path(from, end);
         let mut justification = Justification::default();
         let mut path_edges = edges_between_transactions(self.graph.layout, &path);

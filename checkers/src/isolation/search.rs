@@ -10,7 +10,7 @@ use super::order::{DynamicOrder, Justification};
 
 /// Whether a rule holds.
 #[derive(Debug)]
-pub enum Decision {
+pub(super) enum Decision {
     /// There is an order of all writes without a forbidden cycle.
     Holds,
     /// There is none.
@@ -21,7 +21,7 @@ pub enum Decision {
 
 /// The proof that a rule is broken.
 #[derive(Debug)]
-pub struct Refutation {
+pub(super) struct Refutation {
     /// A forbidden cycle.
     pub cycle: Vec<Edge>,
     /// What the cycle's inferred edges rest on. If that includes no guess, every order of the writes has either this
@@ -32,7 +32,7 @@ pub struct Refutation {
 }
 
 /// Looks for an order of the versions in which the graph has no cycle.
-pub fn search(order: &mut DynamicOrder<'_>) -> Decision {
+pub(super) fn search(order: &mut DynamicOrder<'_>) -> Decision {
     order.rewind(0);
     while let Some(transaction) = order.next_transaction() {
         if order.budget.is_spent() {
@@ -52,7 +52,7 @@ pub fn search(order: &mut DynamicOrder<'_>) -> Decision {
 
 /// Finds a write of this transaction that comes too early: it overwrites a version that a later transaction still
 /// reads, or otherwise implies an edge against the order. Returns the overwritten version and the write.
-pub fn find_misplaced_write(order: &mut DynamicOrder<'_>, transaction: u32) -> Option<(u32, u32)> {
+pub(crate) fn find_misplaced_write(order: &mut DynamicOrder<'_>, transaction: u32) -> Option<(u32, u32)> {
     let versions = order.versions;
     versions.written_by(transaction).find_map(|later| {
         let key = versions.history.op(later).key;
@@ -70,7 +70,11 @@ pub fn find_misplaced_write(order: &mut DynamicOrder<'_>, transaction: u32) -> O
 
 /// The edges that follow if version `earlier` comes before `later`: ww between their writers, and then rw from each
 /// reader of `earlier`.
-pub fn implied_edges<'a>(order: &DynamicOrder<'a>, earlier: u32, later: u32) -> impl Iterator<Item = Edge> + use<'a> {
+pub(crate) fn implied_edges<'a>(
+    order: &DynamicOrder<'a>,
+    earlier: u32,
+    later: u32,
+) -> impl Iterator<Item = Edge> + use<'a> {
     let history = order.versions.history;
     let edge = move |op: u32, dependency| {
         let from = history.op(op).transaction;
@@ -82,7 +86,7 @@ pub fn implied_edges<'a>(order: &DynamicOrder<'a>, earlier: u32, later: u32) -> 
 }
 
 /// Fixes the order of two versions, as given if that is possible. An error ends the search.
-pub fn guess_write_order(order: &mut DynamicOrder<'_>, earlier: u32, later: u32) -> Result<(), Decision> {
+pub(crate) fn guess_write_order(order: &mut DynamicOrder<'_>, earlier: u32, later: u32) -> Result<(), Decision> {
     let guess = Justification { guesses: vec![order.next_assumption_number()], ..Justification::default() };
     let Err(conflict) = order.assume(implied_edges(order, earlier, later).collect(), guess) else { return Ok(()) };
 
@@ -93,7 +97,7 @@ pub fn guess_write_order(order: &mut DynamicOrder<'_>, earlier: u32, later: u32)
 }
 
 /// Reverses the last guess that a cycle rests on. If there is none, the rule is broken.
-pub fn backtrack(order: &mut DynamicOrder<'_>, mut refutation: Refutation) -> Result<(), Decision> {
+pub(crate) fn backtrack(order: &mut DynamicOrder<'_>, mut refutation: Refutation) -> Result<(), Decision> {
     let Some(guess) = refutation.justification.guesses.pop() else { return Err(Decision::Broken(refutation)) };
     refutation.justification.cite(&refutation.cycle);
     let versions = order.retract(guess).ops.expect("an inferred edge names its versions");

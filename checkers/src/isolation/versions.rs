@@ -20,7 +20,7 @@ use crate::op::Kind;
 
 /// What to do where a history is ambiguous: which of two equal writes a read returned, or when a transaction was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Interpretation {
+pub(super) enum Interpretation {
     /// Assume nothing. A violation is then certain.
     Cautious,
     /// Take the likeliest case. A level only counts as held if it holds in that case too.
@@ -28,7 +28,7 @@ pub enum Interpretation {
 }
 
 /// The versions of all keys. The number of a version is that of its micro-operation; initial states follow those.
-pub struct Versions<'a> {
+pub(super) struct Versions<'a> {
     /// The transactions.
     pub history: &'a History,
     /// What is assumed where the history is ambiguous.
@@ -61,7 +61,7 @@ struct Writes(Vec<(Scalar, bool, u32)>);
 
 impl<'a> Versions<'a> {
     /// The versions of a history.
-    pub fn of(history: &'a History, interpretation: Interpretation) -> Versions<'a> {
+    pub(super) fn of(history: &'a History, interpretation: Interpretation) -> Versions<'a> {
         let op_count = history.ops.len();
         let key_count = history.keys.len();
         let by_key = FlatLists::sorted(key_count, history.ops.iter().zip(0..).map(|(op, number)| (op.key, number)));
@@ -107,38 +107,38 @@ impl<'a> Versions<'a> {
     }
 
     /// How many version numbers there are.
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.history.ops.len() + self.history.keys.len()
     }
 
     /// The initial state of a key.
-    pub fn initial(&self, key: u32) -> u32 {
+    pub(crate) fn initial(&self, key: u32) -> u32 {
         self.history.ops.len() as u32 + key
     }
 
     /// The transaction that wrote a version; `None` for an initial state.
-    pub fn writer(&self, version: u32) -> Option<u32> {
+    pub(super) fn writer(&self, version: u32) -> Option<u32> {
         self.history.ops.get(version as usize).map(|op| op.transaction)
     }
 
     /// The version that a read returned, or that a write follows. `None` for a write that is no version, and for a read
     /// that orders nothing, such as one of its transaction's own write.
-    pub fn base(&self, op: u32) -> Option<u32> {
+    pub(super) fn base(&self, op: u32) -> Option<u32> {
         Some(self.bases[op as usize]).filter(|base| *base != NONE)
     }
 
     /// The position of an appended element in the longest read of its list; [`NONE`] if no read shows it.
-    pub fn list_position(&self, op: u32) -> u32 {
+    pub(crate) fn list_position(&self, op: u32) -> u32 {
         self.list_positions[op as usize]
     }
 
     /// Whether a read is its transaction's first use of the key, and a write of the key follows.
-    pub fn is_read_before_write(&self, op: u32) -> bool {
+    pub(crate) fn is_read_before_write(&self, op: u32) -> bool {
         self.is_read_before_write[op as usize]
     }
 
     /// Whether a transaction certainly took effect.
-    pub fn is_committed(&self, transaction: u32) -> bool {
+    pub(crate) fn is_committed(&self, transaction: u32) -> bool {
         match self.history.transaction(transaction).outcome {
             Kind::Ok => true,
             Kind::Fail => false,
@@ -147,12 +147,12 @@ impl<'a> Versions<'a> {
     }
 
     /// The versions that a transaction wrote.
-    pub fn written_by(&self, transaction: u32) -> impl Iterator<Item = u32> {
+    pub(crate) fn written_by(&self, transaction: u32) -> impl Iterator<Item = u32> {
         self.history.ops_of(transaction).filter(|op| self.history.op(*op).is_write() && self.base(*op).is_some())
     }
 
     /// The reads of a transaction, each with the version that it returned.
-    pub fn read_by(&self, transaction: u32) -> impl Iterator<Item = (u32, u32)> {
+    pub(crate) fn read_by(&self, transaction: u32) -> impl Iterator<Item = (u32, u32)> {
         let reads = self.history.ops_of(transaction).filter(|op| !self.history.op(*op).is_write());
         reads.filter_map(|read| Some((read, self.base(read)?)))
     }

@@ -48,7 +48,7 @@ struct MissedWrite {
 
 /// Decides whether a visibility rule holds. `rule.cycles` says which of the four, and `rule.timing` whether sessions
 /// count.
-pub fn decide(order: &mut DynamicOrder<'_>, rule: Rule) -> Decision {
+pub(super) fn decide(order: &mut DynamicOrder<'_>, rule: Rule) -> Decision {
     let decision = sweep(order, rule);
 
     let depends_on_write_order = rule.cycles == Cycles::Single && order.versions.has_unknown_order.contains(&true);

@@ -10,8 +10,8 @@ mod cycle;
 mod direct;
 mod edge_ops;
 
-pub use cycle::of_cycle;
-pub use direct::of_anomaly;
+pub(super) use cycle::of_cycle;
+pub(super) use direct::of_anomaly;
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ const ELEMENTS_SHOWN: usize = 6;
 
 /// An anomaly in words.
 #[derive(Debug)]
-pub struct Explanation {
+pub(crate) struct Explanation {
     /// The name of the anomaly, such as `G1c`.
     pub shape: &'static str,
     /// The anomaly in one sentence.
@@ -71,12 +71,12 @@ struct ExplanationBuilder<'a> {
 
 impl Explanation {
     /// How many transactions are involved, and how many are shown in all.
-    pub fn size(&self) -> (usize, usize) {
+    pub(crate) fn size(&self) -> (usize, usize) {
         (self.involved().count(), self.participants.len())
     }
 
     /// Whether the same transactions are involved in another explanation.
-    pub fn involves_the_same(&self, other: &Explanation) -> bool {
+    pub(crate) fn involves_the_same(&self, other: &Explanation) -> bool {
         let [ours, theirs] = [self, other]
             .map(|explanation| BTreeSet::from_iter(explanation.involved().map(|participant| participant.number)));
         ours == theirs
@@ -88,7 +88,7 @@ impl Explanation {
     }
 
     /// Converts the explanation into a witness.
-    pub fn proof(&self, names: &Names) -> Proof {
+    pub(crate) fn proof(&self, names: &Names) -> Proof {
         // The node that served a wrong read comes first.
         let mut involved: Vec<&Participant> = self.involved().collect();
         involved.sort_by_key(|participant| participant.role != Role::WrongRead);
@@ -136,7 +136,7 @@ impl Participant {
 }
 
 /// The name of the transaction at this position of a witness.
-pub fn name(index: usize) -> String {
+pub(super) fn name(index: usize) -> String {
     format!("T{}", index + 1)
 }
 

@@ -22,7 +22,7 @@ pub(super) struct CheckerSet {
 }
 
 impl CheckerSet {
-    pub fn new(all: Vec<Box<dyn Property>>) -> Self {
+    pub(super) fn new(all: Vec<Box<dyn Property>>) -> Self {
         let for_deliveries = (0..all.len()).filter(|index| all[*index].wants_deliveries()).collect();
         let for_broadcasts = (0..all.len()).filter(|index| all[*index].wants_broadcasts()).collect();
         let for_spurious = (0..all.len()).filter(|index| all[*index].wants_spurious_deliveries()).collect();
@@ -37,54 +37,54 @@ impl CheckerSet {
     }
 
     /// Removes the checkers to finish them, in their original order. No event may follow.
-    pub fn take_all(&mut self) -> Vec<Box<dyn Property>> {
+    pub(super) fn take_all(&mut self) -> Vec<Box<dyn Property>> {
         std::mem::take(&mut self.all)
     }
 
     /// Whether any checker wants the requests with this `f`.
-    pub fn wants_request(&self, f: &str) -> bool {
+    pub(crate) fn wants_request(&self, f: &str) -> bool {
         self.for_requests.contains_key(f)
     }
 
     /// Whether a checker knows that this invocation of a wanted request changes nothing.
-    pub fn only_reads(&self, f: &str, value: &Value) -> bool {
+    pub(super) fn only_reads(&self, f: &str, value: &Value) -> bool {
         self.for_requests[f].iter().any(|index| self.all[*index].only_reads(f, value))
     }
 
     /// Passes on the invocation or the completion of a wanted request.
-    pub fn requested(&mut self, ledger: &Ledger, request: &RecordedRequest, f: &str, value: &Value) {
+    pub(crate) fn requested(&mut self, ledger: &Ledger, request: &RecordedRequest, f: &str, value: &Value) {
         for index in &self.for_requests[f] {
             self.all[*index].requested(ledger, request, f, value);
         }
     }
 
     #[inline]
-    pub fn broadcast(&mut self, ledger: &Ledger, node: Node, id: Id) {
+    pub(super) fn broadcast(&mut self, ledger: &Ledger, node: Node, id: Id) {
         for index in &self.for_broadcasts {
             self.all[*index].broadcast(ledger, node, id);
         }
     }
 
     #[inline]
-    pub fn delivered(&mut self, ledger: &Ledger, delivery: &Delivery) {
+    pub(super) fn delivered(&mut self, ledger: &Ledger, delivery: &Delivery) {
         for index in &self.for_deliveries {
             self.all[*index].delivered(ledger, delivery);
         }
     }
 
-    pub fn delivered_spurious(&mut self, delivery: &SpuriousDelivery) {
+    pub(crate) fn delivered_spurious(&mut self, delivery: &SpuriousDelivery) {
         for index in &self.for_spurious {
             self.all[*index].delivered_spurious(delivery);
         }
     }
 
-    pub fn restarted(&mut self, node: Node) {
+    pub(super) fn restarted(&mut self, node: Node) {
         for checker in &mut self.all {
             checker.restarted(node);
         }
     }
 
-    pub fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
+    pub(super) fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
         for checker in &mut self.all {
             checker.reported(ledger, report);
         }

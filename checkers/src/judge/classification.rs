@@ -42,7 +42,7 @@ const MODELS: &[Model] = &[
 ];
 
 /// The strongest models that the history is consistent with.
-pub fn classification(judged: &[JudgedProperty]) -> Vec<String> {
+pub(super) fn classification(judged: &[JudgedProperty]) -> Vec<String> {
     let judgements: Vec<(&Model, Judgement)> = MODELS.iter().map(|model| (model, judge_model(model, judged))).collect();
     let holds =
         |name: &str| judgements.iter().any(|(model, judgement)| model.name == name && *judgement == Judgement::Valid);

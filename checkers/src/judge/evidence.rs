@@ -66,7 +66,7 @@ fn makes_optional(other: Feed, feed: Feed) -> bool {
 
 impl Evidence<'_> {
     /// Adds to a checker's finding all that the history leaves open.
-    pub fn weaken_by_missing_evidence(&self, checker: &Checker, mut finding: Finding) -> Finding {
+    pub(crate) fn weaken_by_missing_evidence(&self, checker: &Checker, mut finding: Finding) -> Finding {
         // `ledger.comparison` is set if deliveries carry their index in a replicated log. They are then compared by
         // that index, and stand in for commits.
         let is_by_index = self.end.ledger.comparison.is_some() && applied_log::PROPERTIES.contains(&checker.name);
@@ -145,7 +145,7 @@ impl Evidence<'_> {
     }
 
     /// Whether only a workload that did not run promises this property.
-    pub fn is_promised_only_by_other_workload(&self, checker: &Checker) -> bool {
+    pub(crate) fn is_promised_only_by_other_workload(&self, checker: &Checker) -> bool {
         let HistoryEnd { ledger, promises, .. } = self.end;
         let is_promised = promises.contains_key(checker.name);
         let is_listed = match ledger.guarantees.as_ref().and_then(|guarantees| guarantees.other_workloads.as_ref()) {
@@ -171,7 +171,7 @@ impl Evidence<'_> {
     }
 
     /// Whether the history has any of these events.
-    pub fn has(&self, feed: Feed) -> bool {
+    pub(super) fn has(&self, feed: Feed) -> bool {
         let ledger = self.end.ledger;
         let reported = ledger.reported;
         match feed {

@@ -153,7 +153,7 @@ impl Judge {
 
 impl GroupFindings {
     /// Judges a property by its groups, or else by `state`, which has seen the whole history.
-    pub fn finish_and_judge(
+    pub(crate) fn finish_and_judge(
         &mut self,
         checker: &Checker,
         state: Box<dyn Property>,

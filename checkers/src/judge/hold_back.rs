@@ -19,12 +19,12 @@ use crate::op::{Message, Node};
 use crate::property::SpuriousDelivery;
 
 /// How many lines may wait in all queues together. That many take about a gigabyte.
-pub const WAITING_MAX: usize = if cfg!(test) { 100 } else { 1 << 25 };
+pub(crate) const WAITING_MAX: usize = if cfg!(test) { 100 } else { 1 << 25 };
 
 /// An installed snapshot. It stands for the node's deliveries up to a position, and waits until other nodes have
 /// reported the messages at those positions.
 #[derive(Clone, Copy, Debug)]
-pub struct Snapshot {
+pub(super) struct Snapshot {
     /// The first position that the node had not reported.
     pub from: u64,
     /// The last position that it covers.
@@ -39,7 +39,7 @@ pub struct Snapshot {
 
 /// A delivery at a position that the node had skipped by installing a snapshot, and reports after all since a restart.
 #[derive(Clone, Copy, Debug)]
-pub struct CoveredDelivery {
+pub(super) struct CoveredDelivery {
     /// The position.
     pub position: u64,
     /// The message that the node reports there.
@@ -50,7 +50,7 @@ pub struct CoveredDelivery {
 
 /// A waiting line. Millions may wait, so the rare ones are boxed.
 #[derive(Clone, Debug)]
-pub enum WaitingLine {
+pub(super) enum WaitingLine {
     /// A delivery.
     Delivery(Message, Moment),
     /// A report of a broadcast.
@@ -72,7 +72,7 @@ pub enum WaitingLine {
 
 /// One queue per node.
 #[derive(Default)]
-pub struct HoldBack {
+pub(super) struct HoldBack {
     /// By node index.
     queues: Vec<VecDeque<WaitingLine>>,
     /// The total length of all queues.
@@ -84,12 +84,12 @@ pub struct HoldBack {
 impl HoldBack {
     /// Whether a line of this node waits, so that its next line must wait too.
     #[inline]
-    pub fn has_waiting_lines(&self, node: Node) -> bool {
+    pub(crate) fn has_waiting_lines(&self, node: Node) -> bool {
         self.waiting > 0 && self.queues.get(node.at()).is_some_and(|queue| !queue.is_empty())
     }
 
     /// Adds a line to the queue.
-    pub fn push(&mut self, node: Node, line: WaitingLine) {
+    pub(super) fn push(&mut self, node: Node, line: WaitingLine) {
         if node.at() >= self.queues.len() {
             self.queues.resize_with(node.at() + 1, VecDeque::new);
         }
@@ -98,7 +98,7 @@ impl HoldBack {
     }
 
     /// Queues a node's reports of applied entries, of which it has now made `reports`. Consecutive ones share a line.
-    pub fn push_applied(&mut self, node: Node, reports: usize) {
+    pub(crate) fn push_applied(&mut self, node: Node, reports: usize) {
         match self.queues.get_mut(node.at()).and_then(VecDeque::back_mut) {
             Some(WaitingLine::AppliedEntries(until)) => *until = reports,
             _ => self.push(node, WaitingLine::AppliedEntries(reports)),
@@ -106,40 +106,40 @@ impl HoldBack {
     }
 
     /// Removes all waiting lines of a node.
-    pub fn take_all(&mut self, node: Node) -> VecDeque<WaitingLine> {
+    pub(super) fn take_all(&mut self, node: Node) -> VecDeque<WaitingLine> {
         let lines = self.queues.get_mut(node.at()).map(std::mem::take).unwrap_or_default();
         self.waiting -= lines.len();
         lines
     }
 
     /// Adds lines to the front of the queue.
-    pub fn push_front(&mut self, node: Node, lines: Vec<WaitingLine>) {
+    pub(super) fn push_front(&mut self, node: Node, lines: Vec<WaitingLine>) {
         self.waiting += lines.len();
         lines.into_iter().rev().for_each(|line| self.queues[node.at()].push_front(line));
     }
 
     /// The first waiting line of this node.
-    pub fn first(&self, node: Node) -> Option<WaitingLine> {
+    pub(super) fn first(&self, node: Node) -> Option<WaitingLine> {
         self.queues.get(node.at())?.front().cloned()
     }
 
     /// The first waiting line of this node, mutable.
-    pub fn first_mut(&mut self, node: Node) -> Option<&mut WaitingLine> {
+    pub(super) fn first_mut(&mut self, node: Node) -> Option<&mut WaitingLine> {
         self.queues.get_mut(node.at())?.front_mut()
     }
 
     /// Whether the first waiting line of this node is a delivery of this message.
-    pub fn awaits(&self, node: Node, message: Message) -> bool {
+    pub(crate) fn awaits(&self, node: Node, message: Message) -> bool {
         matches!(self.queues[node.at()].front(), Some(WaitingLine::Delivery(first, _)) if *first == message)
     }
 
     /// Removes the first waiting line.
-    pub fn pop(&mut self, node: Node) {
+    pub(super) fn pop(&mut self, node: Node) {
         self.waiting -= usize::from(self.queues[node.at()].pop_front().is_some());
     }
 
     /// All waiting deliveries, node by node.
-    pub fn deliveries(&self) -> impl Iterator<Item = (Node, Message, Moment)> {
+    pub(super) fn deliveries(&self) -> impl Iterator<Item = (Node, Message, Moment)> {
         (0..).map(Node).zip(&self.queues).flat_map(|(node, queue)| {
             queue.iter().filter_map(move |line| match line {
                 WaitingLine::Delivery(message, at) => Some((node, *message, *at)),
@@ -149,7 +149,7 @@ impl HoldBack {
     }
 
     /// The nodes that have waiting lines.
-    pub fn nodes(&self) -> Vec<Node> {
+    pub(super) fn nodes(&self) -> Vec<Node> {
         let queues = self.queues.iter().enumerate().filter(|(_, queue)| !queue.is_empty());
         queues.map(|(at, _)| Node(at as u16)).collect()
     }

@@ -33,7 +33,7 @@ pub(super) use standing::outside_the_model;
 use standing::standing;
 
 /// The verdict on one property, with the details that the outcome and the classification need.
-pub struct JudgedProperty {
+pub(super) struct JudgedProperty {
     /// The verdict, without witnesses.
     pub verdict: PropertyVerdict,
     /// The proofs. Each later becomes a witness.
@@ -52,7 +52,7 @@ pub struct JudgedProperty {
 
 impl JudgedProperty {
     /// The sentence about its checker's error, if that has left a promise unknown.
-    pub fn checker_error(&self) -> Option<String> {
+    pub(crate) fn checker_error(&self) -> Option<String> {
         if self.unknown != UnknownKind::CheckerError || self.verdict.standing != Standing::Promised {
             return None;
         }
@@ -70,7 +70,7 @@ pub(super) enum Conclusion {
 
 impl Conclusion {
     /// The outcome with its sentences, and the reasons behind them.
-    pub fn into_parts(self) -> (Outcome, Vec<Reason>) {
+    pub(super) fn into_parts(self) -> (Outcome, Vec<Reason>) {
         match self {
             Self::Clean => (Outcome::Clean, Vec::new()),
             Self::Violation => (Outcome::Violation, Vec::new()),
@@ -83,7 +83,7 @@ impl Conclusion {
 }
 
 /// Judges one property by the finding of its checker.
-pub fn judge_property(
+pub(crate) fn judge_property(
     name: &str,
     kind: PropertyKind,
     finding: Finding,

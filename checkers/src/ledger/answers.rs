@@ -14,7 +14,7 @@ const MAX_WRONG_REPLIES: usize = 10_000;
 
 /// When a reply came, and between whom.
 #[derive(Clone, Copy, Debug)]
-pub struct RecordedReply {
+pub(crate) struct RecordedReply {
     /// The line of the reply.
     pub at: Moment,
     /// The client that received it.
@@ -25,7 +25,7 @@ pub struct RecordedReply {
 
 /// An echo that differs from its request.
 #[derive(Clone, Debug)]
-pub struct WrongEcho {
+pub(crate) struct WrongEcho {
     /// The request.
     pub asked: Moment,
     /// The text to echo.
@@ -38,7 +38,7 @@ pub struct WrongEcho {
 
 /// An id that was generated twice.
 #[derive(Clone, Debug)]
-pub struct RepeatedId {
+pub(crate) struct RepeatedId {
     /// The id, as JSON.
     pub id: String,
     /// The first reply with it.
@@ -49,7 +49,7 @@ pub struct RepeatedId {
 
 /// All echoes and ids of a history.
 #[derive(Debug, Default)]
-pub struct Answers {
+pub(crate) struct Answers {
     /// Completed echoes.
     pub echoes: u64,
     /// The first echoes that differ from their requests.
@@ -66,12 +66,12 @@ pub struct Answers {
 
 impl Answers {
     /// Records a request for an echo.
-    pub fn request_echo(&mut self, at: Moment, client: u32, sent: &Value) {
+    pub(crate) fn request_echo(&mut self, at: Moment, client: u32, sent: &Value) {
         self.open_echoes.insert(client, (at, sent.clone()));
     }
 
     /// Records the reply to an echo request, and compares the two.
-    pub fn receive_echo(&mut self, answer: RecordedReply, received: &Value) {
+    pub(crate) fn receive_echo(&mut self, answer: RecordedReply, received: &Value) {
         let Some((asked, sent)) = self.open_echoes.remove(&answer.client) else { return };
         self.echoes += 1;
         if sent != *received && self.wrong_echoes.len() < MAX_WRONG_REPLIES {
@@ -82,12 +82,12 @@ impl Answers {
     }
 
     /// Forgets an echo request that ended without a reply.
-    pub fn end_echo(&mut self, client: u32) {
+    pub(crate) fn end_echo(&mut self, client: u32) {
         self.open_echoes.remove(&client);
     }
 
     /// Records a generated id, and checks that it is new.
-    pub fn receive_id(&mut self, answer: RecordedReply, id: &Value) {
+    pub(crate) fn receive_id(&mut self, answer: RecordedReply, id: &Value) {
         self.ids += 1;
         let id = identity(id);
         match self.first_reply_by_id.get(&id) {

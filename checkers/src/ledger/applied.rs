@@ -4,9 +4,9 @@
 //! The system chooses the indexes, so it may skip numbers (no-ops) or repeat them (batches). What a line means can
 //! depend on any later line of any node. So the reports are collected first, and compared at the end, in O(n log n).
 
-pub mod batches;
-pub mod comparison;
-pub mod holdings;
+pub(crate) mod batches;
+pub(crate) mod comparison;
+pub(crate) mod holdings;
 mod snapshots;
 
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use crate::op::{Message, Node};
 
 /// The reports of all nodes.
 #[derive(Default)]
-pub struct AppliedLogs {
+pub(crate) struct AppliedLogs {
     /// Each node's reports, in the order of its lines.
     pub nodes: BTreeMap<Node, Vec<ApplyReport>>,
     /// The number of applied entries.
@@ -35,11 +35,11 @@ pub struct AppliedLogs {
 }
 
 /// The number of a text in [`AppliedLogs`].
-pub type Text = u32;
+pub(crate) type Text = u32;
 
 /// A node's report about its replicated log: an applied entry, a snapshot, a hash of its state, or a start.
 #[derive(Clone, Copy, Debug)]
-pub struct ApplyReport {
+pub(crate) struct ApplyReport {
     pub kind: ApplyKind,
     /// The index in the replicated log. The line of the history is in `at`.
     pub index: u64,
@@ -50,7 +50,7 @@ pub struct ApplyReport {
 
 /// What a node reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ApplyKind {
+pub(crate) enum ApplyKind {
     /// The node applied an entry.
     Entry(Content),
     /// The node installed a snapshot that covers the log through this index.
@@ -63,7 +63,7 @@ pub enum ApplyKind {
 
 /// What an entry holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Content {
+pub(crate) enum Content {
     /// A message, which has a unique id.
     Message(Message),
     /// A command, which may occur any number of times.
@@ -74,7 +74,7 @@ pub enum Content {
 
 impl AppliedLogs {
     /// Records an op for which [`crate::applied::has_index`] holds. Returns how many reports its node has now.
-    pub fn record(&mut self, node: Node, f: &str, value: &Value, at: Moment) -> usize {
+    pub(crate) fn record(&mut self, node: Node, f: &str, value: &Value, at: Moment) -> usize {
         // Pick the fields in one pass, which is faster than a lookup for each.
         let [mut message, mut entry, mut state, mut index, mut script] = [&Value::Null; 5];
         for (name, field) in value.as_object().into_iter().flatten() {
@@ -106,14 +106,14 @@ impl AppliedLogs {
     }
 
     /// Marks that a node's next reports need not continue its earlier ones.
-    pub fn restart(&mut self, node: Node, at: Moment) {
+    pub(crate) fn restart(&mut self, node: Node, at: Moment) {
         if let Some(reports) = self.nodes.get_mut(&node) {
             reports.push(ApplyReport { kind: ApplyKind::Start, index: 0, state: None, at });
         }
     }
 
     /// All texts, by their numbers.
-    pub fn texts(&self) -> Vec<&str> {
+    pub(crate) fn texts(&self) -> Vec<&str> {
         let mut texts = vec![""; self.texts.len()];
         for (text, number) in &self.texts {
             texts[*number as usize] = text;

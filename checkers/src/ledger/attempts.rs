@@ -14,7 +14,7 @@ use crate::text::{excerpt, shortened};
 
 /// A key, lock or log that a system may serve or not, independently of the others.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum DataItem {
+pub(crate) enum DataItem {
     /// A register, a key of transactions, or one that clients watch.
     Key(String),
     /// A lock.
@@ -27,7 +27,7 @@ pub enum DataItem {
 
 /// What a request does with a key, lock or log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Access {
+pub(crate) enum Access {
     /// A read or a poll.
     Read,
     /// A write, or an attempt to acquire a lock.
@@ -36,7 +36,7 @@ pub enum Access {
 
 /// A client's request, from its invocation until it completes.
 #[derive(Clone, Debug)]
-pub struct OpenRequest {
+pub(crate) struct OpenRequest {
     /// The line of the invocation.
     pub sent: Moment,
     /// The node that received the request.
@@ -51,7 +51,7 @@ pub struct OpenRequest {
 
 /// A request with its completion.
 #[derive(Clone, Debug)]
-pub struct Completion {
+pub(crate) struct Completion {
     /// The request.
     pub request: OpenRequest,
     /// The line of the completion.
@@ -67,11 +67,11 @@ pub struct Completion {
 }
 
 /// The open requests, by their clients.
-pub type OpenRequests = BTreeMap<u32, OpenRequest>;
+pub(crate) type OpenRequests = BTreeMap<u32, OpenRequest>;
 
 impl OpenRequest {
     /// Parses an invocation. If a description defines the requests (`is_custom`), their names mean nothing.
-    pub fn of(sent: Moment, event: &Event, names: &Names, is_custom: bool) -> Option<Self> {
+    pub(crate) fn of(sent: Moment, event: &Event, names: &Names, is_custom: bool) -> Option<Self> {
         let key = |key: &u32, access| vec![(DataItem::Key(key.to_string()), access)];
         let (node, parts) = match event {
             Event::Read { node, key: name, .. } => (*node, key(name, Access::Read)),

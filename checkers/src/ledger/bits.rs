@@ -2,13 +2,13 @@
 
 /// A set of small numbers, one bit each.
 #[derive(Clone, Debug, Default)]
-pub struct Bits {
+pub(crate) struct Bits {
     words: Vec<u64>,
 }
 
 impl Bits {
     /// Inserts a number. Returns whether it was absent.
-    pub fn insert(&mut self, number: usize) -> bool {
+    pub(crate) fn insert(&mut self, number: usize) -> bool {
         let word = number / 64;
         let bit = 1 << (number % 64);
         if word >= self.words.len() {
@@ -20,22 +20,22 @@ impl Bits {
         absent
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.words.is_empty()
     }
 
     /// Whether the set contains a number.
-    pub fn contains(&self, number: usize) -> bool {
+    pub(crate) fn contains(&self, number: usize) -> bool {
         self.word(number / 64) >> (number % 64) & 1 == 1
     }
 
     /// The numbers from 64 * `word` on, as bits; 0 beyond the end.
-    pub fn word(&self, word: usize) -> u64 {
+    pub(crate) fn word(&self, word: usize) -> u64 {
         self.words.get(word).copied().unwrap_or(0)
     }
 
     /// Moves all numbers of `other` into this set.
-    pub fn absorb(&mut self, other: &mut Bits) {
+    pub(crate) fn absorb(&mut self, other: &mut Bits) {
         if self.words.len() < other.words.len() {
             self.words.resize(other.words.len(), 0);
         }
@@ -47,7 +47,7 @@ impl Bits {
 }
 
 /// The positions of the ones of a word, lowest first.
-pub fn ones(mut word: u64) -> impl Iterator<Item = usize> {
+pub(crate) fn ones(mut word: u64) -> impl Iterator<Item = usize> {
     std::iter::from_fn(move || {
         if word == 0 {
             return None;

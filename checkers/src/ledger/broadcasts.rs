@@ -22,7 +22,7 @@ use crate::op::{Message, Node};
 
 /// A message's position in its sender's order: the messages at the ranks `first..after` come before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StreamPosition {
+pub(crate) struct StreamPosition {
     pub sender: Node,
     /// Which incarnation of the sender, from 0.
     pub incarnation: u8,
@@ -36,14 +36,14 @@ impl StreamPosition {
     /// How many messages its sender's stream had when this one was sent. If the sender reports its broadcasts, that is
     /// the message's rank.
     #[inline]
-    pub fn messages_before(self) -> u32 {
+    pub(crate) fn messages_before(self) -> u32 {
         self.after
     }
 }
 
 impl Ledger {
     /// Records that a client asked `node` to broadcast a message.
-    pub fn record_request(&mut self, node: Node, message: Message, at: Moment) {
+    pub(crate) fn record_request(&mut self, node: Node, message: Message, at: Moment) {
         // The first mention of a message fixes its sender, so a retry at another node does not place it again.
         let id = self.messages.find_or_insert(message, node);
         if self.messages.get(id).is(MessageFlag::Invoked) {
@@ -73,7 +73,7 @@ impl Ledger {
     }
 
     /// Records the `ok` of a broadcast request. An acknowledgement without a request has no position in any order.
-    pub fn record_acknowledgement(&mut self, node: Node, message: Message) {
+    pub(crate) fn record_acknowledgement(&mut self, node: Node, message: Message) {
         let id = self.messages.find_or_insert(message, node);
         let entry = self.messages.get_mut(id);
 
@@ -95,7 +95,7 @@ impl Ledger {
     }
 
     /// Records a node's report of a broadcast. Returns `None` for a repetition, or if the message has another sender.
-    pub fn broadcast(&mut self, node: Node, message: Message) -> Option<Id> {
+    pub(crate) fn broadcast(&mut self, node: Node, message: Message) -> Option<Id> {
         let id = self.messages.find_or_insert(message, node);
         let entry = self.messages.get_mut(id);
         if entry.sender != node || !entry.mark(MessageFlag::Broadcast) {
@@ -124,7 +124,7 @@ impl Ledger {
 
     /// Begins a new incarnation in a node's stream, because its log shows that its next broadcasts form an order of
     /// their own.
-    pub fn begin_sequence(&mut self, node: Node, at: Moment) {
+    pub(crate) fn begin_sequence(&mut self, node: Node, at: Moment) {
         self.logs.record(node, at, EventKind::NewSequence);
         self.logs.get_mut(node).sequences.push(at.index);
         self.streams.get_mut(node).begin_incarnation();
@@ -132,7 +132,7 @@ impl Ledger {
 
     /// Marks a message as broadcast again after a crash. `distance` counts back from the sender's latest one, which is
     /// 0.
-    pub fn mark_resent(&mut self, sender: Node, distance: u32) {
+    pub(crate) fn mark_resent(&mut self, sender: Node, distance: u32) {
         let stream = self.stream(sender);
         if let Some(rank) = (0..stream.len()).nth_back(distance as usize) {
             let id = stream.at(rank);
@@ -141,7 +141,7 @@ impl Ledger {
     }
 
     /// Records that a node crashed, and may have lost the broadcasts that it had neither acknowledged nor resent.
-    pub fn record_sender_crash(&mut self, node: Node) {
+    pub(crate) fn record_sender_crash(&mut self, node: Node) {
         // Only real systems have `guarantees`. Bundled algorithms lose nothing: they store before they report.
         let is_real_system = self.guarantees.is_some();
         if is_real_system {
@@ -152,24 +152,24 @@ impl Ledger {
 
     /// Treats the exit or start of one of a node's daemons as a crash of the sender. If the node's broadcasts are
     /// parsed from its log, that crash is recorded at the `log-cut` op instead, which marks where lines may be missing.
-    pub fn record_daemon_restart(&mut self, node: Node) {
+    pub(crate) fn record_daemon_restart(&mut self, node: Node) {
         if !self.logs.declares_at(logs::BROADCAST, node) {
             self.record_sender_crash(node);
         }
     }
 
     /// Classifies every sender without a report as silent, at the end of the history.
-    pub fn classify_silent_senders(&mut self) {
+    pub(crate) fn classify_silent_senders(&mut self) {
         self.streams.close();
     }
 
     /// The messages of one sender, in its order.
-    pub fn stream(&self, sender: Node) -> &Stream {
+    pub(crate) fn stream(&self, sender: Node) -> &Stream {
         self.streams.get(sender)
     }
 
     /// The streams of all senders.
-    pub fn streams(&self) -> impl Iterator<Item = (Node, &Stream)> {
+    pub(crate) fn streams(&self) -> impl Iterator<Item = (Node, &Stream)> {
         self.streams.iter()
     }
 
@@ -177,7 +177,7 @@ impl Ledger {
     /// that would place the message is missing, or if the sender had [too many
     /// incarnations](Self::has_too_many_incarnations).
     #[inline]
-    pub fn position(&self, id: Id) -> Option<StreamPosition> {
+    pub(crate) fn position(&self, id: Id) -> Option<StreamPosition> {
         let entry = self.messages.get(id);
         let sender = entry.sender;
         let stream = self.stream(sender);
@@ -195,21 +195,21 @@ impl Ledger {
     }
 
     /// Whether FIFO order puts the message at this rank before the one at this position.
-    pub fn precedes(&self, rank: u32, position: StreamPosition) -> bool {
+    pub(crate) fn precedes(&self, rank: u32, position: StreamPosition) -> bool {
         let stream = self.stream(position.sender);
         (position.first..position.after).contains(&rank)
             && stream.skip_unsent(rank, stream.epoch(position.after)) == rank
     }
 
     /// The position that a sender's next message would get.
-    pub fn end_of_stream(&self, sender: Node) -> StreamPosition {
+    pub(crate) fn end_of_stream(&self, sender: Node) -> StreamPosition {
         let stream = self.stream(sender);
         let first = stream.incarnation_begins(stream.incarnation()).unwrap_or(stream.len());
         StreamPosition { sender, incarnation: stream.incarnation(), first, after: stream.len() }
     }
 
     /// The rank of a message. A silent sender's message has none until it is acknowledged.
-    pub fn rank(&self, id: Id) -> Option<u32> {
+    pub(crate) fn rank(&self, id: Id) -> Option<u32> {
         let position = self.position(id)?;
         match self.stream(position.sender).reporting {
             Reporting::Reports => Some(position.after),
@@ -220,14 +220,14 @@ impl Ledger {
     /// Whether a message's position is final, so that its deliveries can be checked: either the checkers have seen the
     /// report of its broadcast (`PositionFinal`), or none will come.
     #[inline]
-    pub fn has_final_position(&self, id: Id) -> bool {
+    pub(crate) fn has_final_position(&self, id: Id) -> bool {
         let entry = self.messages.get(id);
         entry.is(MessageFlag::PositionFinal) || self.stream(entry.sender).reporting == Reporting::Silent
     }
 
     /// Whether the sender reported the broadcast of a message, or acknowledged the request and is still bound by that.
     /// `self.ok` says what an acknowledgement promises. One that only means "taken" binds until the sender crashes.
-    pub fn counts_as_broadcast(&self, id: Id) -> bool {
+    pub(crate) fn counts_as_broadcast(&self, id: Id) -> bool {
         let entry = self.messages.get(id);
         let has_crashed = self.nodes.get(entry.sender).crashes > 0;
         let is_binding = self.ok == Acknowledges::Delivered || !has_crashed;
@@ -237,7 +237,7 @@ impl Ledger {
     }
 
     /// Whether the sender of a message crashed without acknowledging or resending it, so that it may never have left.
-    pub fn may_be_unsent(&self, id: Id) -> bool {
+    pub(crate) fn may_be_unsent(&self, id: Id) -> bool {
         let entry = self.messages.get(id);
         let has_crashed = match self.logs.sends.last_attempt(id) {
             Some(attempt) => self.logs.get(entry.sender).is_some_and(|log| log.last_cut > Some(attempt.index)),
@@ -247,7 +247,7 @@ impl Ledger {
     }
 
     /// Whether some messages have no position, because their sender had more incarnations than a `u8` distinguishes.
-    pub fn has_too_many_incarnations(&self) -> bool {
+    pub(crate) fn has_too_many_incarnations(&self) -> bool {
         self.streams.iter().any(|(_, stream)| stream.incarnation() == u8::MAX)
             && self.messages.iter().any(|(_, message)| message.incarnation == u8::MAX)
     }

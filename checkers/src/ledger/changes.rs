@@ -12,11 +12,11 @@ use super::requests::RecordedRequest;
 use crate::op::{Kind, Node};
 
 /// What a change does: it gives a key a value, or removes it (`None`).
-pub type Effect = (Id, Option<Id>);
+pub(crate) type Effect = (Id, Option<Id>);
 
 /// A change at its revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Change {
+pub(crate) struct Change {
     /// The store's revision after the change.
     pub revision: u64,
     /// The key and its new value.
@@ -25,7 +25,7 @@ pub struct Change {
 
 /// The first reply that showed a change.
 #[derive(Clone, Copy, Debug)]
-pub struct Observation {
+pub(crate) struct Observation {
     /// The line of the reply.
     pub at: Moment,
     /// The node that sent it.
@@ -36,7 +36,7 @@ pub struct Observation {
 
 /// The requests for one effect that were not acknowledged.
 #[derive(Debug, Default)]
-pub struct UnacknowledgedRequests {
+pub(crate) struct UnacknowledgedRequests {
     /// The invocation lines of the requests that may have taken effect, in order.
     pub undecided: Vec<u64>,
     /// The line of the latest refusal.
@@ -45,7 +45,7 @@ pub struct UnacknowledgedRequests {
 
 /// A reply with a lower revision than earlier replies allow.
 #[derive(Clone, Copy, Debug)]
-pub struct LowRevision {
+pub(crate) struct LowRevision {
     /// The line of the reply.
     pub line: u64,
     /// The node that sent it.
@@ -58,7 +58,7 @@ pub struct LowRevision {
 
 /// All changes of a history.
 #[derive(Debug, Default)]
-pub struct Changes {
+pub(crate) struct Changes {
     /// Every change that was acknowledged, or that a watcher got.
     pub known: BTreeMap<Change, Observation>,
     /// The requests that were not acknowledged.
@@ -71,7 +71,7 @@ pub struct Changes {
 
 impl Changes {
     /// Records a put or a removal, or its reply. An `ok` without a revision changed nothing.
-    pub fn request(&mut self, request: &RecordedRequest, effect: Effect, revision: Option<u64>) {
+    pub(crate) fn request(&mut self, request: &RecordedRequest, effect: Effect, revision: Option<u64>) {
         let attempts = self.attempts.entry(effect).or_default();
         match request.kind {
             Kind::Invoke => return attempts.undecided.push(request.at.index),
@@ -95,13 +95,13 @@ impl Changes {
     }
 
     /// Records that a reply shows a change.
-    pub fn observe(&mut self, change: Change, reply: &RecordedRequest) -> &mut Observation {
+    pub(crate) fn observe(&mut self, change: Change, reply: &RecordedRequest) -> &mut Observation {
         self.known.entry(change).or_insert(Observation { at: reply.at, node: reply.node, acknowledged: None })
     }
 
     /// Records a [`LowRevision`] if `is_low(revision, highest)` holds for the highest revision that was acknowledged
     /// before the reply's request.
-    pub fn compare(&mut self, reply: &RecordedRequest, revision: u64, is_low: fn(&u64, &u64) -> bool) {
+    pub(crate) fn compare(&mut self, reply: &RecordedRequest, revision: u64, is_low: fn(&u64, &u64) -> bool) {
         let acknowledged_before =
             &self.highest_revisions[..self.highest_revisions.partition_point(|(_, line)| *line < reply.asked.index)];
         if let Some(&earlier) = acknowledged_before.last().filter(|(highest, _)| is_low(&revision, highest)) {
@@ -110,7 +110,7 @@ impl Changes {
     }
 
     /// The known changes from this revision on.
-    pub fn since(&self, revision: u64) -> impl Iterator<Item = (&Change, &Observation)> + Clone {
+    pub(crate) fn since(&self, revision: u64) -> impl Iterator<Item = (&Change, &Observation)> + Clone {
         self.known.range(Change { revision, effect: (Id(0), None) }..)
     }
 }

@@ -12,7 +12,7 @@ use crate::messaging::{Messaging, Subscriptions};
 use crate::op::{Names, Node};
 
 #[derive(Default)]
-pub struct Consumers {
+pub(crate) struct Consumers {
     pub groups: Vec<ConsumerGroup>,
     /// By member: the index of its group in `groups`.
     group_of_member: BTreeMap<Node, usize>,
@@ -23,7 +23,7 @@ pub struct Consumers {
     sessions: Option<BTreeMap<Node, Vec<u64>>>,
 }
 
-pub struct ConsumerGroup {
+pub(crate) struct ConsumerGroup {
     pub members: Vec<Node>,
     /// The deliveries of all members, each in its own order.
     pub deliveries: Vec<(Node, Id, Moment)>,
@@ -31,7 +31,7 @@ pub struct ConsumerGroup {
 
 impl Consumers {
     /// Creates the groups that the system's description lists.
-    pub fn declare(&mut self, messaging: &Messaging, names: &Names) {
+    pub(crate) fn declare(&mut self, messaging: &Messaging, names: &Names) {
         self.sessions = (messaging.subscriptions == Subscriptions::FromNow).then(BTreeMap::new);
         for members in &messaging.consumer_groups {
             let members = Vec::from_iter(members.iter().filter_map(|name| names.find(name)));
@@ -41,41 +41,41 @@ impl Consumers {
     }
 
     #[inline]
-    pub fn is_member(&self, node: Node) -> bool {
+    pub(crate) fn is_member(&self, node: Node) -> bool {
         !self.group_of_member.is_empty() && self.group_of_member.contains_key(&node)
     }
 
     /// The nodes that count as one receiver with this one, including itself.
-    pub fn peers(&self, node: Node) -> impl Iterator<Item = Node> + Clone {
+    pub(crate) fn peers(&self, node: Node) -> impl Iterator<Item = Node> + Clone {
         let members = self.group_of_member.get(&node).map(|group| &self.groups[*group].members);
         members.into_iter().flatten().copied().chain(members.is_none().then_some(node))
     }
 
     /// How many receivers these nodes make up, if each consumer group counts as one.
-    pub fn count_receivers(&self, nodes: &[Node]) -> usize {
+    pub(crate) fn count_receivers(&self, nodes: &[Node]) -> usize {
         let has_node = |group: &&ConsumerGroup| group.members.iter().any(|member| nodes.contains(member));
         nodes.iter().filter(|node| !self.is_member(**node)).count() + self.groups.iter().filter(has_node).count()
     }
 
     /// Records a delivery of a member.
-    pub fn record_delivery(&mut self, node: Node, id: Id, at: Moment) {
+    pub(crate) fn record_delivery(&mut self, node: Node, id: Id, at: Moment) {
         self.groups[self.group_of_member[&node]].deliveries.push((node, id, at));
     }
 
     /// Records the `session` op with which a node reconnects.
-    pub fn record_session(&mut self, node: Node, at: Moment) {
+    pub(crate) fn record_session(&mut self, node: Node, at: Moment) {
         if let Some(sessions) = &mut self.sessions {
             sessions.entry(node).or_default().push(at.index);
         }
     }
 
     /// Whether a receiver may miss messages between its sessions.
-    pub fn has_sessions(&self) -> bool {
+    pub(crate) fn has_sessions(&self) -> bool {
         self.sessions.is_some()
     }
 
     /// Whether a `session` op of a node lies between these lines.
-    pub fn has_session_between(&self, node: Node, from: u64, until: u64) -> bool {
+    pub(crate) fn has_session_between(&self, node: Node, from: u64, until: u64) -> bool {
         let Some(lines) = self.sessions.as_ref().and_then(|sessions| sessions.get(&node)) else { return false };
         lines.get(lines.partition_point(|line| *line < from)).is_some_and(|line| *line < until)
     }
@@ -83,7 +83,7 @@ impl Consumers {
 
 impl Ledger {
     /// Whether a node, or another member of its consumer group, ever delivered a message.
-    pub fn has_received(&self, node: Node, id: Id) -> bool {
+    pub(crate) fn has_received(&self, node: Node, id: Id) -> bool {
         self.consumers.peers(node).any(|peer| self.nodes.get(peer).has_ever_delivered(id))
     }
 }

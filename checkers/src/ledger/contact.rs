@@ -6,13 +6,13 @@ use super::faults::RecordedFault;
 use crate::op::{Names, Node};
 
 /// The `f` of the op that lists the nodes which a test has used.
-pub const CONTACT: &str = "contact";
+pub(crate) const CONTACT: &str = "contact";
 /// A test that resumes within this time counts as having used its servers throughout, in ns.
 const MAX_PAUSE_NS: u64 = 1_000_000_000;
 
 /// All `contact` ops of a history. Histories of older releases have none.
 #[derive(Debug, Default)]
-pub struct Contacts {
+pub(crate) struct Contacts {
     /// Whether the history has any such op.
     pub are_recorded: bool,
     spans: Vec<Span>,
@@ -31,7 +31,7 @@ struct Span {
 
 /// How well a history shows that a fault affected a test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Overlap {
+pub(crate) enum Overlap {
     /// The fault was in force while the test ran, but the nodes that the test used are unknown.
     InTime,
     /// The fault hit a node or a link that the test was using.
@@ -40,7 +40,7 @@ pub enum Overlap {
 
 impl Contacts {
     /// Records the value of a `contact` op.
-    pub fn record(&mut self, value: &Value, names: &Names) {
+    pub(crate) fn record(&mut self, value: &Value, names: &Names) {
         self.are_recorded = true;
         let Some((mut from_ns, until_ns)) = value["from_ns"].as_u64().zip(value["until_ns"].as_u64()) else { return };
 
@@ -61,12 +61,12 @@ impl Contacts {
     }
 
     /// Whether no test was seen to use any node.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.spans.is_empty()
     }
 
     /// The best evidence that this fault affected a test, if there is any.
-    pub fn overlap(&self, fault: &RecordedFault) -> Option<Overlap> {
+    pub(crate) fn overlap(&self, fault: &RecordedFault) -> Option<Overlap> {
         let hits_any = |used: &[Node]| match (&fault.links[..], fault.node, &fault.nodes[..]) {
             // A fault that names no link and no node acts on the whole system.
             ([], None, []) => true,

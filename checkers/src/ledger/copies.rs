@@ -13,7 +13,7 @@ use super::faults::Moment;
 use crate::copies::{Comparison, ComparisonEnd, Occasion, PARTS_MAX, PartCopy, Parts, ROUNDS_MAX, RoundEnd};
 
 #[derive(Debug, Default)]
-pub struct Copies {
+pub(crate) struct Copies {
     /// The latest answer of each node, by its name.
     latest: BTreeMap<String, Arc<Parts>>,
     /// The latest line about each part, by node and part.
@@ -28,7 +28,7 @@ pub struct Copies {
 
 /// The rounds of the comparison at the start, or of the one at the end.
 #[derive(Debug, Default)]
-pub struct Rounds {
+pub(crate) struct Rounds {
     pub comparison: Comparison,
     /// The line that says that no further round follows.
     pub closed: Option<Moment>,
@@ -37,7 +37,7 @@ pub struct Rounds {
 
 impl Copies {
     /// Records a node's `copy` op.
-    pub fn record_copy(&mut self, node: &str, at: Moment, value: &Value) {
+    pub(crate) fn record_copy(&mut self, node: &str, at: Moment, value: &Value) {
         let Some(part) = value["part"].as_str().filter(|_| self.end.closed.is_none()) else { return };
         let parts = Arc::make_mut(self.latest.entry(node.to_owned()).or_default());
         match PartCopy::deserialize(value) {
@@ -51,7 +51,7 @@ impl Copies {
     }
 
     /// Records the op that ends a round.
-    pub fn record_round(&mut self, at: Moment, value: &Value) {
+    pub(crate) fn record_round(&mut self, at: Moment, value: &Value) {
         let Ok(end) = RoundEnd::deserialize(value) else { return self.has_dropped = true };
         let latest = self.latest.clone();
         if let Some(rounds) = self.open_rounds(end.when) {
@@ -70,7 +70,7 @@ impl Copies {
     }
 
     /// Records the op that follows the last round.
-    pub fn record_end(&mut self, at: Moment, value: &Value) {
+    pub(crate) fn record_end(&mut self, at: Moment, value: &Value) {
         let Ok(end) = ComparisonEnd::deserialize(value) else { return self.has_dropped = true };
         if let Some(rounds) = self.open_rounds(end.when).filter(|rounds| !rounds.comparison.rounds().is_empty()) {
             rounds.closed = Some(at);
@@ -79,12 +79,12 @@ impl Copies {
     }
 
     /// Whether the `replicas` command has succeeded, but has never printed a copy.
-    pub fn are_all_answers_empty(&self) -> bool {
+    pub(crate) fn are_all_answers_empty(&self) -> bool {
         !self.first.is_empty() && self.lines.is_empty()
     }
 
     /// Forgets the rounds before the final writes, unless they have ended the comparison.
-    pub fn restart_final_rounds(&mut self) {
+    pub(crate) fn restart_final_rounds(&mut self) {
         if self.end.closed.is_none() {
             self.end = Rounds::default();
         }
@@ -100,17 +100,17 @@ impl Copies {
     }
 
     /// The line in which a node last reported a part.
-    pub fn line(&self, node: &str, part: &str) -> Option<Moment> {
+    pub(crate) fn line(&self, node: &str, part: &str) -> Option<Moment> {
         self.lines.get(&(node.to_owned(), part.to_owned())).copied()
     }
 
     /// Whether a copy has another state than the node's copy had before the load.
-    pub fn has_changed(&self, node: &str, copy: &PartCopy) -> bool {
+    pub(crate) fn has_changed(&self, node: &str, copy: &PartCopy) -> bool {
         self.first.get(node).is_some_and(|parts| parts.get(&copy.part).is_none_or(|first| first.state != copy.state))
     }
 
     /// Why the copies never agreed before any load, if they did not.
-    pub fn mistake(&self) -> Option<String> {
+    pub(crate) fn mistake(&self) -> Option<String> {
         let why =
             self.start.comparison.obstacle().filter(|_| self.start.closed.is_some() && self.start.late_us.is_none())?;
         Some(format!("the replicas did not agree before any load, so the set-up is wrong: {why}"))

@@ -12,7 +12,7 @@ use crate::text::excerpt;
 
 /// One add.
 #[derive(Clone, Copy, Debug)]
-pub struct Add {
+pub(crate) struct Add {
     /// The amount.
     pub delta: i64,
     /// The line of its request.
@@ -25,7 +25,7 @@ pub struct Add {
 
 /// A read that returned an integer.
 #[derive(Clone, Copy, Debug)]
-pub struct Sum {
+pub(crate) struct Sum {
     /// The number.
     pub sum: i64,
     /// The line of its request.
@@ -36,7 +36,7 @@ pub struct Sum {
 
 /// All adds of a history, except those that definitely failed.
 #[derive(Debug, Default)]
-pub struct Counters {
+pub(crate) struct Counters {
     /// In the order of the file.
     pub adds: Vec<Add>,
     /// The reads, in the order of their replies.
@@ -49,14 +49,14 @@ pub struct Counters {
 
 impl Counters {
     /// Records a client's read, or its reply.
-    pub fn read(&mut self, request: &RecordedRequest, value: &Value) {
+    pub(crate) fn read(&mut self, request: &RecordedRequest, value: &Value) {
         let answer = RecordedReply { at: request.at, client: request.client, node: request.node };
         let sum = value.get("value").and_then(as_integer).filter(|_| request.kind == Kind::Ok);
         self.reads.extend(sum.map(|sum| Sum { sum, asked: request.asked.index, answer }));
     }
 
     /// Records a client's add, or its reply.
-    pub fn record_add(&mut self, request: &RecordedRequest, delta: &Value) {
+    pub(crate) fn record_add(&mut self, request: &RecordedRequest, delta: &Value) {
         let Some(delta) = as_integer(delta) else {
             self.non_integer.get_or_insert_with(|| excerpt(delta));
             return;

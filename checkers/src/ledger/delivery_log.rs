@@ -12,7 +12,7 @@ use crate::op::Message;
 
 /// The deliveries of one node, by position. Positions count from 1.
 #[derive(Debug, Default)]
-pub struct DeliveryLog {
+pub(crate) struct DeliveryLog {
     /// The messages at consecutive positions, by the first position of each such run. Runs never overlap.
     runs: BTreeMap<u64, Vec<Message>>,
     /// The highest position that was reported or is covered by a snapshot.
@@ -25,7 +25,7 @@ pub struct DeliveryLog {
 
 /// How a reported position fits the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PositionFit {
+pub(crate) enum PositionFit {
     /// The position is the next one, or fills a gap for which `Skipped` was already returned.
     Next,
     /// The position was reported before, with the same message.
@@ -40,12 +40,12 @@ pub enum PositionFit {
 
 impl DeliveryLog {
     /// The position after the last.
-    pub fn next(&self) -> u64 {
+    pub(crate) fn next(&self) -> u64 {
         self.last.saturating_add(1)
     }
 
     /// Records that the node reported `message` at `position`, and returns how that fits its earlier reports.
-    pub fn report(&mut self, position: u64, message: Message) -> PositionFit {
+    pub(crate) fn report(&mut self, position: u64, message: Message) -> PositionFit {
         let next = self.next();
 
         // The first report of a position stands.
@@ -82,7 +82,7 @@ impl DeliveryLog {
     }
 
     /// Records a snapshot that covers the positions up to `through`. Their messages are not known.
-    pub fn install(&mut self, through: u64) {
+    pub(crate) fn install(&mut self, through: u64) {
         if through > self.last {
             self.snapshot_ranges.push(self.next()..=through);
             self.last = through;
@@ -90,13 +90,13 @@ impl DeliveryLog {
     }
 
     /// The message at a position, if it was reported.
-    pub fn at(&self, position: u64) -> Option<Message> {
+    pub(crate) fn at(&self, position: u64) -> Option<Message> {
         let (first, messages) = self.runs.range(..=position).next_back()?;
         messages.get(usize::try_from(position - first).ok()?).copied()
     }
 
     /// The reported positions in a range, with their messages.
-    pub fn among(&self, positions: RangeInclusive<u64>) -> impl Iterator<Item = (u64, Message)> + '_ {
+    pub(crate) fn among(&self, positions: RangeInclusive<u64>) -> impl Iterator<Item = (u64, Message)> + '_ {
         let all = self.runs.range(..=*positions.end()).flat_map(|(first, messages)| (*first..).zip(messages.iter()));
         all.filter(move |(position, _)| positions.contains(position)).map(|(position, message)| (position, *message))
     }
@@ -113,7 +113,7 @@ impl DeliveryLog {
 }
 
 /// The hash that compares prefixes of logs: FNV-1a, 64 bits, over the message numbers, 8 bytes each, little endian.
-pub fn hash(messages: impl Iterator<Item = Message>) -> u64 {
+pub(crate) fn hash(messages: impl Iterator<Item = Message>) -> u64 {
     let bytes = messages.flat_map(u64::to_le_bytes);
     bytes.fold(0xCBF2_9CE4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01B3))
 }

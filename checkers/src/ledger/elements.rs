@@ -20,7 +20,7 @@ const UNKNOWN_ELEMENTS_MAX: usize = 1 << 20;
 
 /// One element: 56 bytes.
 #[derive(Clone, Copy, Debug)]
-pub struct Element {
+pub(crate) struct Element {
     /// The line of its first request, or [`NEVER`].
     pub asked: u64,
     /// The line of its first `ok`, or [`NEVER`].
@@ -41,7 +41,7 @@ pub struct Element {
 
 /// The latest reads with and without an element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LatestReads {
+pub(crate) struct LatestReads {
     /// When the latest read that returned it was requested, ns.
     pub present_ns: Option<u64>,
     /// When the latest read that lacked it was requested, ns.
@@ -50,7 +50,7 @@ pub struct LatestReads {
 
 /// An element that one reply contains more than once.
 #[derive(Clone, Copy, Debug)]
-pub struct Repetition {
+pub(crate) struct Repetition {
     /// The first such reply.
     pub answer: RecordedReply,
     /// How often that reply contains the element.
@@ -59,7 +59,7 @@ pub struct Repetition {
 
 /// All elements that clients asked for or read.
 #[derive(Default)]
-pub struct Elements {
+pub(crate) struct Elements {
     /// The JSON value of each element.
     pub values: Values,
     /// Whether the elements are those of a set, not broadcast messages.
@@ -88,28 +88,28 @@ pub struct Elements {
 
 impl Elements {
     /// An element.
-    pub fn get(&self, id: Id) -> &Element {
+    pub(crate) fn get(&self, id: Id) -> &Element {
         &self.elements[id.at()]
     }
 
     /// All elements, in the order of their first mention.
-    pub fn iter(&self) -> impl Iterator<Item = (Id, &Element)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Id, &Element)> {
         self.elements.iter().enumerate().map(|(at, element)| (Id(at as u32), element))
     }
 
     /// Whether any client has read elements.
-    pub fn are_read(&self) -> bool {
+    pub(crate) fn are_read(&self) -> bool {
         !self.read_times_ns.is_empty()
     }
 
     /// The name of an element in a sentence: `m17` for a broadcast message, `17` for an element of a set.
-    pub fn name(&self, id: Id) -> String {
+    pub(crate) fn name(&self, id: Id) -> String {
         let text = self.values.text(id);
         if !self.is_set && self.values.number(id).is_some() { format!("m{text}") } else { text }
     }
 
     /// Records a client's add of an element, or its reply.
-    pub fn add(&mut self, request: &RecordedRequest, element: &Value) {
+    pub(crate) fn add(&mut self, request: &RecordedRequest, element: &Value) {
         let id = self.values.intern(element);
         self.is_set = true;
         self.ensure_entry(id);
@@ -126,7 +126,7 @@ impl Elements {
     }
 
     /// Records a client's broadcast, or its reply.
-    pub fn broadcast(&mut self, kind: Kind, message: Message, at: Moment, node: Node) {
+    pub(crate) fn broadcast(&mut self, kind: Kind, message: Message, at: Moment, node: Node) {
         let id = self.values.intern_number(message);
         self.record_request(kind, id, at, node);
     }
@@ -153,7 +153,7 @@ impl Elements {
 
     /// Interns a value that a read has returned. `None` if there are too many that no client added.
     #[inline]
-    pub fn read(&mut self, value: &Value) -> Option<Id> {
+    pub(crate) fn read(&mut self, value: &Value) -> Option<Id> {
         if let Some(id) = self.values.find(value) {
             return Some(id);
         }
@@ -167,7 +167,7 @@ impl Elements {
     }
 
     /// Records the elements of a reply, whose request was sent at `asked_ns`.
-    pub fn answered(&mut self, answer: RecordedReply, asked_ns: u64, list: &[Id]) {
+    pub(crate) fn answered(&mut self, answer: RecordedReply, asked_ns: u64, list: &[Id]) {
         if self.read_times_ns.is_empty() {
             self.read_times_ns.push(0);
         }
@@ -204,7 +204,7 @@ impl Elements {
     }
 
     /// The latest reads with and without an element.
-    pub fn latest_reads(&self, id: Id) -> LatestReads {
+    pub(crate) fn latest_reads(&self, id: Id) -> LatestReads {
         let element = self.get(id);
         let latest_absent = requested_later(
             &self.read_times_ns,
@@ -216,7 +216,7 @@ impl Elements {
     }
 
     /// Every further acknowledgement of an element by another node: element, node and line.
-    pub fn other_acknowledgements(&self) -> &[(Id, Node, u64)] {
+    pub(crate) fn other_acknowledgements(&self) -> &[(Id, Node, u64)] {
         &self.further_acknowledgements
     }
 

@@ -28,7 +28,7 @@ const TEST: &str = "test";
 /// How many failures are kept even if they are alike.
 const MAX_SIMILAR_FAILURES: usize = 10;
 /// How many different failures are kept.
-pub const SHAPES: usize = 200;
+pub(crate) const SHAPES: usize = 200;
 /// How many lines of its output a failure keeps.
 const MAX_OUTPUT_LINES: usize = 12;
 /// How many lost files a sentence names.
@@ -48,7 +48,7 @@ const TEST_CODE_ERRORS: [&str; 9] = [
 
 /// All executions of a history.
 #[derive(Debug, Default)]
-pub struct Executions {
+pub(crate) struct Executions {
     /// By client: the beginning of its running execution, and the test's name if it judges.
     open: BTreeMap<u32, (Moment, Option<String>)>,
     /// The latest success of each test, by its name. We keep its beginning, because a fault may have come between its
@@ -98,7 +98,7 @@ pub struct Executions {
 
 /// Consecutive failed executions of one load: the end and the cause of the first, and their number.
 #[derive(Clone, Debug)]
-pub struct FailureStreak {
+pub(crate) struct FailureStreak {
     pub name: String,
     pub node: Node,
     pub ended: Moment,
@@ -108,7 +108,7 @@ pub struct FailureStreak {
 
 /// Which part of an execution has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum FailedPart {
+pub(crate) enum FailedPart {
     Whole,
     /// A case, with its name and its message.
     Case(String, String),
@@ -120,7 +120,7 @@ pub enum FailedPart {
 
 /// An execution that has failed, or one test case of it.
 #[derive(Clone, Debug)]
-pub struct Failure {
+pub(crate) struct Failure {
     pub name: String,
     pub node: Node,
     pub began: Moment,
@@ -170,7 +170,7 @@ impl TestOp<'_> {
 }
 
 /// The files under `lost` in words, if there are any.
-pub fn lost_files(value: &Value) -> Option<String> {
+pub(crate) fn lost_files(value: &Value) -> Option<String> {
     let files = value["lost"].as_array().filter(|files| !files.is_empty())?;
     let named = Vec::from_iter(files.iter().take(MAX_NAMED_FILES).filter_map(Value::as_str).map(shortened)).join(", ");
     Some(match files.len().saturating_sub(MAX_NAMED_FILES) {
@@ -180,13 +180,21 @@ pub fn lost_files(value: &Value) -> Option<String> {
 }
 
 /// Whether a client's op is part of an execution.
-pub fn is_execution(Other { f, value }: &Other) -> bool {
+pub(crate) fn is_execution(Other { f, value }: &Other) -> bool {
     f == TEST && value["name"].is_string() && value["when"].is_string()
 }
 
 impl Executions {
     /// Records the invocation or completion of an execution. `is_disturbed` says whether any fault has begun.
-    pub fn record(&mut self, client: u32, node: Node, kind: Kind, at: Moment, value: &Value, is_disturbed: bool) {
+    pub(crate) fn record(
+        &mut self,
+        client: u32,
+        node: Node,
+        kind: Kind,
+        at: Moment,
+        value: &Value,
+        is_disturbed: bool,
+    ) {
         let name = text(value, "name");
         let when = text(value, "when");
         let judges = value["judges"] == true;
@@ -294,7 +302,7 @@ impl Executions {
     }
 
     /// A load test that never passed and has an error in its own code, and that error.
-    pub fn broken_load(&self) -> Option<(&String, &String)> {
+    pub(crate) fn broken_load(&self) -> Option<(&String, &String)> {
         self.test_code_errors.iter().find(|(name, _)| !self.last_success.contains_key(*name))
     }
 
@@ -332,7 +340,7 @@ impl Executions {
     }
 
     /// The invocation line of each execution that never ended, with the test's name if it judges.
-    pub fn unended(&self) -> impl Iterator<Item = (u64, Option<&str>)> {
+    pub(crate) fn unended(&self) -> impl Iterator<Item = (u64, Option<&str>)> {
         self.open.values().map(|(began, name)| (began.index, name.as_deref()))
     }
 
@@ -378,7 +386,7 @@ impl Executions {
 
 impl Failure {
     /// Whether the test was stopped at its time limit.
-    pub fn is_timeout(&self) -> bool {
+    pub(crate) fn is_timeout(&self) -> bool {
         self.status == "timeout"
     }
 
@@ -397,7 +405,7 @@ impl Failure {
     }
 
     /// How the execution ended, such as `failed (code 1)`.
-    pub fn how(&self) -> String {
+    pub(crate) fn how(&self) -> String {
         if self.is_timeout() {
             "did not end within its limit".to_owned()
         } else {
@@ -406,7 +414,7 @@ impl Failure {
     }
 
     /// Why the test failed, as a suffix for a sentence.
-    pub fn words(&self) -> String {
+    pub(crate) fn words(&self) -> String {
         match (self.message(), &self.crash) {
             (Some(message), _) => format!(": {}", quoted(message)),
             (None, Some(signal)) => format!(": {}", shortened(signal)),
@@ -415,7 +423,7 @@ impl Failure {
     }
 
     /// The line of output that says why the test failed.
-    pub fn message(&self) -> Option<&String> {
+    pub(crate) fn message(&self) -> Option<&String> {
         let case_message = match &self.part {
             FailedPart::Case(_, message) => Some(message).filter(|message| !message.is_empty()),
             FailedPart::Whole => None,

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 /// The longest time that an undisturbed message is assumed to travel, ns.
-pub const HORIZON_NS: u64 = 1_000_000_000;
+pub(crate) const HORIZON_NS: u64 = 1_000_000_000;
 /// The initial distance between two marks, ns.
 const MARK_INTERVAL_NS: u64 = 50_000_000;
 /// How many marks to keep. At this number, every second one is dropped.
@@ -21,7 +21,7 @@ const OPEN_MAX: usize = 1_024;
 
 /// Whether a fault can lose a message for good.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Harm {
+pub(crate) enum Harm {
     /// The fault can lose messages.
     Loses,
     /// The fault only makes messages late.
@@ -29,7 +29,7 @@ pub enum Harm {
 }
 
 /// The periods of the faults that disturbed messages, and when messages were first mentioned.
-pub struct FaultFreePeriods {
+pub(crate) struct FaultFreePeriods {
     /// Samples that map times to message ids, in order.
     marks: Vec<TimeMark>,
     /// The least distance between two new marks.
@@ -74,14 +74,14 @@ impl FaultFreePeriods {
     /// Records the time of each history line in turn, with the number of messages that the earlier lines have
     /// mentioned.
     #[inline]
-    pub fn tick(&mut self, time_ns: u64, messages: usize) {
+    pub(crate) fn tick(&mut self, time_ns: u64, messages: usize) {
         if time_ns >= self.next_mark_ns {
             self.add_mark(time_ns, messages);
         }
     }
 
     /// Records the beginning of a fault. Without an id, it never ends.
-    pub fn begins(&mut self, id: Option<u64>, harm: Harm, time_ns: u64) {
+    pub(crate) fn begins(&mut self, id: Option<u64>, harm: Harm, time_ns: u64) {
         if let Some(id) = id
             && self.open.len() < OPEN_MAX
         {
@@ -91,14 +91,14 @@ impl FaultFreePeriods {
     }
 
     /// Records the end of a fault.
-    pub fn ends(&mut self, id: u64, time_ns: u64) {
+    pub(crate) fn ends(&mut self, id: u64, time_ns: u64) {
         if let Some(at) = self.open.remove(&id) {
             self.disturbances[at].to_ns = time_ns;
         }
     }
 
     /// Neutralizes a fault that turns out never to have been applied.
-    pub fn cancelled(&mut self, id: u64) {
+    pub(crate) fn cancelled(&mut self, id: u64) {
         if let Some(at) = self.open.remove(&id) {
             self.disturbances[at].to_ns = self.disturbances[at].from_ns;
             self.disturbances[at].harm = Harm::Delays;
@@ -106,12 +106,12 @@ impl FaultFreePeriods {
     }
 
     /// Whether no fault could have lost a message.
-    pub fn is_unbroken(&self) -> bool {
+    pub(crate) fn is_unbroken(&self) -> bool {
         self.disturbances.iter().all(|disturbance| disturbance.harm == Harm::Delays)
     }
 
     /// The messages that count, as ranges of their indexes. Called at the end, with the number of all messages.
-    pub fn undisturbed_messages(&self, messages: usize) -> Vec<std::ops::Range<usize>> {
+    pub(crate) fn undisturbed_messages(&self, messages: usize) -> Vec<std::ops::Range<usize>> {
         let excluded = self.excluded_periods();
         let ends = self.marks.iter().skip(1).copied().chain([TimeMark { time_ns: u64::MAX, messages }]);
 

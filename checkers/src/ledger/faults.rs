@@ -13,20 +13,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::fault_free::{FaultFreePeriods, Harm};
-pub use crate::faults::Moment;
+pub(crate) use crate::faults::Moment;
 use crate::faults::{Effect, FaultChange, FaultKind, FaultOp, FaultTimeline};
 use crate::op::{Kind, Names};
 use crate::status::ProcessStatus;
 use crate::text::shortened;
 use effects::Effects;
-pub use recorded::RecordedFault;
+pub(crate) use recorded::RecordedFault;
 
 /// How many faults to keep for witnesses, and how many to track at the same time. Any others are only counted.
 const MAX_FAULTS: usize = 1024;
 
 /// Everything that the nemesis did.
 #[derive(Default)]
-pub struct FaultLedger {
+pub(crate) struct FaultLedger {
     /// Decides when faults begin and end.
     timeline: FaultTimeline,
     /// The faults in force, by id.
@@ -59,7 +59,7 @@ pub struct FaultLedger {
 
 /// A summary of the faults at some moment.
 #[derive(Clone, Copy, Debug)]
-pub struct FaultState {
+pub(crate) struct FaultState {
     /// How many faults have begun so far.
     pub begun: u64,
     /// Whether a fault is in force.
@@ -68,7 +68,7 @@ pub struct FaultState {
 
 /// How far the file has been read.
 #[derive(Clone, Copy, Debug)]
-pub struct ReadPosition {
+pub(crate) struct ReadPosition {
     pub line: Moment,
     /// How many messages the history has mentioned so far.
     pub messages: usize,
@@ -77,47 +77,47 @@ pub struct ReadPosition {
 impl FaultLedger {
     /// Whether no fault has been in force since the history first mentioned this message.
     #[inline]
-    pub fn is_fault_free_since(&self, message_index: usize) -> bool {
+    pub(crate) fn is_fault_free_since(&self, message_index: usize) -> bool {
         self.open.is_empty() && message_index >= self.first_undisturbed
     }
 
     /// A summary of the faults at this moment.
-    pub fn fault_state(&self) -> FaultState {
+    pub(crate) fn fault_state(&self) -> FaultState {
         FaultState { begun: self.begun, in_force: !self.open.is_empty() }
     }
 
     /// The faults that are in force.
-    pub fn in_force(&self) -> impl Iterator<Item = &RecordedFault> {
+    pub(crate) fn in_force(&self) -> impl Iterator<Item = &RecordedFault> {
         self.open.values()
     }
 
     /// Whether the fault with this id is in force.
-    pub fn is_in_force(&self, id: u64) -> bool {
+    pub(crate) fn is_in_force(&self, id: u64) -> bool {
         self.open.contains_key(&id)
     }
 
     /// The name of the fault with this id, while it is in force.
-    pub fn name(&self, id: u64) -> Option<&str> {
+    pub(crate) fn name(&self, id: u64) -> Option<&str> {
         self.open.get(&id).map(|fault| &*fault.f)
     }
 
     /// Whether the fault with this id hit a single process.
-    pub fn is_of_process(&self, id: u64) -> bool {
+    pub(crate) fn is_of_process(&self, id: u64) -> bool {
         self.process_faults.contains(&id)
     }
 
     /// All faults so far.
-    pub fn all(&self) -> impl Iterator<Item = &RecordedFault> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &RecordedFault> {
         self.past.iter().chain(self.open.values())
     }
 
     /// All faults so far that suspend a node or make a clock wrong, however many there are.
-    pub fn all_that_affect_time(&self) -> impl Iterator<Item = &RecordedFault> {
+    pub(crate) fn all_that_affect_time(&self) -> impl Iterator<Item = &RecordedFault> {
         self.all().filter(|fault| fault.affects_time()).chain(&self.overflow_time_faults)
     }
 
     /// All faults in the order of their requests, including those that were never healed.
-    pub fn into_all(self) -> Vec<RecordedFault> {
+    pub(crate) fn into_all(self) -> Vec<RecordedFault> {
         let mut all = self.past;
         all.extend(self.open.into_values());
         all.sort_by_key(|fault| fault.began.index);
@@ -125,7 +125,7 @@ impl FaultLedger {
     }
 
     /// Whether a kill explains this exit of a node. Each kill explains one exit.
-    pub fn explains_exit(&mut self, node: &str, status: Option<ProcessStatus>) -> bool {
+    pub(crate) fn explains_exit(&mut self, node: &str, status: Option<ProcessStatus>) -> bool {
         let outstanding = self.pending_kills.get_mut(node).filter(|kills| **kills > 0);
         match outstanding {
             Some(kills) if status.is_none_or(|status| status == ProcessStatus::KILLED) => {
@@ -137,12 +137,12 @@ impl FaultLedger {
     }
 
     /// Forgets the pending kills of a node whose name a new member has taken over.
-    pub fn forget_kills(&mut self, node: &str) {
+    pub(crate) fn forget_kills(&mut self, node: &str) {
         self.pending_kills.remove(node);
     }
 
     /// Records the exit of a node, by a fault or not. The messages that it still had to forward are lost.
-    pub fn exited(&mut self, node: &str, at: ReadPosition) {
+    pub(crate) fn exited(&mut self, node: &str, at: ReadPosition) {
         self.fault_free.begins(None, Harm::Loses, at.line.time);
         for change in self.timeline.observe_exit(node) {
             self.apply(&change, at);
@@ -150,14 +150,14 @@ impl FaultLedger {
     }
 
     /// Records the start of a node, which may end the fault that kept it down.
-    pub fn started(&mut self, node: &str, incarnation: u32, at: ReadPosition) {
+    pub(crate) fn started(&mut self, node: &str, incarnation: u32, at: ReadPosition) {
         for change in self.timeline.observe_start(node, incarnation.into()) {
             self.apply(&change, at);
         }
     }
 
     /// Records an op of the nemesis, whose evidence is in `value`. Returns what it has changed.
-    pub fn record_op(
+    pub(crate) fn record_op(
         &mut self,
         kind: Kind,
         op: &FaultOp,

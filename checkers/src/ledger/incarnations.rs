@@ -16,7 +16,7 @@ use crate::op::Node;
 
 impl Ledger {
     /// Sets the initial membership from the history's header, which lists `size` nodes.
-    pub fn set_members(&mut self, members: Members, size: usize) {
+    pub(crate) fn set_members(&mut self, members: Members, size: usize) {
         self.size = if members.is_dynamic { None } else { Some(size) };
         for node in (0..size.min(MAX_NODES) as u16).map(Node) {
             // A node that gets no client requests is gone from the start, so that nothing waits for its deliveries.
@@ -32,14 +32,14 @@ impl Ledger {
 
     /// Prepares for a node that will join later. If the system keeps no old messages that it could hand over, the node
     /// owes no deliveries until it has joined. Otherwise it owes them all.
-    pub fn expect_join(&mut self, node: Node) {
+    pub(crate) fn expect_join(&mut self, node: Node) {
         // With `Taken`, the `ok` of a broadcast promises no delivery.
         let keeps_no_messages = self.crashes == Crashes::Stop && self.ok == Acknowledges::Taken;
         self.nodes.get_mut(node).first_owed_id = if keeps_no_messages { OWES_NOTHING } else { None };
     }
 
     /// Records the beginning of an incarnation. Returns whether it is a restart.
-    pub fn record_start(&mut self, node: Node, at: Moment) -> bool {
+    pub(crate) fn record_start(&mut self, node: Node, at: Moment) -> bool {
         // If deliveries are parsed from logs, keep the start among the events of those logs.
         self.logs.record(node, at, EventKind::Start);
         let state = self.nodes.get_mut(node);
@@ -70,7 +70,7 @@ impl Ledger {
     }
 
     /// Records the end of an incarnation, as soon as its line is read.
-    pub fn record_exit(&mut self, node: Node, cause: ExitCause) {
+    pub(crate) fn record_exit(&mut self, node: Node, cause: ExitCause) {
         // A real system may lose the broadcasts that this node had neither acknowledged nor resent.
         self.record_sender_crash(node);
 
@@ -84,14 +84,14 @@ impl Ledger {
 
     /// Marks a crash-stop node as gone, once the checkers have seen all events of its incarnation. That can be later
     /// than [`Self::record_exit`], because a delivery is held back until its broadcast has been read.
-    pub fn finish_incarnation(&mut self, node: Node) {
+    pub(crate) fn finish_incarnation(&mut self, node: Node) {
         if self.crashes == Crashes::Stop {
             self.nodes.leave(node);
         }
     }
 
     /// Whether a node is expected to deliver messages, unlike one that only publishes.
-    pub fn is_receiver(&self, node: Node) -> bool {
+    pub(crate) fn is_receiver(&self, node: Node) -> bool {
         let state = self.nodes.get(node);
         if state.has_delivered() {
             return true;
@@ -102,19 +102,19 @@ impl Ledger {
     }
 
     /// Whether a node has no obligations, because it is [out of action](Self::is_out_of_action) or not a member.
-    pub fn faulty(&self, node: Node) -> bool {
+    pub(crate) fn faulty(&self, node: Node) -> bool {
         !self.members.has(node) || self.is_out_of_action(node)
     }
 
     /// Whether a node may exit or fall silent now: a fault has hit its disk or cost it a daemon, or it is not a member.
-    pub fn may_stop(&self, node: Node) -> bool {
+    pub(crate) fn may_stop(&self, node: Node) -> bool {
         let state = self.nodes.get(node);
         state.disk_fault.is_some() || state.has_lost_daemon || !self.members.has(node)
     }
 
     /// Whether a fault has put a node out of action: the heal left it out, a disk fault keeps it from serving, or it
     /// was killed (and, under crash-recovery, not restarted).
-    pub fn is_out_of_action(&self, node: Node) -> bool {
+    pub(crate) fn is_out_of_action(&self, node: Node) -> bool {
         let state = self.nodes.get(node);
         // Only damaged files and transient disk errors excuse a node from serving.
         let has_disk_fault = state.is_excused();
@@ -135,12 +135,12 @@ impl Ledger {
 
     /// How many nodes may still deliver; `usize::MAX` if the number of nodes is unknown or can grow.
     #[inline]
-    pub fn remaining_receivers(&self) -> usize {
+    pub(crate) fn remaining_receivers(&self) -> usize {
         self.size.map_or(usize::MAX, |size| size.saturating_sub(self.nodes.gone()))
     }
 
     /// Whether it is certain that every node which may still deliver has delivered a message.
-    pub fn is_everywhere(&self, id: Id) -> bool {
+    pub(crate) fn is_everywhere(&self, id: Id) -> bool {
         let Some(size) = self.size else { return false };
         (0..size as u16).map(Node).all(|node| self.nodes.get(node).gone || self.nodes.has(node, id))
     }

@@ -28,7 +28,7 @@ const MISMATCH: u64 = 22;
 
 /// The time for which a client holds a lock.
 #[derive(Clone, Copy, Debug)]
-pub struct Hold {
+pub(crate) struct Hold {
     /// The client.
     pub client: u32,
     /// The node that granted the lock.
@@ -53,7 +53,7 @@ pub struct Hold {
 
 /// Two clients hold a lock at the same time.
 #[derive(Clone, Copy, Debug)]
-pub struct Clash {
+pub(crate) struct Clash {
     /// The first holder.
     pub first: Hold,
     /// The second holder.
@@ -62,7 +62,7 @@ pub struct Clash {
 
 /// A client has lost its lock within the lease.
 #[derive(Clone, Copy, Debug)]
-pub struct Loss {
+pub(crate) struct Loss {
     /// The holder.
     pub hold: Hold,
     /// The reply that shows the loss, and the node that sent it.
@@ -74,7 +74,7 @@ pub struct Loss {
 
 /// A token that breaks fencing.
 #[derive(Clone, Copy, Debug)]
-pub struct StaleToken {
+pub(crate) struct StaleToken {
     /// The line of the wrong reply.
     pub line: u64,
     /// The node that sent it.
@@ -89,7 +89,7 @@ pub struct StaleToken {
 
 /// How a token breaks fencing.
 #[derive(Clone, Copy, Debug)]
-pub enum Misuse {
+pub(crate) enum Misuse {
     /// The token was granted, and is not higher than one from before the request.
     NotHigher,
     /// The token was granted to two requests that overlapped.
@@ -100,7 +100,7 @@ pub enum Misuse {
 
 /// One lock.
 #[derive(Debug, Default)]
-pub struct LockHistory {
+pub(crate) struct LockHistory {
     /// Tokens that break fencing.
     pub unfenced: Vec<StaleToken>,
     /// The refusals of tokens within their leases.
@@ -134,7 +134,7 @@ struct PendingRequest {
 
 /// All locks of a history.
 #[derive(Debug, Default)]
-pub struct Locks {
+pub(crate) struct Locks {
     /// By key, as JSON.
     pub locks: BTreeMap<String, LockHistory>,
     /// Completed requests for a lock that another client held in the meantime.
@@ -148,7 +148,7 @@ pub struct Locks {
 
 impl Locks {
     /// Records a client's request for a lock, or its reply.
-    pub fn acquire(&mut self, request: &RecordedRequest, value: &Value) {
+    pub(crate) fn acquire(&mut self, request: &RecordedRequest, value: &Value) {
         let lock = lock_named_in(&mut self.locks, value);
         let RecordedRequest { at, client, node, .. } = *request;
         let line = at.index;
@@ -191,7 +191,7 @@ impl Locks {
     }
 
     /// Records a client's release of a lock, or its reply.
-    pub fn release(&mut self, request: &RecordedRequest, value: &Value) {
+    pub(crate) fn release(&mut self, request: &RecordedRequest, value: &Value) {
         let lock = lock_named_in(&mut self.locks, value);
         if request.kind == Kind::Invoke {
             // The release also counts for the retired clients with this token. If tokens repeat, there may be several.
@@ -209,7 +209,7 @@ impl Locks {
     }
 
     /// Records a client's renewal of its lease, or its reply.
-    pub fn renew(&mut self, request: &RecordedRequest, value: &Value) {
+    pub(crate) fn renew(&mut self, request: &RecordedRequest, value: &Value) {
         self.check_lease(request, value, &[NO_SUCH_KEY, MISMATCH]);
         let lock = lock_named_in(&mut self.locks, value);
         if lock.check_fencing(request, value) {
@@ -240,7 +240,7 @@ impl Locks {
 
     /// Records a client's `load` or `store` of the value that a lock guards, or its reply. Unlike with a renewal, only
     /// a mismatch counts as a refusal of the token.
-    pub fn access(&mut self, request: &RecordedRequest, value: &Value) {
+    pub(crate) fn access(&mut self, request: &RecordedRequest, value: &Value) {
         self.check_lease(request, value, &[MISMATCH]);
     }
 
@@ -274,7 +274,7 @@ impl Locks {
 
 impl LockHistory {
     /// Each reply that shows a lock lost within its lease.
-    pub fn losses(&self) -> Vec<Loss> {
+    pub(crate) fn losses(&self) -> Vec<Loss> {
         let mut losses = self.refusals_within_lease.clone();
         for Clash { first, second } in self.clashes() {
             let (_, lease_end_ns) = first.lease;
@@ -287,7 +287,7 @@ impl LockHistory {
     }
 
     /// Each grant to a client while another one held the lock.
-    pub fn clashes(&self) -> Vec<Clash> {
+    pub(crate) fn clashes(&self) -> Vec<Clash> {
         let mut clashes = Vec::new();
         let mut holds = Vec::<Hold>::new();
         // A grant that arrived after the end of its lease was never held.

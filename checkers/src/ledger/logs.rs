@@ -10,17 +10,17 @@
 //! A `line` is an index into the history. Each group has its own [`Logs`]. The sentences that explain an unknown result
 //! are in `doubts`.
 
-pub mod absence;
+pub(crate) mod absence;
 mod doubts;
 mod due;
-pub mod estimates;
-pub mod events;
-pub mod gaps;
-pub mod lost_lines;
-pub mod monitor;
-pub mod neighbours;
-pub mod queued;
-pub mod sends;
+pub(crate) mod estimates;
+pub(crate) mod events;
+pub(crate) mod gaps;
+pub(crate) mod lost_lines;
+pub(crate) mod monitor;
+pub(crate) mod neighbours;
+pub(crate) mod queued;
+pub(crate) mod sends;
 
 use std::collections::BTreeMap;
 
@@ -39,15 +39,15 @@ use super::messages::Id;
 use crate::logs::Summary;
 use crate::op::{Names, Node};
 
-pub const BROADCAST: &str = "broadcast";
-pub const DELIVER: &str = "deliver";
-pub const LEADER: &str = "leader";
+pub(crate) const BROADCAST: &str = "broadcast";
+pub(crate) const DELIVER: &str = "deliver";
+pub(crate) const LEADER: &str = "leader";
 /// The lines of two nodes that arrive within this time may have been written in either order, in ns.
-pub const POLLING_NS: u64 = 100_000_000;
+pub(crate) const POLLING_NS: u64 = 100_000_000;
 
 /// The logs of all nodes.
 #[derive(Default)]
-pub struct Logs {
+pub(crate) struct Logs {
     /// By key: the nodes that have a pattern for it.
     declared: BTreeMap<String, Vec<Node>>,
     /// Whether deliveries come from logs.
@@ -91,7 +91,7 @@ pub struct Logs {
 
 /// The log of one node.
 #[derive(Default)]
-pub struct NodeLog {
+pub(crate) struct NodeLog {
     /// The lines after which deliveries may be missing, because the program was killed.
     pub cuts: Vec<u64>,
     /// By the line of a cut: how many threads were busy. It has an entry for each cut at which the run killed the
@@ -109,7 +109,7 @@ pub struct NodeLog {
 
 impl Logs {
     /// Records which nodes have a pattern for each key.
-    pub fn declare(&mut self, nodes_by_key: &BTreeMap<String, Vec<String>>, names: &Names) {
+    pub(crate) fn declare(&mut self, nodes_by_key: &BTreeMap<String, Vec<String>>, names: &Names) {
         self.declared.clear();
         for (key, node_names) in nodes_by_key {
             let nodes = node_names.iter().filter_map(|name| names.find(name)).collect();
@@ -119,7 +119,7 @@ impl Logs {
     }
 
     /// Gives the patterns of the node `first` to a new member that has taken over its name.
-    pub fn inherit(&mut self, first: Node, successor: Node) {
+    pub(crate) fn inherit(&mut self, first: Node, successor: Node) {
         for nodes in self.declared.values_mut() {
             if nodes.contains(&first) {
                 nodes.push(successor);
@@ -128,43 +128,43 @@ impl Logs {
     }
 
     /// Whether any events of this history are parsed from logs.
-    pub fn are_declared(&self) -> bool {
+    pub(crate) fn are_declared(&self) -> bool {
         !self.declared.is_empty()
     }
 
     /// Whether any node has a pattern for this key.
-    pub fn declares(&self, key: &str) -> bool {
+    pub(crate) fn declares(&self, key: &str) -> bool {
         self.declared.contains_key(key)
     }
 
     /// Whether this node has a pattern for this key.
-    pub fn declares_at(&self, key: &str, node: Node) -> bool {
+    pub(crate) fn declares_at(&self, key: &str, node: Node) -> bool {
         self.declared.get(key).is_some_and(|nodes| nodes.contains(&node))
     }
 
-    pub fn get(&self, node: Node) -> Option<&NodeLog> {
+    pub(crate) fn get(&self, node: Node) -> Option<&NodeLog> {
         self.nodes.get(&node)
     }
 
-    pub fn get_mut(&mut self, node: Node) -> &mut NodeLog {
+    pub(crate) fn get_mut(&mut self, node: Node) -> &mut NodeLog {
         self.nodes.entry(node).or_default()
     }
 
     /// Keeps an event, if deliveries come from logs.
     #[inline]
-    pub fn record(&mut self, node: Node, at: Moment, kind: EventKind) {
+    pub(crate) fn record(&mut self, node: Node, at: Moment, kind: EventKind) {
         if self.has_deliveries && !self.is_closed {
             self.events.push(node, at, kind);
         }
     }
 
     /// Counts a message that is known from its deliveries alone.
-    pub fn count_delivery_only_message(&mut self) {
+    pub(crate) fn count_delivery_only_message(&mut self) {
         self.delivery_only_messages += 1;
     }
 
     /// Ends the recording of events. If a log has a cut, this prepares them for [`LostLines`].
-    pub fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         self.is_closed = true;
         if self.nodes.values().all(|log| log.cuts.is_empty()) {
             return;
@@ -183,7 +183,7 @@ impl Logs {
 
     /// Estimates when each of the first `messages` messages was sent. `None` for log files from outside a run: their
     /// lines have no arrival times.
-    pub fn send_times(&self, messages: usize) -> Option<SendTimes> {
+    pub(crate) fn send_times(&self, messages: usize) -> Option<SendTimes> {
         if self.summary.is_from_external_files() {
             return None;
         }
@@ -192,7 +192,7 @@ impl Logs {
 
     /// Copies the send times and the due and queued messages of the whole history to a group. `ids` maps the group's
     /// message ids to those of the whole history.
-    pub fn inherit_times(&mut self, full_history: &Logs, ids: &[Option<Id>]) {
+    pub(crate) fn inherit_times(&mut self, full_history: &Logs, ids: &[Option<Id>]) {
         self.times = full_history.times.as_ref().map(|times| times.of_messages(ids));
         self.messages_at_heal = full_history.messages_at_heal;
         self.queued = full_history.queued.of_messages(ids);
@@ -208,32 +208,32 @@ impl Logs {
     }
 
     /// Stops expecting `deliver` lines from a node.
-    pub fn unsubscribe(&mut self, node: Node) {
+    pub(crate) fn unsubscribe(&mut self, node: Node) {
         if let Some(nodes) = self.declared.get_mut(DELIVER) {
             nodes.retain(|other| *other != node);
         }
     }
 
     /// Whether a message was sent early enough to have arrived by the end.
-    pub fn is_due(&self, id: Id) -> bool {
+    pub(crate) fn is_due(&self, id: Id) -> bool {
         self.due.as_ref().is_none_or(|due| due.contains(id.at()))
     }
 
     /// Whether the logs show the order of each node's broadcasts and that of its deliveries: each kind stays in one
     /// stream, and no message id was used twice.
-    pub fn are_ordered(&self) -> bool {
+    pub(crate) fn are_ordered(&self) -> bool {
         let unordered = &self.summary.unordered;
         !unordered.contains(BROADCAST) && !unordered.contains(DELIVER) && self.summary.reused.is_none()
     }
 
     /// Whether the log of a node also shows how its broadcasts and its deliveries interleave.
-    pub fn has_one_stream(&self, node: Node) -> bool {
+    pub(crate) fn has_one_stream(&self, node: Node) -> bool {
         self.are_ordered() && !self.summary.separate_streams && self.declares_at(BROADCAST, node)
     }
 
     /// How many cuts that may have lost deliveries the node's log has before this line.
     #[inline]
-    pub fn cuts_before(&self, node: Node, line: u64) -> usize {
+    pub(crate) fn cuts_before(&self, node: Node, line: u64) -> usize {
         if !self.has_deliveries {
             return 0;
         }
@@ -242,22 +242,22 @@ impl Logs {
 
     /// Whether a cut may have lost deliveries of the node before this line.
     #[inline]
-    pub fn may_lack_deliveries_before(&self, node: Node, line: u64) -> bool {
+    pub(crate) fn may_lack_deliveries_before(&self, node: Node, line: u64) -> bool {
         self.cuts_before(node, line) > 0
     }
 
     /// Whether the cut at this line is a kill by the run, rather than a rotated file, for example.
-    pub fn is_kill(&self, node: Node, line: u64) -> bool {
+    pub(crate) fn is_kill(&self, node: Node, line: u64) -> bool {
         self.get(node).is_some_and(|log| log.busy_threads_at_kill.contains_key(&line))
     }
 
     /// Whether a node may have lost lines of any kind.
-    pub fn may_have_lost_lines(&self, node: Node) -> bool {
+    pub(crate) fn may_have_lost_lines(&self, node: Node) -> bool {
         self.get(node).is_some_and(|log| log.last_cut.is_some())
     }
 
     /// Whether a node logged a delivery after it may have lost lines.
-    pub fn delivers_after_lost_lines(&self, node: Node) -> bool {
+    pub(crate) fn delivers_after_lost_lines(&self, node: Node) -> bool {
         let Some((position, _)) = self.events.deliveries(node).next_back() else { return false };
         let last_delivery = &self.events.of_node(node)[position];
         self.may_lack_deliveries_before(node, last_delivery.at.index)
@@ -265,12 +265,12 @@ impl Logs {
 
     /// Whether deliveries of this node were left out before this line.
     #[inline]
-    pub fn is_ambiguous_before(&self, node: Node, line: u64) -> bool {
+    pub(crate) fn is_ambiguous_before(&self, node: Node, line: u64) -> bool {
         self.get(node).and_then(|log| log.ambiguous).is_some_and(|first| first < line)
     }
 
     /// Records a delivery, in its node's own order. Returns whether a gap precedes it.
-    pub fn record_delivery(&mut self, node: Node, line: u64, id: Id, sender: Node, is_repeat: bool) -> bool {
+    pub(crate) fn record_delivery(&mut self, node: Node, line: u64, id: Id, sender: Node, is_repeat: bool) -> bool {
         let segment = self.gaps.segment(node, line);
         let follows_gap = segment > 0;
 
@@ -292,7 +292,7 @@ impl Logs {
     }
 
     /// Whether any node's broadcasts begin a new order somewhere.
-    pub fn has_sequences(&self) -> bool {
+    pub(crate) fn has_sequences(&self) -> bool {
         self.nodes.values().any(|log| !log.sequences.is_empty())
     }
 }

@@ -18,7 +18,7 @@ const MAX_STALLS: usize = 1_000;
 
 /// The healthy majorities of a history.
 #[derive(Debug, Default)]
-pub struct Majorities {
+pub(crate) struct Majorities {
     /// The times in which a healthy majority did not serve.
     pub stalls: Vec<Stall>,
     /// How many majorities lasted for longer than the bound after their first request.
@@ -29,7 +29,7 @@ pub struct Majorities {
 
 /// A time without an answer that was longer than the bound.
 #[derive(Clone, Debug)]
-pub struct Stall {
+pub(crate) struct Stall {
     /// The nodes of the majority.
     pub nodes: Vec<Node>,
     /// The first request.
@@ -46,7 +46,7 @@ pub struct Stall {
 /// A healthy majority has more than half of the members of each role. Its nodes are ready, no fault acts on them or
 /// between them, and every other member is down, paused, or cut off from them in both directions.
 #[derive(Debug, Default)]
-pub struct Majority {
+pub(crate) struct Majority {
     nodes: Vec<Node>,
     /// The nodes of the majority that get client requests.
     serving: Vec<Node>,
@@ -88,7 +88,7 @@ impl Unserved {
 
 impl Majorities {
     /// Records which majority exists from this line on.
-    pub fn set(&mut self, majority: Majority, at: Moment, open: &OpenRequests, bound_ns: u64) {
+    pub(crate) fn set(&mut self, majority: Majority, at: Moment, open: &OpenRequests, bound_ns: u64) {
         let Majority { nodes, serving, partly_failed } = majority;
         let is_unchanged = match &self.current {
             Some(period) => period.nodes == nodes && period.partly_failed == partly_failed,
@@ -117,7 +117,7 @@ impl Majorities {
     }
 
     /// Records the invocation of a request, which begins a wait unless one is under way.
-    pub fn sent(&mut self, request: &OpenRequest) {
+    pub(crate) fn sent(&mut self, request: &OpenRequest) {
         if let Some(period) = self.current.as_mut().filter(|period| period.is_tested_by(request)) {
             period.first_request.get_or_insert(request.sent);
             period.waiting_since.get_or_insert(request.sent);
@@ -128,7 +128,7 @@ impl Majorities {
     }
 
     /// Records the completion of a request.
-    pub fn completed(&mut self, completion: &Completion, open: &OpenRequests, bound_ns: u64) {
+    pub(crate) fn completed(&mut self, completion: &Completion, open: &OpenRequests, bound_ns: u64) {
         let Completion { request, at, is_answer, .. } = completion;
         let Some(period) = self.current.as_mut().filter(|period| period.is_tested_by(request)) else { return };
         let overdue = Unserved::overdue(request, bound_ns);
@@ -200,7 +200,7 @@ impl Period {
 
 impl Ledger {
     /// The healthy majority among `count` nodes. None is judged during a membership change, or after the final heal.
-    pub fn healthy_majority(&self, count: usize) -> Majority {
+    pub(crate) fn healthy_majority(&self, count: usize) -> Majority {
         let all = (0..count as u16).map(Node);
         if self.service.healed.is_some() || all.clone().any(|node| self.members.is_changing(node)) {
             return Default::default();

@@ -21,12 +21,12 @@ const CLASS: &str = "membership";
 /// The names of the faults that change the members.
 const CHANGES: [&str; 3] = ["leave", "join", "replace"];
 /// Why an order is unknown if the judge forgot messages because it did not expect a new node.
-pub const UNANNOUNCED: &str =
+pub(crate) const UNANNOUNCED: &str =
     "a node joined, but the first line does not have `membership` among the `requested` faults";
 
 /// Who belongs to the system. Without a header, every node does.
 #[derive(Clone, Debug, Default)]
-pub struct Members {
+pub(crate) struct Members {
     /// The roles; a header without any has one for all nodes.
     pub roles: Vec<Role>,
     /// Whether the header lets us expect that nodes join.
@@ -45,7 +45,7 @@ pub struct Members {
 
 /// What the nodes of a role share.
 #[derive(Clone, Debug)]
-pub struct Role {
+pub(crate) struct Role {
     /// The role's name, if the system has roles.
     pub name: Option<String>,
     /// Whether the role's nodes get client requests.
@@ -76,7 +76,7 @@ enum State {
 
 /// What an op means for a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Transition {
+pub(crate) enum Transition {
     /// The process begins to leave while it runs, rather than as part of a `replace`.
     Leaves(Node),
     /// The process begins to join.
@@ -87,7 +87,7 @@ pub enum Transition {
 
 impl Members {
     /// The members at the beginning. The nodes of a history are those of its header, in their order.
-    pub fn new(header: &Header) -> Members {
+    pub(crate) fn new(header: &Header) -> Members {
         let mut roles = Vec::new();
         for role in &header.roles {
             roles.push(Role {
@@ -115,24 +115,24 @@ impl Members {
     }
 
     /// Whether a process is a member now.
-    pub fn has(&self, node: Node) -> bool {
+    pub(crate) fn has(&self, node: Node) -> bool {
         self.memberships.get(node.at()).is_none_or(|membership| membership.state == State::Member)
     }
 
     /// Whether a process was a member at the beginning.
-    pub fn is_initial_member(&self, node: Node) -> bool {
+    pub(crate) fn is_initial_member(&self, node: Node) -> bool {
         self.memberships.get(node.at()).is_none_or(|membership| membership.is_initial_member)
     }
 
     /// Whether a process has begun to leave or to join, and has not finished.
-    pub fn is_changing(&self, node: Node) -> bool {
+    pub(crate) fn is_changing(&self, node: Node) -> bool {
         self.memberships
             .get(node.at())
             .is_some_and(|membership| matches!(membership.state, State::Joining | State::Leaving))
     }
 
     /// Whether a process has been a member, and is none now.
-    pub fn has_left(&self, node: Node) -> bool {
+    pub(crate) fn has_left(&self, node: Node) -> bool {
         self.memberships
             .get(node.at())
             .is_some_and(|membership| matches!(membership.state, State::Leaving | State::Out))
@@ -140,39 +140,39 @@ impl Members {
 
     /// Whether the role of a process gets client requests.
     #[inline]
-    pub fn serves(&self, node: Node) -> bool {
+    pub(crate) fn serves(&self, node: Node) -> bool {
         self.memberships.get(node.at()).is_none_or(|membership| self.roles[membership.role].serves)
     }
 
     /// Whether no other node has its role.
-    pub fn is_alone(&self, node: Node) -> bool {
+    pub(crate) fn is_alone(&self, node: Node) -> bool {
         let role = self.memberships.get(node.at()).map(|membership| membership.role);
         self.memberships.iter().filter(|other| Some(other.role) == role).count() == 1
     }
 
     /// The index of a process's role in `roles`.
-    pub fn role(&self, node: Node) -> usize {
+    pub(crate) fn role(&self, node: Node) -> usize {
         self.memberships.get(node.at()).map_or(0, |membership| membership.role)
     }
 
     /// The first process with the same name. Other nodes know a process only by its name.
-    pub fn first(&self, node: Node) -> Node {
+    pub(crate) fn first(&self, node: Node) -> Node {
         self.memberships.get(node.at()).map_or(node, |membership| membership.first)
     }
 
     /// The processes that took over a name.
-    pub fn successors(&self) -> impl Iterator<Item = Node> + use<> {
+    pub(crate) fn successors(&self) -> impl Iterator<Item = Node> + use<> {
         (self.current.len()..self.memberships.len().min(MAX_NODES)).map(|at| Node(at as u16))
     }
 
     /// The names of all processes, if some name has been reused. [`Names::find`] gives the process that has it now.
     #[inline]
-    pub fn renamed(&self) -> Option<Arc<Names>> {
+    pub(crate) fn renamed(&self) -> Option<Arc<Names>> {
         self.names.clone()
     }
 
     /// The names of a history, and after them those of the processes that took one over.
-    pub fn with_successors<'a>(&self, names: &'a Names) -> Cow<'a, Names> {
+    pub(crate) fn with_successors<'a>(&self, names: &'a Names) -> Cow<'a, Names> {
         let mut all = Cow::Borrowed(names);
         for membership in &self.memberships[self.current.len()..] {
             all.to_mut().push(names.name(membership.first));
@@ -181,13 +181,13 @@ impl Members {
     }
 
     /// The process that has the name of a node of the header now.
-    pub fn current(&self, node: Node) -> Node {
+    pub(crate) fn current(&self, node: Node) -> Node {
         self.current.get(node.at()).copied().unwrap_or(node)
     }
 
     /// Redirects an op to the process that now has the name of its node. The parser only knows each name's first
     /// process.
-    pub fn translated<'a>(&self, op: &'a Op) -> Cow<'a, Op> {
+    pub(crate) fn translated<'a>(&self, op: &'a Op) -> Cow<'a, Op> {
         let mut op = Cow::Borrowed(op);
         if let Process::Node(node) = op.process {
             op.to_mut().process = Process::Node(self.current(node));
@@ -204,7 +204,7 @@ impl Members {
     }
 
     /// The changes that have not succeeded, in words.
-    pub fn unfinished(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn unfinished(&self) -> impl Iterator<Item = String> {
         let is_step_of_replace =
             |name: &String, f: &str| f != "replace" && self.unfinished.contains(&(name.clone(), "replace"));
         self.unfinished.iter().filter(move |(name, f)| !is_step_of_replace(name, f)).map(|(name, f)| match *f {
@@ -215,7 +215,7 @@ impl Members {
     }
 
     /// Records an op of the nemesis, if it changes the membership. `names` are those of all processes.
-    pub fn record_op(&mut self, kind: Kind, Other { f, value }: &Other, names: &Names) -> Option<Transition> {
+    pub(crate) fn record_op(&mut self, kind: Kind, Other { f, value }: &Other, names: &Names) -> Option<Transition> {
         let f = CHANGES.into_iter().find(|change| change == f)?;
         if value["class"] != CLASS || self.memberships.is_empty() {
             return None;

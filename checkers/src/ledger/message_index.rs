@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 /// The position of each known number.
 #[derive(Default)]
-pub struct MessageIndex {
+pub(super) struct MessageIndex {
     /// By first number.
     spans: BTreeMap<u64, Span>,
 }
@@ -22,14 +22,14 @@ struct Span {
 
 impl MessageIndex {
     /// The position of `number`, if known.
-    pub fn find(&self, number: u64) -> Option<u32> {
+    pub(super) fn find(&self, number: u64) -> Option<u32> {
         let (first, span) = self.spans.range(..=number).next_back()?;
         let nth = number - first;
         (nth < u64::from(span.length)).then(|| span.position + nth as u32)
     }
 
     /// Adds a new `number`. It extends the preceding span if both number and position continue it.
-    pub fn insert(&mut self, number: u64, position: u32) {
+    pub(super) fn insert(&mut self, number: u64, position: u32) {
         if let Some((first, span)) = self.spans.range_mut(..=number).next_back()
             && number - first == u64::from(span.length)
             && position == span.position + span.length

@@ -10,18 +10,18 @@ use crate::op::{Message, Node};
 
 /// Identifies a message. Ids count from 0, in the order in which the history first mentions the messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Id(pub u32);
+pub(crate) struct Id(pub u32);
 
 impl Id {
     /// The id as an index.
-    pub fn at(self) -> usize {
+    pub(crate) fn at(self) -> usize {
         self.0 as usize
     }
 }
 
 /// Events of a message, one bit each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MessageFlag {
+pub(crate) enum MessageFlag {
     /// A client requested the broadcast.
     Invoked = 1,
     /// The sender reported the broadcast.
@@ -45,7 +45,7 @@ const BLOCK_BITS: u32 = 6;
 
 /// One message: 16 bytes.
 #[derive(Clone, Copy, Debug)]
-pub struct MessageState {
+pub(crate) struct MessageState {
     /// The message's number in the history.
     pub number: Message,
     /// How many messages its sender is known to have sent before this one.
@@ -60,17 +60,17 @@ pub struct MessageState {
 
 impl MessageState {
     /// Whether this event happened.
-    pub fn is(&self, flag: MessageFlag) -> bool {
+    pub(crate) fn is(&self, flag: MessageFlag) -> bool {
         self.flags & flag as u8 != 0
     }
 
     /// Whether a crash of the sender is no excuse for losing the message.
-    pub fn outlasts_crash(&self) -> bool {
+    pub(crate) fn outlasts_crash(&self) -> bool {
         self.is(MessageFlag::Acknowledged) || self.is(MessageFlag::Resent)
     }
 
     /// Records an event. Returns whether it is new.
-    pub fn mark(&mut self, flag: MessageFlag) -> bool {
+    pub(crate) fn mark(&mut self, flag: MessageFlag) -> bool {
         let is_new = !self.is(flag);
         self.flags |= flag as u8;
         is_new
@@ -78,7 +78,7 @@ impl MessageState {
 }
 
 /// All messages that were requested or broadcast so far.
-pub struct Messages {
+pub(crate) struct Messages {
     /// Indexed by id.
     entries: Vec<MessageState>,
     /// The complete map from numbers to ids.
@@ -90,18 +90,18 @@ pub struct Messages {
 
 impl Messages {
     /// Creates an empty table.
-    pub fn new() -> Messages {
+    pub(crate) fn new() -> Messages {
         Messages { entries: Vec::new(), ids_by_number: MessageIndex::default(), cached_offsets: vec![0; CACHE_SLOTS] }
     }
 
     /// The number of messages.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.entries.len()
     }
 
     /// The id of the message with this number, if it was requested or broadcast.
     #[inline]
-    pub fn find(&mut self, number: Message) -> Option<Id> {
+    pub(crate) fn find(&mut self, number: Message) -> Option<Id> {
         let guess = number.wrapping_sub(self.cached_offsets[cache_slot(number)]);
         if self.entries.get(guess as usize).is_some_and(|entry| entry.number == number) {
             return Some(Id(guess as u32));
@@ -118,12 +118,12 @@ impl Messages {
     }
 
     /// Like [`find`](Self::find), without its cache.
-    pub fn lookup(&self, number: Message) -> Option<Id> {
+    pub(crate) fn lookup(&self, number: Message) -> Option<Id> {
         self.ids_by_number.find(number).map(Id)
     }
 
     /// The id of the message with this number. If the message is new, it is added with this sender.
-    pub fn find_or_insert(&mut self, number: Message, sender: Node) -> Id {
+    pub(crate) fn find_or_insert(&mut self, number: Message, sender: Node) -> Id {
         if let Some(id) = self.find(number) {
             return id;
         }
@@ -136,17 +136,17 @@ impl Messages {
     }
 
     /// The state of a message.
-    pub fn get(&self, id: Id) -> &MessageState {
+    pub(crate) fn get(&self, id: Id) -> &MessageState {
         &self.entries[id.at()]
     }
 
     /// The state of a message, mutable.
-    pub fn get_mut(&mut self, id: Id) -> &mut MessageState {
+    pub(crate) fn get_mut(&mut self, id: Id) -> &mut MessageState {
         &mut self.entries[id.at()]
     }
 
     /// All messages in the order of the file.
-    pub fn iter(&self) -> impl Iterator<Item = (Id, &MessageState)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Id, &MessageState)> {
         self.entries.iter().enumerate().map(|(at, entry)| (Id(at as u32), entry))
     }
 }

@@ -17,14 +17,14 @@ use crate::faults::{DiskExcuse, RecoveryStep};
 use crate::op::Node;
 
 /// How many nodes can be judged. One bit per node and message must fit into memory, whatever the file says.
-pub const MAX_NODES: usize = 1024;
+pub(crate) const MAX_NODES: usize = 1024;
 
 /// The [`NodeState::first_owed_id`] of a node that need not deliver any message.
-pub const OWES_NOTHING: Option<usize> = Some(usize::MAX);
+pub(crate) const OWES_NOTHING: Option<usize> = Some(usize::MAX);
 
 /// Why an incarnation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ExitCause {
+pub(crate) enum ExitCause {
     /// A fault killed the node, or gave it a reason to stop.
     Kill,
     /// The node exited although no fault made it.
@@ -33,7 +33,7 @@ pub enum ExitCause {
 
 /// A restart with another program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum VersionChange {
+pub(crate) enum VersionChange {
     /// To the new version.
     Upgrade,
     /// Back to the old one.
@@ -42,7 +42,7 @@ pub enum VersionChange {
 
 impl VersionChange {
     /// The change that an op of the nemesis is about, if any.
-    pub fn of(f: &str, value: &Value) -> Option<VersionChange> {
+    pub(crate) fn of(f: &str, value: &Value) -> Option<VersionChange> {
         if value["class"] != "version" {
             return None;
         }
@@ -54,7 +54,7 @@ impl VersionChange {
     }
 
     /// The `f` of the nemesis op.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             VersionChange::Upgrade => "upgrade",
             VersionChange::Downgrade => "downgrade",
@@ -64,7 +64,7 @@ impl VersionChange {
 
 /// A fault of a node's disk.
 #[derive(Clone, Debug)]
-pub struct DiskFault {
+pub(crate) struct DiskFault {
     /// The line of the history that reports the fault.
     pub at: Moment,
     /// The fault in words: `disk-full #3`.
@@ -73,7 +73,7 @@ pub struct DiskFault {
 
 /// How far a node has recovered since it last failed without an excuse (a violation of the property `survives`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum CrashRecovery {
+pub(crate) enum CrashRecovery {
     #[default]
     NotRestarted,
     Restarted,
@@ -82,7 +82,7 @@ pub enum CrashRecovery {
 }
 
 impl CrashRecovery {
-    pub fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         if *self == Self::NotRestarted {
             *self = Self::Restarted;
         }
@@ -91,7 +91,7 @@ impl CrashRecovery {
 
 /// One node.
 #[derive(Default)]
-pub struct NodeState {
+pub(crate) struct NodeState {
     /// Messages that the judged incarnation has delivered.
     delivered: Bits,
     /// Messages that earlier incarnations delivered.
@@ -166,12 +166,12 @@ pub struct NodeState {
 
 impl NodeState {
     /// Whether a disk fault allows the node to refuse to start or to serve.
-    pub fn is_excused(&self) -> bool {
+    pub(crate) fn is_excused(&self) -> bool {
         self.is_damaged || !self.transient_faults.is_empty()
     }
 
     /// Records a step of the node's recovery from disk faults. After the last step, they excuse nothing.
-    pub fn recover(&mut self, step: RecoveryStep) {
+    pub(crate) fn recover(&mut self, step: RecoveryStep) {
         let has_recovered = self.disk_excuse.advance(step);
         // A node that has given up keeps the fault on record, because the checkers have yet to judge that exit.
         if has_recovered && self.gave_up.is_none() {
@@ -182,25 +182,25 @@ impl NodeState {
     }
 
     /// Records the error of a request, unless the node is down: such an error comes from the harness, not the node.
-    pub fn record_error(&mut self, error: &str) {
+    pub(crate) fn record_error(&mut self, error: &str) {
         if self.down.is_none() {
             self.error = Some(error.to_owned());
         }
     }
 
     /// Whether any incarnation of the node delivered a message that was broadcast.
-    pub fn has_delivered(&self) -> bool {
+    pub(crate) fn has_delivered(&self) -> bool {
         !self.delivered.is_empty() || !self.delivered_earlier.is_empty()
     }
 
     /// Whether any incarnation of the node delivered this message.
-    pub fn has_ever_delivered(&self, id: Id) -> bool {
+    pub(crate) fn has_ever_delivered(&self, id: Id) -> bool {
         self.delivered.contains(id.at()) || self.delivered_earlier.contains(id.at())
     }
 
     /// A bit mask of the messages that the node need not deliver, because they precede its join. Bit `i` stands for the
     /// id `64 * word + i`.
-    pub fn not_owed_mask(&self, word: usize) -> u64 {
+    pub(crate) fn not_owed_mask(&self, word: usize) -> u64 {
         let first_owed = self.first_owed_id.unwrap_or(0);
         match first_owed.saturating_sub(64 * word) {
             count @ ..64 => (1 << count) - 1,
@@ -209,14 +209,14 @@ impl NodeState {
     }
 
     /// A bit mask of the messages that the node ever delivered. Bit `i` stands for the id `64 * word + i`.
-    pub fn word(&self, word: usize) -> u64 {
+    pub(crate) fn word(&self, word: usize) -> u64 {
         self.delivered.word(word) | self.delivered_earlier.word(word)
     }
 }
 
 /// All nodes seen so far, by their number.
 #[derive(Default)]
-pub struct Nodes {
+pub(crate) struct Nodes {
     states: Vec<NodeState>,
     /// How many states have `gone` set.
     gone: usize,
@@ -226,12 +226,12 @@ pub struct Nodes {
 
 impl Nodes {
     /// The state of a node; empty for a new one.
-    pub fn get(&self, node: Node) -> &NodeState {
+    pub(crate) fn get(&self, node: Node) -> &NodeState {
         self.states.get(node.at()).unwrap_or(&self.blank)
     }
 
     /// The state of a node, mutable.
-    pub fn get_mut(&mut self, node: Node) -> &mut NodeState {
+    pub(crate) fn get_mut(&mut self, node: Node) -> &mut NodeState {
         assert!(node.at() < MAX_NODES, "the judge lets no more nodes in");
         if node.at() >= self.states.len() {
             self.states.resize_with(node.at() + 1, NodeState::default);
@@ -240,24 +240,24 @@ impl Nodes {
     }
 
     /// All nodes seen so far.
-    pub fn iter(&self) -> impl Iterator<Item = (Node, &NodeState)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Node, &NodeState)> {
         self.states.iter().enumerate().map(|(at, state)| (Node(at as u16), state))
     }
 
     /// Records the end of the fault with this id.
-    pub fn end_fault(&mut self, id: u64) {
+    pub(crate) fn end_fault(&mut self, id: u64) {
         for state in &mut self.states {
             state.recover(RecoveryStep::FaultEnded(id));
         }
     }
 
     /// How many nodes are gone.
-    pub fn gone(&self) -> usize {
+    pub(crate) fn gone(&self) -> usize {
         self.gone
     }
 
     /// Marks a node as gone: no more deliveries are expected from it.
-    pub fn leave(&mut self, node: Node) {
+    pub(crate) fn leave(&mut self, node: Node) {
         let state = self.get_mut(node);
         if !state.gone {
             state.gone = true;
@@ -267,18 +267,18 @@ impl Nodes {
 
     /// Records a delivery. Returns whether it is the first one of this message in this incarnation.
     #[inline]
-    pub fn deliver(&mut self, node: Node, id: Id) -> bool {
+    pub(crate) fn deliver(&mut self, node: Node, id: Id) -> bool {
         self.get_mut(node).delivered.insert(id.at())
     }
 
     /// Whether the judged incarnation of this node has delivered a message.
     #[inline]
-    pub fn has(&self, node: Node, id: Id) -> bool {
+    pub(crate) fn has(&self, node: Node, id: Id) -> bool {
         self.get(node).delivered.contains(id.at())
     }
 
     /// Makes the node's next incarnation the judged one, which has delivered nothing yet.
-    pub fn begin_judged_incarnation(&mut self, node: Node) {
+    pub(crate) fn begin_judged_incarnation(&mut self, node: Node) {
         let state = self.get_mut(node);
         state.is_later_incarnation = true;
         state.delivered_earlier.absorb(&mut state.delivered);

@@ -11,7 +11,7 @@ use super::requests::{Counting, Number, RecordedRequest};
 use crate::op::Kind;
 
 /// A type of request.
-pub struct RequestType {
+pub(crate) struct RequestType {
     /// The `f` of the request's ops.
     pub f: &'static str,
     /// The keys that the request's value must have, besides a node.
@@ -27,7 +27,7 @@ type Record = fn(&mut Ledger, &RecordedRequest, &Value);
 /// Which keys an op's value must have to be a request of this type. The name alone is not enough: in a foreign history
 /// without a header, it may mean anything.
 #[derive(Clone, Copy)]
-pub enum Needs {
+pub(crate) enum Needs {
     /// The value needs no key.
     Nothing,
     /// The value needs one of these keys. Without one, a history with a header is wrong.
@@ -79,13 +79,13 @@ const REQUEST_TYPES: &[RequestType] = &[
 ];
 
 /// The type of request with this `f`.
-pub fn find(f: &str) -> Option<&'static RequestType> {
+pub(crate) fn find(f: &str) -> Option<&'static RequestType> {
     REQUEST_TYPES.iter().find(|request_type| request_type.f == f)
 }
 
 impl RequestType {
     /// Whether an op that has this `f` and this value is a request of this type.
-    pub fn fits(&self, value: &Value) -> bool {
+    pub(crate) fn fits(&self, value: &Value) -> bool {
         match self.needs {
             Needs::Nothing | Needs::OneOf(_) => true,
             Needs::OneOfOrCustom(keys) => keys.iter().any(|key| value.get(key).is_some()),

@@ -19,7 +19,7 @@ const KEPT: usize = 10_000;
 
 /// The outages so far.
 #[derive(Debug, Default)]
-pub struct Outages {
+pub(crate) struct Outages {
     /// The time since the first request after the last answer.
     current: Option<OutageSpan>,
     /// How many requests of the current outage are open.
@@ -40,7 +40,7 @@ struct OutageSpan {
 
 impl Outages {
     /// Records an invocation. `lacks_node` says whether some node is down or starting.
-    pub fn sent(&mut self, request: &OpenRequest, lacks_node: impl FnOnce() -> bool) {
+    pub(crate) fn sent(&mut self, request: &OpenRequest, lacks_node: impl FnOnce() -> bool) {
         if !request.is_watch && !self.is_over {
             let from = request.sent;
             self.current.get_or_insert_with(|| OutageSpan { from, until_ns: from.time, lacks_node: lacks_node() });
@@ -49,7 +49,7 @@ impl Outages {
     }
 
     /// Records a completion. A failure extends the current outage, and an answer ends it.
-    pub fn completed(&mut self, Completion { request, at, is_answer, .. }: &Completion, healed: Option<Moment>) {
+    pub(crate) fn completed(&mut self, Completion { request, at, is_answer, .. }: &Completion, healed: Option<Moment>) {
         let Some(span) = self.current.as_mut().filter(|_| !request.is_watch) else { return };
         let is_in_outage = request.sent.index >= span.from.index;
         self.open_requests = self.open_requests.saturating_sub(u64::from(is_in_outage));
@@ -71,7 +71,7 @@ impl Outages {
     }
 
     /// The longest outage of each fault, and the longest without one; the longest first.
-    pub fn attributed(&self, faults: &[RecordedFault], names: &Names) -> Vec<Outage> {
+    pub(crate) fn attributed(&self, faults: &[RecordedFault], names: &Names) -> Vec<Outage> {
         let unended = self.current.iter().filter(|span| span.length_ns() >= SHORTEST_NS).map(|span| (span, false));
         let mut spans: Vec<(&OutageSpan, bool)> = self.past.iter().map(|span| (span, true)).chain(unended).collect();
         spans.sort_by_key(|(span, _)| std::cmp::Reverse(span.length_ns()));

@@ -14,7 +14,7 @@ const ERRORS_MAX: usize = 3;
 
 /// All keys, locks and logs of a system.
 #[derive(Debug, Default)]
-pub struct Parts {
+pub(crate) struct Parts {
     /// Whether there were more than [`PARTS_MAX`].
     pub has_dropped: bool,
     /// The state of each key, lock and log.
@@ -27,7 +27,7 @@ pub struct Parts {
 
 /// The state of one key, lock or log.
 #[derive(Debug, Default)]
-pub struct DataItemState {
+pub(crate) struct DataItemState {
     /// The outcomes of reads and of writes, indexed by [`Access`].
     accesses: [AccessOutcomes; 2],
     /// For a lock: when the last lease ends that may have been granted, ns.
@@ -36,7 +36,7 @@ pub struct DataItemState {
 
 /// The outcomes of the reads, or of the writes, of one key, lock or log.
 #[derive(Debug, Default)]
-pub struct AccessOutcomes {
+pub(crate) struct AccessOutcomes {
     /// The last success of a request from before the heal.
     pub last_success: Option<Moment>,
     /// Whether a request from after the heal has succeeded.
@@ -49,7 +49,7 @@ pub struct AccessOutcomes {
 
 /// The failed requests after the heal.
 #[derive(Debug)]
-pub struct Failures {
+pub(crate) struct Failures {
     /// From when on the system had to serve these requests, ns.
     pub owed_ns: u64,
     /// When the first failed request was sent, ns.
@@ -67,7 +67,7 @@ pub struct Failures {
 
 impl Parts {
     /// Records the completion of a request.
-    pub fn completed(&mut self, completion: &Completion, healed: Option<Moment>) {
+    pub(crate) fn completed(&mut self, completion: &Completion, healed: Option<Moment>) {
         let Completion { request, at, kind, .. } = completion;
         // From here on, `healed` is only set if the request was sent after the heal.
         let healed = healed.filter(|healed| request.sent.index > healed.index);
@@ -115,12 +115,12 @@ impl Parts {
 
 impl DataItemState {
     /// The outcomes of the reads, or of the writes.
-    pub fn of(&self, access: Access) -> &AccessOutcomes {
+    pub(crate) fn of(&self, access: Access) -> &AccessOutcomes {
         &self.accesses[access as usize]
     }
 
     /// The last success before the heal, preferably of this kind of access.
-    pub fn last_success(&self, access: Access) -> Option<Moment> {
+    pub(crate) fn last_success(&self, access: Access) -> Option<Moment> {
         self.of(access).last_success.or_else(|| self.accesses.iter().find_map(|outcomes| outcomes.last_success))
     }
 }

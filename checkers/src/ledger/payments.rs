@@ -16,7 +16,7 @@ const MAX_LINES: usize = 8;
 
 /// A purchase: a card, and an amount in pence.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Purchase {
+pub(crate) struct Purchase {
     /// The card.
     pub card: String,
     /// The amount, pence.
@@ -25,7 +25,7 @@ pub struct Purchase {
 
 /// The requests and charges of one purchase.
 #[derive(Clone, Debug, Default)]
-pub struct Account {
+pub(crate) struct Account {
     /// How many requests there were for this purchase.
     pub asked: u64,
     /// Requests that were acknowledged.
@@ -46,7 +46,7 @@ pub struct Account {
 
 /// A line about a purchase.
 #[derive(Clone, Debug)]
-pub struct PurchaseLine {
+pub(crate) struct PurchaseLine {
     /// The line of the history.
     pub at: Moment,
     /// The client or node that the line is from.
@@ -57,7 +57,7 @@ pub struct PurchaseLine {
 
 /// The author of a line about a purchase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Author {
+pub(crate) enum Author {
     /// A client, and the node that it talks to.
     Client(u32, Node),
     /// A node.
@@ -66,7 +66,7 @@ pub enum Author {
 
 /// The content of a line about a purchase.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LineKind {
+pub(crate) enum LineKind {
     /// A request for this charge.
     Asked(u64),
     /// The charge was acknowledged.
@@ -81,7 +81,7 @@ pub enum LineKind {
 
 /// A read of the service's list of charges.
 #[derive(Clone, Copy, Debug)]
-pub struct Reading {
+pub(crate) struct Reading {
     /// The line of the reply.
     pub at: Moment,
     /// The client that read it.
@@ -92,7 +92,7 @@ pub struct Reading {
 
 /// All payments of a history.
 #[derive(Debug, Default)]
-pub struct PaymentLedger {
+pub(crate) struct PaymentLedger {
     /// By purchase.
     pub accounts: BTreeMap<Purchase, Account>,
     /// The last read of the list of charges.
@@ -107,7 +107,7 @@ pub struct PaymentLedger {
 
 impl Account {
     /// How many charges are allowed: one for each request that has not definitely failed.
-    pub fn allowed(&self) -> u64 {
+    pub(crate) fn allowed(&self) -> u64 {
         self.asked.saturating_sub(self.failed)
     }
 
@@ -120,7 +120,7 @@ impl Account {
 
 impl PaymentLedger {
     /// Records a client's request for a charge, or its reply, with the current state of faults.
-    pub fn request(&mut self, kind: Kind, at: Moment, who: Author, value: &Value, fault_state: FaultState) {
+    pub(crate) fn request(&mut self, kind: Kind, at: Moment, who: Author, value: &Value, fault_state: FaultState) {
         let Some((purchase, number)) = purchase(value).zip(value.get("charge").and_then(Value::as_u64)) else { return };
         if kind == Kind::Ok && (self.reading.is_some() || !self.open_reads.is_empty()) {
             self.late_acknowledgements.push((purchase.clone(), at.index));
@@ -152,7 +152,7 @@ impl PaymentLedger {
     }
 
     /// Records a server's report of a charge. A repeated report after a restart is not a second charge.
-    pub fn charged(&mut self, at: Moment, server: Node, value: &Value) {
+    pub(crate) fn charged(&mut self, at: Moment, server: Node, value: &Value) {
         let Some(purchase) = purchase(value) else { return };
         let position = value.get("pos").and_then(Value::as_u64).unwrap_or_default();
         let key = value.get("key").and_then(Value::as_str).map(str::to_owned);
@@ -165,17 +165,17 @@ impl PaymentLedger {
     }
 
     /// Records a client's request for the list of charges.
-    pub fn request_charges(&mut self, at: Moment, client: u32) {
+    pub(crate) fn request_charges(&mut self, at: Moment, client: u32) {
         self.open_reads.insert(client, at.index);
     }
 
     /// Records a part of the list of charges, after which more will follow.
-    pub fn read_part(&mut self, client: u32, records: &[Value]) {
+    pub(crate) fn read_part(&mut self, client: u32, records: &[Value]) {
         self.parts.entry(client).or_default().extend(records.iter().filter_map(purchase));
     }
 
     /// Records the reply with the list of charges. Only the last read counts.
-    pub fn read(&mut self, reading: Reading, records: &[Value]) {
+    pub(crate) fn read(&mut self, reading: Reading, records: &[Value]) {
         for account in self.accounts.values_mut() {
             account.charged = 0;
             account.late = 0;

@@ -20,7 +20,7 @@ const MAX_EXACT_INTEGER: f64 = (1_u64 << 53) as f64;
 
 /// The content of a node, as a client read it.
 #[derive(Clone, Debug)]
-pub struct Read {
+pub(crate) struct Read {
     /// The reply.
     pub answer: RecordedReply,
     /// The line of the request.
@@ -35,7 +35,7 @@ pub struct Read {
 
 /// What was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ReadValue {
+pub(crate) enum ReadValue {
     /// A list of elements.
     Elements(Vec<Id>),
     /// An integer.
@@ -46,7 +46,7 @@ pub enum ReadValue {
 
 impl ReadValue {
     /// The elements as a set; empty for anything else.
-    pub fn elements(&self) -> Bits {
+    pub(crate) fn elements(&self) -> Bits {
         let mut elements = Bits::default();
         if let Self::Elements(list) = self {
             for id in list {
@@ -59,7 +59,7 @@ impl ReadValue {
 
 /// All reads of a history.
 #[derive(Default)]
-pub struct Reads {
+pub(crate) struct Reads {
     /// The last read of each node.
     pub last: BTreeMap<Node, Read>,
     /// The elements that clients added and read.
@@ -72,7 +72,7 @@ pub struct Reads {
 
 impl Reads {
     /// Records the heal. Earlier reads do not show the final content.
-    pub fn healed(&mut self, at: u64) {
+    pub(crate) fn healed(&mut self, at: u64) {
         if self.healed.is_none() {
             self.healed = Some(at);
             self.last.clear();
@@ -80,18 +80,18 @@ impl Reads {
     }
 
     /// Whether a read requested in this line shows the final content.
-    pub fn is_final(&self, asked: u64) -> bool {
+    pub(crate) fn is_final(&self, asked: u64) -> bool {
         self.healed.is_none_or(|healed| asked > healed)
     }
 
     /// Records a part of a node's content, after which more will follow.
-    pub fn read_part(&mut self, client: u32, list: &[Value]) {
+    pub(crate) fn read_part(&mut self, client: u32, list: &[Value]) {
         let read = list.iter().filter_map(|value| self.elements.read(value));
         self.parts.entry(client).or_default().extend(read);
     }
 
     /// Records a client's read, or its reply.
-    pub fn record(&mut self, request: &RecordedRequest, value: &Value) {
+    pub(crate) fn record(&mut self, request: &RecordedRequest, value: &Value) {
         let earlier_parts = self.parts.remove(&request.client);
         let asked = request.asked.index;
         match request.kind {
@@ -133,7 +133,7 @@ impl Reads {
 }
 
 /// The value as an integer, even if it is written like `3.0`.
-pub fn as_integer(value: &Value) -> Option<i64> {
+pub(crate) fn as_integer(value: &Value) -> Option<i64> {
     let as_float = || value.as_f64().filter(|number| number.fract() == 0.0 && number.abs() < MAX_EXACT_INTEGER);
     value.as_i64().or_else(|| as_float().map(|number| number as i64))
 }

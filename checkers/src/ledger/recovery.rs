@@ -16,7 +16,7 @@ const MAX_DURATIONS: usize = 10_000;
 
 /// Faults that wait for recovery, and the recovery times of all others.
 #[derive(Debug, Default)]
-pub struct Recovery {
+pub(crate) struct Recovery {
     /// Waiting faults: name, and end in ns.
     waiting: Vec<(String, u64)>,
     /// The latest requests that were sent while a fault was waiting.
@@ -38,18 +38,18 @@ struct TrackedRequest {
 
 impl Recovery {
     /// Records the end of a fault.
-    pub fn fault_ended(&mut self, fault: &str, now_ns: u64) {
+    pub(crate) fn fault_ended(&mut self, fault: &str, now_ns: u64) {
         self.waiting.push((fault.to_owned(), now_ns));
     }
 
     /// Whether no fault waits for recovery.
     #[inline]
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.waiting.is_empty()
     }
 
     /// Records a client's request. `message` identifies it: a broadcast's message, a charge's number, or else its line.
-    pub fn asked(&mut self, message: Message, now_ns: u64) {
+    pub(crate) fn asked(&mut self, message: Message, now_ns: u64) {
         if self.is_idle() {
             return;
         }
@@ -60,7 +60,7 @@ impl Recovery {
     }
 
     /// Records a delivery of this message; `up` lists the running nodes.
-    pub fn delivered(&mut self, message: Message, node: Node, now_ns: u64, mut up: impl Iterator<Item = Node>) {
+    pub(crate) fn delivered(&mut self, message: Message, node: Node, now_ns: u64, mut up: impl Iterator<Item = Node>) {
         let Some(tracked) = self.tracked.iter_mut().find(|tracked| tracked.message == message) else { return };
         if !tracked.delivered.contains(&node) {
             tracked.delivered.push(node);
@@ -72,7 +72,7 @@ impl Recovery {
     }
 
     /// Records the acknowledgement of the request with this number.
-    pub fn acknowledged(&mut self, message: Message, now_ns: u64) {
+    pub(crate) fn acknowledged(&mut self, message: Message, now_ns: u64) {
         if let Some(asked) = self.tracked.iter().find(|tracked| tracked.message == message).map(|tracked| tracked.asked)
         {
             self.record_completion(asked, now_ns);
@@ -97,7 +97,7 @@ impl Recovery {
     }
 
     /// By fault: how many recovered, and how long that took.
-    pub fn into_recoveries(self) -> BTreeMap<String, Recoveries> {
+    pub(crate) fn into_recoveries(self) -> BTreeMap<String, Recoveries> {
         let mut all: BTreeMap<String, Recoveries> = BTreeMap::new();
         for (fault, mut durations_ns) in self.durations_ns {
             durations_ns.sort_unstable();

@@ -8,7 +8,7 @@ use super::reply::Reply;
 use crate::op::Node;
 
 #[derive(Debug, Default)]
-pub struct Refusals {
+pub(crate) struct Refusals {
     /// By kind of request, as in [`Reply::kind`]: its first error, in quotes.
     errors: BTreeMap<usize, String>,
     /// The nodes that gave no answer to a request of each kind.
@@ -19,7 +19,7 @@ pub struct Refusals {
 
 impl Refusals {
     /// Records the end of a request to this node.
-    pub fn record(&mut self, reply: Reply, node: Node, error: Option<&str>) {
+    pub(crate) fn record(&mut self, reply: Reply, node: Node, error: Option<&str>) {
         if reply.is_success && reply.is_write {
             self.writing_nodes.insert(node.at());
         }
@@ -37,12 +37,12 @@ impl Refusals {
     }
 
     /// The first error of a request of this kind.
-    pub fn error(&self, kind: usize) -> Option<&str> {
+    pub(crate) fn error(&self, kind: usize) -> Option<&str> {
         self.errors.get(&kind).map(String::as_str)
     }
 
     /// Whether only nodes that accepted no write at all have refused this kind, as followers do.
-    pub fn are_only_at_non_writers(&self, kind: usize) -> bool {
+    pub(crate) fn are_only_at_non_writers(&self, kind: usize) -> bool {
         self.refusing_nodes
             .get(&kind)
             .is_some_and(|nodes| !nodes.iter().any(|node| self.writing_nodes.contains(node.at())))

@@ -17,7 +17,7 @@ const FIRST_INTERNED: u64 = 1 << 60;
 
 /// An access to a register. In a read without a reply the value means nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Access {
+pub(crate) enum Access {
     /// Read this value.
     Read(u64),
     /// Write this value.
@@ -37,7 +37,7 @@ pub enum Access {
 impl Access {
     /// The access of a client's op; `field` has the fields of its value. `None` if one is missing, or if `f` is no
     /// access.
-    pub fn of(f: &str, mut field: impl FnMut(&'static str) -> Option<u64>) -> Option<Self> {
+    pub(crate) fn of(f: &str, mut field: impl FnMut(&'static str) -> Option<u64>) -> Option<Self> {
         Some(match f {
             "read" => Self::Read(field("value").unwrap_or(NULL)),
             "write" => Self::Write(field("value")?),
@@ -51,7 +51,7 @@ impl Access {
 
 /// An operation on a register.
 #[derive(Clone, Copy, Debug)]
-pub struct RegisterRequest {
+pub(crate) struct RegisterRequest {
     /// The access, with its result.
     pub access: Access,
     /// The position of the operation's call among the calls and returns of the register.
@@ -70,7 +70,7 @@ pub struct RegisterRequest {
 
 /// All operations on one register.
 #[derive(Debug, Default)]
-pub struct RegisterHistory {
+pub(crate) struct RegisterHistory {
     /// The register's key.
     pub key: u64,
     /// The operations, in the order of their calls.
@@ -81,7 +81,7 @@ pub struct RegisterHistory {
 
 /// All registers.
 #[derive(Debug, Default)]
-pub struct RegisterLedger {
+pub(crate) struct RegisterLedger {
     /// The registers, in the order of first mention.
     pub all: Vec<RegisterHistory>,
     /// Whether a refused compare-and-set reveals something about the register's value.
@@ -99,13 +99,13 @@ pub struct RegisterLedger {
 
 impl RegisterLedger {
     /// Reads the settings from the header.
-    pub fn begin(&mut self, header: Option<&Header>) {
+    pub(crate) fn begin(&mut self, header: Option<&Header>) {
         self.refusals = header.map(|header| header.refusals).unwrap_or_default();
         self.initially = header.and_then(|header| header.initially.as_ref()).map(|value| self.number(value));
     }
 
     /// The number of a value in the file. A value that is not a small number gets the next free number.
-    pub fn number(&mut self, value: &Value) -> u64 {
+    pub(crate) fn number(&mut self, value: &Value) -> u64 {
         match value {
             Value::Null => return NULL,
             Value::Number(number) if number.as_u64().is_some_and(|number| number < FIRST_INTERNED) => {
@@ -122,7 +122,7 @@ impl RegisterLedger {
     }
 
     /// How many compare-and-sets there were, if none of them got a reply; otherwise 0.
-    pub fn unanswered_cas(&self) -> usize {
+    pub(crate) fn unanswered_cas(&self) -> usize {
         let requests = || self.all.iter().flat_map(|register| &register.requests);
         let is_reply = |request: &RegisterRequest| match request.access {
             Access::Cas(..) => request.end != NEVER,
@@ -135,7 +135,7 @@ impl RegisterLedger {
     }
 
     /// The value that a number represents.
-    pub fn value(&self, number: u64) -> Value {
+    pub(crate) fn value(&self, number: u64) -> Value {
         match number {
             NULL => Value::Null,
             FIRST_INTERNED.. => self.interned[(number - FIRST_INTERNED) as usize].clone(),
@@ -145,7 +145,7 @@ impl RegisterLedger {
 
     /// Records the invocation of an operation on the register with this key. If the client had another one open, the
     /// outcome of that stays unknown.
-    pub fn asked(&mut self, at: Moment, client: u32, node: Node, key: u64, access: Access) {
+    pub(crate) fn asked(&mut self, at: Moment, client: u32, node: Node, key: u64, access: Access) {
         let all = &mut self.all;
         let register = *self.by_key.entry(key).or_insert_with(|| {
             all.push(RegisterHistory { key, ..RegisterHistory::default() });
@@ -167,7 +167,7 @@ impl RegisterLedger {
 
     /// Records the completion of a client's operation, and returns its invocation. A reply without a request is
     /// ignored.
-    pub fn ended(&mut self, at: Moment, client: u32, kind: Kind, answer: Access) -> Option<Moment> {
+    pub(crate) fn ended(&mut self, at: Moment, client: u32, kind: Kind, answer: Access) -> Option<Moment> {
         let (register, request) = self.open.remove(&client)?;
         let RegisterHistory { requests, next_position, .. } = &mut self.all[register];
         let request = &mut requests[request];
@@ -199,13 +199,13 @@ impl RegisterLedger {
 
 impl RegisterHistory {
     /// The operation whose call has this position.
-    pub fn request(&self, call: u32) -> Option<&RegisterRequest> {
+    pub(crate) fn request(&self, call: u32) -> Option<&RegisterRequest> {
         let at = self.requests.binary_search_by_key(&call, |request| request.call).ok()?;
         Some(&self.requests[at])
     }
 
     /// The line of the call or return at this position.
-    pub fn line(&self, position: u32) -> Moment {
+    pub(crate) fn line(&self, position: u32) -> Moment {
         match self.request(position) {
             Some(request) => request.asked,
             None => {

@@ -6,7 +6,7 @@ use crate::op::Node;
 
 /// One node of a replicated system.
 #[derive(Debug, Default)]
-pub struct ReplicaHistory {
+pub(crate) struct ReplicaHistory {
     /// The node's replicated log.
     pub log: ReplicatedLog,
     /// The node's current term, if this incarnation has reported one.
@@ -21,7 +21,7 @@ pub struct ReplicaHistory {
 
 /// The terms and logs of all nodes.
 #[derive(Debug, Default)]
-pub struct Replicas {
+pub(crate) struct Replicas {
     replicas: Vec<ReplicaHistory>,
     /// Stands in for a node that has reported nothing.
     empty: ReplicaHistory,
@@ -29,17 +29,17 @@ pub struct Replicas {
 
 impl Replicas {
     /// The state of a node. Without any reports, it has an empty log.
-    pub fn get(&self, node: Node) -> &ReplicaHistory {
+    pub(crate) fn get(&self, node: Node) -> &ReplicaHistory {
         self.replicas.get(node.at()).unwrap_or(&self.empty)
     }
 
     /// All nodes that have reported anything or restarted, and perhaps others.
-    pub fn nodes(&self) -> impl Iterator<Item = Node> {
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = Node> {
         (0..self.replicas.len()).map(|at| Node(at as u16))
     }
 
     /// Applies a node's report, after the checkers have seen it.
-    pub fn record(&mut self, node: Node, what: &ReportContent) {
+    pub(crate) fn record(&mut self, node: Node, what: &ReportContent) {
         let replica = self.get_mut(node);
         match *what {
             ReportContent::Leads(term) => replica.enter_term(term, Some(term)),
@@ -65,7 +65,7 @@ impl Replicas {
     }
 
     /// Records that a node has restarted.
-    pub fn restarted(&mut self, node: Node) {
+    pub(crate) fn restarted(&mut self, node: Node) {
         let replica = self.get_mut(node);
         replica.log.restarted();
         // The node may have stored a later term and crashed before it reported that.

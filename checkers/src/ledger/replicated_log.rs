@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 
 /// An entry of a log, as a node reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// The entry's index, from 1.
     pub index: u64,
     /// The term in which the entry was created.
@@ -20,7 +20,7 @@ pub struct Entry {
 
 /// Identifies a log as it was at some moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LogVersion {
+pub(crate) struct LogVersion {
     /// How many times entries had been removed by then.
     truncations: usize,
     /// The last index at that time, if known.
@@ -29,7 +29,7 @@ pub struct LogVersion {
 
 /// The log of one node.
 #[derive(Debug)]
-pub struct ReplicatedLog {
+pub(crate) struct ReplicatedLog {
     /// The index of the first known entry.
     first: u64,
     /// Terms and hashes of the entries from `first` on, without a gap.
@@ -57,25 +57,25 @@ impl Default for ReplicatedLog {
 
 impl ReplicatedLog {
     /// The last index, if known.
-    pub fn end(&self) -> Option<u64> {
+    pub(crate) fn end(&self) -> Option<u64> {
         self.end
     }
 
     /// The entry at an index, if known.
-    pub fn entry(&self, index: u64) -> Option<Entry> {
+    pub(crate) fn entry(&self, index: u64) -> Option<Entry> {
         self.end?;
         self.known_entry(index)
     }
 
     /// The known entries in a range, if the end of the log is known.
-    pub fn entries(&self, indices: RangeInclusive<u64>) -> impl Iterator<Item = Entry> + '_ {
+    pub(crate) fn entries(&self, indices: RangeInclusive<u64>) -> impl Iterator<Item = Entry> + '_ {
         let first = self.first.max(*indices.start());
         let last = self.end.map_or(0, |end| end.min(*indices.end()));
         (first..=last).map_while(|index| self.known_entry(index))
     }
 
     /// Appends an entry, which is now the last one.
-    pub fn append(&mut self, entry: Entry) {
+    pub(crate) fn append(&mut self, entry: Entry) {
         let is_known = self.known_entry(entry.index) == Some(entry);
         if self.end.is_none() && !is_known {
             // The entries before it may differ from those that an earlier incarnation reported.
@@ -93,7 +93,7 @@ impl ReplicatedLog {
     }
 
     /// Removes all entries from this index on.
-    pub fn truncate(&mut self, from: u64) {
+    pub(crate) fn truncate(&mut self, from: u64) {
         // After a restart, the remaining entries may differ from the reported ones too.
         self.remove_from(if self.end.is_none() { self.first } else { from });
         let before = from.saturating_sub(1);
@@ -102,7 +102,7 @@ impl ReplicatedLog {
 
     /// Replaces the entries up to this one by a snapshot. If the log has this entry, the later entries stay; otherwise
     /// the whole log is replaced.
-    pub fn snapshot(&mut self, entry: Entry) {
+    pub(crate) fn snapshot(&mut self, entry: Entry) {
         let known = self.known_entry(entry.index);
         let covers_only_unknown_entries = known.is_none() && self.end >= Some(entry.index);
         if covers_only_unknown_entries || known == Some(entry) {
@@ -115,17 +115,17 @@ impl ReplicatedLog {
     }
 
     /// Records a restart, after which the end of the log is unknown.
-    pub fn restarted(&mut self) {
+    pub(crate) fn restarted(&mut self) {
         self.end = None;
     }
 
     /// The log as it is now.
-    pub fn version(&self) -> LogVersion {
+    pub(crate) fn version(&self) -> LogVersion {
         LogVersion { truncations: self.truncations.len(), end: self.end }
     }
 
     /// The entry at an index in this version, if known.
-    pub fn entry_in(&self, version: LogVersion, index: u64) -> Option<Entry> {
+    pub(crate) fn entry_in(&self, version: LogVersion, index: u64) -> Option<Entry> {
         version.end.filter(|end| index <= *end)?;
 
         // If the index has been removed since, the first such removal has kept the entry.

@@ -2,7 +2,7 @@
 
 /// The classification of one completion.
 #[derive(Clone, Copy, Debug)]
-pub struct Reply {
+pub(crate) struct Reply {
     /// Whether the request succeeded, or was refused because of the data: a failed comparison, a conflict, a held lock.
     pub is_answer: bool,
     /// Whether the request succeeded. A read that finds no such key counts as a success.

@@ -10,7 +10,7 @@ use crate::op::{Message, Node};
 
 /// A report by a node, or an observation about it.
 #[derive(Clone, Debug)]
-pub struct NodeReport {
+pub(crate) struct NodeReport {
     /// The node.
     pub node: Node,
     /// The line of the history.
@@ -23,7 +23,7 @@ pub struct NodeReport {
 
 /// Which kinds of reports a history contains. A property can only be checked if nodes report what it needs.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Reported {
+pub(crate) struct Reported {
     pub leaders: bool,
     pub terms: bool,
     pub votes: bool,
@@ -33,7 +33,7 @@ pub struct Reported {
 }
 
 impl Reported {
-    pub fn record(&mut self, what: &ReportContent) {
+    pub(crate) fn record(&mut self, what: &ReportContent) {
         match what {
             ReportContent::Leads(_) | ReportContent::Claims { .. } | ReportContent::Follows(..) => self.leaders = true,
             ReportContent::Term(_) => self.terms = true,
@@ -48,7 +48,7 @@ impl Reported {
 
 /// The content of a report.
 #[derive(Clone, Debug)]
-pub enum ReportContent {
+pub(crate) enum ReportContent {
     /// A process of the node evaluated an assertion. Holds the value of the op.
     Asserted(serde_json::Value),
     /// The node leads this term.
@@ -104,7 +104,7 @@ pub enum ReportContent {
 
 /// An error in a node's [delivery log](super::delivery_log).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LogError {
+pub(crate) enum LogError {
     /// A position had a different message before.
     Other {
         /// The position.
@@ -132,7 +132,7 @@ pub enum LogError {
 
 /// A way of breaking the protocol between a node and temblor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Misbehaviour {
+pub(crate) enum Misbehaviour {
     /// The node did not answer.
     Silent,
     /// The node wrote more output than temblor accepts.

@@ -7,14 +7,14 @@ use crate::linearizability::hashing::NumberMap;
 use crate::op::{Kind, Node};
 
 /// Represents a missing line.
-pub const NEVER: u64 = u64::MAX;
+pub(crate) const NEVER: u64 = u64::MAX;
 
 /// How many kinds of requests to count.
 const MAX_KINDS: usize = 64;
 
 /// One op of a client's request: its invocation or its completion.
 #[derive(Clone, Copy, Debug)]
-pub struct RecordedRequest {
+pub(crate) struct RecordedRequest {
     /// The type of this op.
     pub kind: Kind,
     /// The line of the request's invocation.
@@ -31,7 +31,7 @@ pub struct RecordedRequest {
 
 /// The statistics in which a type of request counts.
 #[derive(Clone, Copy, Debug)]
-pub struct Counting {
+pub(crate) struct Counting {
     /// Whether a completion is paired with its invocation. Otherwise each of its lines stands for itself.
     pub is_paired: bool,
     /// Whether the request counts in the totals of the verdict.
@@ -44,7 +44,7 @@ pub struct Counting {
 
 /// Where the number comes from that identifies a request.
 #[derive(Clone, Copy, Debug)]
-pub enum Number {
+pub(crate) enum Number {
     /// The line of the request's invocation.
     Line,
     /// This field of the request's value.
@@ -53,12 +53,13 @@ pub enum Number {
 
 impl Counting {
     /// A request that counts in all statistics.
-    pub const FULLY: Self = Self { is_paired: true, in_verdict: true, by_kind: true, recovery: Some(Number::Line) };
+    pub(crate) const FULLY: Self =
+        Self { is_paired: true, in_verdict: true, by_kind: true, recovery: Some(Number::Line) };
 }
 
 /// How many requests of a kind there were.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Count {
+pub(crate) struct Count {
     /// How many were sent.
     pub asked: u64,
     /// How many completed with `ok`.
@@ -67,7 +68,7 @@ pub struct Count {
 
 /// All requests of a history.
 #[derive(Debug, Default)]
-pub struct RequestLedger {
+pub(crate) struct RequestLedger {
     /// By kind.
     pub counts: BTreeMap<String, Count>,
     /// By client: when it sent its open request, and to which node.
@@ -78,7 +79,7 @@ pub struct RequestLedger {
 
 impl RequestLedger {
     /// Counts a request, or its completion.
-    pub fn count(&mut self, f: &str, kind: Kind) {
+    pub(crate) fn count(&mut self, f: &str, kind: Kind) {
         let count = Count { asked: u64::from(kind == Kind::Invoke), ok: u64::from(kind == Kind::Ok) };
         if let Some(known) = self.counts.get_mut(f) {
             known.asked += count.asked;
@@ -89,12 +90,12 @@ impl RequestLedger {
     }
 
     /// Records the line of the heal.
-    pub fn heal(&mut self, at: u64) {
+    pub(crate) fn heal(&mut self, at: u64) {
         self.healed.get_or_insert(at);
     }
 
     /// Finds the request that this line completes. A reply without a request counts as its own request.
-    pub fn pair(&mut self, kind: Kind, at: Moment, client: u32, node: Node) -> RecordedRequest {
+    pub(crate) fn pair(&mut self, kind: Kind, at: Moment, client: u32, node: Node) -> RecordedRequest {
         let (asked, node) = match kind {
             Kind::Invoke => {
                 self.open.insert(client, (at, node));

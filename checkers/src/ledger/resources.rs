@@ -11,7 +11,7 @@ use crate::op::{Kind, Node};
 
 /// A successful load.
 #[derive(Clone, Copy, Debug)]
-pub struct Load {
+pub(crate) struct Load {
     /// The line of the reply.
     pub line: u64,
     /// The node that sent it.
@@ -24,7 +24,7 @@ pub struct Load {
 
 /// A request to store a value.
 #[derive(Clone, Copy, Debug)]
-pub struct Store {
+pub(crate) struct Store {
     /// The request, or its completion if it has one.
     pub request: RecordedRequest,
     /// The resource.
@@ -37,7 +37,7 @@ pub struct Store {
 
 /// All resources of a history.
 #[derive(Default)]
-pub struct Resources {
+pub(crate) struct Resources {
     /// The loads, in the order of the history.
     pub loads: Vec<Load>,
     /// The stores, by the line of their request.
@@ -50,7 +50,7 @@ pub struct Resources {
 
 impl Resources {
     /// Records a client's load, or its reply.
-    pub fn load(&mut self, request: &RecordedRequest, value: &Value) {
+    pub(crate) fn load(&mut self, request: &RecordedRequest, value: &Value) {
         if request.kind == Kind::Ok {
             let key = self.values.intern(&value["key"]);
             let loaded = &value["value"];
@@ -62,7 +62,7 @@ impl Resources {
     }
 
     /// Records a client's store, or its reply.
-    pub fn store(&mut self, request: &RecordedRequest, value: &Value) {
+    pub(crate) fn store(&mut self, request: &RecordedRequest, value: &Value) {
         if request.kind == Kind::Invoke {
             let key = self.values.intern(&value["key"]);
             let value = self.values.intern(&value["value"]);

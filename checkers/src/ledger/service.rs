@@ -43,7 +43,7 @@ const KINDS_MAX: usize = 256;
 
 /// The outcomes of some requests.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Replies {
+pub(crate) struct Replies {
     /// How many were sent.
     pub asked: u64,
     /// How many got an answer, as in [`Reply::is_answer`].
@@ -54,11 +54,11 @@ pub struct Replies {
 
 /// The replies to each kind of request.
 #[derive(Clone, Debug)]
-pub struct ByKind(Vec<(RequestKind, Replies)>);
+pub(crate) struct ByKind(Vec<(RequestKind, Replies)>);
 
 /// A kind of request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RequestKind {
+pub(crate) struct RequestKind {
     /// The `f` of the request's ops.
     pub f: String,
     /// Whether the request changes nothing.
@@ -72,7 +72,7 @@ struct RepliesByKind(Vec<(RequestKind, [Replies; 3])>);
 
 /// The part of a run in which a request was sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Period {
+pub(crate) enum Period {
     /// Before the first fault.
     #[default]
     FaultFree,
@@ -84,7 +84,7 @@ pub enum Period {
 
 /// The service that clients got in a whole history, and the harness's observations that may excuse a lack of it.
 #[derive(Debug, Default)]
-pub struct Service {
+pub(crate) struct Service {
     /// The line of the heal.
     pub healed: Option<Moment>,
     /// If nodes that the heal left out have come back: the line of their `return`, and later that of the second heal.
@@ -136,40 +136,40 @@ pub struct Service {
 
 impl Service {
     /// The requests that were sent in a period.
-    pub fn of(&self, period: Period) -> ByKind {
+    pub(crate) fn of(&self, period: Period) -> ByKind {
         ByKind(self.kinds.0.iter().map(|(kind, replies)| (kind.clone(), replies[period as usize])).collect())
     }
 
     /// How many of these requests show that the system serves. A description's custom writes may all be refused for
     /// good reasons, as when nothing is left to sell.
-    pub fn served(&self, replies: Replies) -> u64 {
+    pub(crate) fn served(&self, replies: Replies) -> u64 {
         if self.has_custom_requests { replies.answered } else { replies.succeeded }
     }
 
     /// Whether a client sent a request of this kind.
-    pub fn has_seen(&self, f: &str) -> bool {
+    pub(crate) fn has_seen(&self, f: &str) -> bool {
         self.kinds.0.iter().any(|(kind, periods)| kind.f == f && periods.iter().any(|replies| replies.asked > 0))
     }
 
     /// The position of a kind of request, as in a [`Reply`].
-    pub fn position(&self, kind: &RequestKind) -> Option<usize> {
+    pub(crate) fn position(&self, kind: &RequestKind) -> Option<usize> {
         self.kinds.0.iter().rposition(|(other, _)| other == kind)
     }
 
     /// Whether no error is known yet for the kind of this client's open request.
-    pub fn lacks_error(&self, client: u32) -> bool {
+    pub(crate) fn lacks_error(&self, client: u32) -> bool {
         self.open.get(&client).is_some_and(|(kind, _)| self.refusals.error(*kind).is_none())
     }
 
     /// Records that a fault has begun.
-    pub fn disturbed(&mut self) {
+    pub(crate) fn disturbed(&mut self) {
         if self.current_period == Period::FaultFree {
             self.current_period = Period::Faulty;
         }
     }
 
     /// Records a heal.
-    pub fn heal(&mut self, at: Moment) {
+    pub(crate) fn heal(&mut self, at: Moment) {
         self.healed.get_or_insert(at);
         self.current_period = Period::Healed;
         if self.returned.is_some() {
@@ -178,12 +178,12 @@ impl Service {
     }
 
     /// The heal at which the latest time to settle began.
-    pub fn last_heal(&self) -> Option<Moment> {
+    pub(crate) fn last_heal(&self) -> Option<Moment> {
         self.returned.or(self.healed)
     }
 
     /// Records the invocation of a request whose kind is not one of [`BUILTIN_KINDS`].
-    pub fn asked(&mut self, client: u32, f: &str, only_reads: bool) {
+    pub(crate) fn asked(&mut self, client: u32, f: &str, only_reads: bool) {
         if BUILTIN_KINDS.contains(&f) && !self.has_custom_requests {
             return;
         }
@@ -206,13 +206,13 @@ impl Service {
     }
 
     /// For how long the harness or a node was late between these two times, in ns.
-    pub fn late_ns(&self, from_ns: u64, to_ns: u64) -> u64 {
+    pub(crate) fn late_ns(&self, from_ns: u64, to_ns: u64) -> u64 {
         let overlaps = self.late.iter().map(|(from, to)| to_ns.min(*to).saturating_sub(from_ns.max(*from)));
         overlaps.fold(0, u64::saturating_add)
     }
 
     /// Records a client's op. If it completes a request, returns its classification.
-    pub fn record(&mut self, op: &Op, client: u32, names: &Names) -> Option<Reply> {
+    pub(crate) fn record(&mut self, op: &Op, client: u32, names: &Names) -> Option<Reply> {
         if op.kind == Kind::Invoke {
             if let Some(kind) = kind_of(&op.event).filter(|_| !self.has_custom_requests) {
                 self.record_invocation(client, kind);
@@ -277,37 +277,37 @@ impl Service {
 
 impl ByKind {
     /// Each kind with its replies.
-    pub fn iter(&self) -> impl Iterator<Item = (&RequestKind, Replies)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&RequestKind, Replies)> {
         self.0.iter().map(|(kind, replies)| (kind, *replies))
     }
 
     /// The replies to all requests.
-    pub fn all(&self) -> Replies {
+    pub(crate) fn all(&self) -> Replies {
         self.sum(|_| true)
     }
 
     /// The replies to the requests that change nothing.
-    pub fn reads(&self) -> Replies {
+    pub(crate) fn reads(&self) -> Replies {
         self.sum(|kind| kind.only_reads)
     }
 
     /// The replies to the requests that change something.
-    pub fn writes(&self) -> Replies {
+    pub(crate) fn writes(&self) -> Replies {
         self.sum(|kind| !kind.only_reads)
     }
 
     /// The sum of these replies and those of another period.
-    pub fn and(&self, other: &Self) -> Self {
+    pub(crate) fn and(&self, other: &Self) -> Self {
         Self(self.0.iter().zip(&other.0).map(|((kind, these), (_, those))| (kind.clone(), these.and(*those))).collect())
     }
 
     /// These replies without some kinds.
-    pub fn without(&self, is_left_out: impl Fn(&str) -> bool) -> Self {
+    pub(crate) fn without(&self, is_left_out: impl Fn(&str) -> bool) -> Self {
         Self(self.0.iter().filter(|(kind, _)| !is_left_out(&kind.f)).cloned().collect())
     }
 
     /// The name of a kind for a sentence. Requests with the same `f` may read or write, as transactions do.
-    pub fn name(&self, kind: &RequestKind) -> String {
+    pub(crate) fn name(&self, kind: &RequestKind) -> String {
         let is_mixed = self.iter().any(|(other, replies)| other.f == kind.f && other != kind && replies.asked > 0);
         match (is_mixed, kind.only_reads) {
             (false, _) => format!("`{}`", kind.f),

@@ -21,7 +21,7 @@ const NO_RANK: u32 = u32::MAX;
 
 /// The streams of all senders.
 #[derive(Default)]
-pub struct Streams {
+pub(crate) struct Streams {
     by_sender: Vec<Stream>,
     /// By message: its rank, or [`NO_RANK`]. Only for senders that report no broadcasts, whose streams are ordered by
     /// acknowledgement.
@@ -32,7 +32,7 @@ pub struct Streams {
 
 /// Whether a node reports its broadcasts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Reporting {
+pub(crate) enum Reporting {
     /// The node has reported none yet. Deliveries of its messages are held back until its kind is known.
     #[default]
     Unknown,
@@ -44,7 +44,7 @@ pub enum Reporting {
 
 /// The messages of one sender, in order.
 #[derive(Default)]
-pub struct Stream {
+pub(crate) struct Stream {
     /// Whether the sender reports its broadcasts, which decides what the order means.
     pub reporting: Reporting,
     /// The client requests that the sender received; empty if it reports its broadcasts.
@@ -60,7 +60,7 @@ pub struct Stream {
 }
 
 /// A request to a sender that reports no broadcasts.
-pub struct Request {
+pub(crate) struct Request {
     pub id: Id,
     /// The history line of the request's `invoke`.
     pub line: u64,
@@ -71,24 +71,24 @@ pub struct Request {
 impl Streams {
     /// The stream of a sender; empty if it has sent nothing.
     #[inline]
-    pub fn get(&self, sender: Node) -> &Stream {
+    pub(crate) fn get(&self, sender: Node) -> &Stream {
         self.by_sender.get(sender.at()).unwrap_or(&self.empty)
     }
 
     /// The stream of a sender, which is created on first use.
-    pub fn get_mut(&mut self, sender: Node) -> &mut Stream {
+    pub(crate) fn get_mut(&mut self, sender: Node) -> &mut Stream {
         if sender.at() >= self.by_sender.len() {
             self.by_sender.resize_with(sender.at() + 1, Stream::default);
         }
         &mut self.by_sender[sender.at()]
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (Node, &Stream)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Node, &Stream)> {
         (0..).map(Node).zip(&self.by_sender)
     }
 
     /// Appends an acknowledged message to the stream of a sender that has reported no broadcast.
-    pub fn push_acknowledged(&mut self, sender: Node, id: Id) {
+    pub(crate) fn push_acknowledged(&mut self, sender: Node, id: Id) {
         if self.acknowledgement_ranks.len() <= id.at() {
             self.acknowledgement_ranks.resize(id.at() + 1, NO_RANK);
         }
@@ -97,12 +97,12 @@ impl Streams {
     }
 
     /// The rank that [`Self::push_acknowledged`] gave a message, if any.
-    pub fn acknowledgement_rank(&self, id: Id) -> Option<u32> {
+    pub(crate) fn acknowledgement_rank(&self, id: Id) -> Option<u32> {
         self.acknowledgement_ranks.get(id.at()).copied().filter(|rank| *rank != NO_RANK)
     }
 
     /// Classifies every sender without a report as silent.
-    pub fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         for stream in &mut self.by_sender {
             if stream.reporting == Reporting::Unknown {
                 stream.reporting = Reporting::Silent;
@@ -113,36 +113,36 @@ impl Streams {
 
 impl Stream {
     /// How many messages there are.
-    pub fn len(&self) -> u32 {
+    pub(crate) fn len(&self) -> u32 {
         self.ids.len() as u32
     }
 
     /// The message at a rank.
-    pub fn at(&self, rank: u32) -> Id {
+    pub(crate) fn at(&self, rank: u32) -> Id {
         self.ids[rank as usize]
     }
 
     /// Appends a message.
-    pub fn push(&mut self, id: Id) {
+    pub(crate) fn push(&mut self, id: Id) {
         self.ids.push(id);
     }
 
     /// Handles the sender's first report: discards the order of acknowledgements, and keeps only the number of
     /// incarnations.
-    pub fn start_reporting(&mut self) {
+    pub(crate) fn start_reporting(&mut self) {
         let incarnation_starts = vec![0; self.incarnation_starts.len()];
         *self = Stream { reporting: Reporting::Reports, incarnation_starts, ..Stream::default() };
     }
 
     /// Begins a new incarnation with the next message.
-    pub fn begin_incarnation(&mut self) {
+    pub(crate) fn begin_incarnation(&mut self) {
         if self.incarnation_starts.len() < usize::from(u8::MAX) {
             self.incarnation_starts.push(self.len());
         }
     }
 
     /// Records a crash of the sender. `is_owed` says whether a message must be delivered despite the crash.
-    pub fn crash(&mut self, is_owed: impl Fn(Id) -> bool) {
+    pub(crate) fn crash(&mut self, is_owed: impl Fn(Id) -> bool) {
         // The unsent tail begins after the last owed message, but not before the previous crash.
         let last_owed = (self.len_at_crash..self.len()).rfind(|rank| is_owed(self.at(*rank)));
         let first_unsent = last_owed.map_or(self.len_at_crash, |rank| rank + 1);
@@ -154,25 +154,25 @@ impl Stream {
     }
 
     /// Whether the sender crashed after it had broadcast the message at this rank.
-    pub fn has_crashed_after(&self, rank: u32) -> bool {
+    pub(crate) fn has_crashed_after(&self, rank: u32) -> bool {
         rank < self.len_at_crash
     }
 
     /// The epoch of a rank: how many unsent tails lie wholly before it. That number never changes for a message.
     #[inline]
-    pub fn epoch(&self, rank: u32) -> usize {
+    pub(crate) fn epoch(&self, rank: u32) -> usize {
         if self.unsent_tails.is_empty() { 0 } else { self.unsent_tails.partition_point(|tail| tail.end <= rank) }
     }
 
     /// The unsent tail with which an epoch closes, unless it is the current one.
-    pub fn unsent_tail(&self, epoch: usize) -> Option<Range<u32>> {
+    pub(crate) fn unsent_tail(&self, epoch: usize) -> Option<Range<u32>> {
         self.unsent_tails.get(epoch).cloned()
     }
 
     /// The first rank from `rank` on that a message of this epoch can depend on: skips the unsent tails of earlier
     /// epochs.
     #[inline]
-    pub fn skip_unsent(&self, mut rank: u32, epoch: usize) -> u32 {
+    pub(crate) fn skip_unsent(&self, mut rank: u32, epoch: usize) -> u32 {
         while let Some(tail) = self.unsent_tails[..epoch].get(self.epoch(rank))
             && tail.contains(&rank)
         {
@@ -182,7 +182,7 @@ impl Stream {
     }
 
     /// The last of these ranks that precedes the message at `ranks.end`. In the module's example, `0..4` gives 1.
-    pub fn nearest_predecessor(&self, mut ranks: Range<u32>) -> Option<u32> {
+    pub(crate) fn nearest_predecessor(&self, mut ranks: Range<u32>) -> Option<u32> {
         // Trim unsent tails off the back. Several are adjacent if the sender crashed repeatedly with nothing owed.
         for tail in self.unsent_tails[..self.epoch(ranks.end)].iter().rev() {
             if tail.end != ranks.end {
@@ -194,18 +194,18 @@ impl Stream {
     }
 
     /// The current incarnation, from 0. The 256th and all later ones are 255.
-    pub fn incarnation(&self) -> u8 {
+    pub(crate) fn incarnation(&self) -> u8 {
         self.incarnation_starts.len() as u8
     }
 
     /// The incarnation that the message at a rank belongs to; 255 for the 256th and all later ones.
-    pub fn incarnation_of(&self, rank: u32) -> u8 {
+    pub(crate) fn incarnation_of(&self, rank: u32) -> u8 {
         self.incarnation_starts.partition_point(|first| *first <= rank) as u8
     }
 
     /// The rank where an incarnation begins; `None` for incarnations that share number 255.
     #[inline]
-    pub fn incarnation_begins(&self, incarnation: u8) -> Option<u32> {
+    pub(crate) fn incarnation_begins(&self, incarnation: u8) -> Option<u32> {
         match incarnation {
             0 => Some(0),
             u8::MAX => None,

@@ -15,7 +15,7 @@ use crate::guarantees::{Guarantees, LEADER_OVERLAP_DEFAULT_US};
 use crate::op::Node;
 
 #[derive(Default)]
-pub struct Tenures {
+pub(crate) struct Tenures {
     /// The tenures, in the order of their beginnings.
     pub all: Vec<Tenure>,
     pub work_periods: Vec<WorkPeriod>,
@@ -32,7 +32,7 @@ pub struct Tenures {
 }
 
 /// The time from a node's claim until it steps down, follows another, enters a later term or exits.
-pub struct Tenure {
+pub(crate) struct Tenure {
     pub node: Node,
     pub group: Option<String>,
     pub term: Option<u64>,
@@ -44,7 +44,7 @@ pub struct Tenure {
 }
 
 /// A node's work as a leader, from one election until its next one or its exit. Stepping down doesn't end it.
-pub struct WorkPeriod {
+pub(crate) struct WorkPeriod {
     pub node: Node,
     pub group: Option<String>,
     /// The lines that report a piece of that work.
@@ -54,7 +54,7 @@ pub struct WorkPeriod {
 }
 
 /// The time in which a node accepts another one as its leader.
-pub struct Following {
+pub(crate) struct Following {
     pub node: Node,
     pub group: Option<String>,
     /// `None` if the node knows of no leader.
@@ -74,12 +74,12 @@ struct OpenPeriods {
 
 impl Ledger {
     /// How long two nodes may both lead, in ns.
-    pub fn leader_overlap_ns(&self) -> u64 {
+    pub(crate) fn leader_overlap_ns(&self) -> u64 {
         self.guarantees.as_ref().map_or(LEADER_OVERLAP_DEFAULT_US * 1_000, Guarantees::leader_overlap_ns)
     }
 
     /// Updates the tenures with a report.
-    pub fn record_tenure(&mut self, report: &NodeReport) {
+    pub(crate) fn record_tenure(&mut self, report: &NodeReport) {
         let NodeReport { node, at, .. } = *report;
         self.tenures.has_step_down |= matches!(report.what, ReportContent::StepsDown(_));
         // If nodes don't report that they step down, a claim after a long silence may be a new election.
@@ -120,7 +120,7 @@ impl Ledger {
     }
 
     /// The last term whose claim this report of a running node ends. Stepping down without a term ends all.
-    pub fn last_term_ended(&self, report: &NodeReport) -> Option<u64> {
+    pub(crate) fn last_term_ended(&self, report: &NodeReport) -> Option<u64> {
         match report.what {
             ReportContent::StepsDown(term) => Some(term.unwrap_or(u64::MAX)),
             // A node that follows itself keeps its claim. Leaders are identified by the first node that had their name.
@@ -133,12 +133,12 @@ impl Ledger {
 
 impl Tenures {
     /// Whether a daemon may still have been starting at this time.
-    pub fn has_restart_at(&self, time_ns: u64) -> bool {
+    pub(crate) fn has_restart_at(&self, time_ns: u64) -> bool {
         self.restarts.iter().any(|times| times.contains(&time_ns))
     }
 
     /// Records whom a node follows from now on.
-    pub fn follow(&mut self, following: Following) {
+    pub(crate) fn follow(&mut self, following: Following) {
         let open = self.open.entry(following.node).or_default().entry(following.group.clone()).or_default();
         if let Some(position) = open.following {
             let previous = &mut self.followings[position];
@@ -152,7 +152,7 @@ impl Tenures {
     }
 
     /// Ends a node's tenures and followings, because its program has exited.
-    pub fn end_incarnation(&mut self, node: Node, at: Moment) {
+    pub(crate) fn end_incarnation(&mut self, node: Node, at: Moment) {
         for open in self.open.remove(&node).unwrap_or_default().into_values() {
             if let Some(position) = open.tenure {
                 self.all[position].ended = Some(at);
@@ -248,7 +248,7 @@ impl Tenures {
 
 impl Tenure {
     /// When the tenure ended; `u64::MAX` if it has not.
-    pub fn ended_ns(&self) -> u64 {
+    pub(crate) fn ended_ns(&self) -> u64 {
         self.ended.map_or(u64::MAX, |at| at.time)
     }
 }

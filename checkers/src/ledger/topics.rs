@@ -25,7 +25,7 @@ use crate::op::{Kind, Node};
 
 /// The message at an offset.
 #[derive(Clone, Copy, Debug)]
-pub struct OffsetEntry {
+pub(crate) struct OffsetEntry {
     /// The message.
     pub message: Id,
     /// The first line that shows it there.
@@ -42,7 +42,7 @@ pub struct OffsetEntry {
 
 /// A further message at an offset that already has one.
 #[derive(Clone, Copy, Debug)]
-pub struct Conflict {
+pub(crate) struct Conflict {
     /// The first line that shows it there.
     pub line: u64,
     /// The nodes that showed it there, as in [`OffsetEntry::shown_by_nodes`].
@@ -51,7 +51,7 @@ pub struct Conflict {
 
 /// A message of a topic.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct TopicMessage {
+pub(crate) struct TopicMessage {
     /// How often clients sent it.
     pub asked: u32,
     /// How many of these requests definitely failed.
@@ -72,7 +72,7 @@ pub struct TopicMessage {
 
 /// A poll that returned offsets out of order.
 #[derive(Clone, Copy, Debug)]
-pub struct Disorder {
+pub(crate) struct Disorder {
     /// The line.
     pub line: u64,
     /// The node.
@@ -87,7 +87,7 @@ pub struct Disorder {
 
 /// The result of a poll after the heal.
 #[derive(Clone, Debug)]
-pub struct FinalPoll {
+pub(crate) struct FinalPoll {
     /// The line of the request.
     pub asked: u64,
     /// The line of the reply.
@@ -106,7 +106,7 @@ pub struct FinalPoll {
 
 /// A listed committed offset that is higher than any client committed.
 #[derive(Clone, Copy, Debug)]
-pub struct Ahead {
+pub(crate) struct Ahead {
     /// The line.
     pub line: u64,
     /// The node.
@@ -119,7 +119,7 @@ pub struct Ahead {
 
 /// A listed committed offset that is lower than one that some node had acknowledged.
 #[derive(Clone, Copy, Debug)]
-pub struct Listed {
+pub(crate) struct Listed {
     /// The line of the request.
     pub asked: u64,
     /// The line of the reply.
@@ -132,7 +132,7 @@ pub struct Listed {
 
 /// An acknowledged commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Commit {
+pub(crate) struct Commit {
     /// The offset.
     pub offset: i64,
     /// The line of the reply.
@@ -150,7 +150,7 @@ pub(crate) struct Reversal {
 
 /// What clients saw of one topic.
 #[derive(Debug, Default)]
-pub struct TopicHistory {
+pub(crate) struct TopicHistory {
     /// By offset.
     pub entries: BTreeMap<i64, OffsetEntry>,
     /// By offset and message: further messages at an offset that already has one.
@@ -182,7 +182,7 @@ pub struct TopicHistory {
 
 /// All topics of a history.
 #[derive(Default)]
-pub struct Topics {
+pub(crate) struct Topics {
     /// By key.
     pub topics: BTreeMap<String, TopicHistory>,
     /// Interns the JSON value of each message as an `Id`.
@@ -207,7 +207,7 @@ pub struct Topics {
 
 impl Topics {
     /// Records a client's send of a message, or its reply.
-    pub fn send(&mut self, request: &RecordedRequest, value: &Value) {
+    pub(crate) fn send(&mut self, request: &RecordedRequest, value: &Value) {
         let (Some(key), Some(message)) = (value.get("key").and_then(Value::as_str), value.get("msg")) else { return };
         let message = self.values.intern(message);
         self.last_send = request.at.index;
@@ -237,7 +237,7 @@ impl Topics {
     }
 
     /// Records the result of a poll; `is_final` if it began after the heal.
-    pub fn poll(&mut self, request: &RecordedRequest, value: &Value, is_final: bool) {
+    pub(crate) fn poll(&mut self, request: &RecordedRequest, value: &Value, is_final: bool) {
         if request.kind != Kind::Ok {
             return;
         }
@@ -294,7 +294,7 @@ impl Topics {
     }
 
     /// Records a commit. Its invocation raises the highest offset that may be listed, and its `ok` the lowest.
-    pub fn commit(&mut self, request: &RecordedRequest, value: &Value) {
+    pub(crate) fn commit(&mut self, request: &RecordedRequest, value: &Value) {
         let offsets = value.get("offsets").and_then(Value::as_object).into_iter().flatten();
         for (key, offset) in offsets {
             let topic = topic(&mut self.topics, key);
@@ -312,7 +312,7 @@ impl Topics {
     }
 
     /// Records a reply that lists committed offsets.
-    pub fn list(&mut self, request: &RecordedRequest, value: &Value) {
+    pub(crate) fn list(&mut self, request: &RecordedRequest, value: &Value) {
         if request.kind == Kind::Ok {
             self.find_offsets_ahead(request, value);
             self.find_offsets_behind(request, value);
@@ -353,19 +353,19 @@ impl Topics {
 
 impl TopicMessage {
     /// How many offsets the message may have: one for each send that may have taken effect.
-    pub fn allowed(&self) -> u32 {
+    pub(crate) fn allowed(&self) -> u32 {
         self.asked.saturating_sub(self.failed).max(1)
     }
 }
 
 /// The highest of a node's commits before this line.
-pub fn before(commits: &[Commit], line: u64) -> Option<Commit> {
+pub(crate) fn before(commits: &[Commit], line: u64) -> Option<Commit> {
     commits[..commits.partition_point(|commit| commit.line < line)].last().copied()
 }
 
 impl TopicHistory {
     /// A message that one of `nodes` (one bit each) showed at the offset of `entry`, with its first line there.
-    pub fn shown_by(&self, nodes: u64, offset: i64, entry: &OffsetEntry) -> Option<(Id, u64)> {
+    pub(crate) fn shown_by(&self, nodes: u64, offset: i64, entry: &OffsetEntry) -> Option<(Id, u64)> {
         if entry.shown_by_nodes & nodes != 0 {
             return Some((entry.message, entry.line));
         }

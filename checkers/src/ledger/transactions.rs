@@ -6,7 +6,7 @@
 //!
 //! The judge calls [`History::record`] for each op of a transaction, and [`History::close`] at the end.
 
-pub mod micro_ops;
+pub(crate) mod micro_ops;
 
 use std::ops::Range;
 
@@ -17,11 +17,11 @@ use crate::op::{Kind, Node};
 use micro_ops::{Action, MicroOps, Scalar, Scalars};
 
 /// No transaction, micro-operation, version or position.
-pub const NONE: u32 = u32::MAX;
+pub(crate) const NONE: u32 = u32::MAX;
 
 /// The transactions of a history.
 #[derive(Debug, Default)]
-pub struct History {
+pub(crate) struct History {
     /// The transactions that have ended.
     pub transactions: Vec<Transaction>,
     /// The writes of all transactions, and the reads of the acknowledged ones.
@@ -48,7 +48,7 @@ pub struct History {
 
 /// A transaction.
 #[derive(Clone, Copy, Debug)]
-pub struct Transaction {
+pub(crate) struct Transaction {
     /// The line of the invocation; that of the completion if the history has none.
     pub called: Moment,
     /// The line of the completion; that of the invocation if the history has none.
@@ -66,7 +66,7 @@ pub struct Transaction {
 
 /// A read or write.
 #[derive(Clone, Copy, Debug)]
-pub struct MicroOp {
+pub(crate) struct MicroOp {
     /// The number of the transaction.
     pub transaction: u32,
     /// The key's position in [`History::keys`].
@@ -77,7 +77,7 @@ pub struct MicroOp {
 
 /// What a micro-operation did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Access {
+pub(crate) enum Access {
     /// An append of this element, or a write of this value.
     Write(Scalar),
     /// A read of anything but a list.
@@ -90,7 +90,7 @@ pub enum Access {
 
 /// A list or a register.
 #[derive(Debug)]
-pub struct Key {
+pub(crate) struct Key {
     /// The key as the history names it.
     pub name: Scalar,
     /// The longest list that was read.
@@ -112,12 +112,12 @@ struct PendingTransaction {
 
 impl History {
     /// Sets what registers hold at first.
-    pub fn start_from(&mut self, initially: Option<&serde_json::Value>) {
+    pub(crate) fn start_from(&mut self, initially: Option<&serde_json::Value>) {
         self.initially = initially.map(|value| self.scalars.of(value));
     }
 
     /// Records an invocation or a completion, with its micro-operations if the line has any.
-    pub fn record(&mut self, request: &RecordedRequest, reported_ops: Option<&MicroOps>) {
+    pub(crate) fn record(&mut self, request: &RecordedRequest, reported_ops: Option<&MicroOps>) {
         if request.kind == Kind::Invoke {
             self.invoke(request, reported_ops);
             return;
@@ -179,14 +179,14 @@ impl History {
     }
 
     /// Notes a line whose transaction can't be understood.
-    pub fn reject(&mut self, at: Moment, why: &str) {
+    pub(crate) fn reject(&mut self, at: Moment, why: &str) {
         if self.malformed.as_ref().is_none_or(|(_, line)| *line > at.index) {
             self.malformed = Some((why.to_owned(), at.index));
         }
     }
 
     /// Ends the history. The outcome of open requests is unknown.
-    pub fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         let mut open: Vec<PendingTransaction> = std::mem::take(&mut self.open).into_values().collect();
         open.sort_by_key(|open| open.request.asked.index);
         for request in &open {
@@ -199,23 +199,23 @@ impl History {
     }
 
     /// The micro-operations of a transaction.
-    pub fn ops_of(&self, transaction: u32) -> Range<u32> {
+    pub(crate) fn ops_of(&self, transaction: u32) -> Range<u32> {
         let next = self.transactions.get(transaction as usize + 1);
         self.transaction(transaction).first_op..next.map_or(self.ops.len() as u32, |next| next.first_op)
     }
 
     /// A transaction by its number.
-    pub fn transaction(&self, number: u32) -> &Transaction {
+    pub(crate) fn transaction(&self, number: u32) -> &Transaction {
         &self.transactions[number as usize]
     }
 
     /// A micro-operation by its number.
-    pub fn op(&self, number: u32) -> MicroOp {
+    pub(crate) fn op(&self, number: u32) -> MicroOp {
         self.ops[number as usize]
     }
 
     /// The list that a micro-operation read, if it read one. `null` is the empty list.
-    pub fn list(&self, op: u32) -> Option<&[Scalar]> {
+    pub(crate) fn list(&self, op: u32) -> Option<&[Scalar]> {
         let MicroOp { key, access, .. } = self.op(op);
         match access {
             Access::Read(Scalar::NULL) => Some(&[]),
@@ -297,7 +297,7 @@ impl History {
 
 impl MicroOp {
     /// Whether the micro-operation writes or appends.
-    pub fn is_write(self) -> bool {
+    pub(crate) fn is_write(self) -> bool {
         matches!(self.access, Access::Write(_))
     }
 }

@@ -14,7 +14,7 @@ use crate::text::shortened;
 const FIRST_TEXT_NUMBER: u64 = 1 << 63;
 
 /// A value as JSON, with the keys of objects in order, so that equal values have equal texts.
-pub fn identity(value: &Value) -> String {
+pub(crate) fn identity(value: &Value) -> String {
     if !value.is_object() && !value.is_array() {
         return value.to_string();
     }
@@ -24,7 +24,7 @@ pub fn identity(value: &Value) -> String {
 }
 
 /// All values so far.
-pub struct Values {
+pub(crate) struct Values {
     /// Maps a value's number to its id. This reuses the table of messages for its fast lookup, and ignores senders.
     numbers: Messages,
     /// The values that are no small integers, shortened. The first has the number [`FIRST_TEXT_NUMBER`].
@@ -42,7 +42,7 @@ impl Default for Values {
 impl Values {
     /// The id of a value, if it is known.
     #[inline]
-    pub fn find(&mut self, value: &Value) -> Option<Id> {
+    pub(crate) fn find(&mut self, value: &Value) -> Option<Id> {
         let number = match value.as_u64().filter(|number| *number < FIRST_TEXT_NUMBER) {
             Some(number) => number,
             None => *self.by_text.get(&identity(value))?,
@@ -51,7 +51,7 @@ impl Values {
     }
 
     /// The id of a value. A new value gets the next free one.
-    pub fn intern(&mut self, value: &Value) -> Id {
+    pub(crate) fn intern(&mut self, value: &Value) -> Id {
         match value.as_u64().filter(|number| *number < FIRST_TEXT_NUMBER) {
             Some(number) => self.intern_number(number),
             None => {
@@ -67,17 +67,17 @@ impl Values {
     }
 
     /// The id of a number. A new number gets the next free one.
-    pub fn intern_number(&mut self, number: u64) -> Id {
+    pub(crate) fn intern_number(&mut self, number: u64) -> Id {
         self.numbers.find_or_insert(number, Node(0))
     }
 
     /// The value as a number, if it is one.
-    pub fn number(&self, id: Id) -> Option<u64> {
+    pub(crate) fn number(&self, id: Id) -> Option<u64> {
         Some(self.numbers.get(id).number).filter(|number| *number < FIRST_TEXT_NUMBER)
     }
 
     /// A value as JSON, shortened for a sentence.
-    pub fn text(&self, id: Id) -> String {
+    pub(crate) fn text(&self, id: Id) -> String {
         match self.numbers.get(id).number {
             number if number < FIRST_TEXT_NUMBER => number.to_string(),
             text => self.texts[(text - FIRST_TEXT_NUMBER) as usize].clone(),

@@ -12,7 +12,7 @@ use super::messages::Id;
 use crate::op::Node;
 
 #[derive(Default)]
-pub struct VolatileState {
+pub(crate) struct VolatileState {
     /// By node and message: the line of its latest delivery.
     deliveries: BTreeMap<Node, BTreeMap<Id, u64>>,
     /// By node: its restarts, each with the number of messages that were known by then.
@@ -20,18 +20,18 @@ pub struct VolatileState {
 }
 
 impl VolatileState {
-    pub fn record_delivery(&mut self, node: Node, id: Id, at: Moment) {
+    pub(crate) fn record_delivery(&mut self, node: Node, id: Id, at: Moment) {
         self.deliveries.entry(node).or_default().insert(id, at.index);
     }
 
     /// Whether a node has delivered a message, and has not restarted between that and this line.
-    pub fn has(&self, node: Node, id: Id, line: u64) -> bool {
+    pub(crate) fn has(&self, node: Node, id: Id, line: u64) -> bool {
         let Some(&delivered) = self.deliveries.get(&node).and_then(|lines| lines.get(&id)) else { return false };
         !self.restarts_of(node).any(|(at, _)| (delivered..line).contains(&at.index))
     }
 
     /// Whether a node has restarted between its broadcast of a message and this line.
-    pub fn has_forgotten_send(&self, sender: Node, id: Id, line: u64) -> bool {
+    pub(crate) fn has_forgotten_send(&self, sender: Node, id: Id, line: u64) -> bool {
         self.restarts_of(sender).any(|(at, message_count)| id.at() < *message_count && at.index < line)
     }
 
@@ -42,7 +42,7 @@ impl VolatileState {
 
 impl Ledger {
     /// Records a restart of a node's program, if that forgets everything.
-    pub fn lose_volatile_state(&mut self, node: Node, at: Moment) {
+    pub(crate) fn lose_volatile_state(&mut self, node: Node, at: Moment) {
         let Some(volatile_state) = &mut self.volatile_state else { return };
         volatile_state.restarts.entry(node).or_default().push((at, self.messages.len()));
 
@@ -56,13 +56,13 @@ impl Ledger {
     }
 
     /// Whether a node's delivery of a message still obliges the others to deliver it too, at this line.
-    pub fn binds_others(&self, node: Node, id: Id, line: u64) -> bool {
+    pub(crate) fn binds_others(&self, node: Node, id: Id, line: u64) -> bool {
         self.volatile_state.as_ref().is_none_or(|volatile_state| volatile_state.has(node, id, line))
     }
 
     /// Whether a message has died with its sender by this line. That can't happen to a node that only publishes, since
     /// it has handed the message to others.
-    pub fn is_forgotten(&self, id: Id, line: u64) -> bool {
+    pub(crate) fn is_forgotten(&self, id: Id, line: u64) -> bool {
         let sender = self.messages.get(id).sender;
         self.volatile_state.as_ref().is_some_and(|volatile_state| {
             self.is_receiver(sender) && volatile_state.has_forgotten_send(sender, id, line)

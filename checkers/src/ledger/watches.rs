@@ -24,7 +24,7 @@ use crate::op::{Kind, Node};
 
 /// A reply with at least one change.
 #[derive(Debug)]
-pub struct Batch {
+pub(crate) struct Batch {
     /// The line of the reply.
     pub line: u64,
     /// The node that sent it.
@@ -41,7 +41,7 @@ pub struct Batch {
 
 /// The state of a watcher after its latest reply.
 #[derive(Clone, Copy, Debug)]
-pub struct Watcher {
+pub(crate) struct Watcher {
     /// The node of its latest request.
     pub node: Node,
     /// The line of its latest reply.
@@ -56,7 +56,7 @@ pub struct Watcher {
 
 /// The state of the store at a revision.
 #[derive(Debug)]
-pub struct Listing {
+pub(crate) struct Listing {
     /// The line of the reply.
     pub line: u64,
     /// The node that sent it.
@@ -69,7 +69,7 @@ pub struct Listing {
 
 /// All that clients learned of the store.
 #[derive(Default)]
-pub struct Watches {
+pub(crate) struct Watches {
     /// Which changes were requested, and at which revisions they appeared.
     pub changes: Changes,
     /// What watchers got, in the order of the history.
@@ -90,7 +90,7 @@ pub struct Watches {
 
 impl Watches {
     /// Records a client's `put` or `remove`, or its reply.
-    pub fn change(&mut self, request: &RecordedRequest, value: &Value) {
+    pub(crate) fn change(&mut self, request: &RecordedRequest, value: &Value) {
         let effect = self.intern_effect(&value["key"], &value["value"]);
         let revision = value["revision"].as_u64();
 
@@ -105,26 +105,26 @@ impl Watches {
     }
 
     /// Records the first events or entries of a long reply.
-    pub fn part(&mut self, client: u32, items: &[Value]) {
+    pub(crate) fn part(&mut self, client: u32, items: &[Value]) {
         self.parts.entry(client).or_default().extend_from_slice(items);
     }
 
     /// Records a watcher's request, or its reply.
-    pub fn watch(&mut self, request: &RecordedRequest, value: &Value) {
+    pub(crate) fn watch(&mut self, request: &RecordedRequest, value: &Value) {
         if request.kind != Kind::Invoke && self.record_reply(request, value).is_none() {
             self.unreadable.get_or_insert(request.at.index);
         }
     }
 
     /// Records a client's `list`, or its reply.
-    pub fn list(&mut self, request: &RecordedRequest, value: &Value) {
+    pub(crate) fn list(&mut self, request: &RecordedRequest, value: &Value) {
         if request.kind == Kind::Ok && self.record_listing(request, &value["listing"]).is_none() {
             self.unreadable.get_or_insert(request.at.index);
         }
     }
 
     /// An effect in words: `key 4 = 17`, `key 4 removed`.
-    pub fn text(&self, (key, value): Effect) -> String {
+    pub(crate) fn text(&self, (key, value): Effect) -> String {
         let value = value.map_or("removed".to_owned(), |value| format!("= {}", self.values.text(value)));
         format!("key {} {value}", self.values.text(key))
     }

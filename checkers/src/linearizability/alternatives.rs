@@ -16,7 +16,7 @@ const COPY_COST: u64 = 20;
 
 /// The possible values for the operation `wrong`; `None` if it takes too long to find them, or an earlier violation
 /// leaves none.
-pub fn alternatives(operations: &[TimedOperation], wrong: &TimedOperation) -> Option<Vec<u32>> {
+pub(crate) fn alternatives(operations: &[TimedOperation], wrong: &TimedOperation) -> Option<Vec<u32>> {
     let observing = |value: u32| match wrong.action {
         Action::Cas(_, to) => Action::Cas(value, to),
         _ => Action::Read(value),

@@ -8,8 +8,8 @@ use super::operation::{Action, NEVER, Object, TimedOperation};
 const STEPS_MAX: u64 = 10_000_000;
 
 /// The content of an object.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ObjectState {
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum ObjectState {
     /// The value of a register.
     Value(u32),
     /// A text.
@@ -19,18 +19,9 @@ pub enum ObjectState {
 /// Whether there is an order of all completed operations, with any of the others, in which every reply is right. `None`
 /// if that takes too long.
 pub fn has_order(object: &Object, operations: &[TimedOperation]) -> Option<bool> {
-    let mut enumeration = Enumeration { object, probed: None, states: Vec::new(), remaining_steps: STEPS_MAX };
-    let found = enumeration.can_complete(&mut operations.to_vec(), &object.initially(), None);
+    let mut enumeration = Enumeration { object, remaining_steps: STEPS_MAX };
+    let found = enumeration.can_complete(&mut operations.to_vec(), &object.initially());
     (found || enumeration.remaining_steps > 0).then_some(found)
-}
-
-/// All possible contents of the object at the moment an operation took effect, given all orders of the others. `None`
-/// if that takes too long.
-pub fn possible(object: &Object, operations: &[TimedOperation], call: u32) -> Option<Vec<ObjectState>> {
-    let mut enumeration = Enumeration { object, probed: Some(call), states: Vec::new(), remaining_steps: STEPS_MAX };
-    enumeration.can_complete(&mut operations.to_vec(), &object.initially(), None);
-    enumeration.states.sort();
-    (enumeration.remaining_steps > 0).then_some(enumeration.states)
 }
 
 impl Object {
@@ -54,30 +45,15 @@ impl Object {
 /// A depth-first enumeration of the orders of some operations.
 struct Enumeration<'a> {
     object: &'a Object,
-    /// The call of the operation whose possible contents we want.
-    probed: Option<u32>,
-    /// The contents in the orders found so far.
-    states: Vec<ObjectState>,
     remaining_steps: u64,
 }
 
 impl Enumeration<'_> {
-    /// Whether the remaining operations have an order, starting from `state`. If we want the possible contents, this
-    /// tries all orders.
-    fn can_complete(
-        &mut self,
-        remaining: &mut Vec<TimedOperation>,
-        state: &ObjectState,
-        probed_state: Option<&ObjectState>,
-    ) -> bool {
+    /// Whether the remaining operations have an order, starting from `state`.
+    fn can_complete(&mut self, remaining: &mut Vec<TimedOperation>, state: &ObjectState) -> bool {
         // The order is complete once only operations that never returned are left.
         let returning = remaining.iter().map(|operation| operation.end).filter(|end| *end != NEVER).min();
-        let Some(first_end) = returning else {
-            if let Some(probed_state) = probed_state.filter(|probed_state| !self.states.contains(probed_state)) {
-                self.states.push(probed_state.clone());
-            }
-            return self.probed.is_none();
-        };
+        let Some(first_end) = returning else { return true };
 
         self.remaining_steps = self.remaining_steps.saturating_sub(remaining.len() as u64);
         for index in 0..remaining.len() {
@@ -86,12 +62,9 @@ impl Enumeration<'_> {
                 continue;
             }
 
-            // The probed operation fits anywhere and changes nothing. It only records the content at its place.
-            let is_probed = self.probed == Some(remaining[index].call);
-            let after = if is_probed { Some(state.clone()) } else { self.apply(state, remaining[index].action) };
-            let Some(after) = after else { continue };
+            let Some(after) = self.apply(state, remaining[index].action) else { continue };
             let operation = remaining.remove(index);
-            let can_complete = self.can_complete(remaining, &after, if is_probed { Some(state) } else { probed_state });
+            let can_complete = self.can_complete(remaining, &after);
             remaining.insert(index, operation);
             if can_complete {
                 return true;

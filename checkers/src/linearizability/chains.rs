@@ -10,7 +10,7 @@ use super::operation::{Action, NEVER, TimedOperation};
 use super::states::UNOBSERVED;
 
 /// Whether there is an order; `None` if some value may have been written twice, or a compare-and-set was refused.
-pub fn has_order(operations: &[TimedOperation]) -> Option<bool> {
+pub(super) fn has_order(operations: &[TimedOperation]) -> Option<bool> {
     let mut values = Values::of(operations)?;
     Some(
         values.are_seen_values_written(operations)

@@ -9,7 +9,7 @@ use super::slots::Slots;
 
 /// One possible course of events so far.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub struct Configuration<S> {
+pub(super) struct Configuration<S> {
     /// The state of the object.
     pub state: u32,
     /// Open operations that must take effect before they return.
@@ -22,7 +22,7 @@ pub struct Configuration<S> {
 
 impl<S: Slots> Configuration<S> {
     /// The configuration after the operation in this slot has returned.
-    pub fn without(mut self, slot: usize) -> Self {
+    pub(super) fn without(mut self, slot: usize) -> Self {
         self.required.remove(slot);
         self.available.remove(slot);
         self
@@ -31,50 +31,50 @@ impl<S: Slots> Configuration<S> {
 
 /// The used operations that never returned: the numbers of their effects in rising order, each as often as it was used.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
-pub struct UsedUnanswered(Vec<u32>);
+pub(super) struct UsedUnanswered(Vec<u32>);
 
 impl UsedUnanswered {
     /// How often this effect was used.
-    pub fn count(&self, effect: u32) -> usize {
+    pub(super) fn count(&self, effect: u32) -> usize {
         self.0.iter().filter(|other| **other == effect).count()
     }
 
     /// How many were used in all.
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.0.len()
     }
 
     /// Adds one use.
-    pub fn add(&mut self, effect: u32) {
+    pub(super) fn add(&mut self, effect: u32) {
         let at = self.0.partition_point(|other| *other <= effect);
         self.0.insert(at, effect);
     }
 
     /// Removes one use of this effect.
-    pub fn remove_one(&mut self, effect: u32) {
+    pub(crate) fn remove_one(&mut self, effect: u32) {
         if let Ok(at) = self.0.binary_search(&effect) {
             self.0.remove(at);
         }
     }
 
     /// The effects, each repeated as often as it was used.
-    pub fn effects(&self) -> &[u32] {
+    pub(super) fn effects(&self) -> &[u32] {
         &self.0
     }
 
     /// Forgets everything.
-    pub fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.0.clear();
     }
 
     /// Whether `other` used all of these too, at least as often. Both lists are sorted, so one pass is enough.
-    pub fn is_within(&self, other: &UsedUnanswered) -> bool {
+    pub(super) fn is_within(&self, other: &UsedUnanswered) -> bool {
         let mut others = other.0.iter();
         self.0.len() <= other.0.len() && self.0.iter().all(|effect| others.any(|other| other == effect))
     }
 
     /// Renumbers the effects. Drops those without a new number, which no longer matter.
-    pub fn renumber(&mut self, numbers: &[Option<u32>]) {
+    pub(super) fn renumber(&mut self, numbers: &[Option<u32>]) {
         self.0 = self.0.iter().filter_map(|effect| numbers[*effect as usize]).collect();
         self.0.sort_unstable();
     }

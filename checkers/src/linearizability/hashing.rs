@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 
 /// A map from small numbers. Nothing may depend on its order.
-pub type NumberMap<V> = HashMap<u32, V, BuildHasherDefault<Mixer>>;
+pub(crate) type NumberMap<V> = HashMap<u32, V, BuildHasherDefault<Mixer>>;
 
 /// Mixes in each number by a multiplication.
 #[derive(Default)]
-pub struct Mixer(u64);
+pub(crate) struct Mixer(u64);
 
 impl Hasher for Mixer {
     fn finish(&self) -> u64 {

@@ -12,7 +12,7 @@ use super::operation::{Action, TimedOperation};
 use super::states::{Outlook, States, UNOBSERVED};
 
 /// The states of a text.
-pub struct Prefixes<'a> {
+pub(super) struct Prefixes<'a> {
     /// The text of each operand.
     texts: &'a [Vec<u8>],
     /// The texts that are read, sorted, each with the last return of an operation that read it.
@@ -36,7 +36,7 @@ struct Prefix {
 
 impl<'a> Prefixes<'a> {
     /// The states for these operations, and the operations with texts replaced by states. An append keeps its text.
-    pub fn of(operations: &[TimedOperation], texts: &'a [Vec<u8>]) -> (Prefixes<'a>, Vec<TimedOperation>) {
+    pub(super) fn of(operations: &[TimedOperation], texts: &'a [Vec<u8>]) -> (Prefixes<'a>, Vec<TimedOperation>) {
         let read = |operation: &TimedOperation| match operation.action {
             Action::Read(text) if operation.returned() => Some((texts[text as usize].as_slice(), operation.end)),
             _ => None,

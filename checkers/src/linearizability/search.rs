@@ -50,7 +50,7 @@ use super::unanswered::UnansweredOperations;
 
 /// What a search follows, and how operations that never returned may be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SearchMode {
+pub(super) enum SearchMode {
     /// A few configurations at a time, and more where these lead nowhere. Of otherwise equal ones, only the one that
     /// has used the fewest unanswered operations.
     Beam,
@@ -89,7 +89,7 @@ struct OpenOperation {
 }
 
 /// A running search. `T` models the object, and `S` is a bit set of slots.
-pub struct Search<'a, T, S> {
+pub(super) struct Search<'a, T, S> {
     /// The model of the object, whose states are numbers.
     states: T,
     operations: &'a [TimedOperation],
@@ -140,7 +140,7 @@ const FREE_SLOT: OpenOperation = OpenOperation { index: NEVER, action: Action::R
 
 impl<'a, T: States, S: Slots> Search<'a, T, S> {
     /// A search over operations in the order of their calls, with a limited budget.
-    pub fn new(states: T, operations: &'a [TimedOperation], mode: SearchMode, budget: u64) -> Self {
+    pub(super) fn new(states: T, operations: &'a [TimedOperation], mode: SearchMode, budget: u64) -> Self {
         // Begin with the initial content (state 0), before the first event (position 0).
         let state = states.merge_if_unobserved(0, 0);
         let no_slots = S::default();
@@ -166,7 +166,7 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
 
     /// Runs the search. An event is `2 * i` for the call of operation `i`, `2 * i + 1` for its return, or [`NEVER`] for
     /// none. Also returns the remaining budget.
-    pub fn run(mut self, events: &[u32]) -> (SearchResult, u64) {
+    pub(super) fn run(mut self, events: &[u32]) -> (SearchResult, u64) {
         let mut checkpoints: Vec<Checkpoint<S>> = Vec::new();
         let mut next = 0;
 

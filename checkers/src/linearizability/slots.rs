@@ -5,7 +5,7 @@
 use std::hash::Hash;
 
 /// A set of slots.
-pub trait Slots: Clone + Default + Eq + Hash {
+pub(super) trait Slots: Clone + Default + Eq + Hash {
     /// Whether the set contains a slot.
     fn has(&self, slot: usize) -> bool;
     /// Inserts a slot.
@@ -76,7 +76,7 @@ impl Slots for u64 {
 
 /// Any number of slots. The last word is never zero, so that equal sets are equal lists.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct WideSlots(Vec<u64>);
+pub(super) struct WideSlots(Vec<u64>);
 
 impl WideSlots {
     /// The word with this index; 0 beyond the last.

@@ -15,7 +15,7 @@ struct Sighting {
 
 /// The return of the first operation on a register that found a value which was gone, or not written yet. An event is
 /// `2 * i` for the call of operation `i`, `2 * i + 1` for its return, or [`NEVER`] for none.
-pub fn first_stale_return(operations: &[TimedOperation], events: &[u32]) -> Option<u32> {
+pub(crate) fn first_stale_return(operations: &[TimedOperation], events: &[u32]) -> Option<u32> {
     let highest_operand = |operation: &TimedOperation| operation.action.makes().max(operation.action.needs());
 
     // By value: one more than the last return of a write of it. The initial value is there before all calls.

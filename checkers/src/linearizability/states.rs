@@ -3,10 +3,10 @@
 use super::operation::{Action, NEVER, TimedOperation};
 
 /// Represents all states that no later operation can distinguish.
-pub const UNOBSERVED: u32 = u32::MAX;
+pub(crate) const UNOBSERVED: u32 = u32::MAX;
 
 /// How an object changes, and how long its states matter. `now` is a position in the order of all calls and returns.
-pub trait States {
+pub(super) trait States {
     /// The state after an action; `None` if it is not possible in this one.
     fn step(&mut self, state: u32, action: Action) -> Option<u32>;
 
@@ -23,7 +23,7 @@ pub trait States {
 
 /// When a state is next written, and until when it is needed before that.
 #[derive(Clone, Copy)]
-pub struct Outlook {
+pub(super) struct Outlook {
     /// The last call of an operation that needs the state, and returns before the state can be reached by an operation
     /// called later.
     pub last_needed_at: u32,
@@ -32,7 +32,7 @@ pub struct Outlook {
 }
 
 /// The states of a register: its values.
-pub struct RegisterStates {
+pub(super) struct RegisterStates {
     /// By value: until when an operation may read it.
     seen_until: Vec<u32>,
     /// The outlooks of all values, grouped by value. A value has one for the time up to each call of a write of it, and
@@ -48,7 +48,7 @@ pub struct RegisterStates {
 
 impl RegisterStates {
     /// The states for these operations.
-    pub fn of(operations: &[TimedOperation]) -> RegisterStates {
+    pub(super) fn of(operations: &[TimedOperation]) -> RegisterStates {
         let highest_operand = |operation: &TimedOperation| match operation.action {
             Action::Cas(from, to) => from.max(to),
             Action::Read(value) | Action::Differs(value) | Action::Write(value) | Action::Append(value) => value,

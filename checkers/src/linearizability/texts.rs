@@ -10,7 +10,7 @@ use std::ops::Range;
 use super::operation::{Action, Object, TimedOperation};
 
 /// The history without the operations in `range`, and the object with any new texts; `None` if the object is no text.
-pub fn without(
+pub(super) fn without(
     object: &Object,
     operations: &[TimedOperation],
     range: Range<usize>,

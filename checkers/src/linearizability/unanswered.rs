@@ -7,7 +7,7 @@ use super::states::{States, UNOBSERVED};
 
 /// The operations that never returned, grouped by effect.
 #[derive(Clone, Default)]
-pub struct UnansweredOperations {
+pub(super) struct UnansweredOperations {
     effects: Vec<Effect>,
 }
 
@@ -20,33 +20,33 @@ struct Effect {
 
 impl UnansweredOperations {
     /// Whether there are none.
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.effects.iter().all(|effect| effect.count == 0)
     }
 
     /// How many different effects there are.
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.effects.len()
     }
 
     /// The action of an effect.
-    pub fn action(&self, effect: u32) -> Action {
+    pub(super) fn action(&self, effect: u32) -> Action {
         self.effects[effect as usize].action
     }
 
     /// Whether an operation with this effect is left.
-    pub fn is_left(&self, effect: u32, used: &UsedUnanswered) -> bool {
+    pub(crate) fn is_left(&self, effect: u32, used: &UsedUnanswered) -> bool {
         self.effects[effect as usize].count > used.count(effect)
     }
 
     /// Whether an operation that leads to this state is left.
-    pub fn makes(&self, state: u32, used: &UsedUnanswered) -> bool {
+    pub(super) fn makes(&self, state: u32, used: &UsedUnanswered) -> bool {
         (0..self.effects.len() as u32)
             .any(|effect| self.action(effect).makes() == Some(state) && self.is_left(effect, used))
     }
 
     /// Adds an operation that will never return.
-    pub fn add(&mut self, action: Action) {
+    pub(super) fn add(&mut self, action: Action) {
         match self.effects.iter_mut().find(|effect| effect.action == action) {
             Some(effect) => effect.count += 1,
             None => self.effects.push(Effect { action, count: 1 }),
@@ -55,7 +55,7 @@ impl UnansweredOperations {
 
     /// Merges writes of values that no operation will read any more, and drops effects that no longer matter. Returns
     /// the new numbers of the old effects, if anything changed.
-    pub fn compact(&mut self, states: &impl States, now: u32) -> Option<Vec<Option<u32>>> {
+    pub(super) fn compact(&mut self, states: &impl States, now: u32) -> Option<Vec<Option<u32>>> {
         let is_unobserved = |value: u32| states.merge_if_unobserved(value, now) == UNOBSERVED;
         let concerns_unobserved_value = |effect: &Effect| match effect.action {
             Action::Write(value) => value != UNOBSERVED && is_unobserved(value),
@@ -91,7 +91,7 @@ impl UnansweredOperations {
     }
 
     /// Removes one operation with this effect, because every configuration has used it.
-    pub fn consume(&mut self, effect: u32) {
+    pub(super) fn consume(&mut self, effect: u32) {
         self.effects[effect as usize].count -= 1;
     }
 }

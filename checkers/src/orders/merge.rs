@@ -12,7 +12,7 @@ use crate::op::Node;
 
 /// The deliveries of one node, in order, each message at most once.
 #[derive(Clone, Copy, Debug)]
-pub struct Sequence<'a> {
+pub(crate) struct Sequence<'a> {
     /// The node.
     pub node: Node,
     /// The prefix that the node shares with other nodes.
@@ -22,11 +22,11 @@ pub struct Sequence<'a> {
 }
 
 /// An edge of a cycle: this node delivered the first message before the second.
-pub type Edge = (Id, Id, Node);
+pub(crate) type Edge = (Id, Id, Node);
 
 /// A shortest cycle at the point where merging stops; `None` if the sequences can be merged. All message ids are below
 /// `messages`.
-pub fn find_cycle(sequences: &[Sequence<'_>], messages: usize) -> Option<Vec<Edge>> {
+pub(crate) fn find_cycle(sequences: &[Sequence<'_>], messages: usize) -> Option<Vec<Edge>> {
     // The head of a sequence is its first message that could not be merged.
     let merged_lengths = merge(sequences, messages);
     let head_of = |index: usize| sequences[index].get(merged_lengths[index]);

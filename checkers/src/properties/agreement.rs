@@ -53,12 +53,12 @@ struct FirstMissing {
 }
 
 /// A checker of agreement.
-pub fn agreement() -> Box<dyn Property> {
+pub(crate) fn agreement() -> Box<dyn Property> {
     Box::new(Agreement { scope: Scope::CorrectNodes, first_missing: BTreeMap::new() })
 }
 
 /// A checker of uniform agreement.
-pub fn uniform_agreement() -> Box<dyn Property> {
+pub(crate) fn uniform_agreement() -> Box<dyn Property> {
     Box::new(Agreement { scope: Scope::AllNodes, first_missing: BTreeMap::new() })
 }
 

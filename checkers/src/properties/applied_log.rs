@@ -21,7 +21,7 @@ use crate::tally::{Tally, ViolationKind};
 use crate::text::{quoted, shortened};
 
 /// The properties that indexes decide alone, without senders.
-pub const PROPERTIES: [&str; 7] = [
+pub(crate) const PROPERTIES: [&str; 7] = [
     // Any two correct nodes apply their common entries in the same order. The uniform kind includes faulty nodes.
     "total-order",
     "uniform-total-order",
@@ -45,7 +45,7 @@ struct Explainer<'a> {
 
 impl Comparison {
     /// The finding for a property. `by_message_ids` is what its checker found without indexes.
-    pub fn finding(&self, property: &str, by_message_ids: Finding, end: &HistoryEnd<'_>) -> Finding {
+    pub(crate) fn finding(&self, property: &str, by_message_ids: Finding, end: &HistoryEnd<'_>) -> Finding {
         let has_violation = by_message_ids.tally.total() > 0;
         // `applied.entries` counts only the deliveries that came with an index.
         let has_unindexed_deliveries = end.deliveries > end.ledger.applied.entries;

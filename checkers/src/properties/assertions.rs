@@ -29,7 +29,7 @@ struct Assertions {
 }
 
 /// A checker of `assertions-hold`.
-pub fn assertions_hold() -> Box<dyn Property> {
+pub(crate) fn assertions_hold() -> Box<dyn Property> {
     Box::new(Assertions {
         tally: Tally::keeping_all(),
         failed: BTreeSet::new(),

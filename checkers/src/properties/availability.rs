@@ -5,12 +5,12 @@ use crate::property::{Finding, HistoryEnd, Property};
 use crate::tally::{Tally, ViolationKind};
 
 /// 100 %, in parts per million.
-pub const ALL_PPM: u32 = 1_000_000;
+pub(crate) const ALL_PPM: u32 = 1_000_000;
 
 struct Availability;
 
 /// A checker of the share of successful requests.
-pub fn availability() -> Box<dyn Property> {
+pub(crate) fn availability() -> Box<dyn Property> {
     Box::new(Availability)
 }
 

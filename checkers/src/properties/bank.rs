@@ -41,17 +41,17 @@ struct WrongRead {
 }
 
 /// A checker of `total-constant`.
-pub fn total_constant() -> Box<dyn Property> {
+pub(crate) fn total_constant() -> Box<dyn Property> {
     Box::new(Bank { history: BankHistory::default(), check: check_totals })
 }
 
 /// A checker of `no-overdraft`.
-pub fn no_overdraft() -> Box<dyn Property> {
+pub(crate) fn no_overdraft() -> Box<dyn Property> {
     Box::new(Bank { history: BankHistory::default(), check: check_overdrafts })
 }
 
 /// A checker of `transfers-survive`.
-pub fn transfers_survive() -> Box<dyn Property> {
+pub(crate) fn transfers_survive() -> Box<dyn Property> {
     Box::new(Bank { history: BankHistory::default(), check: survival::final_balances })
 }
 

@@ -81,17 +81,17 @@ enum WrongKeyKind<'a> {
 }
 
 /// A checker of `batches-survive`.
-pub fn batches_survive() -> Box<dyn Property> {
+pub(crate) fn batches_survive() -> Box<dyn Property> {
     Batches::checker(BatchProperty::Survive)
 }
 
 /// A checker of `batches-atomic`.
-pub fn batches_atomic() -> Box<dyn Property> {
+pub(crate) fn batches_atomic() -> Box<dyn Property> {
     Batches::checker(BatchProperty::Atomic)
 }
 
 /// A checker of `deletes-stay`.
-pub fn deletes_stay() -> Box<dyn Property> {
+pub(crate) fn deletes_stay() -> Box<dyn Property> {
     Batches::checker(BatchProperty::DeletesStay)
 }
 

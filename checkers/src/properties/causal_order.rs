@@ -99,7 +99,7 @@ struct Inversion {
 }
 
 /// A checker of causal order: weak if `gaps` are allowed, otherwise strict.
-pub fn causal_order(gaps: FifoGaps) -> Box<dyn Property> {
+pub(crate) fn causal_order(gaps: FifoGaps) -> Box<dyn Property> {
     Box::new(CausalOrder {
         gaps,
         nodes: Vec::new(),

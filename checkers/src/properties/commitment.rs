@@ -40,7 +40,7 @@ struct CommitViolation {
 }
 
 /// A checker of commit order.
-pub fn commit_order() -> Box<dyn Property> {
+pub(crate) fn commit_order() -> Box<dyn Property> {
     Box::new(CommitOrder { tally: Tally::new(), commit_reports: 0 })
 }
 
@@ -158,7 +158,7 @@ struct CommitReport {
 }
 
 /// A checker of state machine safety.
-pub fn state_machine_safety() -> Box<dyn Property> {
+pub(crate) fn state_machine_safety() -> Box<dyn Property> {
     Box::new(StateMachineSafety { first_reports: BTreeMap::new(), conflicting: BTreeMap::new(), compared: 0 })
 }
 

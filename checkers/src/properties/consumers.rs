@@ -18,7 +18,7 @@ use crate::op::{Message, Node};
 use crate::proof::CitedOp;
 use crate::property::{Finding, HistoryEnd, listed};
 
-pub use skips::GAPS_HINT;
+pub(crate) use skips::GAPS_HINT;
 
 const FIFO_ORDER: &str = "fifo-order";
 
@@ -45,7 +45,7 @@ enum Item {
 }
 
 /// Whether FIFO order is judged by offsets, because no sender's order is known.
-pub fn judges_offsets(end: &HistoryEnd<'_>) -> bool {
+pub(crate) fn judges_offsets(end: &HistoryEnd<'_>) -> bool {
     end.promises.contains_key(FIFO_ORDER) && has_only_offsets(end)
 }
 
@@ -59,7 +59,7 @@ fn has_only_offsets(end: &HistoryEnd<'_>) -> bool {
 
 /// Adds what consumer groups and offsets show about a property. The property's own checker gets no delivery of a
 /// member.
-pub fn extend(property: &str, finding: Finding, end: &HistoryEnd<'_>) -> Finding {
+pub(crate) fn extend(property: &str, finding: Finding, end: &HistoryEnd<'_>) -> Finding {
     let ledger = end.ledger;
     let groups = ledger.consumers.groups.iter();
     match property {

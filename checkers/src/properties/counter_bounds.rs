@@ -11,7 +11,7 @@ use crate::property::{Finding, HistoryEnd, Property};
 use crate::tally::{Tally, ViolationKind};
 
 /// The name of the property.
-pub const NAME: &str = "counter-bounds";
+pub(crate) const NAME: &str = "counter-bounds";
 
 struct CounterBounds;
 
@@ -26,7 +26,7 @@ struct Totals {
 }
 
 /// A checker of the bounds of reads.
-pub fn counter_bounds() -> Box<dyn Property> {
+pub(crate) fn counter_bounds() -> Box<dyn Property> {
     Box::new(CounterBounds)
 }
 

@@ -46,7 +46,7 @@ struct SubsetSumCache {
 }
 
 /// A checker of final sums.
-pub fn counter_sums() -> Box<dyn Property> {
+pub(crate) fn counter_sums() -> Box<dyn Property> {
     Box::new(CounterSums)
 }
 

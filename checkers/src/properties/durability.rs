@@ -20,7 +20,7 @@ use crate::property::{Finding, HistoryEnd, Property, RecordedRequest, RunEnd, li
 use crate::tally::{Tally, ViolationKind};
 
 /// The name of the property.
-pub const NAME: &str = "acknowledged-survives";
+pub(crate) const NAME: &str = "acknowledged-survives";
 /// The time to settle for a history that records none: twice the default for a real system.
 const SETTLE_US: u64 = 30_000_000;
 /// A write counts as lost once it has been absent for this many times the time to settle plus the host's delay.
@@ -63,7 +63,7 @@ struct FinalRead {
 }
 
 /// A checker of `acknowledged-survives`.
-pub fn acknowledged_survives() -> Box<dyn Property> {
+pub(crate) fn acknowledged_survives() -> Box<dyn Property> {
     Box::<Durability>::default()
 }
 

@@ -58,7 +58,7 @@ struct TermReport {
 }
 
 /// A checker of eventual leadership.
-pub fn eventual_leadership() -> Box<dyn Property> {
+pub(crate) fn eventual_leadership() -> Box<dyn Property> {
     Box::new(EventualLeadership::default())
 }
 

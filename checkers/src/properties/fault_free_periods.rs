@@ -51,7 +51,7 @@ pub(super) fn fault_free_periods(ledger: &Ledger) -> Vec<FaultFreePeriod> {
 
 impl FaultFreePeriod {
     /// Why the logs of these nodes don't prove who led in this period, if they don't.
-    pub fn doubt(&self, nodes: &[Node], end: &HistoryEnd<'_>) -> Option<&'static str> {
+    pub(super) fn doubt(&self, nodes: &[Node], end: &HistoryEnd<'_>) -> Option<&'static str> {
         let ledger = end.ledger;
         let mut busy_host_periods = ledger.service.late.iter();
         if busy_host_periods.any(|&(from_ns, to_ns)| from_ns < self.times.end && self.times.start < to_ns) {

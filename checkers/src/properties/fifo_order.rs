@@ -76,7 +76,7 @@ struct FifoOrder {
 }
 
 /// A checker of FIFO order: weak if `gaps` are allowed, otherwise strict.
-pub fn fifo_order(gaps: FifoGaps) -> Box<dyn Property> {
+pub(crate) fn fifo_order(gaps: FifoGaps) -> Box<dyn Property> {
     Box::new(FifoOrder {
         gaps,
         cursors: PerStream::default(),

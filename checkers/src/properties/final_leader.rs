@@ -54,7 +54,7 @@ struct Claim {
 }
 
 /// A checker of one leader in the end.
-pub fn one_leader_in_the_end() -> Box<dyn Property> {
+pub(crate) fn one_leader_in_the_end() -> Box<dyn Property> {
     Box::<OneLeaderInTheEnd>::default()
 }
 

@@ -33,7 +33,7 @@ struct Group<'a> {
 }
 
 /// A checker that all nodes follow the last leader.
-pub fn all_follow_the_leader() -> Box<dyn Property> {
+pub(crate) fn all_follow_the_leader() -> Box<dyn Property> {
     Box::new(AllFollowTheLeader)
 }
 

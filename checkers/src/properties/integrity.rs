@@ -46,7 +46,7 @@ struct Incarnation {
 }
 
 /// A checker of no duplication.
-pub fn no_duplication() -> Box<dyn Property> {
+pub(crate) fn no_duplication() -> Box<dyn Property> {
     Box::new(NoDuplication {
         tally: Tally::new(),
         exercised: 0,
@@ -145,7 +145,7 @@ struct NoCreation {
 }
 
 /// A checker of no creation.
-pub fn no_creation() -> Box<dyn Property> {
+pub(crate) fn no_creation() -> Box<dyn Property> {
     Box::new(NoCreation { tally: Tally::new() })
 }
 

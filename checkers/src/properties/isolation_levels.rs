@@ -10,7 +10,7 @@ use crate::tally::{Tally, ViolationKind};
 struct Isolation(usize);
 
 /// A checker of the level at this position.
-pub fn level(position: usize) -> Box<dyn Property> {
+pub(crate) fn level(position: usize) -> Box<dyn Property> {
     Box::new(Isolation(position))
 }
 

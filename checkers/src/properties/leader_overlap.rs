@@ -71,7 +71,7 @@ struct Excuses {
 }
 
 /// A checker of one leader at a time.
-pub fn one_leader_at_a_time() -> Box<dyn Property> {
+pub(crate) fn one_leader_at_a_time() -> Box<dyn Property> {
     Box::new(OneLeaderAtATime)
 }
 

@@ -40,7 +40,7 @@ struct Truncation {
 }
 
 /// A checker of leader append-only.
-pub fn leader_append_only() -> Box<dyn Property> {
+pub(crate) fn leader_append_only() -> Box<dyn Property> {
     Box::new(LeaderAppendOnly { tally: Tally::new(), changes: 0 })
 }
 
@@ -111,7 +111,7 @@ struct Commitment {
 }
 
 /// A checker of leader completeness.
-pub fn leader_completeness() -> Box<dyn Property> {
+pub(crate) fn leader_completeness() -> Box<dyn Property> {
     Box::new(LeaderCompleteness { leaders: Vec::new(), commitments: BTreeMap::new() })
 }
 

@@ -69,7 +69,7 @@ struct Claim {
 }
 
 /// A checker of one leader per term.
-pub fn one_leader_per_term() -> Box<dyn Property> {
+pub(crate) fn one_leader_per_term() -> Box<dyn Property> {
     Box::new(OneLeaderPerTerm {
         claims: BTreeMap::new(),
         rival_claims: BTreeMap::new(),

@@ -14,7 +14,7 @@ use crate::tally::{Tally, ViolationKind};
 struct LeaseKept;
 
 /// A checker of `lease-kept`.
-pub fn lease_kept() -> Box<dyn Property> {
+pub(crate) fn lease_kept() -> Box<dyn Property> {
     Box::new(LeaseKept)
 }
 

@@ -25,7 +25,7 @@ const TOTAL_BUDGET: u64 = 1_000_000_000;
 struct Linearizable;
 
 /// A checker of registers.
-pub fn linearizable() -> Box<dyn Property> {
+pub(crate) fn linearizable() -> Box<dyn Property> {
     Box::new(Linearizable)
 }
 

@@ -20,12 +20,12 @@ struct MutualExclusion;
 struct Fencing;
 
 /// A checker of mutual exclusion.
-pub fn mutual_exclusion() -> Box<dyn Property> {
+pub(crate) fn mutual_exclusion() -> Box<dyn Property> {
     Box::new(MutualExclusion)
 }
 
 /// A checker of fencing.
-pub fn fencing() -> Box<dyn Property> {
+pub(crate) fn fencing() -> Box<dyn Property> {
     Box::new(Fencing)
 }
 

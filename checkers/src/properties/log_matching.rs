@@ -35,7 +35,7 @@ struct HashReport {
 }
 
 /// A checker of log matching.
-pub fn log_matching() -> Box<dyn Property> {
+pub(crate) fn log_matching() -> Box<dyn Property> {
     Box::new(LogMatching {
         first_reports: BTreeMap::new(),
         conflicting: BTreeMap::new(),

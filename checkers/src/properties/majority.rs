@@ -8,12 +8,12 @@ use crate::tally::{Tally, ViolationKind};
 use crate::text::seconds;
 
 /// The name of the property.
-pub const NAME: &str = "majority-serves";
+pub(crate) const NAME: &str = "majority-serves";
 
 struct MajorityServes;
 
 /// A checker of `majority-serves`.
-pub fn majority_serves() -> Box<dyn Property> {
+pub(crate) fn majority_serves() -> Box<dyn Property> {
     Box::new(MajorityServes)
 }
 

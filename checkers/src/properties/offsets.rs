@@ -30,27 +30,27 @@ struct CommitsNeverAhead;
 struct CommitsNeverBehind;
 
 /// A checker of offsets and their messages.
-pub fn unique() -> Box<dyn Property> {
+pub(crate) fn unique() -> Box<dyn Property> {
     Box::new(OffsetsUnique)
 }
 
 /// A checker of sends whose offsets fall.
-pub fn sends_in_order() -> Box<dyn Property> {
+pub(crate) fn sends_in_order() -> Box<dyn Property> {
     Box::new(SendsInOrder)
 }
 
 /// A checker of messages that no client sent.
-pub fn invented() -> Box<dyn Property> {
+pub(crate) fn invented() -> Box<dyn Property> {
     Box::new(PollsInventNothing)
 }
 
 /// A checker of committed offsets.
-pub fn commits() -> Box<dyn Property> {
+pub(crate) fn commits() -> Box<dyn Property> {
     Box::new(CommitsNeverAhead)
 }
 
 /// A checker of committed offsets that go back.
-pub fn lasting_commits() -> Box<dyn Property> {
+pub(crate) fn lasting_commits() -> Box<dyn Property> {
     Box::new(CommitsNeverBehind)
 }
 

@@ -13,10 +13,10 @@ use crate::tally::{Tally, ViolationKind};
 use crate::text::quoted;
 
 /// The `f` of the op that records a damaged payload.
-pub const DAMAGED: &str = "damaged-delivery";
+pub(crate) const DAMAGED: &str = "damaged-delivery";
 
 /// The damaged deliveries so far.
-pub struct DamagedDeliveries(Tally<Damaged>);
+pub(crate) struct DamagedDeliveries(Tally<Damaged>);
 
 struct Damaged {
     node: Node,
@@ -35,7 +35,7 @@ impl Default for DamagedDeliveries {
 
 impl DamagedDeliveries {
     /// Records a damaged delivery. `value` is that of its op.
-    pub fn add(&mut self, node: Node, at: Moment, value: &Value) {
+    pub(crate) fn add(&mut self, node: Node, at: Moment, value: &Value) {
         let damage = || value["damage"].as_str().unwrap_or_default().to_owned();
         self.0.add(None, ViolationKind::Independent, at.index, || Damaged {
             node,
@@ -46,7 +46,7 @@ impl DamagedDeliveries {
     }
 
     /// The finding for the damaged deliveries; `None` if there were none.
-    pub fn finish(self, names: &Names) -> Option<Finding> {
+    pub(crate) fn finish(self, names: &Names) -> Option<Finding> {
         let has_any = self.0.total() > 0;
         has_any.then(|| Finding::of_safety(self.0.map(|damaged| proof(&damaged, names)), 0))
     }

@@ -26,7 +26,7 @@ struct Payments {
 }
 
 /// A checker of at-most-once.
-pub fn at_most_once() -> Box<dyn Property> {
+pub(crate) fn at_most_once() -> Box<dyn Property> {
     Box::new(Payments {
         shape: "charged-again",
         is_wrong: |account| account.allowed() > 0 && account.charged > account.allowed(),
@@ -35,7 +35,7 @@ pub fn at_most_once() -> Box<dyn Property> {
 }
 
 /// A checker of acknowledged charges.
-pub fn acknowledged() -> Box<dyn Property> {
+pub(crate) fn acknowledged() -> Box<dyn Property> {
     Box::new(Payments {
         shape: "not-charged",
         // A `late` charge was acknowledged only after the read of the ledger began, so that read need not show it.
@@ -45,7 +45,7 @@ pub fn acknowledged() -> Box<dyn Property> {
 }
 
 /// A checker of failed charges.
-pub fn failed() -> Box<dyn Property> {
+pub(crate) fn failed() -> Box<dyn Property> {
     Box::new(Payments {
         shape: "charged-though-failed",
         is_wrong: |account| account.asked > 0 && account.allowed() == 0 && account.charged > 0,
@@ -54,7 +54,7 @@ pub fn failed() -> Box<dyn Property> {
 }
 
 /// A checker of charges that no client requested.
-pub fn invented() -> Box<dyn Property> {
+pub(crate) fn invented() -> Box<dyn Property> {
     Box::new(Payments {
         shape: "invented",
         is_wrong: |account| account.asked == 0 && account.charged > 0,

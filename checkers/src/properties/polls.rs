@@ -33,17 +33,17 @@ struct LogComplete;
 struct NoLostMessage;
 
 /// A checker of the order of polls.
-pub fn in_order() -> Box<dyn Property> {
+pub(crate) fn in_order() -> Box<dyn Property> {
     Box::new(PollsInOrder)
 }
 
 /// A checker of lost messages.
-pub fn complete() -> Box<dyn Property> {
+pub(crate) fn complete() -> Box<dyn Property> {
     Box::new(LogComplete)
 }
 
 /// A checker of messages that nobody ever polled.
-pub fn none_lost() -> Box<dyn Property> {
+pub(crate) fn none_lost() -> Box<dyn Property> {
     Box::new(NoLostMessage)
 }
 

@@ -34,17 +34,17 @@ struct Queue {
 }
 
 /// A checker of `nothing-invented`.
-pub fn nothing_invented() -> Box<dyn Property> {
+pub(crate) fn nothing_invented() -> Box<dyn Property> {
     Box::new(Queue { history: QueueHistory::default(), check: check_nothing_invented })
 }
 
 /// A checker of `dequeued-once`.
-pub fn dequeued_once() -> Box<dyn Property> {
+pub(crate) fn dequeued_once() -> Box<dyn Property> {
     Box::new(Queue { history: QueueHistory::default(), check: check_dequeued_once })
 }
 
 /// A checker of `dequeued-in-order`.
-pub fn dequeued_in_order() -> Box<dyn Property> {
+pub(crate) fn dequeued_in_order() -> Box<dyn Property> {
     Box::new(Queue { history: QueueHistory::default(), check: order::check_order })
 }
 

@@ -47,7 +47,7 @@ struct Commit {
 }
 
 /// A checker of commits on a quorum.
-pub fn commit_on_quorum() -> Box<dyn Property> {
+pub(crate) fn commit_on_quorum() -> Box<dyn Property> {
     Box::<CommitOnQuorum>::default()
 }
 

@@ -96,22 +96,22 @@ struct LearnedCounts {
 }
 
 /// A checker of complete reads.
-pub fn complete() -> Box<dyn Property> {
+pub(crate) fn complete() -> Box<dyn Property> {
     Box::new(ReadsComplete)
 }
 
 /// A checker of elements that no client added.
-pub fn invented() -> Box<dyn Property> {
+pub(crate) fn invented() -> Box<dyn Property> {
     Box::new(ReadsInventNothing)
 }
 
 /// A checker of repeated elements.
-pub fn repeated() -> Box<dyn Property> {
+pub(crate) fn repeated() -> Box<dyn Property> {
     Box::new(ReadsRepeatNothing)
 }
 
 /// A checker that elements which were read, but never acknowledged, are kept.
-pub fn kept() -> Box<dyn Property> {
+pub(crate) fn kept() -> Box<dyn Property> {
     Box::new(ReadsLoseNothing)
 }
 
@@ -329,7 +329,7 @@ impl Property for ReadsRepeatNothing {
 }
 
 /// Why a promised property is unknown, if a correct node was never read.
-pub fn missing_final_read(property: &str, correct: &[Node], end: &HistoryEnd<'_>) -> Option<String> {
+pub(crate) fn missing_final_read(property: &str, correct: &[Node], end: &HistoryEnd<'_>) -> Option<String> {
     if !end.promises.contains_key(property) {
         return None;
     }
@@ -508,6 +508,6 @@ fn cite_reply(answer: &RecordedReply, fact: String, end: &HistoryEnd<'_>) -> Cit
 }
 
 /// Names the client of a read.
-pub fn client(read: &Read) -> String {
+pub(crate) fn client(read: &Read) -> String {
     format!("client {}", read.answer.client)
 }

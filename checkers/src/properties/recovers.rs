@@ -19,7 +19,7 @@ use crate::tally::{Tally, ViolationKind};
 use crate::text::seconds;
 
 /// The name of the property.
-pub const NAME: &str = "recovers";
+pub(crate) const NAME: &str = "recovers";
 /// How often the only node that serves may change after the heal.
 const FAILOVERS_MAX: u64 = 1;
 
@@ -30,7 +30,7 @@ struct Recovers {
 }
 
 /// A checker of `recovers`.
-pub fn recovers() -> Box<dyn Property> {
+pub(crate) fn recovers() -> Box<dyn Property> {
     Box::<Recovers>::default()
 }
 

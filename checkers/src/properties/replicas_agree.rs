@@ -28,7 +28,7 @@ const NODES_SHOWN: usize = 9;
 struct ReplicasAgree;
 
 /// A checker of `replicas-agree`.
-pub fn replicas_agree() -> Box<dyn Property> {
+pub(crate) fn replicas_agree() -> Box<dyn Property> {
     Box::new(ReplicasAgree)
 }
 

@@ -15,12 +15,12 @@ struct Echoes;
 struct Ids;
 
 /// A checker of echoes.
-pub fn echoes() -> Box<dyn Property> {
+pub(crate) fn echoes() -> Box<dyn Property> {
     Box::new(Echoes)
 }
 
 /// A checker of ids.
-pub fn ids() -> Box<dyn Property> {
+pub(crate) fn ids() -> Box<dyn Property> {
     Box::new(Ids)
 }
 

@@ -48,7 +48,7 @@ fn cite_decision(node: Node, id: Id, fact: &str, end: &HistoryEnd<'_>) -> CitedO
 struct Agreement;
 
 /// A checker of the agreement of consensus.
-pub fn agreement() -> Box<dyn Property> {
+pub(crate) fn agreement() -> Box<dyn Property> {
     Box::new(Agreement)
 }
 
@@ -100,7 +100,7 @@ fn two_decisions_proof([(first, one), (second, another)]: [(Node, Id); 2], end: 
 struct Integrity;
 
 /// A checker of the integrity of consensus.
-pub fn integrity() -> Box<dyn Property> {
+pub(crate) fn integrity() -> Box<dyn Property> {
     Box::new(Integrity)
 }
 
@@ -140,7 +140,7 @@ struct Validity {
 }
 
 /// A checker of the validity of consensus.
-pub fn validity() -> Box<dyn Property> {
+pub(crate) fn validity() -> Box<dyn Property> {
     Box::new(Validity { tally: Tally::new() })
 }
 
@@ -176,7 +176,7 @@ fn unproposed_proof(&SpuriousDelivery { node, message, at }: &SpuriousDelivery, 
 struct Termination;
 
 /// A checker of termination.
-pub fn termination() -> Box<dyn Property> {
+pub(crate) fn termination() -> Box<dyn Property> {
     Box::new(Termination)
 }
 

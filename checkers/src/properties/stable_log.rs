@@ -21,7 +21,7 @@ struct StableLog {
 }
 
 /// A checker of stable logs.
-pub fn stable_log() -> Box<dyn Property> {
+pub(crate) fn stable_log() -> Box<dyn Property> {
     Box::new(StableLog { tally: Tally::new(), repeated_positions: 0 })
 }
 

@@ -43,7 +43,7 @@ struct Failure {
 }
 
 /// A checker of `survives`.
-pub fn survives() -> Box<dyn Property> {
+pub(crate) fn survives() -> Box<dyn Property> {
     Box::new(Survives { tally: Tally::new(), first_failures: Vec::new(), kept_forbidden_lines: Vec::new() })
 }
 

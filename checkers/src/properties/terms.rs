@@ -44,7 +44,7 @@ struct TermReport {
 }
 
 /// A checker of rising terms.
-pub fn rising_terms() -> Box<dyn Property> {
+pub(crate) fn rising_terms() -> Box<dyn Property> {
     Box::new(RisingTerms { highest: BTreeMap::new(), tally: Tally::new(), reports: 0 })
 }
 
@@ -126,7 +126,7 @@ struct Vote {
 }
 
 /// A checker of one vote per term.
-pub fn one_vote_per_term() -> Box<dyn Property> {
+pub(crate) fn one_vote_per_term() -> Box<dyn Property> {
     Box::new(OneVotePerTerm { votes: BTreeMap::new(), tally: Tally::new(), reports: 0, has_vote_for_other: false })
 }
 

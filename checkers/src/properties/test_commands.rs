@@ -18,12 +18,12 @@ use crate::text::{interned, on_one_line, quoted, shortened};
 use crate::unknown::{Unknown, UnknownKind};
 
 /// The name of the property.
-pub const NAME: &str = "tests-pass";
+pub(crate) const NAME: &str = "tests-pass";
 
 struct TestsPass;
 
 /// A checker of `tests-pass`.
-pub fn tests_pass() -> Box<dyn Property> {
+pub(crate) fn tests_pass() -> Box<dyn Property> {
     Box::new(TestsPass)
 }
 

@@ -27,22 +27,22 @@ use crate::property::{Finding, HistoryEnd, Property};
 use crate::tally::{Tally, ViolationKind};
 
 /// A checker of total order among correct nodes.
-pub fn total_order() -> Box<dyn Property> {
+pub(crate) fn total_order() -> Box<dyn Property> {
     Box::new(Pairwise::Correct)
 }
 
 /// A checker of total order among all nodes.
-pub fn uniform_total_order() -> Box<dyn Property> {
+pub(crate) fn uniform_total_order() -> Box<dyn Property> {
     Box::new(Pairwise::All)
 }
 
 /// A checker of one order for all nodes.
-pub fn one_order() -> Box<dyn Property> {
+pub(crate) fn one_order() -> Box<dyn Property> {
     Box::new(OneOrder)
 }
 
 /// A checker of gap-free order.
-pub fn gap_free_order() -> Box<dyn Property> {
+pub(crate) fn gap_free_order() -> Box<dyn Property> {
     Box::new(GapFree)
 }
 

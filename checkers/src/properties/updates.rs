@@ -28,7 +28,7 @@ struct Update<'a> {
 }
 
 /// A checker of `no-lost-update`.
-pub fn no_lost_update() -> Box<dyn Property> {
+pub(crate) fn no_lost_update() -> Box<dyn Property> {
     Box::new(NoLostUpdate)
 }
 

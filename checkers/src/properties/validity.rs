@@ -37,7 +37,7 @@ use crate::tally::{Tally, ViolationKind};
 struct Validity;
 
 /// A checker of validity.
-pub fn validity() -> Box<dyn Property> {
+pub(crate) fn validity() -> Box<dyn Property> {
     Box::new(Validity)
 }
 

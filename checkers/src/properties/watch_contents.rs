@@ -31,7 +31,7 @@ struct ObservedChange<'a> {
 struct Consistent;
 
 /// A checker of `watch-consistent`.
-pub fn consistent() -> Box<dyn Property> {
+pub(crate) fn consistent() -> Box<dyn Property> {
     Box::new(Consistent)
 }
 

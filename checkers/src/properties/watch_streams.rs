@@ -23,12 +23,12 @@ struct WatchOrder;
 struct WatchComplete;
 
 /// A checker of `watch-order`.
-pub fn order() -> Box<dyn Property> {
+pub(crate) fn order() -> Box<dyn Property> {
     Box::new(WatchOrder)
 }
 
 /// A checker of `watch-complete`.
-pub fn complete() -> Box<dyn Property> {
+pub(crate) fn complete() -> Box<dyn Property> {
     Box::new(WatchComplete)
 }
 

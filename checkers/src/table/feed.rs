@@ -2,7 +2,7 @@
 
 /// What a history must have before a property can hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Feed {
+pub(crate) enum Feed {
     /// The start of a node.
     Start,
     Deliveries,
@@ -34,7 +34,7 @@ pub enum Feed {
 
 impl Feed {
     /// The `f` of the report, if nodes report these events.
-    pub fn report(self) -> Option<&'static str> {
+    pub(crate) fn report(self) -> Option<&'static str> {
         match self {
             Self::Deliveries | Self::Broadcasts | Self::DeliveryOrder | Self::SenderOrder => Some("deliver"),
             Self::Leaders => Some("leader"),
@@ -47,27 +47,27 @@ impl Feed {
     }
 
     /// Whether these are broadcasts or deliveries.
-    pub fn is_of_messages(self) -> bool {
+    pub(crate) fn is_of_messages(self) -> bool {
         matches!(self, Self::Deliveries | Self::Broadcasts | Self::DeliveryOrder | Self::SenderOrder)
     }
 
     /// Whether these are the events of an order of messages.
-    pub fn is_of_order(self) -> bool {
+    pub(crate) fn is_of_order(self) -> bool {
         matches!(self, Self::DeliveryOrder | Self::SenderOrder)
     }
 
     /// Whether these are claims to lead, terms or votes.
-    pub fn is_of_elections(self) -> bool {
+    pub(crate) fn is_of_elections(self) -> bool {
         matches!(self, Self::Leaders | Self::Terms | Self::Votes)
     }
 
     /// Whether clients send these events to some object.
-    pub fn is_of_objects(self) -> bool {
+    pub(crate) fn is_of_objects(self) -> bool {
         matches!(self, Self::Requests(_) | Self::Registers | Self::Elements | Self::Sums)
     }
 
     /// Describes the events, for a verdict.
-    pub fn events(self) -> String {
+    pub(crate) fn events(self) -> String {
         let words = match self {
             Self::Requests(kinds) => return format!("`{}` requests", kinds.join("` or `")),
             Self::Start => "a start",

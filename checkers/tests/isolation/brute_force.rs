@@ -11,7 +11,7 @@ use super::history::{Data, Op, Outcome, Txn};
 type Relation = [u8; 8];
 
 /// The levels that hold.
-pub fn levels(data: Data, txns: &[Txn]) -> BTreeSet<&'static str> {
+pub(super) fn levels(data: Data, txns: &[Txn]) -> BTreeSet<&'static str> {
     let mut held = BTreeSet::new();
     orders(txns, &mut Vec::new(), &mut |order| {
         if let Some(edges) = Edges::of(data, order) {
@@ -22,7 +22,7 @@ pub fn levels(data: Data, txns: &[Txn]) -> BTreeSet<&'static str> {
 }
 
 /// The levels from snapshot isolation up that hold, by running the transactions.
-pub fn levels_by_running(data: Data, txns: &[Txn]) -> BTreeSet<&'static str> {
+pub(super) fn levels_by_running(data: Data, txns: &[Txn]) -> BTreeSet<&'static str> {
     let mut held = BTreeSet::new();
     let levels: [(Precedes, _, _); 3] = [
         (|_, _| false, "snapshot-isolation", "serializable"),
@@ -48,7 +48,7 @@ pub fn levels_by_running(data: Data, txns: &[Txn]) -> BTreeSet<&'static str> {
 }
 
 /// Whether some order explains every read, cycles aside.
-pub fn is_explained(data: Data, txns: &[Txn]) -> bool {
+pub(super) fn is_explained(data: Data, txns: &[Txn]) -> bool {
     let mut is_explained = false;
     orders(txns, &mut Vec::new(), &mut |order| is_explained |= Edges::of(data, order).is_some());
     is_explained

@@ -4,13 +4,13 @@ use std::fmt::Write as _;
 
 /// What the keys are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Data {
+pub(crate) enum Data {
     Lists,
     Registers,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub(crate) enum Outcome {
     Ok,
     Fail,
     Info,
@@ -18,14 +18,14 @@ pub enum Outcome {
 
 /// A key, and what was read or written. A register reads as a list of at most one value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Op {
+pub(crate) enum Op {
     Read(u32, Vec<u32>),
     Write(u32, u32),
 }
 
 /// A transaction. Its moments are the indices of its lines, and no line has two.
 #[derive(Clone, Debug)]
-pub struct Txn {
+pub(crate) struct Txn {
     pub client: u32,
     pub called: u64,
     pub ended: u64,
@@ -34,7 +34,7 @@ pub struct Txn {
 }
 
 /// The line with an index.
-pub fn line(text: &mut String, data: Data, txn: &Txn, index: u64) {
+pub(crate) fn line(text: &mut String, data: Data, txn: &Txn, index: u64) {
     let kind = match txn.outcome {
         _ if index == txn.called => "invoke",
         Outcome::Ok => "ok",
@@ -60,7 +60,7 @@ pub fn line(text: &mut String, data: Data, txn: &Txn, index: u64) {
 }
 
 /// The first line, with index 0.
-pub fn header() -> &'static str {
+pub(crate) fn header() -> &'static str {
     concat!(
         r#"{"index":0,"time":0,"process":"nemesis","type":"info","f":"run","value":{"format":1,"system":"store","#,
         r#""nodes":["n1","n2","n3"],"crashes":"stop","faulty_max":0,"ok":"taken","promises":{}}}"#,
@@ -69,13 +69,13 @@ pub fn header() -> &'static str {
 }
 
 /// The last line.
-pub fn drained(index: u64) -> String {
+pub(crate) fn drained(index: u64) -> String {
     let time = index * 1_000_000;
     format!(r#"{{"index":{index},"time":{time},"process":"nemesis","type":"ok","f":"drained","value":null}}"#) + "\n"
 }
 
 /// The whole history. The moments must be 1, 2, 3, ...
-pub fn lines(data: Data, txns: &[Txn]) -> String {
+pub(crate) fn lines(data: Data, txns: &[Txn]) -> String {
     let mut moments: Vec<(u64, &Txn)> = txns.iter().flat_map(|txn| [(txn.called, txn), (txn.ended, txn)]).collect();
     moments.sort_by_key(|(index, _)| *index);
     let mut text = header().to_owned();

@@ -4,7 +4,7 @@ use super::Dice;
 use super::history::{Data, Op, Outcome, Txn};
 
 /// So many transactions on a few keys. The order of their commits is drawn first, and each read looks at some part of it.
-pub fn history(dice: &mut Dice, data: Data, count: u32) -> Vec<Txn> {
+pub(super) fn history(dice: &mut Dice, data: Data, count: u32) -> Vec<Txn> {
     let mut txns = requests(dice, count);
     let (blur, mischief) = ([1, 1, 20][dice.below(3) as usize], dice.below(8));
     let mut commits: Vec<(u64, usize)> = Vec::new();

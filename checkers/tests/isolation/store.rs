@@ -13,7 +13,7 @@ const LAG: u32 = 40;
 
 /// What a transaction reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Isolation {
+pub(crate) enum Isolation {
     /// The state at its commit.
     Strict,
     /// The same, but if it only reads, the state of a replica.
@@ -28,7 +28,7 @@ pub enum Isolation {
 
 /// A run of a store.
 #[derive(Clone, Copy, Debug)]
-pub struct Run {
+pub(crate) struct Run {
     pub data: Data,
     pub isolation: Isolation,
     pub clients: u32,
@@ -49,7 +49,7 @@ struct Store {
 
 impl Run {
     /// Passes each line of its history to `write`.
-    pub fn history(self, mut write: impl FnMut(&str)) {
+    pub(crate) fn history(self, mut write: impl FnMut(&str)) {
         let live = (0..KEYS).map(|key| (key, 0)).collect();
         let mut store =
             Store { run: self, dice: Dice(self.seed), live, keys: KEYS, commits: 0, writes: BTreeMap::new() };

@@ -22,7 +22,7 @@ fn every_history_has_its_verdict() {
 }
 
 /// Compares a file with what each case in it is answered now.
-pub fn compare(path: &Path, answer: impl Fn(&str) -> String) {
+pub(crate) fn compare(path: &Path, answer: impl Fn(&str) -> String) {
     let text = std::fs::read_to_string(path).unwrap();
     let answered = |case: &str| {
         let asked = case.split("\n=>").next().unwrap();

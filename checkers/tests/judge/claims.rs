@@ -91,7 +91,7 @@ const CLAIMS: [(&str, IsTrue); 22] = [
     }),
 ];
 
-pub fn assert_true(verdict: &Verdict, header: Option<&Header>, ops: &[Op]) {
+pub(super) fn assert_true(verdict: &Verdict, header: Option<&Header>, ops: &[Op]) {
     let is_end =
         |op: &Op| op.process == Process::Nemesis && matches!(&op.event, Event::Other(other) if other.f == "drained");
     let ops = &ops[..ops.iter().position(is_end).unwrap_or(ops.len())];

@@ -13,7 +13,7 @@ use crate::judge::twin::{OF_STORES, Past, TWINS, separated};
 
 /// A client's turn: it sends a request, or gets the reply to its open one.
 #[derive(Clone, Debug)]
-pub struct Turn {
+pub(super) struct Turn {
     client: usize,
     /// 1 to 3.
     pub node: u8,
@@ -25,7 +25,7 @@ pub struct Turn {
 
 /// A random run of clients.
 #[derive(Clone, Debug)]
-pub struct ClientRun {
+pub(super) struct ClientRun {
     turns: Vec<Turn>,
     /// Whether crashed nodes come back.
     recovers: bool,
@@ -35,16 +35,16 @@ pub struct ClientRun {
 
 impl ClientRun {
     /// The same run, after turns of one client with these picks.
-    pub fn after(mut self, picks: &[u8], numbers: [i64; 4]) -> Self {
+    pub(super) fn after(mut self, picks: &[u8], numbers: [i64; 4]) -> Self {
         self.turns.splice(..0, picks.iter().map(|&pick| Turn { client: 0, node: 1, pick, numbers }));
         self
     }
 }
 
 /// A request of this turn: its `f` and its value.
-pub type Ask = fn(&Turn) -> (&'static str, Value);
+pub(super) type Ask = fn(&Turn) -> (&'static str, Value);
 /// The answer to a request: what is added to its value.
-pub type Answer = fn(&Turn, &'static str, &mut Value);
+pub(super) type Answer = fn(&Turn, &'static str, &mut Value);
 
 fn turn() -> impl Strategy<Value = Turn> {
     (0..3usize, 1..=3u8, any::<u8>(), prop::array::uniform4(0..5i64)).prop_map(|(client, node, pick, numbers)| Turn {
@@ -74,7 +74,7 @@ fn fault(turn: &Turn) -> String {
 }
 
 /// The lines of these turns.
-pub fn lines(turns: &[Turn], ask: Ask, answer: Answer) -> Vec<String> {
+pub(super) fn lines(turns: &[Turn], ask: Ask, answer: Answer) -> Vec<String> {
     let mut open: [Option<(&'static str, Value)>; 3] = [None, None, None];
     let mut numbers = [0, 1, 2];
     let mut lines = Vec::new();
@@ -108,13 +108,13 @@ pub fn lines(turns: &[Turn], ask: Ask, answer: Answer) -> Vec<String> {
 }
 
 /// Random turns, and whether nodes come back, and how the history ends.
-pub fn runs() -> impl Strategy<Value = ClientRun> {
+pub(super) fn runs() -> impl Strategy<Value = ClientRun> {
     (prop::collection::vec(turn(), 0..40), any::<bool>(), prop::bool::weighted(0.9))
         .prop_map(|(turns, recovers, drained)| ClientRun { turns, recovers, drained })
 }
 
 /// Judges a run by every checker and by every twin.
-pub fn agree(run: &ClientRun, ask: Ask, answer: Answer) -> Result<(), TestCaseError> {
+pub(super) fn agree(run: &ClientRun, ask: Ask, answer: Answer) -> Result<(), TestCaseError> {
     let ClientRun { turns, recovers, drained } = run;
     let mut names: Vec<&str> = TWINS.iter().map(|(name, _)| *name).collect();
     if turns.len() % 2 == 0 {

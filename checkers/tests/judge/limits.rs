@@ -47,7 +47,8 @@ fn what_is_dropped_at_a_bound_is_neither_a_violation_nor_clean() {
     assert_eq!(judgement(1025, "no-creation", "n1 delivers m1 \n n1025 broadcasts m1"), Judgement::Unknown);
     assert_eq!(judgement(1025, "no-creation", "n1 delivers m2 \n n1025 broadcasts m1"), Judgement::Invalid);
     assert_eq!(judgement(1025, "eventual-leadership", "n1025 leads 1"), Judgement::Unknown);
-    let swap = |incarnations| "n1 starts \n".repeat(incarnations) + "n1 broadcasts m1 \n n1 broadcasts m2 \n n2 delivers m2";
+    let swap =
+        |incarnations| "n1 starts \n".repeat(incarnations) + "n1 broadcasts m1 \n n1 broadcasts m2 \n n2 delivers m2";
     assert_eq!(judgement(2, "fifo-order", &swap(255)), Judgement::Invalid);
     assert_eq!(judgement(2, "fifo-order", &swap(256)), Judgement::Unknown);
 }

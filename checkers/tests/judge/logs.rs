@@ -43,7 +43,9 @@ fn incarnation(wrong: impl Strategy<Value = Option<u64>>) -> impl Strategy<Value
 }
 
 /// The lives of n2 and of n3, the last of which comes as far as it can, and the order in which the nodes' lines are read.
-fn incarnations(wrong: impl Strategy<Value = Option<u64>> + Clone) -> impl Strategy<Value = ([Vec<Incarnation>; 2], Vec<usize>)> {
+fn incarnations(
+    wrong: impl Strategy<Value = Option<u64>> + Clone,
+) -> impl Strategy<Value = ([Vec<Incarnation>; 2], Vec<usize>)> {
     let of_node = || {
         prop::collection::vec(incarnation(wrong.clone()), 1..4).prop_map(|mut incarnations| {
             incarnations[0].through = 0;
@@ -58,7 +60,8 @@ fn incarnations(wrong: impl Strategy<Value = Option<u64>> + Clone) -> impl Strat
 fn lines_of(incarnations: &[Vec<Incarnation>; 2], order: &[usize], is_spelled_out: bool) -> Vec<String> {
     let first = (1..=MESSAGES).map(|m| format!("n1 delivers m{m} @{m}")).collect();
     let others = (2..).zip(incarnations).map(|(node, incarnations)| {
-        let of_incarnation = |(nth, incarnation): (usize, &Incarnation)| of_incarnation(node, nth, incarnation, is_spelled_out);
+        let of_incarnation =
+            |(nth, incarnation): (usize, &Incarnation)| of_incarnation(node, nth, incarnation, is_spelled_out);
         incarnations.iter().enumerate().flat_map(of_incarnation).collect()
     });
     let mut waiting: Vec<std::collections::VecDeque<String>> = [first].into_iter().chain(others).collect();

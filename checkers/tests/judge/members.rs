@@ -11,7 +11,7 @@ use crate::judge::replicas;
 use crate::judge::script::{header, judge, ops};
 
 /// Replaces each line `change n2 3` by the next three steps of n2 on its way out of the group and back in.
-pub fn with_changes(lines: impl IntoIterator<Item = String>, spares: &[String]) -> Vec<String> {
+pub(super) fn with_changes(lines: impl IntoIterator<Item = String>, spares: &[String]) -> Vec<String> {
     let mut steps = BTreeMap::from_iter(spares.iter().map(|name| (name.clone(), 2)));
     let (mut all, mut rest) = (Vec::new(), VecDeque::from_iter(lines));
     while let Some(line) = rest.pop_front() {

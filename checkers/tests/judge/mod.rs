@@ -5,7 +5,7 @@ mod appends;
 mod applied;
 mod bank;
 mod batches;
-pub mod cases;
+pub(crate) mod cases;
 mod claims;
 mod clients;
 mod commits;

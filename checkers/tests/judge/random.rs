@@ -27,7 +27,7 @@ const LIVENESS: [&str; 12] = [
 ];
 
 /// A line of any kind, about a few nodes and messages.
-pub fn line() -> impl Strategy<Value = String> {
+pub(super) fn line() -> impl Strategy<Value = String> {
     let (node, message) = (1..=4u8, 1..=6u8);
     (0..43u8, node, message).prop_map(|(kind, n, m)| match kind {
         0..=5 => format!("c1 asks n{n} m{m}"),
@@ -55,7 +55,7 @@ fn end() -> impl Strategy<Value = &'static str> {
 }
 
 /// The terms for a history: every property promised, liveness under some condition.
-pub fn terms() -> impl Strategy<Value = (Header, Options)> {
+pub(super) fn terms() -> impl Strategy<Value = (Header, Options)> {
     let condition = prop_oneof![Just(Condition::Always), Just(Condition::WhileSenderLives)];
     let crashes = prop_oneof![4 => Just(Crashes::Stop), 1 => Just(Crashes::Recover)];
     let ok = prop_oneof![Just(Acknowledges::Taken), Just(Acknowledges::Delivered)];
@@ -72,7 +72,7 @@ pub fn terms() -> impl Strategy<Value = (Header, Options)> {
 
 /// A run in which everything is as it should be: who broadcasts each message, in this order, and in which order the nodes
 /// take their steps.
-pub fn correct_run() -> impl Strategy<Value = Vec<String>> {
+pub(super) fn correct_run() -> impl Strategy<Value = Vec<String>> {
     let senders = prop::collection::vec(0..3usize, 1..=6);
     let voices = prop::collection::vec(prop::bool::weighted(0.8), 3);
     let steps = prop::collection::vec(0..4usize, 0..60);
@@ -204,7 +204,7 @@ fn reports_again(name: &str, past: &Past) -> bool {
         && past.nodes().into_iter().any(|p| past.messages().iter().any(|m| again(p, *m)))
 }
 
-pub fn agrees_with_twins(lines: &[String], header: &Header, options: &Options) -> Result<(), TestCaseError> {
+pub(super) fn agrees_with_twins(lines: &[String], header: &Header, options: &Options) -> Result<(), TestCaseError> {
     let ops = ops(&lines.join("\n"));
     let verdict = judge(Some(header), &ops, options);
     keeps_the_inclusions(&verdict, header, &ops)?;
@@ -277,7 +277,7 @@ fn is_late(op: &Op, before: &[Op]) -> bool {
     before.iter().any(|op| matches!(&op.event, Event::Deliver { message, .. } if message == late))
 }
 
-pub fn find<'v>(verdict: &'v Verdict, name: &str) -> &'v PropertyVerdict {
+pub(super) fn find<'v>(verdict: &'v Verdict, name: &str) -> &'v PropertyVerdict {
     verdict.properties.iter().find(|property| property.property == name).expect("all twins have checkers")
 }
 

@@ -21,7 +21,7 @@ const OF_LOGS: [&str; 7] = [
 ];
 
 /// A line of any kind about terms and logs: few nodes, indices, terms and hashes, so that they meet.
-pub fn line() -> impl Strategy<Value = String> {
+pub(super) fn line() -> impl Strategy<Value = String> {
     (0..20u8, 1..=3u8, 1..=4u8, 1..=3u8, 1..=2u8).prop_map(|(kind, n, index, term, hash)| match kind {
         0..=1 => format!("n{n} starts"),
         2..=3 => format!("n{n} leads {term}"),
@@ -75,7 +75,7 @@ fn end_of(p: usize, log: &[u64]) -> String {
     }
 }
 
-pub fn terms() -> (Header, Options) {
+pub(super) fn terms() -> (Header, Options) {
     let names: Vec<&str> = TWINS.iter().map(|(name, _)| *name).collect();
     let header = Header { crashes: Crashes::Recover, ..header(3, &names) };
     (header, Options::default())

@@ -27,10 +27,10 @@ use temblor_checkers::options::Options;
 use temblor_checkers::verdict::{Judgement, Standing, Verdict};
 
 /// The key under which the reader puts the code of an error into the value of a `fail`.
-pub const ERROR_CODE: &str = "error_code";
+pub(super) const ERROR_CODE: &str = "error_code";
 
 /// A header for `n` nodes in mode `stop`, with these promises, each `always`.
-pub fn header(n: usize, promises: &[&str]) -> Header {
+pub(super) fn header(n: usize, promises: &[&str]) -> Header {
     Header {
         format: FORMAT,
         system: "test".to_owned(),
@@ -59,7 +59,7 @@ pub fn header(n: usize, promises: &[&str]) -> Header {
 }
 
 /// The names n1, n2, ...
-pub fn names(n: usize) -> Names {
+pub(super) fn names(n: usize) -> Names {
     let mut names = Names::default();
     for at in 1..=n {
         names.intern(&format!("n{at}")).expect("a test has few nodes");
@@ -68,7 +68,7 @@ pub fn names(n: usize) -> Names {
 }
 
 /// The ops of a script.
-pub fn ops(script: &str) -> Vec<Op> {
+pub(super) fn ops(script: &str) -> Vec<Op> {
     let lines = script.lines().map(str::trim).filter(|line| !line.is_empty());
     let ops = lines.flat_map(in_full).enumerate().map(|(at, line)| {
         let (process, kind, event) = op(&line).unwrap_or_else(|| panic!("no op: {line}"));
@@ -289,7 +289,7 @@ fn number(word: &str, letter: char) -> Option<u64> {
 }
 
 /// The verdict on these ops, both readings.
-pub fn judge(header: Option<&Header>, ops: &[Op], options: &Options) -> Verdict {
+pub(super) fn judge(header: Option<&Header>, ops: &[Op], options: &Options) -> Verdict {
     let names = names(header.map_or(4, |h| h.nodes.len()));
     let mut judge = Judge::new(header.cloned(), options).expect("tests name known properties");
     ops.iter().for_each(|op| judge.op(op, &names));
@@ -306,13 +306,13 @@ pub fn judge(header: Option<&Header>, ops: &[Op], options: &Options) -> Verdict 
 }
 
 /// A verdict in words, without its LF if it is a single line, so that it fits beside its history.
-pub fn render(verdict: &Verdict) -> String {
+pub(super) fn render(verdict: &Verdict) -> String {
     let text = whole(verdict);
     if text.matches('\n').count() == 1 { text.trim_end().to_owned() } else { text }
 }
 
 /// A verdict in words: the outcome, and of what was promised all that is not simply valid.
-pub fn whole(verdict: &Verdict) -> String {
+pub(super) fn whole(verdict: &Verdict) -> String {
     let models: String = verdict.classification.iter().map(|model| format!(" and {model}")).collect();
     let mut text = format!("{:?}{}\n", verdict.outcome, models.replacen(" and", ",", 1));
     for property in verdict.properties.iter().filter(|property| property.promised.is_some()) {

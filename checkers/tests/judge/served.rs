@@ -14,7 +14,7 @@ const SEEDS: u64 = 300;
 const NODES: u32 = 2;
 
 /// An object that may be faulty.
-pub trait Served {
+pub(super) trait Served {
     /// The request that shows its final state.
     const FINAL: &str;
     fn new(dice: &mut Dice) -> Self;
@@ -40,7 +40,7 @@ impl Open {
 }
 
 /// Holds each checker to its twin. It never finds fault with a correct object, and often with one that slips.
-pub fn agrees_with_twins<S: Served>(twins: &[(&str, Violated)]) {
+pub(super) fn agrees_with_twins<S: Served>(twins: &[(&str, Violated)]) {
     let names: Vec<&str> = twins.iter().map(|(name, _)| *name).collect();
     let (mut violated, mut held) = (vec![0; twins.len()], vec![0; twins.len()]);
     for seed in 0..quick_tier::cases(SEEDS) {

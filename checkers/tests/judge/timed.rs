@@ -5,14 +5,14 @@ use temblor_checkers::check::check;
 use temblor_checkers::options::Options;
 use temblor_checkers::verdict::PropertyVerdict;
 
-pub struct Timed {
+pub(super) struct Timed {
     lines: Vec<Value>,
     pub now_ms: u64,
 }
 
 impl Timed {
     /// Begins a history of the nodes n0 to n3. `keys` are added to its first line.
-    pub fn new(property: &str, keys: &Value) -> Self {
+    pub(super) fn new(property: &str, keys: &Value) -> Self {
         let mut header = json!({ "format": 1, "system": "", "nodes": ["n0", "n1", "n2", "n3"], "crashes": "recover",
             "faulty_max": 4, "ok": "taken", "promises": { property: "always" }, "guarantees": {} });
         for (key, value) in keys.as_object().unwrap() {
@@ -25,22 +25,22 @@ impl Timed {
         history
     }
 
-    pub fn node(&mut self, node: usize, f: &str, value: Value) {
+    pub(super) fn node(&mut self, node: usize, f: &str, value: Value) {
         self.op(json!(format!("n{node}")), "info", f, value);
     }
 
-    pub fn nemesis(&mut self, kind: &str, f: &str, value: Value) {
+    pub(super) fn nemesis(&mut self, kind: &str, f: &str, value: Value) {
         self.op(json!("nemesis"), kind, f, value);
     }
 
-    pub fn op(&mut self, process: Value, kind: &str, f: &str, value: Value) {
+    pub(super) fn op(&mut self, process: Value, kind: &str, f: &str, value: Value) {
         let time = self.now_ms * 1_000_000;
         let index = self.lines.len();
         self.lines
             .push(json!({ "index": index, "time": time, "process": process, "type": kind, "f": f, "value": value }));
     }
 
-    pub fn restart(&mut self, node: usize) {
+    pub(super) fn restart(&mut self, node: usize) {
         let kill = json!({ "id": self.lines.len(), "class": "kill", "node": format!("n{node}") });
         self.nemesis("invoke", "kill", kill.clone());
         self.node(node, "exit", json!({ "status": "signal 9" }));
@@ -49,7 +49,7 @@ impl Timed {
     }
 
     /// Ends the history, and returns the verdict on its property. The node n0 only sends, unless it has delivered.
-    pub fn judge(mut self) -> PropertyVerdict {
+    pub(super) fn judge(mut self) -> PropertyVerdict {
         self.nemesis("ok", "drained", json!({ "senders_only": ["n0"] }));
         let text = String::from_iter(self.lines.iter().map(|line| format!("{line}\n")));
         let verdict = check(|| Ok(text.as_bytes()), &Options::default()).unwrap();

@@ -5,34 +5,34 @@
 mod agreement;
 mod answers;
 mod appends;
-pub mod applied;
+pub(super) mod applied;
 mod bank;
 mod batches;
 mod causal_order;
-pub mod copies;
+pub(super) mod copies;
 mod counters;
 mod durability;
 mod evidence;
 mod fifo_order;
 mod integrity;
-pub mod leaders_in_time;
+pub(super) mod leaders_in_time;
 mod leadership;
 mod linearizable;
 mod locks;
 mod log;
-pub mod majority;
+pub(super) mod majority;
 mod members;
-pub mod own_tests;
-pub mod parts;
+pub(super) mod own_tests;
+pub(super) mod parts;
 mod past;
 mod payments;
 mod queue;
 mod reads;
-pub mod recovers;
+pub(super) mod recovers;
 mod requests;
 mod single_value;
 mod stable_log;
-pub mod survives;
+pub(super) mod survives;
 mod terms;
 mod topics;
 mod total_order;
@@ -41,27 +41,27 @@ mod watches;
 
 use temblor_checkers::op::Kind;
 
-pub use causal_order::circular;
-pub use evidence::is_unfed;
-pub use linearizable::{could_be_stale, possible_values};
-pub use members::separated;
-pub use past::Past;
+pub(super) use causal_order::circular;
+pub(super) use evidence::is_unfed;
+pub(super) use linearizable::{could_be_stale, possible_values};
+pub(super) use members::separated;
+pub(super) use past::Past;
 
-pub use payments::{asked, ledger};
+pub(super) use payments::{asked, ledger};
 
 /// A property's violations in a past, each as the node that sent the message concerned, if any.
 type Violations = fn(&Past) -> Vec<Option<u16>>;
 
 /// What only consensus on a single value promises: no broadcast of many messages has it.
-pub const OF_A_SINGLE_VALUE: [&str; 4] =
+pub(super) const OF_A_SINGLE_VALUE: [&str; 4] =
     ["consensus-agreement", "consensus-integrity", "consensus-validity", "termination"];
 
 /// The properties of payments only.
-pub const OF_PAYMENTS: [&str; 4] =
+pub(super) const OF_PAYMENTS: [&str; 4] =
     ["charged-at-most-once", "acknowledged-is-charged", "failed-is-not-charged", "no-invented-charge"];
 
 /// The properties of reads only.
-pub const OF_READS: [&str; 6] = [
+pub(super) const OF_READS: [&str; 6] = [
     "reads-complete",
     "reads-invent-nothing",
     "reads-repeat-nothing",
@@ -71,7 +71,7 @@ pub const OF_READS: [&str; 6] = [
 ];
 
 /// Whether a past leaves a property of objects undecided in which nothing is wrong.
-pub fn is_undecided(name: &str, past: &Past) -> bool {
+pub(super) fn is_undecided(name: &str, past: &Past) -> bool {
     match name {
         "reads-complete" | "reads-invent-nothing" | "reads-repeat-nothing" => reads::unread(past),
         "counter-bounds" => counters::reads(past).is_empty(),
@@ -87,28 +87,28 @@ pub fn is_undecided(name: &str, past: &Past) -> bool {
 type Proven = fn(&Past, Kind) -> usize;
 
 /// The twins of the properties that depend on the time to settle.
-pub const OF_STORES: [(&str, Proven); 3] = [
+pub(super) const OF_STORES: [(&str, Proven); 3] = [
     ("watch-complete", watches::complete),
     ("acknowledged-survives", durability::lost),
     ("recovers", recovers::recovers),
 ];
 
 /// Whether a past violates a property.
-pub type Violated = fn(&Past) -> bool;
+pub(super) type Violated = fn(&Past) -> bool;
 
 /// The twin of the property that appends have beyond sets.
-pub const OF_APPENDS: [(&str, Violated); 1] = [("reads-omit-refused", appends::refused)];
+pub(super) const OF_APPENDS: [(&str, Violated); 1] = [("reads-omit-refused", appends::refused)];
 
 /// The twins of a bank's properties.
-pub const OF_BANKS: [(&str, Violated); 3] =
+pub(super) const OF_BANKS: [(&str, Violated); 3] =
     [("total-constant", bank::wrong_total), ("no-overdraft", bank::overdrawn), ("transfers-survive", bank::misfit)];
 
 /// The twins of the properties of atomic batches.
-pub const OF_BATCHES: [(&str, Violated); 3] =
+pub(super) const OF_BATCHES: [(&str, Violated); 3] =
     [("batches-survive", batches::lost), ("batches-atomic", batches::partial), ("deletes-stay", batches::resurrected)];
 
 /// The twins of a queue's properties.
-pub const OF_QUEUES: [(&str, Violated); 4] = [
+pub(super) const OF_QUEUES: [(&str, Violated); 4] = [
     ("nothing-invented", queue::invented),
     ("dequeued-once", queue::repeated),
     ("dequeued-in-order", queue::overtaken),
@@ -116,7 +116,7 @@ pub const OF_QUEUES: [(&str, Violated); 4] = [
 ];
 
 /// Every other property with its twin, by name.
-pub const TWINS: &[(&str, Violations)] = &[
+pub(super) const TWINS: &[(&str, Violations)] = &[
     ("validity", validity::validity),
     ("no-duplication", integrity::no_duplication),
     ("no-creation", integrity::no_creation),

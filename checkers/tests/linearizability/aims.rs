@@ -8,7 +8,7 @@ use crate::linearizability::dice::Dice;
 
 /// What a kind of histories is like. Chances are in percent.
 #[derive(Clone, Copy)]
-pub struct Aim {
+pub(super) struct Aim {
     pub name: &'static str,
     pub operations: u32,
     pub clients: u32,
@@ -44,7 +44,7 @@ const UNIQUE: Aim = Aim { values: 0, refusals: false, mix: [4, 3, 3, 0], ..ANY }
 /// Elements of a list: each begins with what none has elsewhere.
 const ELEMENTS: [&str; 5] = ["", "xa", "xb", "xab", "x"];
 
-pub const AIMS: [Aim; 23] = [
+pub(super) const AIMS: [Aim; 23] = [
     ANY,
     Aim { name: "equal writes", values: 1, mix: [3, 6, 1, 0], ..ANY },
     Aim { name: "two values, many writes", values: 2, mix: [3, 6, 0, 0], lost: 5, patience: 80, ..ANY },
@@ -71,7 +71,7 @@ pub const AIMS: [Aim; 23] = [
 ];
 
 /// A history of this kind.
-pub fn history(aim: &Aim, dice: &mut Dice) -> (Object, Vec<TimedOperation>) {
+pub(super) fn history(aim: &Aim, dice: &mut Dice) -> (Object, Vec<TimedOperation>) {
     let is_text = aim.mix[3] > 0;
     let mut run =
         Run { object: if is_text { Content::Text(String::new()) } else { Content::Value(0) }, texts: Vec::new() };

@@ -13,6 +13,6 @@
 mod against_brute_force;
 mod aims;
 mod cores;
-pub mod dice;
+pub(crate) mod dice;
 mod foreign;
 mod limits;

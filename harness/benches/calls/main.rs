@@ -16,7 +16,7 @@ use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use temblor::systems::daemons::RealSystem;
+use temblor::internal::RealSystem;
 
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/calls/stores.toml");
 const BODY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/calls/body.toml");

@@ -11,7 +11,7 @@ use crate::figures::{TICKS, busy_s};
 
 const LOOK: Duration = Duration::from_millis(200);
 
-pub fn measure() {
+pub(crate) fn measure() {
     println!("\nprocessor time in a search of etcd for 3 minutes");
     let folder = tempfile::tempdir().expect("a temporary directory");
     let mut command = Command::new(env!("CARGO_BIN_EXE_temblor"));

@@ -20,7 +20,7 @@ executors = ["sim"]
 time-limit = "200ms"
 "#;
 
-pub fn measure() {
+pub(crate) fn measure() {
     println!("\nruns\tpeak MB\tjournal MB\tmerge MB\tmerge s");
     for runs in RUNS {
         let folder = tempfile::tempdir().expect("a temporary directory");

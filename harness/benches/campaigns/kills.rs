@@ -26,7 +26,7 @@ executors = ["processes"]
 time-limit = "1s"
 "#;
 
-pub fn measure() {
+pub(crate) fn measure() {
     println!("\nSIGKILL to the controller of a campaign on real processes, {KILLS} times");
     let folder = tempfile::tempdir().expect("a temporary directory");
     std::fs::write(folder.path().join("killed.toml"), FILE).expect("a file can be written");

@@ -19,7 +19,7 @@ executors = ["sim"]
 rate = 200
 "#;
 
-pub fn measure() {
+pub(crate) fn measure() {
     println!("\n{RUNS} sim runs of every algorithm under every class of faults, in one campaign");
     let folder = tempfile::tempdir().expect("a temporary directory");
     std::fs::write(folder.path().join("many.toml"), FILE).expect("a file can be written");

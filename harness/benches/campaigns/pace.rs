@@ -14,7 +14,7 @@ use crate::{finished, programs};
 /// All processors count as busy during a second in which they work for this share of their time.
 const FULL: f64 = 0.9;
 
-pub fn measure() {
+pub(crate) fn measure() {
     println!("\nsearches of etcd for 5 minutes");
     println!("| program | seed | runs | faults tried | failures | mean load | seconds with all processors busy |");
     println!("|{}", " --- |".repeat(7));

@@ -20,7 +20,7 @@ const MAIN_S: f64 = 1.0;
 /// On each executor as many runs as take some ten seconds.
 const EXECUTORS: &[(&str, usize)] = &[("processes", 32), ("lockstep", 320), ("sim", 8_000)];
 
-pub fn measure() {
+pub(crate) fn measure() {
     println!("\nruns an hour: eager, fifo, causal, total-sequencer under none, kill, partition, link;");
     println!("4 nodes, main phase 1 s, as many at once as the campaign thinks right");
     for (name, program) in programs() {

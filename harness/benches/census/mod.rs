@@ -6,7 +6,7 @@ use std::fs;
 
 /// The processes of one run, at one moment.
 #[derive(Debug)]
-pub struct Census {
+pub(crate) struct Census {
     processes: Vec<Process>,
 }
 
@@ -19,7 +19,7 @@ struct Process {
 
 impl Census {
     /// The process that was started, and all below it.
-    pub fn below(root: u32) -> Self {
+    pub(crate) fn below(root: u32) -> Self {
         let all: Vec<Process> = fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(seen).collect();
         let mut pids = vec![root];
         let mut at = 0;
@@ -31,43 +31,43 @@ impl Census {
     }
 
     /// How many processes there are.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.processes.len()
     }
 
     /// All of them.
-    pub fn pids(&self) -> impl Iterator<Item = u32> {
+    pub(crate) fn pids(&self) -> impl Iterator<Item = u32> {
         self.processes.iter().map(|process| process.pid)
     }
 
     /// The nodes.
-    pub fn nodes(&self) -> impl Iterator<Item = u32> {
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = u32> {
         self.processes.iter().filter(|process| process.is_node).map(|process| process.pid)
     }
 
     /// The process that started the nodes; `None` while there are none.
-    pub fn controller(&self) -> Option<u32> {
+    pub(crate) fn controller(&self) -> Option<u32> {
         self.processes.iter().find(|process| process.is_node).map(|process| process.parent)
     }
 }
 
 /// How many files a process has open.
-pub fn descriptors(pid: u32) -> usize {
+pub(crate) fn descriptors(pid: u32) -> usize {
     fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count)
 }
 
 /// How much memory a process has now, MB; 0 if it has gone.
-pub fn resident_mb(pid: u32) -> f64 {
+pub(crate) fn resident_mb(pid: u32) -> f64 {
     memory_mb(pid, "VmRSS:")
 }
 
 /// How much memory a process had at most, MB; 0 if it has gone.
-pub fn peak_mb(pid: u32) -> f64 {
+pub(crate) fn peak_mb(pid: u32) -> f64 {
     memory_mb(pid, "VmHWM:")
 }
 
 /// How much processor time a process has had, s; 0 if it has gone.
-pub fn cpu_s(pid: u32) -> f64 {
+pub(crate) fn cpu_s(pid: u32) -> f64 {
     let text = fs::read_to_string(format!("/proc/{pid}/schedstat")).unwrap_or_default();
     text.split(' ').next().and_then(|ns| ns.parse::<f64>().ok()).unwrap_or(0.0) / 1e9
 }

@@ -1,8 +1,7 @@
 //! The time to a new leader: from what happens to the old one until another claims a later term.
 
 use serde_json::{Value, json};
-use temblor::runner::trial::Trials;
-use temblor::systems::Subject;
+use temblor::internal::{Subject, Trials};
 use temblor_workloads::plan::Plan;
 
 use super::figures::median;
@@ -14,7 +13,7 @@ const ELECTION_MS: f64 = 300.0;
 
 /// What happens to the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cause {
+pub(crate) enum Cause {
     /// SIGKILL.
     Kill,
     /// It is cut off from all others.
@@ -24,7 +23,7 @@ pub enum Cause {
 }
 
 /// Median and longest, in ms and in election time-outs, of five nodes on real processes.
-pub fn after(subject: Subject<'_>, cause: Cause) -> Value {
+pub(crate) fn after(subject: Subject<'_>, cause: Cause) -> Value {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let trials = Trials::on_processes(subject, folder.path());
     let algorithm = subject.system.setting(Vec::new()).algorithm;

@@ -21,9 +21,7 @@ mod throughput;
 use std::path::PathBuf;
 
 use serde_json::Value;
-use temblor::config::options::{Executor, SystemArgs};
-use temblor::systems::launch::Launch;
-use temblor::systems::{Subject, System};
+use temblor::internal::{Executor, Launch, Subject, System, SystemArgs};
 
 use record::Record;
 

@@ -7,12 +7,7 @@ use std::time::{Duration, Instant};
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 use serde_json::{Value, json};
-use temblor::config::options::Executor;
-use temblor::runner::engine::outcome::RunOutcome;
-use temblor::runner::engine::tally::Tolerance;
-use temblor::runner::generator::varied;
-use temblor::runner::trial::Trials;
-use temblor::systems::Subject;
+use temblor::internal::{Executor, RunOutcome, Subject, Tolerance, Trials, varied};
 use temblor_workloads::faults::class_of;
 
 /// Seeds for these figures, which nothing was tuned with.
@@ -76,7 +71,7 @@ impl Quiet {
 }
 
 /// This many runs that count, in virtual time.
-pub fn runs(subject: Subject<'_>, executor: Executor, count: u64) -> Value {
+pub(crate) fn runs(subject: Subject<'_>, executor: Executor, count: u64) -> Value {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let trials = Trials::new(subject, executor, folder.path()).expect("virtual time");
     let (begun, mut quiet) = (Instant::now(), Quiet::default());
@@ -90,7 +85,7 @@ pub fn runs(subject: Subject<'_>, executor: Executor, count: u64) -> Value {
 }
 
 /// Consecutive runs on real processes for this long; with the harness's own share of the processor time.
-pub fn on_processes(subject: Subject<'_>) -> Value {
+pub(crate) fn on_processes(subject: Subject<'_>) -> Value {
     let minutes = std::env::var("TEMBLOR_MINUTES").ok().and_then(|text| text.parse().ok()).unwrap_or(MINUTES);
     let folder = tempfile::tempdir().expect("a temporary directory");
     let trials = Trials::on_processes(subject, Path::new(folder.path()));

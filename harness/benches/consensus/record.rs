@@ -9,25 +9,25 @@ use serde_json::{Value, json};
 use super::figures::commit;
 
 /// The file.
-pub struct Record {
+pub(crate) struct Record {
     path: PathBuf,
 }
 
 impl Record {
     /// The file beside this one, which need not be there yet.
-    pub fn open() -> Self {
+    pub(crate) fn open() -> Self {
         Self { path: PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("benches/consensus/figures.jsonl") }
     }
 
     /// Whether a measure of an algorithm stands there for this commit.
-    pub fn has(&self, algorithm: &str, measure: &str) -> bool {
+    pub(crate) fn has(&self, algorithm: &str, measure: &str) -> bool {
         let commit = commit();
         self.lines().iter().any(|l| l["algorithm"] == algorithm && l["measure"] == measure && l["commit"] == commit)
     }
 
     /// One more line.
-    pub fn append(&self, algorithm: &str, measure: &str, value: Value) {
-        let machine = temblor::host::info::describe();
+    pub(crate) fn append(&self, algorithm: &str, measure: &str, value: Value) {
+        let machine = temblor::internal::describe();
         let line = json!({
             "algorithm": algorithm, "measure": measure, "value": value, "commit": commit(), "machine": machine,
         });
@@ -37,7 +37,7 @@ impl Record {
     }
 
     /// What is there.
-    pub fn print(&self) {
+    pub(crate) fn print(&self) {
         for line in self.lines() {
             let text = |key: &str| line[key].as_str().unwrap_or_default().to_owned();
             println!("{:<12} {:<29} {} ({})", text("algorithm"), text("measure"), line["value"], text("commit"));

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use temblor::runner::trial::Trials;
-use temblor::systems::Subject;
+use temblor::internal::{Subject, Trials};
 use temblor_workloads::plan::{FORMAT, Operation, Plan, Rule, When};
 
 /// The number of broadcasts in flight at a time.
@@ -18,7 +17,7 @@ const LENGTH_US: u64 = 5_000_000;
 const WARM_US: u64 = 1_500_000;
 
 /// Broadcasts a second that were acknowledged, and how long that took; the nodes' data is in a folder below this one.
-pub fn of(subject: Subject<'_>, nodes: u64, below: &Path) -> Value {
+pub(crate) fn of(subject: Subject<'_>, nodes: u64, below: &Path) -> Value {
     let folder = tempfile::tempdir_in(below).expect("a temporary directory");
     let trials = Trials::on_processes(subject, folder.path());
     let trial = trials.run(&closed(subject.system.setting(Vec::new()).algorithm, nodes)).expect("the load runs");

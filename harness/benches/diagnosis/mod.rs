@@ -73,7 +73,7 @@ struct Score {
     claim: Option<bool>,
 }
 
-pub fn main() {
+pub(crate) fn main() {
     let mut numbers = env::args().filter_map(|argument| argument.parse::<u64>().ok());
     let draws = numbers.next().unwrap_or(140);
     let first = numbers.next().unwrap_or(1_000);

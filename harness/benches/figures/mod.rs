@@ -5,24 +5,24 @@
 use std::process::Command;
 
 /// The kernel counts CPU time in so many ticks a second.
-pub const TICKS: f64 = 100.0;
+pub(crate) const TICKS: f64 = 100.0;
 
 /// Prints the machine, how busy it is with other things, the commit and the command.
-pub fn heading(command: &str) {
-    println!("machine: {}", temblor::host::info::describe());
+pub(crate) fn heading(command: &str) {
+    println!("machine: {}", temblor::internal::describe());
     println!("load:    {}", load());
     println!("commit:  {}", commit());
     println!("command: {command}");
 }
 
 /// The middle of some values.
-pub fn median(values: &mut [f64]) -> f64 {
+pub(crate) fn median(values: &mut [f64]) -> f64 {
     values.sort_by(f64::total_cmp);
     values[values.len() / 2]
 }
 
 /// The commit that is checked out, in short.
-pub fn commit() -> String {
+pub(crate) fn commit() -> String {
     let output = Command::new("git").args(["rev-parse", "--short", "HEAD"]).output();
     output.map_or_else(|_| "unknown".to_owned(), |output| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
@@ -34,7 +34,7 @@ fn load() -> String {
 }
 
 /// The time for which the processors of this machine have worked.
-pub fn busy_s() -> f64 {
+pub(crate) fn busy_s() -> f64 {
     let text = std::fs::read_to_string("/proc/stat").expect("Linux has /proc/stat");
     let ticks = text.split_whitespace().skip(1).take(7).map(|word| word.parse::<f64>().expect("a number of ticks"));
     // The fourth and fifth numbers are idle time.

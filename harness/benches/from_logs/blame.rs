@@ -30,7 +30,7 @@ const GUILTY: [(&str, &str); 7] = [
 /// How often each role was named, by the guilty role and its flaw.
 type Named = BTreeMap<(&'static str, &'static str), BTreeMap<String, u32>>;
 
-pub fn main() {
+pub(crate) fn main() {
     let mut numbers = env::args().filter_map(|argument| argument.parse::<u64>().ok());
     let runs = numbers.next().unwrap_or(120);
     let first = numbers.next().unwrap_or(1_000);

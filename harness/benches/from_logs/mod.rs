@@ -4,7 +4,7 @@
 //! Each seed draws a system, a flaw or none, a way of logging, and a plan. The systems are `broker.py` in its four modes,
 //! `election.py` in its two, and `chat.py`. They keep a journal beside their logs, which tells whether a promise was broken.
 
-pub mod blame;
+pub(crate) mod blame;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -65,7 +65,7 @@ struct Results {
     demands_s: Vec<f64>,
 }
 
-pub fn main() {
+pub(crate) fn main() {
     let mut numbers = env::args().filter_map(|argument| argument.parse::<u64>().ok());
     let runs = numbers.next().unwrap_or(300);
     let first_seed = numbers.next().unwrap_or(1);

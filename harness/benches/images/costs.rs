@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 use crate::figures::median;
 use crate::{Run, empty, recipes, temblor};
 
-pub const COLUMNS: &[&str] = &["cost", "measured on", "time", "compared with", "result", "aim"];
+pub(crate) const COLUMNS: &[&str] = &["cost", "measured on", "time", "compared with", "result", "aim"];
 
-pub const ROWS: [Row; 3] = [
+pub(crate) const ROWS: [Row; 3] = [
     Row { name: "a node's start", measure: start },
     Row { name: "unpacking, plain layers", measure: |scratch| unpacking("none", scratch) },
     Row { name: "unpacking, gzip", measure: |scratch| unpacking("gzip", scratch) },
@@ -27,7 +27,7 @@ const STARTS_PER_RUN: u64 = 10;
 const KILL_INTERVAL_US: u64 = 250_000;
 
 /// One comparison.
-pub struct Row {
+pub(crate) struct Row {
     pub name: &'static str,
     /// Gets the scratch folder, and returns the cells after the name.
     pub measure: fn(&Path) -> Result<String>,

@@ -18,7 +18,7 @@ const JARS: &str = "zookeeper zookeeper-jute slf4j-api slf4j-simple metrics-core
                     netty-common netty-handler netty-transport netty-transport-native-epoll";
 
 /// What an image is made of.
-pub struct Recipe {
+pub(crate) struct Recipe {
     name: &'static str,
     /// The command that installs what it needs.
     install: String,
@@ -28,12 +28,12 @@ pub struct Recipe {
 
 impl Recipe {
     /// Builds it as `docker save` would write it, unless that has been done.
-    pub fn archive(&self, scratch: &Path) -> Result<PathBuf> {
+    pub(crate) fn archive(&self, scratch: &Path) -> Result<PathBuf> {
         self.build("none", scratch.join(format!("{}.tar", self.name)))
     }
 
     /// Builds it as an OCI layout, unless that has been done.
-    pub fn layout(&self, compression: &str, scratch: &Path) -> Result<PathBuf> {
+    pub(crate) fn layout(&self, compression: &str, scratch: &Path) -> Result<PathBuf> {
         self.build(compression, scratch.join(format!("{}-{compression}", self.name)))
     }
 
@@ -67,7 +67,7 @@ impl Recipe {
 }
 
 /// The newest PostgreSQL of the host, with its extensions and its compiler.
-pub fn postgresql() -> Result<Recipe> {
+pub(crate) fn postgresql() -> Result<Recipe> {
     let packages = "postgresql gosu libnss-wrapper xz-utils zstd";
     let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let major = versions.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok()).max();
@@ -103,7 +103,7 @@ pub fn postgresql() -> Result<Recipe> {
 }
 
 /// Redis, which is also Sentinel.
-pub fn redis() -> Result<Recipe> {
+pub(crate) fn redis() -> Result<Recipe> {
     let config =
         json!({"Entrypoint": ["entrypoint"], "Cmd": ["redis-server"], "Volumes": {"/data": {}}, "WorkingDir": "/data"});
     Ok(Recipe::new("redis", "redis-server", config)
@@ -113,7 +113,7 @@ pub fn redis() -> Result<Recipe> {
 }
 
 /// ZooKeeper with the host's default JVM.
-pub fn zookeeper() -> Result<Recipe> {
+pub(crate) fn zookeeper() -> Result<Recipe> {
     let java = fs::canonicalize("/usr/bin/java").context("Java is not installed; try `apt-get install zookeeper`")?;
     let home = java.ancestors().nth(2).context("java is in no folder bin")?.display();
     let config = json!({
@@ -134,14 +134,14 @@ pub fn zookeeper() -> Result<Recipe> {
 }
 
 /// conda-forge's etcd, in the place where the benchmark `clusters` installs it.
-pub fn old_etcd() -> Result<Recipe> {
+pub(crate) fn old_etcd() -> Result<Recipe> {
     let prefix = format!("{}/clusters/etcd-{OLD_ETCD}", env!("CARGO_TARGET_TMPDIR"));
     let install = format!("micromamba create -y -c conda-forge etcd={OLD_ETCD} -p {prefix}");
     Ok(Recipe { install, ..etcd("old-etcd", &format!("{prefix}/bin/etcd")) })
 }
 
 /// Debian's etcd.
-pub fn new_etcd() -> Result<Recipe> {
+pub(crate) fn new_etcd() -> Result<Recipe> {
     Ok(etcd("new-etcd", "/usr/bin/etcd"))
 }
 
@@ -151,7 +151,7 @@ fn etcd(name: &'static str, program: &str) -> Recipe {
 }
 
 /// The programs of `start.toml`, and a volume as most images have one.
-pub fn idle() -> Result<Recipe> {
+pub(crate) fn idle() -> Result<Recipe> {
     Ok(Recipe::new("start", "coreutils", json!({"Volumes": {"/data": {}}}))
         .with("program", ["/bin/sh", "mkfifo", "sleep"])
         .with("folder", ["/data"]))

@@ -9,9 +9,9 @@ use serde_json::Value;
 use crate::recipes::{self, Recipe};
 use crate::{Run, temblor};
 
-pub const COLUMNS: &[&str] = &["system", "acknowledged requests", "faults that took effect", "verdict"];
+pub(crate) const COLUMNS: &[&str] = &["system", "acknowledged requests", "faults that took effect", "verdict"];
 
-pub const ROWS: [Row; 5] = [
+pub(crate) const ROWS: [Row; 5] = [
     Row {
         name: "PostgreSQL",
         words: "postgresql.toml --nemesis kill,power-failure,shutdown --time-limit 30s",
@@ -48,7 +48,7 @@ pub const ROWS: [Row; 5] = [
 type Image = (&'static str, fn() -> Result<Recipe>);
 
 /// One run of a system.
-pub struct Row {
+pub(crate) struct Row {
     pub name: &'static str,
     /// The arguments of `temblor run`, without the images.
     words: &'static str,
@@ -58,7 +58,7 @@ pub struct Row {
 }
 
 /// The cells of a row, after its name.
-pub fn measure(row: &Row, scratch: &Path) -> Result<String> {
+pub(crate) fn measure(row: &Row, scratch: &Path) -> Result<String> {
     let mut command = temblor(scratch);
     command.args(row.words.split(' ')).args(["--seed", "1"]);
     for (flag, recipe) in row.images {

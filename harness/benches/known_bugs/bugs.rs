@@ -8,7 +8,7 @@ use serde_json::Value;
 use Source::{CondaForge, Debian, Described};
 
 /// A known bug.
-pub struct Bug {
+pub(crate) struct Bug {
     pub name: &'static str,
     /// Where it is described: its report, or a section of `docs/findings.md`.
     pub address: &'static str,
@@ -22,7 +22,7 @@ pub struct Bug {
 
 /// A version of a program.
 #[derive(Clone, Copy)]
-pub struct Package {
+pub(crate) struct Package {
     pub program: &'static str,
     pub version: &'static str,
     pub source: Source,
@@ -30,7 +30,7 @@ pub struct Package {
 
 /// Who has a package, and its name there.
 #[derive(Clone, Copy)]
-pub enum Source {
+pub(crate) enum Source {
     /// Debian 12. Several names are separated by spaces.
     Debian(&'static str),
     /// Another suite of Debian, and one package of it. It is only unpacked.
@@ -41,7 +41,7 @@ pub enum Source {
 }
 
 /// How the plan that failed runs again, so that it should pass.
-pub enum Control {
+pub(crate) enum Control {
     /// On a version without the bug.
     Version(Package),
     /// On a variant that avoids it.
@@ -53,7 +53,7 @@ pub enum Control {
 }
 
 /// A witness, with the history of its run.
-pub struct Violation<'a> {
+pub(crate) struct Violation<'a> {
     pub property: &'a str,
     pub witness: &'a Value,
     pub history: &'a [Value],
@@ -61,16 +61,16 @@ pub struct Violation<'a> {
     pub run: &'a Path,
 }
 
-pub const ETCD: Package = Package { program: "etcd", version: "3.4.23", source: Debian("etcd-server") };
+pub(crate) const ETCD: Package = Package { program: "etcd", version: "3.4.23", source: Debian("etcd-server") };
 const NATS: Package = Package { program: "nats-server", version: "2.9.10", source: Debian("nats-server") };
 const REDIS: Package = Package { program: "redis-server", version: "7.0.15", source: Debian("redis-server") };
 const POSTGRESQL: Package = Package { program: "postgres", version: "12.3", source: CondaForge("postgresql") };
 const MARIADB: Package =
     Package { program: "mariadbd", version: "10.11", source: Debian("mariadb-server python3-pymysql") };
 /// The properties of logs that a lost message breaks.
-pub const OF_LOGS: [&str; 4] = ["offsets-unique", "polls-in-order", "log-complete", "acknowledged-survives"];
+pub(crate) const OF_LOGS: [&str; 4] = ["offsets-unique", "polls-in-order", "log-complete", "acknowledged-survives"];
 
-pub const BUGS: &[Bug] = &[
+pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "etcd-stale-read",
         address: "https://github.com/etcd-io/etcd/issues/20418",
@@ -239,12 +239,12 @@ impl Violation<'_> {
     }
 
     /// Whether the history has an op with this `f`, or an action or a named event with this name.
-    pub fn has(&self, name: &str) -> bool {
+    pub(crate) fn has(&self, name: &str) -> bool {
         self.history.iter().any(|op| (op["f"] == name || op["value"]["name"] == name) && op["type"] != "fail")
     }
 
     /// Whether some line in the logs of the nodes has all these texts.
-    pub fn logs(&self, texts: &[&str]) -> bool {
+    pub(crate) fn logs(&self, texts: &[&str]) -> bool {
         let files = fs::read_dir(self.run.join("nodes")).into_iter().flatten().flatten();
         let fits = |line: &str| texts.iter().all(|text| line.contains(text));
         files.filter_map(|file| fs::read(file.path()).ok()).any(|log| String::from_utf8_lossy(&log).lines().any(fits))

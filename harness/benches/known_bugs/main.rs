@@ -24,7 +24,7 @@ use anyhow::{Context, Result, bail, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
-use temblor::runner::generator::fresh_seed;
+use temblor::internal::fresh_seed;
 
 use bugs::{BUGS, Bug, Control, Package, Source, Violation};
 use packages::installed;

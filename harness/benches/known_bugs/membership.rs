@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::bugs::{Bug, Control, Package, Source, Violation};
 
-pub const BUGS: &[Bug] = &[Bug {
+pub(crate) const BUGS: &[Bug] = &[Bug {
     name: "nats-membership",
     address: "https://github.com/nats-io/nats-server/issues/7545",
     run: "nats --variant hasty",

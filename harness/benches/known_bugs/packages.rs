@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use temblor::systems::daemons::RealSystem;
+use temblor::internal::RealSystem;
 
 use crate::bugs::{Package, Source};
 
 const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 
 /// The program of a package. One from conda-forge is installed below `scratch`, one from Debian by apt-get if it is missing.
-pub fn installed(Package { program, version, source }: Package, scratch: &Path) -> Result<PathBuf> {
+pub(crate) fn installed(Package { program, version, source }: Package, scratch: &Path) -> Result<PathBuf> {
     let prefix = scratch.join(format!("{program}-{version}"));
     let (locate, mut command): (&dyn Fn() -> PathBuf, _) = match source {
         Source::Debian(packages) => {

@@ -12,7 +12,7 @@ const NO_CRASH: Control = Control::Without("no crash", |fault| {
     ["partition", "pause", "action", "replace", "leave", "join"].iter().any(|name| fault.get(name).is_some())
 });
 
-pub const BUGS: &[Bug] = &[
+pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "etcd-commit-out-of-range",
         address: "https://github.com/etcd-io/etcd/pull/11888",

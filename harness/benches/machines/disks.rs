@@ -9,12 +9,12 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread;
 
 use serde_json::Value;
-use temblor::runner::generator::fresh_seed;
+use temblor::internal::fresh_seed;
 
 use crate::figures::median;
 
 /// The role in which this program is a client of etcd within a machine.
-pub const CLIENT: &str = "etcd-client";
+pub(crate) const CLIENT: &str = "etcd-client";
 const ROUNDS: usize = 3;
 const AIM: f64 = 0.7;
 const FAILURES: u64 = 100;
@@ -33,7 +33,7 @@ const LOADS: [(&str, &str); 2] = [
     ),
 ];
 
-pub fn measure_commits() -> io::Result<()> {
+pub(crate) fn measure_commits() -> io::Result<()> {
     println!(
         "| system | clients | commits a second, plain | served | ratio | aim {AIM} | memory of the disk |\n|{}",
         " --- |".repeat(7)
@@ -58,7 +58,7 @@ pub fn measure_commits() -> io::Result<()> {
     Ok(())
 }
 
-pub fn measure_power_failures() -> io::Result<()> {
+pub(crate) fn measure_power_failures() -> io::Result<()> {
     println!(
         "| system | power failures | runs | with a violation | inconclusive | memory of a node's disk |\n|{}",
         " --- |".repeat(6)

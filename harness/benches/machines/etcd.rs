@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use temblor::testbed::machines::{MachineNetwork, address};
+use temblor::internal::{MachineNetwork, address};
 
 /// How long clients send requests.
 const LENGTH: Duration = Duration::from_secs(5);
@@ -16,7 +16,7 @@ const LENGTH: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// What the clients do.
-pub struct Load {
+pub(crate) struct Load {
     /// They send these in turn, again and again.
     pub requests: Vec<Request>,
     /// How many there are, each with one request at a time.
@@ -29,17 +29,17 @@ pub struct Load {
 
 impl Load {
     /// Small writes to the first node.
-    pub fn writes() -> Self {
+    pub(crate) fn writes() -> Self {
         Self { requests: vec![Request::write()], clients: 32, nodes: 1, flags: &[] }
     }
 }
 
 /// A request to the gateway that every version has, as it is sent.
-pub struct Request(String);
+pub(crate) struct Request(String);
 
 impl Request {
     /// `call` is the end of a path below `/v3/kv/`.
-    pub fn new(call: &str, body: &Value) -> Self {
+    pub(crate) fn new(call: &str, body: &Value) -> Self {
         let body = body.to_string();
         Self(format!("POST /v3/kv/{call} HTTP/1.1\r\nHost: etcd\r\nContent-Length: {}\r\n\r\n{body}", body.len()))
     }
@@ -62,13 +62,13 @@ impl Drop for Cluster {
 }
 
 /// All three on one address, each with ports of its own.
-pub fn on_loopback(load: &Load) -> io::Result<f64> {
+pub(crate) fn on_loopback(load: &Load) -> io::Result<f64> {
     let place = |at: usize| (Ipv4Addr::LOCALHOST, 23_790 + 10 * at as u16);
     measure(load, place, |command, _| command.spawn(), |at| TcpStream::connect(place(at)))
 }
 
 /// Each in a network of its own, with the usual ports.
-pub fn between_machines(network: &MachineNetwork, load: &Load) -> io::Result<f64> {
+pub(crate) fn between_machines(network: &MachineNetwork, load: &Load) -> io::Result<f64> {
     let place = |at: usize| (address(at), 2_379);
     let start = |command: &mut Command, at: usize| {
         network.begin_incarnation(at)?.enclose(command);
@@ -78,7 +78,7 @@ pub fn between_machines(network: &MachineNetwork, load: &Load) -> io::Result<f64
 }
 
 /// A single one that runs already, or is about to; so many clients write to it.
-pub fn on_this_machine(clients: &str) -> io::Result<f64> {
+pub(crate) fn on_this_machine(clients: &str) -> io::Result<f64> {
     let load = Load { clients: clients.parse().map_err(io::Error::other)?, ..Load::writes() };
     drive(&load, 1, |_| TcpStream::connect((Ipv4Addr::LOCALHOST, 2_379)))
 }

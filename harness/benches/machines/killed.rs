@@ -7,11 +7,11 @@ use std::time::Duration;
 use std::{fs, thread};
 
 /// This many controllers are killed, each a little later than the last: while machines start, and while clients ask.
-pub const TIMES: u64 = 50;
+pub(crate) const TIMES: u64 = 50;
 
 /// What could be left. A namespace lives as long as a process or a mount holds it.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Left {
+pub(crate) struct Left {
     /// Processes of these runs.
     pub processes: usize,
     /// Mounts that this process sees.
@@ -23,7 +23,7 @@ pub struct Left {
 }
 
 /// Kills the controllers, and says what is left of their runs.
-pub fn left_behind() -> io::Result<Left> {
+pub(crate) fn left_behind() -> io::Result<Left> {
     let folder = tempfile::tempdir()?;
     let temporary = folder.path().join("tmp");
     fs::create_dir(&temporary)?;

@@ -12,7 +12,7 @@ use std::{env, fmt, fs};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
-use temblor::testbed::machines::MachineNetwork;
+use temblor::internal::MachineNetwork;
 
 use crate::etcd::{self, Load, Request};
 use crate::figures::median;
@@ -29,7 +29,7 @@ const SECONDS: u32 = 5;
 const FLAGS: &[&str] = &["--snapshot-count=100"];
 
 /// Requests a second.
-pub struct Rates {
+pub(crate) struct Rates {
     run: f64,
     loopback: f64,
     routed: f64,
@@ -50,7 +50,7 @@ impl fmt::Display for Rates {
 }
 
 /// Measures all three, with the data in memory.
-pub fn measure(network: &MachineNetwork) -> io::Result<Rates> {
+pub(crate) fn measure(network: &MachineNetwork) -> io::Result<Rates> {
     let (requests, run) = overload(PROGRAM.as_ref())?;
     let load = Load { requests, clients: CLIENTS, nodes: 3, flags: FLAGS };
     let loopback = etcd::on_loopback(&load)?;

@@ -17,7 +17,7 @@ const SERVERS: u16 = 5;
 const MARK: &str = "figure ";
 
 /// Plays the part that the arguments name, if any.
-pub fn play(arguments: &[String]) -> Option<io::Result<()>> {
+pub(crate) fn play(arguments: &[String]) -> Option<io::Result<()>> {
     match arguments {
         [part] if part == "echo" => Some(echo()),
         [part, host] if part == "trips" => Some(trips(host)),
@@ -27,7 +27,7 @@ pub fn play(arguments: &[String]) -> Option<io::Result<()>> {
     }
 }
 
-pub fn measure() -> io::Result<()> {
+pub(crate) fn measure() -> io::Result<()> {
     let folder = tempfile::tempdir()?;
     let program = env::current_exe()?.display().to_string();
     let name = program.rsplit('/').next().unwrap_or_default();

@@ -27,9 +27,9 @@ use std::time::{Duration, Instant};
 use std::{env, io, thread};
 
 use figures::median;
-use temblor::host::clock::RunClock;
-use temblor::host::containment::{ContainmentMode, contain};
-use temblor::testbed::machines::{self, MachineNetwork, MachineSpec, Program, SwitchSettings, address};
+use temblor::internal::{
+    ContainmentMode, MachineNetwork, MachineSpec, Program, RunClock, SwitchSettings, address, contain, run_machine,
+};
 
 /// How many machines are set up.
 const SIZES: [usize; 3] = [3, 5, 50];
@@ -41,7 +41,7 @@ const LENGTH: Duration = Duration::from_secs(2);
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().collect();
     if arguments.get(1).is_some_and(|role| role == "machine") {
-        return machines::run(arguments.get(2).map(Path::new)).into();
+        return run_machine(arguments.get(2).map(Path::new)).into();
     }
     let other_part = match arguments.get(1).map(String::as_str) {
         Some(disks::CLIENT) => Some(etcd::on_this_machine(&arguments[2]).map(|rate| println!("{rate}"))),

@@ -4,11 +4,7 @@ use std::time::Duration;
 
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeVal;
-use temblor::config::options::SystemArgs;
-use temblor::executor::processes::{self, Interrupts, RunEnd, Setup};
-use temblor::store::folder::RunFolder;
-use temblor::systems::System;
-use temblor::systems::launch::Launch;
+use temblor::internal::{Interrupts, Launch, RunEnd, RunFolder, Setup, System, SystemArgs, run_processes};
 use temblor_workloads::plan::Plan;
 use tokio::task::LocalSet;
 
@@ -25,7 +21,7 @@ const REQUEST: &str = r#""type":"invoke","f":"broadcast""#;
 const DELIVERY: &str = r#""f":"deliver""#;
 
 /// A run's results.
-pub struct Measured {
+pub(crate) struct Measured {
     /// When each frame was read.
     receipts: Moments,
     /// When each message was delivered, by each node.
@@ -40,23 +36,23 @@ pub struct Measured {
 
 impl Measured {
     /// Frames read in the window, a second.
-    pub fn frames_per_second(&self) -> f64 {
+    pub(crate) fn frames_per_second(&self) -> f64 {
         self.receipts.per_second(self.window_ns)
     }
 
     /// Broadcasts that came through in the window, a second: each node's delivery counts for its part.
-    pub fn broadcasts_per_second(&self) -> f64 {
+    pub(crate) fn broadcasts_per_second(&self) -> f64 {
         self.deliveries.per_second(self.window_ns) / NODES as f64
     }
 
     /// All of the controller's processor time over all frames, us.
-    pub fn cpu_us_per_frame(&self) -> f64 {
+    pub(crate) fn cpu_us_per_frame(&self) -> f64 {
         self.cpu.as_secs_f64() * 1e6 / self.receipts.count() as f64
     }
 }
 
 /// Carries a plan out.
-pub fn run(plan: &Plan) -> Measured {
+pub(crate) fn run(plan: &Plan) -> Measured {
     let results = tempfile::tempdir().expect("a temporary directory");
     let folder = RunFolder::create(results.path(), "eager", plan.seed).expect("a folder for the run");
     let before = cpu();
@@ -89,13 +85,14 @@ fn carry_out(plan: &Plan, folder: &RunFolder) -> RunEnd {
         interrupts: &interrupts,
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    LocalSet::new().block_on(&runtime, processes::run(&setup)).expect("the run comes to its end")
+    LocalSet::new().block_on(&runtime, run_processes(&setup)).expect("the run comes to its end")
 }
 
 /// A figure of a run in which something was lost would be none.
 fn is_sound(ended: &RunEnd, receipts: &Moments) {
-    let total = |name: &str| ended.facts["network"]["totals"][name].as_u64().expect("the network counts it");
-    assert!(ended.failure.is_none() && !ended.aborted, "the run was written down: {ended:?}");
+    let network = ended.network();
+    let total = |name: &str| network["totals"][name].as_u64().expect("the network counts it");
+    assert!(ended.failure.is_none() && !ended.is_aborted, "the run was written down: {ended:?}");
     // A few acknowledgements come while the nodes are ended.
     assert!(total("frames_in") <= receipts.count(), "the trace has each frame");
     assert_eq!(["dropped", "down", "reset", "resets", "torn"].map(total), [0; 5], "nothing was lost");

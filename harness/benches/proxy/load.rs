@@ -3,12 +3,12 @@
 use temblor_workloads::plan::{FORMAT, Fault, Kind, Operation, Plan, Rule, When};
 
 /// How many nodes there are.
-pub const NODES: u64 = 5;
+pub(crate) const NODES: u64 = 5;
 /// How many frames a broadcast of `eager` takes: everybody sends it to everybody else, and each of these is acknowledged.
 /// Retransmissions are extra.
-pub const FRAMES_EACH: u64 = 2 * NODES * (NODES - 1);
+pub(crate) const FRAMES_EACH: u64 = 2 * NODES * (NODES - 1);
 /// How slow slow links are, us.
-pub const DELAY_US: u64 = 20_000;
+pub(crate) const DELAY_US: u64 = 20_000;
 /// The duration of each load, us; the first part is not measured.
 const CLOSED_US: u64 = 2_000_000;
 const OPEN_US: u64 = 5_000_000;
@@ -17,7 +17,7 @@ const BROADCASTS_MAX: u64 = 100_000;
 
 /// Whether the links are slow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Delay {
+pub(crate) enum Delay {
     /// As fast as they are.
     None,
     /// Each keeps each frame for 20 ms.
@@ -25,7 +25,7 @@ pub enum Delay {
 }
 
 /// This many chains of broadcasts: in each the next node broadcasts as soon as it has delivered the previous one.
-pub fn closed(outstanding: u64, delay: Delay) -> Plan {
+pub(crate) fn closed(outstanding: u64, delay: Delay) -> Plan {
     let length = BROADCASTS_MAX / outstanding;
     let message = |chain: u64, at: u64| chain * length + at + 1;
     let heads = (0..outstanding).map(|chain| operation(0, chain, message(chain, 0)));
@@ -40,7 +40,7 @@ pub fn closed(outstanding: u64, delay: Delay) -> Plan {
 }
 
 /// This many broadcasts a second, regardless of earlier ones.
-pub fn open(rate: u64) -> Plan {
+pub(crate) fn open(rate: u64) -> Plan {
     let count = OPEN_US * rate / 1_000_000;
     let operations = (0..count).map(|at| operation(at * 1_000_000 / rate, at, at + 1)).collect();
     Plan { operations, ..quiet(OPEN_US) }

@@ -10,8 +10,7 @@ use std::time::Instant;
 
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
-use temblor::host::clock::RunClock;
-use temblor::testbed::proxy::{FrameFormat, Proxy, ProxySettings};
+use temblor::internal::{FrameFormat, Proxy, ProxySettings, RunClock};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
@@ -30,7 +29,7 @@ const WARM_UP: usize = 500;
 type Ways = (TcpListener, SocketAddr);
 
 /// The medians of all round trips, direct and through the proxy, us.
-pub fn medians() -> (f64, f64) {
+pub(crate) fn medians() -> (f64, f64) {
     let pinned = thread::spawn(|| {
         pin();
         let rounds: Vec<_> = (0..ROUNDS).map(|_| (direct(), proxied())).collect();

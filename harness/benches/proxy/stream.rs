@@ -7,8 +7,7 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::thread;
 use std::time::Instant;
 
-use temblor::host::clock::RunClock;
-use temblor::testbed::proxy::{FrameFormat, Proxy, ProxySettings};
+use temblor::internal::{FrameFormat, Proxy, ProxySettings, RunClock};
 use temblor_workloads::plan::Kind;
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
@@ -21,7 +20,7 @@ const PIECE: usize = 100;
 const FRAME: usize = 120;
 
 /// Frames a second that the receiver reads, from the first to the last.
-pub fn frames_per_second(delay: Delay) -> f64 {
+pub(crate) fn frames_per_second(delay: Delay) -> f64 {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     LocalSet::new().block_on(&runtime, async {
         let trace = tempfile::tempfile().expect("a temporary file");

@@ -4,7 +4,7 @@ use std::fmt::{Display, Formatter, Result};
 
 /// Rows in the order in which they were measured.
 #[derive(Default)]
-pub struct Table {
+pub(crate) struct Table {
     rows: Vec<Row>,
 }
 
@@ -17,17 +17,17 @@ struct Row {
 
 impl Table {
     /// A figure that is to be so large.
-    pub fn at_least(&mut self, name: impl Into<String>, target: f64, figure: f64) {
+    pub(crate) fn at_least(&mut self, name: impl Into<String>, target: f64, figure: f64) {
         self.judge(name.into(), format!(">= {target}"), figure, figure >= target);
     }
 
     /// A figure that is to be no larger.
-    pub fn at_most(&mut self, name: impl Into<String>, target: f64, figure: f64) {
+    pub(crate) fn at_most(&mut self, name: impl Into<String>, target: f64, figure: f64) {
         self.judge(name.into(), format!("<= {target}"), figure, figure <= target);
     }
 
     /// A figure of which nothing is asked.
-    pub fn info(&mut self, name: &str, figure: f64) {
+    pub(crate) fn info(&mut self, name: &str, figure: f64) {
         self.rows.push(Row { name: name.to_owned(), target: String::new(), figure, verdict: "" });
     }
 

@@ -13,7 +13,7 @@ const READS: [&str; 7] = ["read", "poll", "list", "watch", "txn", "balances", "s
 
 /// What distinguishes a fault.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Fault {
+pub(crate) struct Fault {
     /// Its name, and what it did at which call.
     what: String,
     /// The first, the second or a later such call.
@@ -54,7 +54,7 @@ struct Reading {
 }
 
 /// The distinct faults of all runs with a verdict, in the folder of a campaign that has kept them.
-pub fn of_campaign(folder: &Path) -> Result<BTreeSet<Fault>> {
+pub(crate) fn of_campaign(folder: &Path) -> Result<BTreeSet<Fault>> {
     let mut distinct = BTreeSet::new();
     for line in json_lines(&folder.join("runs.jsonl"))? {
         let is_judged = line["line"] == "run" && (line["mark"] == "held" || line["mark"] == "violation");

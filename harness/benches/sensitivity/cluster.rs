@@ -14,7 +14,7 @@ const FAILOVER_NS: u64 = 300_000_000;
 
 /// Which copies get the damage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Placement {
+pub(crate) enum Placement {
     SingleNode,
     AllReplicas,
     /// A backup. It later replaces the primary, and the others copy its data.
@@ -24,9 +24,9 @@ pub enum Placement {
 }
 
 impl Placement {
-    pub const ALL: [Self; 4] = [Self::SingleNode, Self::AllReplicas, Self::Failover, Self::OneReplica];
+    pub(crate) const ALL: [Self; 4] = [Self::SingleNode, Self::AllReplicas, Self::Failover, Self::OneReplica];
 
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::SingleNode => "a single node",
             Self::AllReplicas => "all three replicas",
@@ -35,17 +35,17 @@ impl Placement {
         }
     }
 
-    pub fn nodes(self) -> usize {
+    pub(crate) fn nodes(self) -> usize {
         if self == Self::SingleNode { 1 } else { 3 }
     }
 
     /// Whether every copy lacks the lost writes in the end.
-    pub fn reaches_all(self) -> bool {
+    pub(crate) fn reaches_all(self) -> bool {
         self != Self::OneReplica
     }
 
     /// The nodes that crash together, and come back with the damage.
-    pub fn victims(self) -> std::ops::Range<usize> {
+    pub(crate) fn victims(self) -> std::ops::Range<usize> {
         match self {
             Self::SingleNode | Self::AllReplicas => 0..self.nodes(),
             Self::Failover | Self::OneReplica => 2..3,
@@ -53,7 +53,7 @@ impl Placement {
     }
 }
 
-pub struct Cluster<'a> {
+pub(crate) struct Cluster<'a> {
     workload: &'a str,
     placement: Placement,
     /// The damage that is still to come, and the number that decides its details.
@@ -87,7 +87,7 @@ impl<'a> Replica<'a> {
 }
 
 impl<'a> Cluster<'a> {
-    pub fn new(workload: &'a str, placement: Placement, damage: Damage, chance: u64) -> Self {
+    pub(crate) fn new(workload: &'a str, placement: Placement, damage: Damage, chance: u64) -> Self {
         Self {
             workload,
             placement,
@@ -101,7 +101,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// The fields of the reply to a request, or the code of an error.
-    pub fn serve(&mut self, node: usize, mut entry: Entry, is_read: bool) -> Result<Value, i64> {
+    pub(crate) fn serve(&mut self, node: usize, mut entry: Entry, is_read: bool) -> Result<Value, i64> {
         self.fail_over(entry.at_ns);
         if self.primary_down_since_ns.is_some() {
             return Err(UNAVAILABLE);
@@ -124,12 +124,12 @@ impl<'a> Cluster<'a> {
         Ok(reply)
     }
 
-    pub fn acknowledge(&mut self, request: u64) {
+    pub(crate) fn acknowledge(&mut self, request: u64) {
         self.unacknowledged.remove(&request);
     }
 
     /// The first crash plants the damage. A backup still gets the writes that it misses while it is down.
-    pub fn crash(&mut self, node: usize, now_ns: u64) {
+    pub(crate) fn crash(&mut self, node: usize, now_ns: u64) {
         self.replicas[node].store.restart();
         if node == self.primary {
             self.primary_down_since_ns = Some(now_ns);
@@ -146,7 +146,7 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    pub fn recover(&mut self, node: usize, now_ns: u64) {
+    pub(crate) fn recover(&mut self, node: usize, now_ns: u64) {
         self.fail_over(now_ns);
         if node == self.primary {
             self.primary_down_since_ns = None;

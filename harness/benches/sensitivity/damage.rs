@@ -4,7 +4,7 @@ use serde_json::Value;
 
 /// A write that a replica has applied.
 #[derive(Clone, Debug)]
-pub struct Entry {
+pub(crate) struct Entry {
     pub body: Value,
     pub at_ns: u64,
     /// The number of its request.
@@ -12,7 +12,7 @@ pub struct Entry {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Damage {
+pub(crate) enum Damage {
     None,
     LastWrite,
     LastSecond,
@@ -24,7 +24,7 @@ pub enum Damage {
 }
 
 impl Damage {
-    pub const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::LastWrite,
         Self::LastSecond,
         Self::Everything,
@@ -35,7 +35,7 @@ impl Damage {
         Self::None,
     ];
 
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::None => "none",
             Self::LastWrite => "last-write",
@@ -49,12 +49,12 @@ impl Damage {
     }
 
     /// Whether it takes acknowledged writes away. A write that is applied twice can be harmless.
-    pub fn is_loss(self) -> bool {
+    pub(crate) fn is_loss(self) -> bool {
         !matches!(self, Self::None | Self::AppliedTwice)
     }
 
     /// The damaged logs that it can make of this one, whose first `acknowledged` entries count. `chance` orders them.
-    pub fn candidates(self, log: &[Entry], acknowledged: usize, now_ns: u64, chance: u64) -> Vec<Vec<Entry>> {
+    pub(crate) fn candidates(self, log: &[Entry], acknowledged: usize, now_ns: u64, chance: u64) -> Vec<Vec<Entry>> {
         let Some(last) = acknowledged.checked_sub(1) else { return Vec::new() };
         let earlier = (0..last).map(|nth| (chance as usize % last + nth) % last);
         let without = |at: usize| [&log[..at], &log[at + 1..]].concat();

@@ -17,7 +17,7 @@ const WORKLOADS: [(&str, &str); 3] = [
 ];
 
 /// Prints in how many of so many explorations each damage was found.
-pub fn measure(seeds: u64) -> Result<()> {
+pub(crate) fn measure(seeds: u64) -> Result<()> {
     super::print_header(&format!("found in {TIME} of explore"), &Damage::ALL.map(Damage::name));
     for (workload, promises) in WORKLOADS {
         let mut cells = Vec::new();

@@ -21,7 +21,7 @@ use std::path::Path;
 use std::sync::Mutex;
 
 use anyhow::{Context, Result, ensure};
-use temblor::host::exit::Exit;
+use temblor::internal::Exit;
 
 use cluster::Placement;
 use damage::Damage;

@@ -4,16 +4,10 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use serde_json::{Value, json};
-use temblor::config::options::{Executor, SystemArgs, WishArgs};
-use temblor::host::exit::Exit;
-use temblor::run::commands::{Command, OutgoingRequest};
-use temblor::run::conductor::{Conductor, Task};
-use temblor::run::inputs::Input;
-use temblor::run::lateness::Lateness;
-use temblor::run::node_output::{Answer, NodeOutput, Reply};
-use temblor::run::recorder::Recorder;
-use temblor::runner::generator::drawn;
-use temblor::systems::System;
+use temblor::internal::{
+    Answer, Command, Conductor, Executor, Exit, Input, Lateness, NodeOutput, OutgoingRequest, Recorder, Reply, System,
+    SystemArgs, Task, WishArgs, drawn,
+};
 use temblor_checkers::check::check;
 use temblor_checkers::options::Options;
 use temblor_checkers::status::ProcessStatus;
@@ -34,13 +28,13 @@ const START_NS: u64 = 150_000_000;
 const LATENCY_NS: std::ops::Range<u64> = 100_000..1_500_000;
 
 /// A described system with one workload.
-pub struct Subject {
+pub(crate) struct Subject {
     workload: String,
     system: System,
 }
 
 /// The result of a run.
-pub struct Trial {
+pub(crate) struct Trial {
     /// Whether the damage changed acknowledged data.
     pub is_damaged: bool,
     pub exit: Exit,
@@ -56,7 +50,7 @@ enum Due {
 }
 
 impl Subject {
-    pub fn new(workload: &str, promises: &str) -> Result<Self> {
+    pub(crate) fn new(workload: &str, promises: &str) -> Result<Self> {
         let file = tempfile::Builder::new().suffix(".toml").tempfile()?;
         let promises = Vec::from_iter(promises.split(','));
         let supports: &[&str] = if workload == "lin-kv" { &["delete"] } else { &[] };
@@ -70,7 +64,7 @@ impl Subject {
     }
 
     /// A generated plan without faults, to which the kills of this placement were added.
-    pub fn plan(&self, placement: Placement, seed: u64) -> Result<Plan> {
+    pub(crate) fn plan(&self, placement: Placement, seed: u64) -> Result<Plan> {
         let wishes = WishArgs {
             nemesis: vec!["none".to_owned()],
             time_limit: Some(LENGTH_US),
@@ -92,7 +86,7 @@ impl Subject {
         Ok(plan)
     }
 
-    pub fn run(&self, plan: &Plan, placement: Placement, damage: Damage) -> Result<Trial> {
+    pub(crate) fn run(&self, plan: &Plan, placement: Placement, damage: Damage) -> Result<Trial> {
         let header = self.system.header(plan)?;
         let bound_ms = self.system.bound_ms(plan);
         let task = Task { plan, header: &header, bound_ms, init_timeout_us: 10_000_000, is_real: true };

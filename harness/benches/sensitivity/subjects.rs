@@ -1,7 +1,7 @@
 //! The workloads that store something, with the promises by which they are judged.
 
 /// A label, the workload, and its promises.
-pub const SUBJECTS: [(&str, &str, &str); 15] = [
+pub(crate) const SUBJECTS: [(&str, &str, &str); 15] = [
     ("lin-kv", "lin-kv", "linearizable"),
     ("batches", "batches", "batches-survive,batches-atomic,deletes-stay"),
     ("txn-list-append", "txn-list-append", "serializable,acknowledged-survives"),

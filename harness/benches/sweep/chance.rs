@@ -4,7 +4,7 @@ use temblor_workloads::chance::mix;
 
 /// Numbers by chance.
 #[derive(Debug)]
-pub struct Chance {
+pub(crate) struct Chance {
     seed: u64,
     nth: u64,
     drawn: u64,
@@ -12,28 +12,28 @@ pub struct Chance {
 
 impl Chance {
     /// Of the `nth` run.
-    pub fn new(seed: u64, nth: u64) -> Self {
+    pub(crate) fn new(seed: u64, nth: u64) -> Self {
         Self { seed, nth, drawn: 0 }
     }
 
     /// A number below `end`.
-    pub fn below(&mut self, end: u64) -> u64 {
+    pub(crate) fn below(&mut self, end: u64) -> u64 {
         self.drawn += 1;
         ((u128::from(mix(self.seed, &[self.nth, self.drawn])) * u128::from(end)) >> 64) as u64
     }
 
     /// True once in `times`.
-    pub fn one_in(&mut self, times: u64) -> bool {
+    pub(crate) fn one_in(&mut self, times: u64) -> bool {
         self.below(times) == 0
     }
 
     /// One of these.
-    pub fn of<'a, T>(&mut self, all: &'a [T]) -> &'a T {
+    pub(crate) fn of<'a, T>(&mut self, all: &'a [T]) -> &'a T {
         &all[self.below(all.len() as u64) as usize]
     }
 
     /// A size between two others, whose logarithm is spread evenly. It has two digits that say something.
-    pub fn size(&mut self, low: u64, high: u64) -> u64 {
+    pub(crate) fn size(&mut self, low: u64, high: u64) -> u64 {
         let (from, to) = ((low as f64).ln(), (high as f64 + 1.0).ln());
         let part = self.below(1 << 52) as f64 / (1_u64 << 52) as f64;
         let size = (from + part * (to - from)).exp() as u64;

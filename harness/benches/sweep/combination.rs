@@ -2,8 +2,7 @@
 
 use std::fmt;
 
-use temblor::config::options::{Executor, SystemArgs};
-use temblor::systems::System;
+use temblor::internal::{Executor, System, SystemArgs};
 use temblor_node::algorithms::{ALGORITHMS, Algorithm};
 use temblor_workloads::faults::{BITES, FAULTS, FaultEntry};
 use temblor_workloads::plan::Ask;
@@ -20,7 +19,7 @@ const OVERLOAD: u64 = 8;
 
 /// What a run may cost, and of which systems.
 #[derive(Debug)]
-pub struct Bounds {
+pub(crate) struct Bounds {
     /// About how many frames.
     pub frames: u64,
     /// How long the main phase is at most, s.
@@ -33,7 +32,7 @@ pub struct Bounds {
 
 /// The command line of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Combination {
+pub(crate) struct Combination {
     /// The algorithm, and the layer below it if that is to be said.
     pub system: Vec<String>,
     /// What the nodes run on.
@@ -46,7 +45,7 @@ pub struct Combination {
 
 /// An option with its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Choice {
+pub(crate) struct Choice {
     /// Its name, with the dashes.
     pub name: &'static str,
     /// What is chosen.
@@ -55,7 +54,7 @@ pub struct Choice {
 
 /// The value of an option.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Value {
+pub(crate) enum Value {
     /// None: the option stands for itself.
     Set,
     /// A size, and its unit.
@@ -66,7 +65,7 @@ pub enum Value {
 
 impl Combination {
     /// Draws one that makes sense.
-    pub fn draw(chance: &mut Chance, executor: Executor, bounds: &Bounds) -> Self {
+    pub(crate) fn draw(chance: &mut Chance, executor: Executor, bounds: &Bounds) -> Self {
         let meant =
             |entry: &&Algorithm| bounds.algorithms.is_empty() || bounds.algorithms.iter().any(|a| a == entry.name);
         let known: Vec<&Algorithm> = ALGORITHMS.iter().filter(meant).collect();
@@ -168,7 +167,7 @@ impl Combination {
     }
 
     /// The words behind `temblor`.
-    pub fn words(&self) -> Vec<String> {
+    pub(crate) fn words(&self) -> Vec<String> {
         let mut words = vec!["run".to_owned()];
         words.extend(self.system.iter().cloned());
         words.extend(["-x".to_owned(), self.executor.name().to_owned(), "--seed".to_owned(), self.seed.to_string()]);
@@ -184,20 +183,20 @@ impl Combination {
     }
 
     /// The size that was chosen for an option.
-    pub fn size_of(&self, name: &str) -> Option<u64> {
+    pub(crate) fn size_of(&self, name: &str) -> Option<u64> {
         let choice = self.options.iter().find(|choice| choice.name == name)?;
         if let Value::Size(size, _) = choice.value { Some(size) } else { None }
     }
 
     /// Whether it asks real nodes for more frames a second than this.
-    pub fn is_overload(&self, capacity: u64) -> bool {
+    pub(crate) fn is_overload(&self, capacity: u64) -> bool {
         let of = |name| self.size_of(name).unwrap_or(1);
         let size = Size { nodes: of("--nodes"), milliseconds: 1_000, rate: of("--rate") };
         self.executor == Executor::Processes && size.frames() > capacity
     }
 
     /// The algorithm.
-    pub fn algorithm(&self) -> &str {
+    pub(crate) fn algorithm(&self) -> &str {
         &self.system[0]
     }
 }

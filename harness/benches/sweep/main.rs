@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use clap::Parser;
-use temblor::config::options::Executor;
+use temblor::internal::Executor;
 use tokio::task::LocalSet;
 
 use chance::Chance;

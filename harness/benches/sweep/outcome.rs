@@ -4,8 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
-use temblor::config::options::Executor;
-use temblor::runner::trial::first_failure;
+use temblor::internal::{Executor, first_failure};
 use temblor_checkers::verdict::{Outcome, Verdict};
 use tokio::process::Command;
 
@@ -16,7 +15,7 @@ const PATIENCE: Duration = Duration::from_secs(600);
 
 /// How a run ended.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Ending {
+pub(crate) enum Ending {
     /// Everything held.
     Clean,
     /// There is no verdict, for this reason; numbers are left out, so that the same reason is the same text.
@@ -29,7 +28,7 @@ pub enum Ending {
 
 /// Runs commands.
 #[derive(Debug)]
-pub struct Runner {
+pub(crate) struct Runner {
     program: PathBuf,
     out: PathBuf,
     capacity: u64,
@@ -37,12 +36,12 @@ pub struct Runner {
 
 impl Runner {
     /// If `program` fails, its files stay in `out`; the machine carries this many frames a second.
-    pub fn new(program: &Path, out: &Path, capacity: u64) -> Self {
+    pub(crate) fn new(program: &Path, out: &Path, capacity: u64) -> Self {
         Self { program: program.to_owned(), out: out.to_owned(), capacity }
     }
 
     /// Runs a combination; its files stay if it fails.
-    pub async fn run(&self, combination: &Combination) -> Ending {
+    pub(crate) async fn run(&self, combination: &Combination) -> Ending {
         std::fs::create_dir_all(&self.out).expect("a folder can be made");
         let folder = tempfile::Builder::new().prefix(combination.algorithm()).tempdir_in(&self.out);
         let folder = folder.expect("a folder can be made");

@@ -7,7 +7,7 @@ use crate::outcome::{Ending, Runner};
 const SEEDS: u64 = 3;
 
 /// The smallest command found in this many runs.
-pub async fn reduce(runner: &Runner, mut tries: u32, kind: &Ending, mut smallest: Combination) -> Combination {
+pub(crate) async fn reduce(runner: &Runner, mut tries: u32, kind: &Ending, mut smallest: Combination) -> Combination {
     let mut at = 0;
     loop {
         let candidates = smaller(&smallest);

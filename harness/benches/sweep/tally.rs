@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use temblor::host::text::wrap;
+use temblor::internal::wrap;
 
 use crate::combination::Combination;
 use crate::outcome::Ending;
 
 /// All endings, counted.
 #[derive(Debug, Default)]
-pub struct Tally {
+pub(crate) struct Tally {
     runs: u64,
     clean: u64,
     others: BTreeMap<Ending, Found>,
@@ -18,7 +18,7 @@ pub struct Tally {
 
 /// Runs that ended in the same way.
 #[derive(Debug)]
-pub struct Found {
+pub(crate) struct Found {
     runs: u64,
     /// The smallest command that does.
     pub smallest: Combination,
@@ -26,7 +26,7 @@ pub struct Found {
 
 impl Tally {
     /// One more run. A bad outcome is printed at once, since a sweep may be interrupted.
-    pub fn add(&mut self, nth: u64, combination: Combination, ending: Ending) {
+    pub(crate) fn add(&mut self, nth: u64, combination: Combination, ending: Ending) {
         self.runs += 1;
         if self.runs.is_multiple_of(100) {
             eprintln!("{} runs, up to number {nth}", self.runs);
@@ -45,12 +45,12 @@ impl Tally {
     }
 
     /// Each distinct ending that is not clean.
-    pub fn failures(&mut self) -> impl Iterator<Item = (&Ending, &mut Found)> {
+    pub(crate) fn failures(&mut self) -> impl Iterator<Item = (&Ending, &mut Found)> {
         self.others.iter_mut()
     }
 
     /// Whether any run failed.
-    pub fn failed(&self) -> bool {
+    pub(crate) fn failed(&self) -> bool {
         self.others.keys().any(|ending| matches!(ending, Ending::Failed(_)))
     }
 }

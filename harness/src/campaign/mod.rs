@@ -16,7 +16,7 @@
 //! All reports are computed from `runs.jsonl` and the campaign's outline alone. So to merge shards, temblor only has to
 //! join their journals.
 
-pub mod pool;
+pub(crate) mod pool;
 pub(crate) mod records;
 pub(crate) mod regression;
 pub(crate) mod reports;
@@ -25,15 +25,7 @@ pub(crate) mod session;
 pub(crate) mod settings;
 #[cfg(test)]
 mod tests;
-pub mod triage;
-
-pub use crate::runner::pace;
-pub use pool::{canary, disk_quota as quota};
-pub use records::{folder, identity, journal, outline, reached, record, shape, status};
-pub use regression::{earlier, recurrence, regressions, rerun};
-pub use reports::{junit, matrix, page, report, services, summary};
-pub use settings::{cells, definition, file, presets, schedule, shard};
-pub use triage::causes;
+pub(crate) mod triage;
 
 /// The JSON Schema (2020-12) of a campaign file, as JSON.
-pub const SCHEMA: &str = include_str!("../../campaign.schema.json");
+pub(crate) const SCHEMA: &str = include_str!("../../campaign.schema.json");

@@ -194,7 +194,7 @@ fn junit_has_a_case_for_each_scenario_and_failure() {
 
 #[test]
 fn one_bug_may_show_under_several_workloads_but_not_in_several_programs() {
-    use crate::campaign::identity::is_same_system;
+    use crate::campaign::records::identity::is_same_system;
     assert!(
         is_same_system("etcd (lock)", "etcd (watch)") && is_same_system("a.toml (orders, new)", "a.toml (bank, new)")
     );

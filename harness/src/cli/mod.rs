@@ -4,7 +4,7 @@
 
 mod args;
 mod commands;
-pub mod doctor;
+pub(crate) mod doctor;
 
 use std::ffi::OsString;
 use std::process::ExitCode;

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Deserializer};
 
 /// Reads a duration, in microseconds.
-pub fn parse_us(text: &str) -> Result<u64, String> {
+pub(crate) fn parse_us(text: &str) -> Result<u64, String> {
     let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.').len();
     let (number, unit) = text.split_at(digits);
     let unit_us = match unit {

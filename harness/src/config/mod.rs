@@ -1,8 +1,8 @@
 //! What the user chooses, whether on the command line, in a file or in a test.
 
-pub mod diagnostic;
-pub mod durations;
-pub mod node_command;
-pub mod options;
+pub(crate) mod diagnostic;
+pub(crate) mod durations;
+pub(crate) mod node_command;
+pub(crate) mod options;
 pub(crate) mod search;
-pub mod transactions;
+pub(crate) mod transactions;

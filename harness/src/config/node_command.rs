@@ -47,7 +47,7 @@ impl NodeCommand {
 
     /// The command with its path relative to `folder`. A plain name stays, and is searched as in a shell.
     #[must_use]
-    pub fn placed(&self, folder: &Path) -> Self {
+    pub(crate) fn placed(&self, folder: &Path) -> Self {
         self.with_paths(|bin| {
             let is_path = bin.components().count() > 1 || bin.starts_with(".");
             let is_path = is_path && (!has_tag(bin) || bin.starts_with(".") || folder.join(bin).exists());
@@ -58,7 +58,7 @@ impl NodeCommand {
     /// The same command with a path relative to `folder`, if the program is in there. Then it also works in a copy of the
     /// folder.
     #[must_use]
-    pub fn seen_from(&self, folder: &Path) -> Self {
+    pub(crate) fn seen_from(&self, folder: &Path) -> Self {
         self.with_paths(|bin| {
             bin.strip_prefix(folder).map_or_else(|_| bin.to_owned(), |below| Path::new(".").join(below))
         })
@@ -99,12 +99,12 @@ impl NodeCommand {
     }
 
     /// The name of its file, or those of both versions.
-    pub fn short_name(&self) -> String {
+    pub(crate) fn short_name(&self) -> String {
         self.name(|bin| bin.file_name().map_or(bin, Path::new).display().to_string())
     }
 
     /// The program with its arguments, unchanged.
-    pub fn long_name(&self) -> String {
+    pub(crate) fn long_name(&self) -> String {
         let arguments: String = self.args.iter().map(|argument| format!(" {argument}")).collect();
         self.name(|bin| bin.display().to_string()) + &arguments
     }

@@ -117,7 +117,7 @@ impl SystemArgs {
     ///
     /// # Errors
     /// There is no algorithm of this name, or nothing is named at all.
-    pub fn or_of(&self, workload: Option<&str>) -> Result<Self> {
+    pub(crate) fn or_of(&self, workload: Option<&str>) -> Result<Self> {
         let algorithm = match (self.algorithm.as_str(), workload) {
             ("", Some(name)) => match workloads::find(name).map(|workload| workload.algorithm) {
                 Some("") => {
@@ -143,7 +143,7 @@ impl SystemArgs {
 
 /// How a history is judged.
 #[derive(Debug, Clone, Default, Args)]
-pub struct JudgeArgs {
+pub(crate) struct JudgeArgs {
     /// Check these properties instead of the ones that the system promises. A run records your
     /// choice, so `explain` and other commands use it too
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
@@ -162,7 +162,7 @@ pub struct JudgeArgs {
 
 /// Whether FIFO order allows gaps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Gaps {
+pub(crate) enum Gaps {
     /// Strict: a node must deliver all of a sender's earlier messages first
     Forbidden,
     /// Weak: a node may skip messages, but delivers the others in order

@@ -13,7 +13,6 @@ const LENGTH_MAX: i64 = 100;
 
 /// What the user wants of transactions. The names are Maelstrom's.
 #[derive(Debug, Clone, Default, Args)]
-#[non_exhaustive]
 pub struct TransactionArgs {
     /// Isolation levels to check, using Elle's names [default: those that the system promises]
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]

@@ -1,7 +1,7 @@
 //! The executors of a run. Each carries out the conductor's orders, and reports events.
 
-pub mod processes;
-pub mod virtual_time;
+pub(crate) mod processes;
+pub(crate) mod virtual_time;
 
 use std::fs::File;
 use std::io;

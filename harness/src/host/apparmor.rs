@@ -27,7 +27,7 @@ pub(crate) struct Profile {
 
 impl Profile {
     /// The profile of `program`; `None` if it has none of its own, or if that can't be observed.
-    pub fn of(program: &Path) -> Option<Self> {
+    pub(crate) fn of(program: &Path) -> Option<Self> {
         if fs::read_to_string(ENABLED).ok()?.trim() != "Y" {
             return None;
         }
@@ -37,7 +37,7 @@ impl Profile {
     }
 
     /// The command that unloads the profile until the next boot.
-    pub fn unloading_command(&self) -> String {
+    pub(crate) fn unloading_command(&self) -> String {
         self.unloading_command_in(Path::new(POLICY_FOLDER))
     }
 

@@ -22,12 +22,12 @@ pub(crate) struct CpuQuota {
 }
 
 impl Cgroups {
-    pub fn own() -> Self {
+    pub(super) fn own() -> Self {
         Self { root: PathBuf::from("/sys/fs/cgroup"), membership: read(Path::new("/proc/self/cgroup")) }
     }
 
     /// The bytes that the strictest limit leaves; `None` if there is no limit.
-    pub fn available_memory(&self) -> Option<u64> {
+    pub(crate) fn available_memory(&self) -> Option<u64> {
         // Count only the memory that the kernel can't reclaim. The rest is cached files.
         let counters = ["anon", "shmem", "kernel_stack", "pagetables", "slab_unreclaimable"];
         // Above `memory.high`, the kernel slows a group down until nothing meets its deadlines.
@@ -40,25 +40,25 @@ impl Cgroups {
     }
 
     /// How many processes of the group the kernel has killed for lack of memory; `None` if no group counts that.
-    pub fn oom_kills(&self) -> Option<u64> {
+    pub(crate) fn oom_kills(&self) -> Option<u64> {
         let in_v2 = self.with_ancestors("").map(|group| group.join("memory.events"));
         let in_v1 = self.with_ancestors("memory").map(|group| group.join("memory.oom_control"));
         in_v2.chain(in_v1).find_map(|file| field(&read(&file), "oom_kill"))
     }
 
     /// The threads and processes that the strictest limit leaves; `None` if there is no limit.
-    pub fn available_tasks(&self) -> Option<u64> {
+    pub(crate) fn available_tasks(&self) -> Option<u64> {
         self.task_limits().map(|(limit, used)| limit.saturating_sub(used)).min()
     }
 
     /// The limit on threads and processes that leaves the fewest available.
-    pub fn task_limit(&self) -> Option<u64> {
+    pub(crate) fn task_limit(&self) -> Option<u64> {
         self.task_limits().min_by_key(|(limit, used)| limit.saturating_sub(*used)).map(|(limit, _)| limit)
     }
 
     /// The number of threads and processes that the kernel has refused. Kernels differ in which of the nested groups
     /// counts a refusal, so this is their sum.
-    pub fn refused_tasks(&self) -> u64 {
+    pub(crate) fn refused_tasks(&self) -> u64 {
         self.task_groups().filter_map(|group| field(&read(&group.join("pids.events")), "max")).sum()
     }
 
@@ -73,7 +73,7 @@ impl Cgroups {
         self.with_ancestors("").chain(self.with_ancestors("pids"))
     }
 
-    pub fn cpu_quota(&self) -> Option<CpuQuota> {
+    pub(crate) fn cpu_quota(&self) -> Option<CpuQuota> {
         let in_v2 = self.with_ancestors("").filter_map(|group| quota_of_v2(&group));
         let in_v1 = self.with_ancestors("cpu").filter_map(|group| self.quota_of_v1(&group));
         in_v2.chain(in_v1).min_by(|one, other| one.cores.total_cmp(&other.cores))

@@ -20,12 +20,12 @@ impl RunClock {
     }
 
     /// Nanoseconds since the run began.
-    pub fn now_ns(self) -> u64 {
+    pub(crate) fn now_ns(self) -> u64 {
         u64::try_from(self.began.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
     /// The moment at which this clock shows `ns`, for tokio's timers.
-    pub fn at_ns(self, ns: u64) -> tokio::time::Instant {
+    pub(crate) fn at_ns(self, ns: u64) -> tokio::time::Instant {
         tokio::time::Instant::from_std(self.began + Duration::from_nanos(ns))
     }
 }

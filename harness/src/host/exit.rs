@@ -27,13 +27,13 @@ impl Exit {
     }
 
     /// The meaning of an exit code.
-    pub fn of_code(code: u8) -> Self {
+    pub(crate) fn of_code(code: u8) -> Self {
         let all = [Self::Clean, Self::Violation, Self::Usage, Self::Inconclusive, Self::Nothing];
         all.into_iter().find(|exit| exit.code() == code).unwrap_or(Self::Failed)
     }
 
     /// The worse of two: 1 > 5 > 4 > 3 > 0. A usage error is detected before anything runs, and wins over all.
-    pub fn worst(self, other: Exit) -> Exit {
+    pub(crate) fn worst(self, other: Exit) -> Exit {
         if self.rank() >= other.rank() { self } else { other }
     }
 
@@ -63,10 +63,10 @@ impl From<&Verdict> for Exit {
 /// A mistake in the command line or in a file: exit code 2, before anything runs.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct UsageError(pub String);
+pub(crate) struct UsageError(pub String);
 
 /// A [`UsageError`] as an `anyhow::Error`, for `?` and `return Err`.
-pub fn usage(message: impl Into<String>) -> anyhow::Error {
+pub(crate) fn usage(message: impl Into<String>) -> anyhow::Error {
     UsageError(message.into()).into()
 }
 

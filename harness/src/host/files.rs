@@ -14,15 +14,15 @@ use tempfile::NamedTempFile;
 use crate::host::exit::usage;
 
 /// The greatest size of a record of a run or a campaign (`run.json`, `verdict.json`, a campaign file), in bytes.
-pub const RECORD_MAX: u64 = 64 << 20;
+pub(crate) const RECORD_MAX: u64 = 64 << 20;
 /// The greatest size of a plan, which may have a million operations.
-pub const PLAN_MAX: u64 = 1 << 30;
+pub(crate) const PLAN_MAX: u64 = 1 << 30;
 
 /// Opens a regular file. A pipe or a device could block the reader forever.
 ///
 /// # Errors
 /// The path is not a regular file, or can't be read.
-pub fn open_regular(path: &Path) -> io::Result<File> {
+pub(crate) fn open_regular(path: &Path) -> io::Result<File> {
     regular(File::options().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(path)?)
 }
 
@@ -30,7 +30,7 @@ pub fn open_regular(path: &Path) -> io::Result<File> {
 ///
 /// # Errors
 /// The file is a pipe, a device or a directory.
-pub fn regular(file: File) -> io::Result<File> {
+pub(crate) fn regular(file: File) -> io::Result<File> {
     if file.metadata()?.is_file() { Ok(file) } else { Err(invalid_input("it is not a regular file")) }
 }
 
@@ -38,7 +38,7 @@ pub fn regular(file: File) -> io::Result<File> {
 ///
 /// # Errors
 /// The path is not a regular file, leads out of the folder, or can't be read.
-pub fn open_within(folder: &Path, name: &str) -> io::Result<File> {
+pub(crate) fn open_within(folder: &Path, name: &str) -> io::Result<File> {
     let path = folder.join(name).canonicalize()?;
     if !path.starts_with(folder.canonicalize()?) {
         return Err(invalid_input("it is a symlink that points outside the directory; temblor does not follow it"));
@@ -50,7 +50,7 @@ pub fn open_within(folder: &Path, name: &str) -> io::Result<File> {
 ///
 /// # Errors
 /// A folder above the path can't be read.
-pub fn is_there(path: &Path) -> anyhow::Result<bool> {
+pub(crate) fn is_there(path: &Path) -> anyhow::Result<bool> {
     path.try_exists().map_err(|error| usage(format!("failed to open {}: {error}", path.display())))
 }
 
@@ -58,7 +58,7 @@ pub fn is_there(path: &Path) -> anyhow::Result<bool> {
 ///
 /// # Errors
 /// The file is larger, is not valid text, or can't be read.
-pub fn read_text(path: &Path, max_bytes: u64) -> io::Result<String> {
+pub(crate) fn read_text(path: &Path, max_bytes: u64) -> io::Result<String> {
     decode_strict(&bytes(open_regular(path)?, max_bytes)?)
 }
 
@@ -66,7 +66,7 @@ pub fn read_text(path: &Path, max_bytes: u64) -> io::Result<String> {
 ///
 /// # Errors
 /// As with [`read_text`].
-pub fn read_named(path: &Path, max_bytes: u64) -> io::Result<String> {
+pub(crate) fn read_named(path: &Path, max_bytes: u64) -> io::Result<String> {
     decode_strict(&bytes(File::open(path)?, max_bytes)?)
 }
 
@@ -74,7 +74,7 @@ pub fn read_named(path: &Path, max_bytes: u64) -> io::Result<String> {
 ///
 /// # Errors
 /// As with [`open_within`] and [`read_text`].
-pub fn read_within(folder: &Path, name: &str) -> io::Result<String> {
+pub(crate) fn read_within(folder: &Path, name: &str) -> io::Result<String> {
     decode_strict(&bytes(open_within(folder, name)?, RECORD_MAX)?)
 }
 
@@ -82,7 +82,7 @@ pub fn read_within(folder: &Path, name: &str) -> io::Result<String> {
 ///
 /// # Errors
 /// The file is larger, or can't be read.
-pub fn bytes(file: impl Read, max_bytes: u64) -> io::Result<Vec<u8>> {
+pub(crate) fn bytes(file: impl Read, max_bytes: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     file.take(max_bytes + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > max_bytes {
@@ -94,7 +94,7 @@ pub fn bytes(file: impl Read, max_bytes: u64) -> io::Result<Vec<u8>> {
 /// A temporary file that atomically replaces its target when [`Draft::keep`] commits it. If it is dropped instead, the
 /// target stays as it was.
 #[derive(Debug)]
-pub struct Draft {
+pub(crate) struct Draft {
     temporary: NamedTempFile,
     target: PathBuf,
 }
@@ -105,7 +105,7 @@ impl Draft {
     ///
     /// # Errors
     /// The path is not a regular file, or its folder can't be written.
-    pub fn of(path: &Path) -> io::Result<Self> {
+    pub(crate) fn of(path: &Path) -> io::Result<Self> {
         match path.canonicalize() {
             Ok(target) => Self::replacing(target),
             Err(error) if error.kind() == ErrorKind::NotFound => Self::replacing(path.to_owned()),
@@ -138,7 +138,7 @@ impl Draft {
     }
 
     /// The temporary file.
-    pub fn file(&mut self) -> &mut File {
+    pub(crate) fn file(&mut self) -> &mut File {
         self.temporary.as_file_mut()
     }
 
@@ -146,7 +146,7 @@ impl Draft {
     ///
     /// # Errors
     /// The rename fails.
-    pub fn keep(self) -> io::Result<()> {
+    pub(crate) fn keep(self) -> io::Result<()> {
         self.temporary.persist(&self.target).map(drop).map_err(|error| error.error)
     }
 }
@@ -156,7 +156,7 @@ impl Draft {
 ///
 /// # Errors
 /// The folder is missing or full, or something other than a file has this name.
-pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut draft = Draft::replacing(path.to_owned())?;
     draft.file().write_all(bytes)?;
     draft.keep()

@@ -23,7 +23,7 @@ const BUILD_ID: &[u8] = b"\x03\0\0\0GNU\0";
 static IS_TEMBLOR: AtomicBool = AtomicBool::new(false);
 
 /// A program's file: its path and a hash, so that a later replay can detect changes.
-pub fn program(path: &Path) -> Result<Value> {
+pub(crate) fn program(path: &Path) -> Result<Value> {
     let read = || -> io::Result<Value> {
         let file = File::open(path)?;
         let length = file.metadata()?.len();
@@ -73,12 +73,12 @@ fn hash_of(mut bytes: impl Read) -> io::Result<u64> {
 }
 
 /// The hash of a short text.
-pub fn hash(bytes: &[u8]) -> String {
+pub(crate) fn hash(bytes: &[u8]) -> String {
     format!("{:016x}", of_bytes(bytes))
 }
 
 /// The result of [`describe`] in one line, without missing values.
-pub fn in_words(machine: &Value) -> String {
+pub(crate) fn in_words(machine: &Value) -> String {
     let text = |key: &str| machine[key].as_str().map(str::to_owned);
     let cores = machine["cores"].as_u64().map(|cores| counted(cores, "core", "cores"));
     let kernel = text("kernel").map(|kernel| format!("Linux {kernel}"));

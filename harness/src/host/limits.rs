@@ -52,22 +52,22 @@ pub(crate) struct Meter {
 }
 
 impl Meter {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let cgroups = Cgroups::own();
         let user_limit = UserLimit::find();
         Self { cgroups, user_limit, has_memory_limit: false, next_measurement: Instant::now() }
     }
 
     /// Whether a control group left less memory than the host had, at the last measurement.
-    pub fn has_memory_limit(&self) -> bool {
+    pub(crate) fn has_memory_limit(&self) -> bool {
         self.has_memory_limit
     }
 
-    pub fn measure_if_due(&mut self) -> Option<Room> {
+    pub(crate) fn measure_if_due(&mut self) -> Option<Room> {
         (Instant::now() >= self.next_measurement).then(|| self.measure())
     }
 
-    pub fn measure(&mut self) -> Room {
+    pub(crate) fn measure(&mut self) -> Room {
         let host_memory = memory_of_host();
         let cgroup_memory = self.cgroups.available_memory();
         self.has_memory_limit = cgroup_memory
@@ -96,7 +96,7 @@ pub(crate) struct TaskWatch {
 
 impl TaskWatch {
     /// Starts watching. Returns `None` if there is no limit on tasks.
-    pub fn begin() -> Option<Self> {
+    pub(crate) fn begin() -> Option<Self> {
         let cgroups = Cgroups::own();
         let refusals = cgroups.task_limit().map(|_| cgroups.refused_tasks());
         let user_limit = UserLimit::find();
@@ -104,7 +104,7 @@ impl TaskWatch {
     }
 
     /// Describes the limit that was reached since the previous call, if any.
-    pub fn look(&mut self) -> Option<String> {
+    pub(crate) fn look(&mut self) -> Option<String> {
         if self.initial_refusals.is_some_and(|earlier| self.cgroups.refused_tasks() > earlier) {
             return Some(format!("the control group's limit of {} tasks (pids.max)", self.cgroups.task_limit()?));
         }

@@ -7,7 +7,7 @@ use std::path::{Component, Path, PathBuf, absolute};
 ///
 /// # Errors
 /// The current folder is gone.
-pub fn seen_from(folder: &Path, path: &Path) -> io::Result<PathBuf> {
+pub(crate) fn seen_from(folder: &Path, path: &Path) -> io::Result<PathBuf> {
     Ok(relative(&normalized(&absolute(folder)?), &normalized(&absolute(path)?)))
 }
 
@@ -32,7 +32,7 @@ pub(crate) fn is_description(name: &str) -> bool {
 ///
 /// # Errors
 /// The current folder is gone.
-pub fn system_seen_from(other: &Path, folder: &Path, name: &str) -> io::Result<String> {
+pub(crate) fn system_seen_from(other: &Path, folder: &Path, name: &str) -> io::Result<String> {
     match is_description(name) && Path::new(name).is_relative() {
         true => Ok(seen_from(other, &folder.join(name))?.to_string_lossy().into_owned()),
         false => Ok(name.to_owned()),

@@ -15,7 +15,7 @@ pub(crate) struct ProcStat {
 
 impl ProcStat {
     /// Reads the `stat` file in `folder`, which is `/proc/PID` or `/proc/PID/task/TID`; `None` if the process is gone.
-    pub fn read(folder: impl AsRef<Path>) -> Option<Self> {
+    pub(crate) fn read(folder: impl AsRef<Path>) -> Option<Self> {
         Self::parse(&fs::read(folder.as_ref().join("stat")).ok()?)
     }
 

@@ -110,7 +110,7 @@ pub(crate) struct Relay {
 
 impl Relay {
     /// Creates a relay, with a pseudo-terminal if this process is interactive.
-    pub fn new() -> io::Result<Self> {
+    pub(crate) fn new() -> io::Result<Self> {
         let (sender, receiver) = mpsc::channel();
         let mut relay = Self {
             terminal: None,
@@ -132,14 +132,14 @@ impl Relay {
     }
 
     /// Wraps a command so that it uses this relay. `pipes` is the folder of the pipes, as the machine sees it.
-    pub fn command(&self, command: &[String], pipes: &str) -> Vec<String> {
+    pub(crate) fn command(&self, command: &[String], pipes: &str) -> Vec<String> {
         let (script, target) =
             self.terminal.as_ref().map_or((PIPES_SCRIPT, pipes), |(_, name)| (TERMINAL_SCRIPT, name));
         ["/bin/sh", "-c", script, target].map(str::to_owned).into_iter().chain(command.iter().cloned()).collect()
     }
 
     /// Begins to copy, through pipes in this new folder unless it has a terminal. A log gets the output too.
-    pub fn begin(&mut self, pipes: &Path, log: Option<&Path>) -> io::Result<()> {
+    pub(crate) fn begin(&mut self, pipes: &Path, log: Option<&Path>) -> io::Result<()> {
         let log = || log.map(|path| File::options().append(true).create(true).open(path)).transpose();
         let (stdout, stderr) = unfiltered();
 

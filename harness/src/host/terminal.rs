@@ -20,7 +20,7 @@ use crate::host::text::{abridged, clipped, is_harmful, wrap};
 
 /// The role of a text, shown by its colour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Paint {
+pub(crate) enum Paint {
     /// Normal text.
     #[default]
     Plain,
@@ -36,10 +36,10 @@ pub enum Paint {
 
 impl Paint {
     /// All roles.
-    pub const ALL: [Paint; 5] = [Paint::Plain, Paint::Faint, Paint::Strong, Paint::Fault, Paint::Wrong];
+    pub(crate) const ALL: [Paint; 5] = [Paint::Plain, Paint::Faint, Paint::Strong, Paint::Fault, Paint::Wrong];
 
     /// The parameter of the escape sequence.
-    pub fn code(self) -> &'static str {
+    pub(crate) fn code(self) -> &'static str {
         match self {
             Paint::Plain => "0",
             Paint::Faint => "2",
@@ -121,12 +121,12 @@ pub(crate) fn stderr_for_child() -> std::process::Stdio {
 }
 
 /// Prints a command's result on stdout. A reader that has gone away (`| head`) is not an error.
-pub fn answer(text: &str) -> Result<()> {
+pub(crate) fn answer(text: &str) -> Result<()> {
     print(&escaped(text))
 }
 
 /// Prints a command's result with colours. Only the escape sequences of [`Paint`] pass.
-pub fn answer_in_colours(text: &str) -> Result<()> {
+pub(crate) fn answer_in_colours(text: &str) -> Result<()> {
     let mut pieces = text.split('\u{1b}');
     let mut output = escaped(pieces.next().unwrap_or_default());
     for piece in pieces {
@@ -140,12 +140,12 @@ pub fn answer_in_colours(text: &str) -> Result<()> {
 }
 
 /// Prints JSON on stdout, with a newline. Escaping does not change its meaning.
-pub fn answer_json(json: &str) -> Result<()> {
+pub(crate) fn answer_json(json: &str) -> Result<()> {
     print(&(escaped_by(json, json_escape) + "\n"))
 }
 
 /// Prints a line for people on stderr. A closed stderr is not an error.
-pub fn note(text: &str) {
+pub(crate) fn note(text: &str) {
     let mut stderr = io::stderr().lock();
     let erase = if HAS_STATUS.swap(false, Ordering::Relaxed) { ERASE } else { "" };
     let _ = writeln!(stderr, "{erase}{}", escaped(text));
@@ -169,7 +169,7 @@ pub(crate) fn status(text: &str) {
 }
 
 /// Prints an error and its causes on stderr.
-pub fn complain(error: &anyhow::Error) {
+pub(crate) fn complain(error: &anyhow::Error) {
     note(&in_words(error));
 }
 
@@ -187,7 +187,7 @@ pub(crate) fn in_words(error: &anyhow::Error) -> String {
 }
 
 /// Prints panics through this module too, because they may quote untrusted text.
-pub fn show_panics() {
+pub(crate) fn show_panics() {
     std::panic::set_hook(Box::new(|panic| {
         let thread = thread::current();
         let trace = Backtrace::capture();
@@ -198,33 +198,33 @@ pub fn show_panics() {
 
 /// Prints a command for the program that reads stderr. Only constants from temblor's own source can be printed this
 /// way.
-pub fn control(sequence: &'static str) {
+pub(crate) fn control(sequence: &'static str) {
     let _ = write!(io::stderr(), "{sequence}");
 }
 
 /// Whether stdout is a terminal.
-pub fn is_watched() -> bool {
+pub(crate) fn is_watched() -> bool {
     io::stdout().is_terminal()
 }
 
 /// Whether both stdout and stderr are terminals, so that a person probably reads the progress.
-pub fn is_followed() -> bool {
+pub(crate) fn is_followed() -> bool {
     io::stdout().is_terminal() && io::stderr().is_terminal()
 }
 
 /// Prints a line about progress on stderr: wrapped for a terminal, unwrapped for a file, so that `grep` finds all of
 /// it.
-pub fn progress(text: &str) {
+pub(crate) fn progress(text: &str) {
     note(&if is_followed() { wrap(text, 0) } else { text.to_owned() });
 }
 
 /// Flushes stdout. A closed one is not an error.
-pub fn flush() {
+pub(crate) fn flush() {
     let _ = io::stdout().flush();
 }
 
 /// stdout for the data of another program: the exact bytes, unless it is a terminal.
-pub fn data() -> Box<dyn Write + Send> {
+pub(crate) fn data() -> Box<dyn Write + Send> {
     if io::stdout().is_terminal() { Box::new(EscapedLines::default()) } else { Box::new(io::stdout()) }
 }
 

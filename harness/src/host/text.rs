@@ -11,7 +11,7 @@ use unicode_width::UnicodeWidthChar as _;
 pub(crate) const WIDTH: usize = 80;
 
 /// Escapes the control characters of a text, except for newlines.
-pub fn harmless(text: &str) -> String {
+pub(crate) fn harmless(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     for c in text.chars() {
         if is_harmful(c) && c != '\n' { plain.extend(c.escape_default()) } else { plain.push(c) }
@@ -21,7 +21,7 @@ pub fn harmless(text: &str) -> String {
 
 /// Whether a character is dangerous or invisible on a terminal: control characters, direction marks, and others without
 /// a shape.
-pub fn is_harmful(c: char) -> bool {
+pub(crate) fn is_harmful(c: char) -> bool {
     let is_direction_mark =
         matches!(c, '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}');
     let is_other_invisible =
@@ -30,7 +30,7 @@ pub fn is_harmful(c: char) -> bool {
 }
 
 /// The suffix `; did you mean fifo?` if a known name is similar to `word` or contains it; otherwise an empty string.
-pub fn suggested<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> String {
+pub(crate) fn suggested<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> String {
     let known: Vec<&str> = known.collect();
     let containing_word = || known.iter().copied().find(|name| word.len() >= 4 && name.contains(word));
     let meant = nearest(word, known.iter().copied()).or_else(containing_word);
@@ -38,7 +38,7 @@ pub fn suggested<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> String
 }
 
 /// A word, quoted for a shell if necessary.
-pub fn quoted(word: &str) -> String {
+pub(crate) fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_./=:,@%+".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
         word.to_owned()
@@ -65,7 +65,7 @@ fn columns_of(c: char) -> usize {
 }
 
 /// Cuts a text to a width, with a mark at the cut.
-pub fn clipped(text: &str, width: usize) -> String {
+pub(crate) fn clipped(text: &str, width: usize) -> String {
     if columns(text) <= width {
         return text.to_owned();
     }
@@ -84,7 +84,7 @@ pub fn clipped(text: &str, width: usize) -> String {
 
 /// A text of at most about `max_chars` characters. A longer one keeps only its beginning and end, which are the most
 /// informative.
-pub fn abridged(text: &str, max_chars: usize) -> String {
+pub(crate) fn abridged(text: &str, max_chars: usize) -> String {
     let offsets = || text.char_indices().map(|(at, _)| at);
     let (Some(begin), Some(end)) = (offsets().nth(max_chars * 2 / 3), offsets().rev().nth(max_chars / 3)) else {
         return text.to_owned();
@@ -93,7 +93,7 @@ pub fn abridged(text: &str, max_chars: usize) -> String {
 }
 
 /// Wraps a text; words that are too long are broken.
-pub fn folded(text: &str, width: usize) -> Vec<String> {
+pub(crate) fn folded(text: &str, width: usize) -> Vec<String> {
     wrapped_lines(text, Options::new(width))
 }
 
@@ -108,14 +108,14 @@ fn wrapped_lines(text: &str, options: Options<'_>) -> Vec<String> {
 }
 
 /// A count with its noun: `1 frame`, `2 frames`.
-pub fn counted(count: impl Display, one: &str, many: &str) -> String {
+pub(crate) fn counted(count: impl Display, one: &str, many: &str) -> String {
     let count = count.to_string();
     let noun = if count == "1" { one } else { many };
     format!("{count} {noun}")
 }
 
 /// Names as a list; three or more consecutive ones become `n4-n50`.
-pub fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
+pub(crate) fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
     with_ranges(names).join(", ")
 }
 
@@ -141,7 +141,7 @@ fn with_ranges<'a>(names: impl Iterator<Item = &'a str>) -> Vec<String> {
 }
 
 /// Like [`listed`], but with `and` before the last item.
-pub fn and_listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
+pub(crate) fn and_listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
     match with_ranges(names).as_slice() {
         [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
         few => few.concat(),
@@ -164,12 +164,12 @@ fn follows(name: &str, next: &str) -> bool {
 }
 
 /// Writes digits without the formatting machinery, which would cost as much as the rest of the line.
-pub fn write_number(out: &mut Vec<u8>, number: u64) {
+pub(crate) fn write_number(out: &mut Vec<u8>, number: u64) {
     out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
 }
 
 /// Capitalises the beginning of a sentence, but not names such as `m1`.
-pub fn capitalised(text: &str) -> String {
+pub(crate) fn capitalised(text: &str) -> String {
     let word = text.split([' ', '-']).next().unwrap_or_default();
     match (word.chars().all(char::is_alphabetic), text.chars().next()) {
         (true, Some(first)) => first.to_uppercase().chain(text.chars().skip(1)).collect(),
@@ -178,12 +178,12 @@ pub fn capitalised(text: &str) -> String {
 }
 
 /// Nanoseconds as milliseconds with three decimals.
-pub fn time_ms(ns: u64) -> String {
+pub(crate) fn time_ms(ns: u64) -> String {
     format!("{}.{:03} ms", ns / 1_000_000, ns / 1_000 % 1_000)
 }
 
 /// Microseconds as seconds, without trailing zeros.
-pub fn seconds(us: u64) -> String {
+pub(crate) fn seconds(us: u64) -> String {
     let text = format!("{}.{:06}", us / 1_000_000, us % 1_000_000);
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }

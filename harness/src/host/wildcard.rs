@@ -10,7 +10,7 @@ use glob::Pattern;
 pub(crate) struct Wildcard(Pattern);
 
 impl Wildcard {
-    pub fn new(text: &str) -> Self {
+    pub(crate) fn new(text: &str) -> Self {
         let mut pattern = String::new();
         for c in text.chars() {
             match c {
@@ -23,12 +23,12 @@ impl Wildcard {
         Self(Pattern::new(&pattern).expect("it has no ranges and no `**`"))
     }
 
-    pub fn matches(&self, text: &str) -> bool {
+    pub(crate) fn matches(&self, text: &str) -> bool {
         self.0.matches(text)
     }
 
     /// Whether the pattern matches the file's name, or the whole path if the pattern has a slash.
-    pub fn matches_file(&self, path: &str) -> bool {
+    pub(crate) fn matches_file(&self, path: &str) -> bool {
         if self.0.as_str().starts_with("./") {
             return self.matches(&format!("./{path}"));
         }
@@ -37,7 +37,7 @@ impl Wildcard {
     }
 
     /// The existing paths that match. Here a wildcard stays within one folder's name.
-    pub fn paths(&self) -> Vec<PathBuf> {
+    pub(crate) fn paths(&self) -> Vec<PathBuf> {
         glob::glob(self.0.as_str()).into_iter().flatten().flatten().collect()
     }
 }

@@ -6,11 +6,11 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 
 use nix::libc;
-use temblor::host::exit::Exit;
+use temblor::internal::Exit;
 
 const MESSAGE: &str = "error: temblor ran out of memory; raise its limit (`ulimit -v`), or give it a smaller input\n";
 
-pub struct ExitWhenExhausted;
+pub(crate) struct ExitWhenExhausted;
 
 // SAFETY: every call goes to the system's allocator unchanged, and none unwinds.
 unsafe impl GlobalAlloc for ExitWhenExhausted {

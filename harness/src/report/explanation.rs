@@ -43,7 +43,7 @@ fn quotes(diagram: &Diagram, style: Style) -> String {
 }
 
 /// The likely cause of a violation, its cycle if it has one, and its diagram with the panels.
-pub fn picture(witness: &Witness, diagram: &Diagram, style: Style) -> String {
+pub(crate) fn picture(witness: &Witness, diagram: &Diagram, style: Style) -> String {
     let cause = String::from_iter(diagram.cause_paragraphs().iter().map(|cause| lines(cause, "", style, Paint::Fault)));
     let cycle = Cycle::of(witness);
     // The bars of a long cycle would not fit the width.
@@ -53,7 +53,7 @@ pub fn picture(witness: &Witness, diagram: &Diagram, style: Style) -> String {
 }
 
 /// A diagram, with the operations above it and what belongs to it below.
-pub fn drawing(bars: &[Bar], diagram: &Diagram, style: Style) -> String {
+pub(crate) fn drawing(bars: &[Bar], diagram: &Diagram, style: Style) -> String {
     let mut text = String::new();
     let bars = text::bars(bars, diagram.times, style);
     if !bars.is_empty() {
@@ -76,7 +76,7 @@ pub fn drawing(bars: &[Bar], diagram: &Diagram, style: Style) -> String {
 }
 
 /// Only the sentence, and the earlier violation that caused this one.
-pub fn headline(property: &str, witness: &Witness, style: Style) -> String {
+pub(crate) fn headline(property: &str, witness: &Witness, style: Style) -> String {
     let sentence = format!("{property}: {}.", witness.sentence.trim_end_matches('.'));
     let mut text = lines(&sentence, "", style, Paint::Wrong);
     if let Some(earlier) = &witness.consequence_of {
@@ -87,14 +87,14 @@ pub fn headline(property: &str, witness: &Witness, style: Style) -> String {
 }
 
 /// One line for a violation that is not shown in full.
-pub fn folded_up(property: &str, witness: &Witness, style: Style) -> String {
+pub(crate) fn folded_up(property: &str, witness: &Witness, style: Style) -> String {
     let witness = MessageIds::of(witness).witness(witness);
     let follows = witness.consequence_of.as_ref().map_or(String::new(), |earlier| format!(" (because {earlier})"));
     lines(&format!("{property}: {}{follows}", witness.sentence), "  ", style, Paint::Plain)
 }
 
 /// Escapes the control characters of an untrusted text, then wraps and indents it.
-pub fn lines(text: &str, indent: &str, style: Style, paint: Paint) -> String {
+pub(crate) fn lines(text: &str, indent: &str, style: Style, paint: Paint) -> String {
     let text = style.charset.text(&harmless(text));
     let lines = folded(&text, WIDTH - indent.len());
     lines.iter().map(|line| format!("{indent}{}\n", style.paint(line, paint))).collect()

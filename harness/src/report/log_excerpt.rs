@@ -33,7 +33,7 @@ const SAMPLING_MS: i64 = logs::TIMES_MS.cast_signed();
 
 /// A line of a node's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Logged {
+pub(crate) struct Logged {
     /// ms since the run began.
     pub time_ms: i64,
     /// The node.

@@ -72,7 +72,7 @@ pub(crate) fn unpromised(verdict: &Verdict) -> Vec<&str> {
 }
 
 /// The run in figures: requests, faults, recovery, and what became of the clients' data.
-pub fn figures(verdict: &Verdict) -> Vec<String> {
+pub(crate) fn figures(verdict: &Verdict) -> Vec<String> {
     let mut figures = Vec::from_iter(activity_line(verdict));
     figures.push(effective_faults_line(&verdict.counts));
     if let Some(profile) = verdict.disk_profile() {
@@ -110,7 +110,7 @@ fn activity_line(verdict: &Verdict) -> Option<String> {
 }
 
 /// Whether to show a property: the user asked for it, or something could have broken it.
-pub fn is_worth_a_line(property: &PropertyVerdict, counts: &Counts) -> bool {
+pub(crate) fn is_worth_a_line(property: &PropertyVerdict, counts: &Counts) -> bool {
     // That no node crashed means nothing in another tool's history, which records no starts and exits.
     if property.property == "survives" && property.exercised == 0 && property.judgement == Judgement::Valid {
         return false;

@@ -18,38 +18,38 @@ pub(crate) struct Promises {
 }
 
 impl Promises {
-    pub fn of(verdict: &Verdict) -> Self {
+    pub(crate) fn of(verdict: &Verdict) -> Self {
         let mut promises = Self::default();
         promises.add_run(verdict);
         promises
     }
 
-    pub fn add_run(&mut self, verdict: &Verdict) {
+    pub(crate) fn add_run(&mut self, verdict: &Verdict) {
         for property in verdict.properties.iter().filter(|property| property.standing == Standing::Promised) {
             self.add(&property.property, property.exercised);
         }
     }
 
     /// Records that a promise was exercised `checks` times.
-    pub fn add(&mut self, property: &str, checks: u64) {
+    pub(crate) fn add(&mut self, property: &str, checks: u64) {
         if !IMPLIED.contains(&property) {
             *self.is_exercised.entry(property.to_owned()).or_default() |= checks > 0;
         }
     }
 
     /// The names of the promises without a check.
-    pub fn unexercised(&self) -> Vec<&str> {
+    pub(crate) fn unexercised(&self) -> Vec<&str> {
         self.is_exercised.iter().filter(|(_, is_checked)| !**is_checked).map(|(name, _)| name.as_str()).collect()
     }
 
     /// Names all promises without a check, if there are any.
-    pub fn in_words(&self) -> Option<String> {
+    pub(crate) fn in_words(&self) -> Option<String> {
         let names = self.unexercised();
         (!names.is_empty()).then(|| format!("no run exercised {}", names.join(", ")))
     }
 
     /// The exit code under `--fail-unexercised`, of a command that would end with `exit`. Says why, if that changes it.
-    pub fn require(&self, exit: Exit) -> Exit {
+    pub(crate) fn require(&self, exit: Exit) -> Exit {
         let (Exit::Clean, Some(reason)) = (exit, self.in_words()) else { return exit };
         note(&wrap(&format!("INCONCLUSIVE: {reason} (--fail-unexercised)."), 0));
         Exit::Inconclusive

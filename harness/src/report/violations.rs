@@ -27,7 +27,8 @@ use crate::report::{explanation, log_excerpt};
 use crate::store::crashes::crash_behind;
 use crate::store::history::{FromStart, History, is_archive, is_packed, unpacked};
 use crate::store::logs::{is_error, last_lines};
-pub use crate::store::ranking::{Violation, is_broken, violations};
+pub use crate::store::ranking::violations;
+pub(crate) use crate::store::ranking::{Violation, is_broken};
 use crate::store::record::events;
 use crate::store::record::facts::RunFile;
 use crate::store::replays::Replays;
@@ -43,7 +44,7 @@ const ERROR_ROWS: usize = 3;
 ///
 /// # Errors
 /// The history can't be read.
-pub fn first(path: &Path, style: Style) -> Result<Option<String>> {
+pub(crate) fn first(path: &Path, style: Style) -> Result<Option<String>> {
     let history = History::open(path)?;
     let verdict = history.judge(&Options::default())?;
     violations(&verdict).first().map(|violation| in_full(path, &history, &verdict, *violation, style)).transpose()
@@ -53,7 +54,7 @@ pub fn first(path: &Path, style: Style) -> Result<Option<String>> {
 ///
 /// # Errors
 /// The history or its trace can't be read.
-pub fn in_full(
+pub(crate) fn in_full(
     run: &Path,
     history: &History,
     verdict: &Verdict,
@@ -321,7 +322,7 @@ fn read_traffic(
 ///
 /// # Errors
 /// The trace can't be read.
-pub fn frames(history: &History, witness: &Witness, excerpt: &HistoryExcerpt) -> Result<Frames> {
+pub(crate) fn frames(history: &History, witness: &Witness, excerpt: &HistoryExcerpt) -> Result<Frames> {
     let Some(path) = history.trace() else { return Ok(Frames::default()) };
     let sought = Sought {
         messages: messages_of(witness),
@@ -355,7 +356,7 @@ fn read_frames(trace: &Path, sought: &Sought, excerpt: &HistoryExcerpt) -> io::R
 ///
 /// # Errors
 /// The history can't be read.
-pub fn first_as_mermaid(history: &History) -> Result<Option<String>> {
+pub(crate) fn first_as_mermaid(history: &History) -> Result<Option<String>> {
     let verdict = history.judge(&Options::default())?;
     let Some(violation) = violations(&verdict).first().copied() else { return Ok(None) };
     Ok(Some(mermaid(&violation.1.sentence, &diagram(history, &verdict, violation)?)))

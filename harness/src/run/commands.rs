@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use temblor_workloads::plan::{Aim, Kind};
 use temblor_workloads::reboot::Write;
+use temblor_workloads::workloads::Asked;
 
-use super::client_op::Asked;
 use super::schedule::FrameAnchor;
 use crate::testbed::machines::calls::CallOrder;
 use crate::testbed::machines::control::{CommandId, DaemonOrder};
 
 /// Links by the positions of their nodes, from and to.
-pub type Places = Vec<(usize, usize)>;
+pub(crate) type Places = Vec<(usize, usize)>;
 
 /// Something for the executor to do. Nodes are identified by their positions in the plan, and faults by their ids. An
 /// `aim` narrows a fault to some ports, a file or a disk call.
@@ -180,16 +180,16 @@ impl Command {
 }
 
 impl Outbox {
-    pub fn push(&mut self, command: Command) {
+    pub(super) fn push(&mut self, command: Command) {
         self.0.push(command);
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Command> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Command> {
         self.0.iter()
     }
 
     /// Takes all commands, in the order in which they have to be carried out.
-    pub fn take(&mut self) -> Vec<Command> {
+    pub(super) fn take(&mut self) -> Vec<Command> {
         let mut commands = std::mem::take(&mut self.0);
         move_disk_faults_before_starts(&mut commands);
         commands

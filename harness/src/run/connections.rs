@@ -28,7 +28,7 @@ pub(super) struct Connections {
 
 impl Connections {
     /// Adds the network's latest report. If the table is full, routes unused since the latest link fault make room.
-    pub fn add(&mut self, report: ConnectionReport) {
+    pub(super) fn add(&mut self, report: ConnectionReport) {
         if self.last_used_ns.len() >= ROUTES_MAX {
             self.last_used_ns.retain(|_, time_ns| *time_ns >= self.link_fault_ns);
         }
@@ -38,14 +38,14 @@ impl Connections {
 
     /// Whether a node has opened or resumed a TCP connection since the latest link fault began. With a `port`, only
     /// connections to that port count.
-    pub fn has_connected(&self, node: usize, port: Option<u16>) -> bool {
+    pub(crate) fn has_connected(&self, node: usize, port: Option<u16>) -> bool {
         let is_from_node =
             |route: &Route| route.client == node && route.port.is_some() && (port.is_none() || route.port == port);
         self.last_used_ns.iter().any(|(route, time_ns)| is_from_node(route) && *time_ns >= self.link_fault_ns)
     }
 
     /// The kinds of connection that the run has had: the roles of client and server, and the port.
-    pub fn kinds(&self, layout: &Layout) -> BTreeSet<ConnectionKind> {
+    pub(crate) fn kinds(&self, layout: &Layout) -> BTreeSet<ConnectionKind> {
         let mut ports: BTreeMap<(&str, &str), BTreeSet<Option<u16>>> = BTreeMap::new();
         for route in self.last_used_ns.keys() {
             let [client, server] = [route.client, route.server].map(|node| layout.role(node));

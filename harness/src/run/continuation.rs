@@ -20,7 +20,7 @@ pub(crate) struct CrashReport {
 
 impl CrashReport {
     /// The inputs that the crash causes at this time. The order to start the node again is left for the executor.
-    pub fn inputs(self, now_ns: u64) -> Vec<TimedInput> {
+    pub(crate) fn inputs(self, now_ns: u64) -> Vec<TimedInput> {
         let Self { fault, node, call, files } = self;
         let status = ProcessStatus::KILLED;
 

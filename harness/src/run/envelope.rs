@@ -12,13 +12,13 @@ use temblor_workloads::workloads;
 use super::services;
 
 /// The controller's name on the wire; clients are `c1`, `c2`, ...
-pub const CONTROLLER: &str = "c0";
+pub(crate) const CONTROLLER: &str = "c0";
 
 /// The hint for a node that seems silent, but is in the middle of a line.
 pub(crate) const UNENDED: &str = "its stdout holds a line without a newline (end each message with one, and flush)";
 
 /// The indications that temblor requests from nodes.
-pub const OBSERVE: &[&str] = &[
+pub(crate) const OBSERVE: &[&str] = &[
     "broadcast",
     "deliver",
     "synced",
@@ -38,7 +38,7 @@ pub const OBSERVE: &[&str] = &[
 
 /// A line from a node.
 #[derive(Debug, Deserialize)]
-pub struct Envelope<'a> {
+pub(crate) struct Envelope<'a> {
     /// The receiver: `c3`, `observer`, or a node.
     #[serde(borrow)]
     pub dest: Cow<'a, str>,
@@ -50,7 +50,7 @@ pub struct Envelope<'a> {
 /// The fields of a body that matter to the controller. Bodies for peers may have any form, so a field of the wrong type
 /// counts as missing.
 #[derive(Debug, Deserialize)]
-pub struct Body<'a> {
+pub(crate) struct Body<'a> {
     /// The body's type.
     #[serde(borrow, rename = "type")]
     pub kind: Cow<'a, str>,
@@ -86,7 +86,7 @@ fn if_it_fits<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -
 }
 
 /// Parses a line from a node. The error says what is wrong with it.
-pub fn read(line: &[u8]) -> Result<(Envelope<'_>, Body<'_>), String> {
+pub(crate) fn read(line: &[u8]) -> Result<(Envelope<'_>, Body<'_>), String> {
     let envelope: Envelope<'_> = serde_json::from_slice(line).map_err(|error| format!("not an envelope: {error}"))?;
     let body = serde_json::from_str(envelope.body.get()).map_err(|error| format!("no body: {error}"))?;
     Ok((envelope, body))
@@ -114,7 +114,7 @@ pub(crate) fn is_client_or_service(name: &str) -> bool {
 
 /// The body of `init`.
 #[derive(Debug, Serialize)]
-pub struct Init<'a> {
+pub(crate) struct Init<'a> {
     /// Always `init`.
     pub r#type: &'static str,
     /// Always 1.
@@ -130,7 +130,7 @@ pub struct Init<'a> {
 
 /// The extensions that `init` offers.
 #[derive(Debug, Serialize)]
-pub struct Extensions<'a> {
+pub(crate) struct Extensions<'a> {
     /// The number of this incarnation.
     pub incarnation: u32,
     /// The seed of all random choices in this incarnation.
@@ -143,7 +143,7 @@ pub struct Extensions<'a> {
 
 /// The offered transport: TCP through the proxies.
 #[derive(Debug, Serialize)]
-pub struct Transport<'a> {
+pub(crate) struct Transport<'a> {
     /// The address for peers; with port 0, the system chooses a port.
     pub listen: &'a str,
     /// The address of each peer.
@@ -154,13 +154,13 @@ pub struct Transport<'a> {
 }
 
 /// The message that gives a node its neighbours; `None` if clients don't broadcast, because then it needs none.
-pub fn topology(plan: &Plan) -> Option<Value> {
+pub(crate) fn topology(plan: &Plan) -> Option<Value> {
     let is_due = workloads::of_plan(plan).asks == Ask::Broadcast;
     is_due.then(|| json!({ "type": "topology", "msg_id": 2, "topology": plan.topology.neighbours(&plan.nodes) }))
 }
 
 /// A line for a node.
-pub fn line(src: &str, dest: &str, body: &impl Serialize) -> Vec<u8> {
+pub(crate) fn line(src: &str, dest: &str, body: &impl Serialize) -> Vec<u8> {
     #[derive(Serialize)]
     struct Out<'a, B> {
         src: &'a str,
@@ -173,7 +173,7 @@ pub fn line(src: &str, dest: &str, body: &impl Serialize) -> Vec<u8> {
 }
 
 /// Whether an error code is definite: the request had no effect (Maelstrom's table).
-pub fn is_definite(code: i64) -> bool {
+pub(crate) fn is_definite(code: i64) -> bool {
     matches!(code, 1 | 10 | 11 | 12 | 14 | 20 | 21 | 22 | 30)
 }
 

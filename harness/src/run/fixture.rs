@@ -29,12 +29,12 @@ pub(super) struct Fixture {
 }
 
 impl Fixture {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self::with_plan(Plan::default())
     }
 
     /// A fixture for this plan, whose nodes are replaced.
-    pub fn with_plan(plan: Plan) -> Self {
+    pub(crate) fn with_plan(plan: Plan) -> Self {
         let plan =
             Box::leak(Box::new(Plan { nodes: vec!["n1".to_owned(), "n2".to_owned()], length_us: 1_000_000, ..plan }));
         let header = json!({ "format": 1, "system": "own", "nodes": plan.nodes, "crashes": "recover", "faulty_max": 1,
@@ -53,7 +53,7 @@ impl Fixture {
         Self { run, nodes, out, obligations: Obligations::new(2), schedule: Schedule::default(), notices: Vec::new() }
     }
 
-    pub fn for_requests(&mut self) -> requests::Context<'_> {
+    pub(crate) fn for_requests(&mut self) -> requests::Context<'_> {
         requests::Context {
             run: &self.run,
             end_progress: EndProgress::default(),
@@ -66,7 +66,7 @@ impl Fixture {
     }
 
     /// The types and names of the ops after the header: `invoke read, ok read`.
-    pub fn into_ops(self) -> String {
+    pub(crate) fn into_ops(self) -> String {
         let history = String::from_utf8(self.out.recorder.finish().unwrap()).unwrap();
         let ops = history.lines().skip(1).map(|line| line.parse::<Value>().unwrap());
         Vec::from_iter(ops.map(|op| format!("{} {}", op["type"], op["f"]).replace('"', ""))).join(", ")

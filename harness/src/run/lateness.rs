@@ -16,13 +16,13 @@ pub struct Lateness {
 impl Lateness {
     /// Whether missing events within `span_ns` prove nothing, because the harness was late by a tenth of that time, or
     /// a node could not run for a third of it.
-    pub fn excuses(self, span_ns: u64) -> bool {
+    pub(crate) fn excuses(self, span_ns: u64) -> bool {
         self.harness_ns >= span_ns / 10 || self.node_ns.max(self.crowd_ns) >= span_ns / 3
     }
 
     /// The lag without the waits of the host's other processes. It suits nodes that have been up for a while, because
     /// all their processes can be measured.
-    pub fn without_host_wait(self) -> Self {
+    pub(crate) fn without_host_wait(self) -> Self {
         Self { crowd_ns: 0, ..self }
     }
 
@@ -36,7 +36,7 @@ impl Lateness {
     }
 
     /// The longest of the three waits, in us.
-    pub fn worst_us(self) -> u64 {
+    pub(crate) fn worst_us(self) -> u64 {
         self.harness_ns.max(self.node_ns).max(self.crowd_ns) / 1_000
     }
 }

@@ -10,16 +10,16 @@ use crate::testbed::machines::control::CommandId;
 pub(super) struct CommandTimers(BTreeMap<CommandId, u64>);
 
 impl CommandTimers {
-    pub fn set(&mut self, job: CommandId, at_ns: u64) {
+    pub(super) fn set(&mut self, job: CommandId, at_ns: u64) {
         self.0.insert(job, at_ns);
     }
 
-    pub fn next_ns(&self) -> Option<u64> {
+    pub(super) fn next_ns(&self) -> Option<u64> {
         self.0.values().copied().min()
     }
 
     /// Removes a timer that is due, and returns its command.
-    pub fn pop(&mut self, now_ns: u64) -> Option<CommandId> {
+    pub(super) fn pop(&mut self, now_ns: u64) -> Option<CommandId> {
         let (&job, _) = self.0.iter().find(|(_, at_ns)| **at_ns <= now_ns)?;
         self.0.remove(&job).map(|_| job)
     }

@@ -6,28 +6,26 @@
 //! The other modules are its parts. Each owns its state, reads the time and the settings from `state`, and writes to
 //! `outputs`.
 
-pub mod client_op;
-pub mod commands;
-pub mod conductor;
+pub(crate) mod commands;
+pub(crate) mod conductor;
 mod connections;
 pub(crate) mod continuation;
 pub(crate) mod coverage;
-pub mod envelope;
-pub mod inputs;
-pub mod lateness;
+pub(crate) mod envelope;
+pub(crate) mod inputs;
+pub(crate) mod lateness;
 mod machine_commands;
 pub(crate) mod nemesis;
-pub mod node_output;
+pub(crate) mod node_output;
 pub(crate) mod nodes;
 pub(crate) mod outcome;
 mod outputs;
 pub(crate) mod phases;
-pub mod recorder;
+pub(crate) mod recorder;
 pub(crate) mod requests;
-
-pub mod schedule;
+pub(crate) mod schedule;
 mod scripts;
-pub mod services;
+pub(crate) mod services;
 mod state;
 mod triggers;
 mod truncate;

@@ -97,7 +97,7 @@ pub enum Indication {
 ///
 /// # Errors
 /// The reason why the indication can't be in a history.
-pub fn indication(raw: &RawValue, body: &Body<'_>) -> Result<Indication, String> {
+pub(crate) fn indication(raw: &RawValue, body: &Body<'_>) -> Result<Indication, String> {
     if raw.get().len() > LENGTH_MAX {
         return Err("the indication is too long".to_owned());
     }
@@ -194,7 +194,7 @@ pub(super) fn applied_value(kind: &str, report: &Value) -> Result<Value, String>
 }
 
 /// Parses a reply to a client.
-pub fn answer(client: u32, raw: &RawValue, body: &Body<'_>) -> Answer {
+pub(crate) fn answer(client: u32, raw: &RawValue, body: &Body<'_>) -> Answer {
     let reply = match body.kind.as_ref() {
         "error" if !raw.get().contains("\"served_by\"") => {
             Reply::Refused(body.code.unwrap_or(0), body.text.as_deref().unwrap_or_default().to_owned())
@@ -258,17 +258,17 @@ fn make_whole(value: &mut Value) {
 }
 
 /// An invalid line: an excerpt, and what is wrong with it.
-pub fn nonsense(line: &[u8], why: String) -> NodeOutput {
+pub(crate) fn nonsense(line: &[u8], why: String) -> NodeOutput {
     NodeOutput::Nonsense { line: excerpt(line), why }
 }
 
 /// An excerpt of a line, for a message.
-pub fn excerpt(line: &[u8]) -> String {
+pub(crate) fn excerpt(line: &[u8]) -> String {
     String::from_utf8_lossy(&line[..line.len().min(EXCERPT_MAX)]).into_owned()
 }
 
 /// Whether a value is not nested too deeply for a history.
-pub fn is_shallow(value: &Value) -> bool {
+pub(crate) fn is_shallow(value: &Value) -> bool {
     fn fits(value: &Value, left: usize) -> bool {
         match value {
             Value::Array(items) => left > 0 && items.iter().all(|item| fits(item, left - 1)),

@@ -48,14 +48,14 @@ pub(crate) enum CommandStatus {
 }
 
 impl CommandStatus {
-    pub const SUCCESS: Self = Self::Exited(ProcessStatus::Code(0));
+    pub(crate) const SUCCESS: Self = Self::Exited(ProcessStatus::Code(0));
 
     /// Reads the status that a machine has sent.
-    pub fn parse(status: &str) -> Self {
+    pub(crate) fn parse(status: &str) -> Self {
         if status == FLOODED { Self::Flooded } else { Self::Exited(ProcessStatus::parse(status)) }
     }
 
-    pub fn is_success(self) -> bool {
+    pub(crate) fn is_success(self) -> bool {
         self == Self::SUCCESS
     }
 }
@@ -75,7 +75,7 @@ impl fmt::Display for CommandStatus {
 
 impl Outcome {
     /// Describes how a command failed, with the last line of its output. Returns `None` if it succeeded.
-    pub fn failure(&self) -> Option<String> {
+    pub(crate) fn failure(&self) -> Option<String> {
         match self {
             Self::Ran { status, .. } if status.is_success() => None,
             Self::Ran { status, output } => match output.lines().next_back() {

@@ -11,10 +11,9 @@ use serde_json::{Map, Value};
 use temblor_checkers::faults::FaultOp;
 use temblor_checkers::header::Header;
 use temblor_workloads::plan::Plan;
-use temblor_workloads::workloads::request::Record;
+use temblor_workloads::workloads::{Asked, request::Record};
 
 use crate::host::text::write_number;
-use crate::run::client_op::Asked;
 use crate::run::coverage::hits::Hits;
 use crate::run::truncate;
 
@@ -116,7 +115,7 @@ impl Recorder {
     }
 
     /// Sets the time of the following ops, in ns.
-    pub fn set_time(&mut self, now_ns: u64) {
+    pub(crate) fn set_time(&mut self, now_ns: u64) {
         self.now_ns = now_ns;
     }
 
@@ -125,19 +124,9 @@ impl Recorder {
         self.served_by = node.map(str::to_owned);
     }
 
-    /// Records a client's op; `error` says why it failed or why its outcome is unknown.
-    pub fn client(&mut self, kind: Type, request: ClientOp<'_>, error: Option<(&str, &str)>) {
-        self.client_op_in_plan(&Plan::default(), kind, request, error);
-    }
-
-    /// Like [`Self::client`], but takes the plan, which holds the arguments of some requests, such as transactions.
-    pub(super) fn client_op_in_plan(
-        &mut self,
-        plan: &Plan,
-        kind: Type,
-        request: ClientOp<'_>,
-        error: Option<(&str, &str)>,
-    ) {
+    /// Records a client's op. The plan holds the arguments of some requests, such as transactions. `error` says why the
+    /// request failed or why its outcome is unknown.
+    pub(super) fn client_op(&mut self, plan: &Plan, kind: Type, request: ClientOp<'_>, error: Option<(&str, &str)>) {
         self.begin_client_line(plan, kind, &Map::new(), request);
         self.write_raw("}");
         if let Some((code, text)) = error {
@@ -354,7 +343,7 @@ impl Recorder {
     }
 
     /// Why writing the history failed, if it did.
-    pub fn failure(&self) -> Option<&io::Error> {
+    pub(crate) fn failure(&self) -> Option<&io::Error> {
         self.failure.as_ref()
     }
 

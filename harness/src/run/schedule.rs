@@ -11,9 +11,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap, VecDeque};
 
 use temblor_workloads::plan::{Anchor, LEADER, Plan, Seen, When};
+use temblor_workloads::workloads::Asked;
 
 use crate::host::text::counted;
-use crate::run::client_op::Asked;
 
 /// An entry of the schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,7 +64,7 @@ type Waiting = Vec<(u64, ScheduleEntry)>;
 
 /// The schedule of one run.
 #[derive(Debug, Default)]
-pub struct Schedule {
+pub(crate) struct Schedule {
     /// The queued entries as `(due_ns, sequence number, entry)`, the earliest first.
     queue: BinaryHeap<Reverse<(u64, u64, ScheduleEntry)>>,
     /// The last sequence number, which keeps entries with the same time in order.
@@ -114,7 +114,7 @@ impl ScheduleEntry {
 
 impl Schedule {
     /// All entries of `plan`, whose main phase begins at `start_ns`. Rules wait for their deliveries.
-    pub fn new(plan: &Plan, start_ns: u64) -> Self {
+    pub(crate) fn new(plan: &Plan, start_ns: u64) -> Self {
         let mut schedule = Self { scenes: vec![Vec::new(); plan.scenes.len()].into(), ..Self::default() };
 
         // In a closed loop, operations follow each other instead of the clock.
@@ -134,7 +134,7 @@ impl Schedule {
     }
 
     /// Adds an entry at `at_ns`. Entries with the same time keep their order.
-    pub fn push(&mut self, at_ns: u64, due: ScheduleEntry) {
+    pub(crate) fn push(&mut self, at_ns: u64, due: ScheduleEntry) {
         self.last_sequence += 1;
         self.queue.push(Reverse((at_ns, self.last_sequence, due)));
     }
@@ -151,12 +151,12 @@ impl Schedule {
     }
 
     /// When the next entry is due.
-    pub fn next_ns(&self) -> Option<u64> {
+    pub(crate) fn next_ns(&self) -> Option<u64> {
         self.queue.peek().map(|Reverse((at, _, _))| *at)
     }
 
     /// The next entry that is due by `now_ns`.
-    pub fn pop(&mut self, now_ns: u64) -> Option<ScheduleEntry> {
+    pub(crate) fn pop(&mut self, now_ns: u64) -> Option<ScheduleEntry> {
         if self.next_ns()? > now_ns {
             return None;
         }
@@ -178,7 +178,7 @@ impl Schedule {
 
     /// Removes all entries except time-outs and the next steps of paused clients and of tasks. Returns notes on the
     /// operations and faults that never ran.
-    pub fn drop_plan(&mut self) -> Vec<String> {
+    pub(crate) fn drop_plan(&mut self) -> Vec<String> {
         let untriggered = self.count_untriggered();
         let late = self.count_not_yet_due();
 
@@ -221,7 +221,7 @@ impl Schedule {
     }
 
     /// Records that `node` delivered `message`, its `count`-th delivery.
-    pub fn delivered(&mut self, now_ns: u64, node: usize, count: u64, message: u64) {
+    pub(crate) fn delivered(&mut self, now_ns: u64, node: usize, count: u64, message: u64) {
         if !self.on_delivery_count.is_empty() {
             let waiting = self.on_delivery_count.remove(&(node, count));
             self.queue_waiting(now_ns, waiting);
@@ -233,7 +233,7 @@ impl Schedule {
     }
 
     /// Records that a node claims to lead `term`.
-    pub fn led(&mut self, now_ns: u64, term: u64) {
+    pub(crate) fn led(&mut self, now_ns: u64, term: u64) {
         let fired = Vec::from_iter(self.on_leader.extract_if(.., |(lowest_term, _, _)| *lowest_term <= term));
         for (_, delay, due) in fired {
             self.push(now_ns + delay, due);
@@ -241,18 +241,18 @@ impl Schedule {
     }
 
     /// Records the end of the fault with this id.
-    pub fn fault_ended(&mut self, now_ns: u64, id: u32) {
+    pub(crate) fn fault_ended(&mut self, now_ns: u64, id: u32) {
         let waiting = self.on_fault_end.remove(&id);
         self.queue_waiting(now_ns, waiting);
     }
 
     /// The frame anchors for the proxy; [`Schedule::frame_seen`] takes their positions.
-    pub fn frame_anchors(&self) -> impl Iterator<Item = &FrameAnchor> {
+    pub(crate) fn frame_anchors(&self) -> impl Iterator<Item = &FrameAnchor> {
         self.on_frame.iter().map(|(anchor, _, _)| anchor)
     }
 
     /// Records that the frame for the anchor at this position was seen.
-    pub fn frame_seen(&mut self, now_ns: u64, at: usize) {
+    pub(crate) fn frame_seen(&mut self, now_ns: u64, at: usize) {
         if let Some((anchor, delay, due)) = self.on_frame.get_mut(at) {
             // Mark the anchor as fired. It stays in the list, because the proxy refers to anchors by position.
             anchor.nth = 0;
@@ -264,7 +264,7 @@ impl Schedule {
 
     /// Counts the `count`-th input of a node, and removes the entries that it triggers. Returns for each the number of
     /// outputs after which it fires, its delay in ns, and the entry. `leads` says whether the node is the leader.
-    pub fn within_input(
+    pub(crate) fn within_input(
         &mut self,
         now_ns: u64,
         node: usize,
@@ -348,6 +348,6 @@ impl Schedule {
 }
 
 /// The position of a node, which a valid plan always has.
-pub fn position(plan: &Plan, node: &str) -> usize {
+pub(crate) fn position(plan: &Plan, node: &str) -> usize {
     plan.nodes.iter().position(|name| name == node).expect("a validated plan names only its own nodes")
 }

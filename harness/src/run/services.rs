@@ -27,11 +27,11 @@ const COPIES: u64 = 3;
 const MERGE_INTERVAL: u64 = 8;
 
 /// The names of the services.
-pub const NAMES: [&str; 4] = ["lin-kv", "seq-kv", "lww-kv", "lin-tso"];
+pub(crate) const NAMES: [&str; 4] = ["lin-kv", "seq-kv", "lww-kv", "lin-tso"];
 
 /// All services of a run.
 #[derive(Debug, Default)]
-pub struct Services {
+pub(crate) struct Services {
     seed: u64,
     /// The number of requests so far.
     pub requests: u64,
@@ -68,12 +68,12 @@ type Refusal = (u64, String);
 
 impl Services {
     /// Services with random choices from this seed.
-    pub fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self { seed, ..Self::default() }
     }
 
     /// The reply of the service with this name to a node; `None` if it needs none.
-    pub fn answer(&mut self, service: &str, node: usize, body: &Value) -> Option<Value> {
+    pub(crate) fn answer(&mut self, service: &str, node: usize, body: &Value) -> Option<Value> {
         self.requests += 1;
         let random = mix(self.seed, &[self.requests]);
         let kind = body.get("type").and_then(Value::as_str).unwrap_or_default();

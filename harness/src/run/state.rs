@@ -6,9 +6,8 @@ use temblor_checkers::header::Acknowledges;
 use temblor_checkers::messaging::Subscriptions;
 use temblor_checkers::options::FifoGaps;
 use temblor_workloads::plan::Ask;
-use temblor_workloads::workloads::{self, Finals, Workload};
+use temblor_workloads::workloads::{self, Asked, Finals, Workload};
 
-use super::client_op::Asked;
 use super::conductor::Task;
 use super::phases::Phase;
 use super::phases::state::{HEAL_TIMEOUT_NS, Phases};
@@ -51,7 +50,7 @@ impl Task<'_> {
 
 impl<'a> Run<'a> {
     /// A run that has not begun, of a system with one role and no guarantees.
-    pub fn new(task: Task<'a>) -> Self {
+    pub(crate) fn new(task: Task<'a>) -> Self {
         Self {
             now_ns: 0,
             task,
@@ -63,37 +62,37 @@ impl<'a> Run<'a> {
     }
 
     /// A node's name.
-    pub fn name(&self, node: usize) -> &'a str {
+    pub(crate) fn name(&self, node: usize) -> &'a str {
         &self.task.plan.nodes[node]
     }
 
     /// Whether the cluster has failed to start.
-    pub fn has_failed_start(&self) -> bool {
+    pub(crate) fn has_failed_start(&self) -> bool {
         self.phases.has_failed_start
     }
 
     /// Whether this is the time in which faults come and go.
-    pub fn is_in_main_phase(&self) -> bool {
+    pub(crate) fn is_in_main_phase(&self) -> bool {
         matches!(self.phases.current, Phase::Main(_) | Phase::Waiting(_)) && !self.phases.has_heal_begun
     }
 
     /// Whether a check before a scene is under way.
-    pub fn is_checking_scene(&self) -> bool {
+    pub(crate) fn is_checking_scene(&self) -> bool {
         matches!(&self.phases.current, Phase::Waiting(wait) if wait.check.is_some())
     }
 
     /// The time of the run, in ns, for a time of the plan in the current scene.
-    pub fn run_time_ns(&self, at_us: u64) -> u64 {
+    pub(crate) fn run_time_ns(&self, at_us: u64) -> u64 {
         self.phases.main_phase_ns + self.phases.scenes.waited_ns + at_us * 1_000
     }
 
     /// The current time on the plan's clock, which starts with the main phase.
-    pub fn plan_time_us(&self) -> u64 {
+    pub(crate) fn plan_time_us(&self) -> u64 {
         self.now_ns.saturating_sub(self.run_time_ns(0)) / 1_000
     }
 
     /// The current scene's start time in the plan, and how long it has lasted, both in us. `None` outside the scenes.
-    pub fn current_scene_times(&self) -> Option<(u64, u64)> {
+    pub(crate) fn current_scene_times(&self) -> Option<(u64, u64)> {
         if self.phases.has_heal_begun {
             return None;
         }
@@ -104,88 +103,88 @@ impl<'a> Run<'a> {
     }
 
     /// Whether the system still has some of its time after the heal.
-    pub fn has_settle_time_left(&self) -> bool {
+    pub(crate) fn has_settle_time_left(&self) -> bool {
         let drain_begun_ns = self.phases.drain_begun_ns;
         self.must_recover() && self.now_ns < drain_begun_ns + self.task.settle_ns()
     }
 
     /// Whether a node only sends background requests, so that no fault hits it.
-    pub fn is_spared(&self, node: usize) -> bool {
+    pub(crate) fn is_spared(&self, node: usize) -> bool {
         self.layout.role(node).is_spared
     }
 
     /// The position of the role with this name.
-    pub fn role_named(&self, name: &str) -> usize {
+    pub(crate) fn role_named(&self, name: &str) -> usize {
         self.layout.roles.iter().position(|role| role.name == name).unwrap_or(0)
     }
 
     /// Whether a script runs in place of a plan.
-    pub fn is_scripted(&self) -> bool {
+    pub(crate) fn is_scripted(&self) -> bool {
         self.layout.tests.iter().any(|test| test.when == When::Script)
     }
 
     /// Whether no role has an adapter, so that the user's tests make all the load.
-    pub fn has_only_tests(&self) -> bool {
+    pub(crate) fn has_only_tests(&self) -> bool {
         self.layout.roles.iter().all(|role| !role.serves)
     }
 
-    pub fn has_final_tests(&self) -> bool {
+    pub(crate) fn has_final_tests(&self) -> bool {
         self.layout.tests.iter().any(|test| test.when == When::After)
     }
 
-    pub fn has_test_with(&self, overlap: Overlap) -> bool {
+    pub(crate) fn has_test_with(&self, overlap: Overlap) -> bool {
         self.layout.tests.iter().any(|test| test.overlap == overlap)
     }
 
     /// Whether the executor has to report packets, because tests run during the faults. A closed-loop plan needs none,
     /// since its faults strike within the test's own disk calls.
-    pub fn tracks_test_traffic(&self) -> bool {
+    pub(crate) fn tracks_test_traffic(&self) -> bool {
         self.layout.tests.iter().any(|test| test.when == When::During) && !self.task.plan.surroundings.closed_loop
     }
 
-    pub fn compares_replicas(&self) -> bool {
+    pub(crate) fn compares_replicas(&self) -> bool {
         !self.layout.replicas.groups.is_empty() && judges(self.task.header, copies::PROPERTY)
     }
 
     /// Whether clients keep asking after the heal. Only then does the history's header state the time to settle.
-    pub fn must_recover(&self) -> bool {
+    pub(crate) fn must_recover(&self) -> bool {
         self.task.header.settle_us.is_some()
     }
 
     /// Whether nodes get a probe right after the heal. They do if the system's `ok` means "delivered", not just
     /// "taken".
-    pub fn is_probed_at_heal(&self) -> bool {
+    pub(crate) fn is_probed_at_heal(&self) -> bool {
         // `temblor test --rate 0` gives a `strict` plan without operations. A probe alone must not earn it an OK.
         let has_no_load = self.task.plan.surroundings.strict && self.task.plan.operations.is_empty();
         self.task.header.ok == Acknowledges::Delivered && !has_no_load
     }
 
     /// Whether the plan lets a node have a request right after the heal.
-    pub fn may_probe(&self, node: usize) -> bool {
+    pub(crate) fn may_probe(&self, node: usize) -> bool {
         !self.task.plan.unprobed.iter().any(|name| name == self.name(node))
     }
 
     /// The pause between two rounds of attempts, in ns.
-    pub fn retry_pause_ns(&self) -> u64 {
+    pub(crate) fn retry_pause_ns(&self) -> u64 {
         (self.task.settle_ns() / ROUNDS_MAX).max(if self.phases.ends_early { 0 } else { RETRY_PAUSE_NS })
     }
 
-    pub fn timeout_ns(&self, asked: Asked) -> u64 {
+    pub(crate) fn timeout_ns(&self, asked: Asked) -> u64 {
         self.layout.requests.get(asked.f()).and_then(|request| request.timeout_us).map_or(TIMEOUT_NS, |us| us * 1_000)
     }
 
     /// The longest time that any request may take, in ns.
-    pub fn longest_timeout_ns(&self) -> u64 {
+    pub(crate) fn longest_timeout_ns(&self) -> u64 {
         self.layout.requests.values().filter_map(|request| Some(request.timeout_us? * 1_000)).fold(TIMEOUT_NS, u64::max)
     }
 
     /// How long a lock may stay with a client that does not know of it, in ns; 0 in other workloads.
-    pub fn lease_ns(&self) -> u64 {
+    pub(crate) fn lease_ns(&self) -> u64 {
         if self.workload.asks == Ask::Acquire { self.task.plan.surroundings.lease_ms() * 1_000_000 } else { 0 }
     }
 
     /// The function that builds the read of a key, if the workload ends by reading each key.
-    pub fn key_read_builder(&self) -> Option<fn(u64) -> Asked> {
+    pub(crate) fn key_read_builder(&self) -> Option<fn(u64) -> Asked> {
         match self.workload.finals {
             Finals::Keys(read) => Some(read),
             _ => None,
@@ -193,7 +192,7 @@ impl<'a> Run<'a> {
     }
 
     /// Whether a checked property needs a read of all that each node has.
-    pub fn checks_full_reads(&self) -> bool {
+    pub(crate) fn checks_full_reads(&self) -> bool {
         // The history's header lists the properties that the system promises, and any that the user requires instead.
         let header = self.task.header;
         let mut promised = header.promises.keys();
@@ -205,22 +204,22 @@ impl<'a> Run<'a> {
 
     /// Whether the workload appends to logs (`Ask::Send`) and its polls are tracked, so that the drain can end as soon
     /// as they have returned all that is owed.
-    pub fn tracks_log_polls(&self) -> bool {
+    pub(crate) fn tracks_log_polls(&self) -> bool {
         self.workload.asks == Ask::Send && (self.task.is_real || self.task.plan.settle_us.is_some())
     }
 
     /// Whether the final writes may replace stored values. Those to logs and locks don't.
-    pub fn final_writes_may_overwrite(&self) -> bool {
+    pub(crate) fn final_writes_may_overwrite(&self) -> bool {
         !matches!(self.workload.finals, Finals::Series(_)) && self.workload.asks != Ask::Acquire
     }
 
     /// Whether the drain ends with a demand.
-    pub fn makes_demand(&self) -> bool {
+    pub(crate) fn makes_demand(&self) -> bool {
         (self.demands_deliveries() || self.demands_leaders()) && !self.phases.is_interrupted && !self.phases.ends_early
     }
 
     /// Whether the promises require deliveries, and those are read from logs.
-    pub fn demands_deliveries(&self) -> bool {
+    pub(crate) fn demands_deliveries(&self) -> bool {
         let header = self.task.header;
         let subscribes_from_now = self.guarantees.messaging.subscriptions == Subscriptions::FromNow;
         let forbids_gaps = header.fifo_gaps.unwrap_or_default() == FifoGaps::Forbidden;
@@ -230,7 +229,7 @@ impl<'a> Run<'a> {
     }
 
     /// Whether the promises require a leader, and only the logs can show who leads.
-    pub fn demands_leaders(&self) -> bool {
+    pub(crate) fn demands_leaders(&self) -> bool {
         self.logs_event("leader")
             && (self.layout.has_event_logs || self.has_only_tests())
             && ["eventual-leadership", "one-leader-in-the-end", "all-follow-the-leader"]
@@ -244,7 +243,7 @@ impl<'a> Run<'a> {
     }
 
     /// Whether steps are recorded: until the faults are healed, and only if the first scenes wait for conditions.
-    pub fn records_steps(&self) -> bool {
+    pub(crate) fn records_steps(&self) -> bool {
         self.task.is_real
             && !self.phases.has_heal_begun
             // Look at two scenes, because a search's plan may open with one that only waits until the system works.

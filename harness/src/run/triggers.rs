@@ -40,22 +40,22 @@ struct Wait {
 
 impl Triggers {
     /// The earliest end of a wait, in ns.
-    pub fn next_ns(&self) -> Option<u64> {
+    pub(super) fn next_ns(&self) -> Option<u64> {
         self.waits.values().map(|wait| wait.until_ns).min()
     }
 
     /// Whether some entry waits for a burst of packets.
-    pub fn awaits_packets(&self) -> bool {
+    pub(crate) fn awaits_packets(&self) -> bool {
         self.waits.values().any(|wait| wait.event.starts_with("packets:"))
     }
 
     /// Whether no entry waits, and the faults that did are over.
-    pub fn are_over(&self, now_ns: u64) -> bool {
+    pub(crate) fn are_over(&self, now_ns: u64) -> bool {
         self.waits.is_empty() && now_ns >= self.busy_until_ns
     }
 
     /// Schedules the entries that wait for this event at this node.
-    pub fn fire(&mut self, event: &str, node: usize, now_ns: u64, plan: &Plan, schedule: &mut Schedule) {
+    pub(crate) fn fire(&mut self, event: &str, node: usize, now_ns: u64, plan: &Plan, schedule: &mut Schedule) {
         self.end_waits(now_ns, plan, schedule, |wait| {
             wait.node.is_none_or(|awaited| awaited == node) && wait.event == event
         });
@@ -76,7 +76,13 @@ impl Triggers {
     }
 
     /// Lets an entry that has come due wait for its event, if it has to. Returns whether it waits.
-    pub fn begin_wait(&mut self, entry: ScheduleEntry, run: &Run<'_>, nodes: &Nodes, schedule: &mut Schedule) -> bool {
+    pub(crate) fn begin_wait(
+        &mut self,
+        entry: ScheduleEntry,
+        run: &Run<'_>,
+        nodes: &Nodes,
+        schedule: &mut Schedule,
+    ) -> bool {
         let Some(When::After(Anchor { seen: Seen::Next { event, node, within_us, .. }, delay_us })) =
             timing_of(run.task.plan, entry)
         else {
@@ -95,7 +101,7 @@ impl Triggers {
     }
 
     /// Counts a burst of packets at a node, and ends the waits for the n-th burst that it completes.
-    pub fn count_burst(&mut self, node: usize, run: &Run<'_>, schedule: &mut Schedule) {
+    pub(crate) fn count_burst(&mut self, node: usize, run: &Run<'_>, schedule: &mut Schedule) {
         self.waits
             .values_mut()
             .filter(|wait| wait.node.is_none_or(|awaited| awaited == node))
@@ -106,7 +112,7 @@ impl Triggers {
     }
 
     /// Ends the wait of the fault with this id, which then never begins.
-    pub fn cancel_wait(&mut self, id: u32, run: &Run<'_>) {
+    pub(crate) fn cancel_wait(&mut self, id: u32, run: &Run<'_>) {
         let faults = &run.task.plan.faults;
         self.waits.retain(|entry, _| !matches!(entry, ScheduleEntry::Fault(at) if faults[*at].id == id));
     }
@@ -125,7 +131,7 @@ impl Triggers {
     }
 
     /// Ends the waits whose time is up, and records the faults that now begin without their event.
-    pub fn end_overdue_waits(&mut self, run: &Run<'_>, schedule: &mut Schedule) {
+    pub(crate) fn end_overdue_waits(&mut self, run: &Run<'_>, schedule: &mut Schedule) {
         let now_ns = run.now_ns;
         for (entry, wait) in &self.waits {
             if let ScheduleEntry::Fault(at) = entry
@@ -138,18 +144,32 @@ impl Triggers {
     }
 
     /// Gives the waiting entries back to the schedule, which is about to drop and count them.
-    pub fn cancel_all_waits(&mut self, run: &Run<'_>, schedule: &mut Schedule) {
+    pub(crate) fn cancel_all_waits(&mut self, run: &Run<'_>, schedule: &mut Schedule) {
         self.end_waits(run.now_ns, run.task.plan, schedule, |_| true);
     }
 
     /// Ends the waits for a log line, which they name by its template or by a part of it.
-    pub fn fire_for_line(&mut self, node: usize, line: &str, template: &str, run: &Run<'_>, schedule: &mut Schedule) {
+    pub(crate) fn fire_for_line(
+        &mut self,
+        node: usize,
+        line: &str,
+        template: &str,
+        run: &Run<'_>,
+        schedule: &mut Schedule,
+    ) {
         let is_awaited = |event: &str| matches!(Behaviour::parse(event), Some(Behaviour::Logs(text)) if text == template || contains(line, text));
         self.trigger_matching_waits(node, is_awaited, run, schedule);
     }
 
     /// Ends the waits for this disk call on this file.
-    pub fn fire_for_disk_call(&mut self, node: usize, call: Call, path: &str, run: &Run<'_>, schedule: &mut Schedule) {
+    pub(crate) fn fire_for_disk_call(
+        &mut self,
+        node: usize,
+        call: Call,
+        path: &str,
+        run: &Run<'_>,
+        schedule: &mut Schedule,
+    ) {
         let is_awaited = |event: &str| matches!(Behaviour::parse(event), Some(Behaviour::Calls(awaited, file)) if awaited == call && is_meant(file, path));
         self.trigger_matching_waits(node, is_awaited, run, schedule);
     }
@@ -160,5 +180,44 @@ fn timing_of(plan: &Plan, entry: ScheduleEntry) -> Option<&When> {
         ScheduleEntry::Operation(at) => Some(&plan.operations[at].when),
         ScheduleEntry::Fault(at) => Some(&plan.faults[at].when),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::run::fixture::{Fixture, MS};
+
+    /// A run whose only fault waits for 100 ms at most, for a snapshot at n2.
+    fn waiting() -> (Triggers, Fixture) {
+        let next = json!({ "event": "snapshot", "node": "n2", "at_us": 0, "within_us": 100_000 });
+        let fault = json!({ "id": 7, "when": { "after": { "seen": { "next": next } } }, "fault": { "kill": { "node": "n1" } } });
+        let mut fixture =
+            Fixture::with_plan(Plan { faults: vec![serde_json::from_value(fault).unwrap()], ..Plan::default() });
+        let mut triggers = Triggers::default();
+        assert!(triggers.begin_wait(ScheduleEntry::Fault(0), &fixture.run, &fixture.nodes, &mut fixture.schedule));
+        (triggers, fixture)
+    }
+
+    #[test]
+    fn only_the_awaited_event_at_the_awaited_node_ends_a_wait() {
+        let (mut triggers, Fixture { run, mut schedule, .. }) = waiting();
+        triggers.fire("snapshot", 0, MS, run.task.plan, &mut schedule);
+        triggers.fire("leader", 1, MS, run.task.plan, &mut schedule);
+        assert_eq!(triggers.next_ns(), Some(100 * MS));
+
+        triggers.fire("snapshot", 1, MS, run.task.plan, &mut schedule);
+        assert_eq!(triggers.next_ns(), None);
+        assert!(triggers.untriggered.is_empty());
+    }
+
+    #[test]
+    fn a_fault_whose_event_never_comes_is_listed() {
+        let (mut triggers, Fixture { mut run, mut schedule, .. }) = waiting();
+        run.now_ns = 100 * MS;
+        triggers.end_overdue_waits(&run, &mut schedule);
+        assert_eq!(triggers.untriggered, [7]);
     }
 }

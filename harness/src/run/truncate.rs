@@ -19,24 +19,24 @@ const DEPTH_MAX: usize = 64;
 const EXCERPT_CHARS: usize = 200;
 
 /// Shortens a text if necessary.
-pub fn text(text: &str) -> String {
+pub(super) fn text(text: &str) -> String {
     if text.len() <= VALUE_MAX { text.to_owned() } else { excerpt(text) }
 }
 
 /// The whole value or, if it is too long or too deep, an excerpt with a hash that keeps different values apart.
-pub fn whole(value: &Value) -> Value {
+pub(crate) fn whole(value: &Value) -> Value {
     if fits_in_line(value) { value.clone() } else { Value::String(excerpt(&value.to_string())) }
 }
 
 /// Shortens each long or nested cell of a row, such as an event of a watch, to an excerpt with a hash.
-pub fn row(row: &Value) -> Value {
+pub(super) fn row(row: &Value) -> Value {
     let is_plain = |value: &Value| value.is_number() || size(value) <= EXCERPT_CHARS && depth(value) == 0;
     let cell = |value: &Value| if is_plain(value) { value.clone() } else { excerpt(&value.to_string()).into() };
     row.as_array().into_iter().flatten().map(cell).collect()
 }
 
 /// Why a value that must not be shortened does not fit in a line, if it doesn't.
-pub fn excess(value: &Value) -> Option<String> {
+pub(crate) fn excess(value: &Value) -> Option<String> {
     match size(value) {
         bytes if bytes > EXACT_MAX => Some(format!("has {bytes} bytes, but a history holds at most {EXACT_MAX}")),
         _ => (depth(value) > DEPTH_MAX).then(|| format!("is nested more than {DEPTH_MAX} deep")),
@@ -44,7 +44,7 @@ pub fn excess(value: &Value) -> Option<String> {
 }
 
 /// How many of these values fit in one line: at least one, if there are any.
-pub fn part(items: &[Value]) -> usize {
+pub(super) fn part(items: &[Value]) -> usize {
     let mut bytes = 0;
     let fit = items.iter().take_while(|item| {
         bytes += size(item) + 1;
@@ -54,7 +54,7 @@ pub fn part(items: &[Value]) -> usize {
 }
 
 /// Shortens the fields of an op's value. A list loses its last items, and any other long field becomes an excerpt.
-pub fn shortened(mut value: Value) -> Value {
+pub(crate) fn shortened(mut value: Value) -> Value {
     for entry in value.as_object_mut().into_iter().flat_map(|object| object.values_mut()) {
         match entry {
             Value::Array(items) if items.iter().all(fits_in_line) => {
@@ -71,7 +71,7 @@ pub fn shortened(mut value: Value) -> Value {
 }
 
 /// Whether a value in JSON is short and flat enough for a line.
-pub fn is_plain(json: &[u8]) -> bool {
+pub(crate) fn is_plain(json: &[u8]) -> bool {
     let is_opening = |byte: &&u8| matches!(byte, b'[' | b'{');
 
     // The number of opening brackets bounds the depth, so no parsing is needed.

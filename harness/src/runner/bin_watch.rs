@@ -24,12 +24,12 @@ pub(super) struct BinWatch {
 }
 
 impl BinWatch {
-    pub fn begin(command: &NodeCommand) -> Self {
+    pub(super) fn begin(command: &NodeCommand) -> Self {
         Self { old: watch_files(command), new: command.new_version().as_ref().map(watch_files).unwrap_or_default() }
     }
 
     /// A note on each file that the kernel has refused to watch.
-    pub fn refusals(&self) -> impl Iterator<Item = String> {
+    pub(super) fn refusals(&self) -> impl Iterator<Item = String> {
         self.old.iter().chain(&self.new).filter_map(|(file, watch)| {
             let error = watch.as_ref().err()?;
             Some(format!("failed to check that a node used {}: inotify: {error}", file.display()))
@@ -37,7 +37,7 @@ impl BinWatch {
     }
 
     /// Fails if a file has not been opened. The new ones count only if the run would pass as one with an upgrade.
-    pub fn check(&self, verdict: &Verdict) -> Result<()> {
+    pub(super) fn check(&self, verdict: &Verdict) -> Result<()> {
         // `hits` counts the hits of each fault class, and upgrades have the class `VERSION`.
         let has_upgraded = verdict.counts.hits.get(VERSION).is_some_and(|hits| *hits > 0);
         let new = self.new.iter().filter(|_| has_upgraded && verdict.outcome == Outcome::Clean);

@@ -21,7 +21,7 @@ use crate::config::node_command::NodeCommand;
 use crate::config::options::Executor;
 use crate::executor;
 use crate::executor::processes::{
-    Capture, Continuation, Ending, Interrupts, Setup, provide_descriptors, provide_least,
+    Capture, Continuation, Interrupts, RunEnd, Setup, provide_descriptors, provide_least,
 };
 use crate::executor::virtual_time::{self, Lockstep};
 use crate::host::exit::{Exit, UsageError};
@@ -45,10 +45,10 @@ use crate::systems::trust::remember;
 use crate::systems::{System, upgrade};
 
 /// The default time for a node to answer `init`, in us.
-pub const INIT_TIMEOUT_US: u64 = 10_000_000;
+pub(crate) const INIT_TIMEOUT_US: u64 = 10_000_000;
 
 /// The specification of a run: what to execute, and how.
-pub struct RunSpec<'a> {
+pub(crate) struct RunSpec<'a> {
     /// The system under test, with its planted bug if there is one.
     pub system: &'a System,
     /// The command that starts a node.
@@ -83,7 +83,7 @@ pub(crate) struct ExecutedRun {
 }
 
 /// Makes a panic in any task end this process, which its supervisor notices. The runtime would only drop the task.
-pub fn die_of_panics() {
+pub(crate) fn die_of_panics() {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         report(panic);
@@ -95,7 +95,7 @@ pub fn die_of_panics() {
 ///
 /// # Errors
 /// The work fails, or the runtime can't be started.
-pub fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+pub(crate) fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     // Make sure of the few file descriptors that any run needs.
     provide_least()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -106,7 +106,7 @@ pub fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
 ///
 /// # Errors
 /// The folder can't be written, or the run would need more file descriptors than are allowed.
-pub fn open(spec: &RunSpec<'_>) -> Result<RunFolder> {
+pub(crate) fn open(spec: &RunSpec<'_>) -> Result<RunFolder> {
     open_as(spec, || RunFolder::create(spec.results, &spec.system.base_name(), spec.plan.seed))
 }
 
@@ -114,7 +114,7 @@ pub fn open(spec: &RunSpec<'_>) -> Result<RunFolder> {
 ///
 /// # Errors
 /// As with [`open`].
-pub fn open_as(spec: &RunSpec<'_>, make: impl FnOnce() -> Result<RunFolder>) -> Result<RunFolder> {
+pub(crate) fn open_as(spec: &RunSpec<'_>, make: impl FnOnce() -> Result<RunFolder>) -> Result<RunFolder> {
     spec.system.check_needs(spec.plan, spec.executor)?;
     spec.system.check_required(spec.executor, spec.options.require.as_deref())?;
     upgrade::check_new_version(spec.plan, spec.launch)?;
@@ -354,14 +354,14 @@ fn finish_folder(spec: &RunSpec<'_>, folder: &RunFolder, history: &History, verd
 }
 
 impl ExecutedRun {
-    pub fn new(folder: RunFolder, verdict: Verdict, ending: Ending) -> Self {
-        let Ending { is_aborted, notes, facts, observed, failure, error_note: _ } = ending;
+    pub(crate) fn new(folder: RunFolder, verdict: Verdict, ending: RunEnd) -> Self {
+        let RunEnd { is_aborted, notes, facts, observed, failure, error_note: _ } = ending;
         let record = RunRecord::new(folder, verdict, facts);
         Self { record, is_aborted, notes, observed, failures: Vec::from_iter(failure) }
     }
 
     /// The exit code that the run calls for.
-    pub fn exit(&self) -> Exit {
+    pub(crate) fn exit(&self) -> Exit {
         let mut exit = Exit::from(self.record.verdict());
         if !self.failures.is_empty() {
             exit = exit.worst(Exit::Failed);

@@ -49,7 +49,7 @@ pub(crate) struct SplitViolations<'v> {
 
 impl SplitViolations<'_> {
     /// Whether the run has violations, and all are expected.
-    pub fn are_all_expected(&self) -> bool {
+    pub(crate) fn are_all_expected(&self) -> bool {
         self.others.is_empty() && self.expected_counts.values().any(|count| *count > 0)
     }
 }

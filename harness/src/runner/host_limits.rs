@@ -11,7 +11,7 @@ use anyhow::Result;
 use temblor_checkers::status::ProcessStatus;
 use temblor_checkers::table::{self, PropertyKind};
 
-use crate::executor::processes::Ending;
+use crate::executor::processes::RunEnd;
 use crate::host::exit::Exit;
 use crate::host::info::oom_kills;
 use crate::host::limits::{Limit, TaskWatch};
@@ -57,7 +57,7 @@ impl fmt::Display for TaskLimit {
 
 /// Awaits a run on real processes, and adds the limits that were reached meanwhile to its facts and notes. The run is
 /// boxed, because further copies of it would overflow the stack of a test's thread.
-pub(super) async fn watch(run: Pin<Box<impl Future<Output = Result<Ending>>>>) -> Result<Ending> {
+pub(super) async fn watch(run: Pin<Box<impl Future<Output = Result<RunEnd>>>>) -> Result<RunEnd> {
     let earlier_kills = oom_kills();
     let (ending, task_limit) = watch_tasks(run).await;
     let mut ending = match (ending, task_limit) {

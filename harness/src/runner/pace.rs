@@ -1,39 +1,6 @@
 //! How many runs a host is given at once, before the scheduler adapts that.
 
-use std::sync::{Mutex, MutexGuard};
-
-use crate::runner::engine::scheduler;
 use crate::store::record::facts::RunFacts;
-
-/// The number of simultaneous runs that the host can handle, for programs with threads of their own.
-#[derive(Debug)]
-pub struct Pace(Mutex<scheduler::Pace>);
-
-impl Pace {
-    /// A pace that begins at its maximum.
-    pub fn new(most: usize) -> Self {
-        Self(Mutex::new(scheduler::Pace::new(most)))
-    }
-
-    /// The current number.
-    pub fn now(&self) -> usize {
-        self.lock().now()
-    }
-
-    /// The smallest and largest number so far.
-    pub fn range(&self) -> (usize, usize) {
-        self.lock().range()
-    }
-
-    /// Records the end of a run, and whether the controller was late.
-    pub fn heed(&self, late: bool) {
-        self.lock().record_run(late);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, scheduler::Pace> {
-        self.0.lock().expect("a panic ends the process")
-    }
-}
 
 /// The most simultaneous runs in virtual time, where they compute.
 pub(crate) fn in_virtual_time() -> usize {

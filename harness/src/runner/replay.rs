@@ -235,7 +235,7 @@ impl PastRun {
     }
 
     /// The arguments that select the system.
-    pub fn system_args(&self) -> SystemArgs {
+    pub(crate) fn system_args(&self) -> SystemArgs {
         let Plan { algorithm, over, fanout, http, .. } = &self.plan;
         SystemArgs { algorithm: algorithm.clone(), over: over.clone(), fanout: *fanout, http: *http }
     }
@@ -333,7 +333,7 @@ impl PastRun {
     ///
     /// # Errors
     /// The program can't be read.
-    pub fn is_same_program(&self, launch: &Launch) -> Result<bool> {
+    pub(crate) fn is_same_program(&self, launch: &Launch) -> Result<bool> {
         Ok(self.changed_programs(launch)?.is_empty())
     }
 
@@ -404,7 +404,7 @@ impl PastRun {
     }
 
     /// Turns this run of real processes into a plan for virtual time, by fixing the outcome of every message.
-    pub fn concretised(&self, system: &System) -> Result<Plan> {
+    pub(crate) fn concretised(&self, system: &System) -> Result<Plan> {
         let history = History::open(&self.folder)?;
         let trace = history.trace().map(Path::to_owned);
         let trace = trace.ok_or_else(|| {

@@ -78,7 +78,7 @@ impl Frame {
 ///
 /// # Errors
 /// The history is invalid, or the trace can't be read.
-pub fn concrete(plan: &Plan, begin_ns: u64, history: impl Read, trace: impl Read) -> anyhow::Result<Plan> {
+pub(crate) fn concrete(plan: &Plan, begin_ns: u64, history: impl Read, trace: impl Read) -> anyhow::Result<Plan> {
     let moments = read_moments(history)?;
     let frames = read_frames(trace, moments.healed_ns)?;
     // A plan counts in us from the main phase, which begins after the nodes have started.
@@ -110,7 +110,7 @@ pub fn concrete(plan: &Plan, begin_ns: u64, history: impl Read, trace: impl Read
 ///
 /// # Errors
 /// The trace can't be read.
-pub fn bitten(plan: &Plan, trace: impl Read, usual_ns: u64) -> std::io::Result<Option<Plan>> {
+pub(crate) fn bitten(plan: &Plan, trace: impl Read, usual_ns: u64) -> std::io::Result<Option<Plan>> {
     let frames = read_frames(trace, u64::MAX)?;
     // Turn times of arrival into delays, and drop the rules for frames that were on time.
     let mut rules = frame_rules(&frames, |at_ns| at_ns / 1_000);
@@ -145,7 +145,7 @@ fn fault_with_rules(plan: &Plan, rules: Vec<Bite>, silent: Vec<String>) -> Fault
 ///
 /// # Errors
 /// The history is invalid.
-pub fn came_about(history: impl Read) -> Result<Timetable, HistoryError> {
+pub(crate) fn came_about(history: impl Read) -> Result<Timetable, HistoryError> {
     let Moments { requests, faults, .. } = read_moments(history)?;
     Ok(Timetable {
         requests: requests.into_iter().map(|(message, asked_ns)| (message, asked_ns / 1_000)).collect(),

@@ -113,7 +113,7 @@ impl<'a> Trials<'a> {
 
     /// Gives a node this much time to answer `init`.
     #[must_use]
-    pub fn with_init_timeout(self, init_timeout_us: u64) -> Self {
+    pub(crate) fn with_init_timeout(self, init_timeout_us: u64) -> Self {
         Self { init_timeout_us, ..self }
     }
 
@@ -210,7 +210,7 @@ impl<'a> Trials<'a> {
     }
 
     /// The plan with the effects of its link faults listed frame by frame; `None` if there are none.
-    pub fn concrete(&self, plan: &Plan) -> Result<Option<Plan>> {
+    pub(crate) fn concrete(&self, plan: &Plan) -> Result<Option<Plan>> {
         let mut trace = tempfile::tempfile().context("failed to create a file for the trace")?;
         let messages = trace.try_clone().context("failed to share the trace")?;
         self.run_observed(plan, RunIo { messages: Some(messages), ..RunIo::default() }, &mut None)?;
@@ -256,7 +256,7 @@ impl Trial {
     }
 
     /// The failure of the run, if any: its first violation that is not a consequence of another.
-    pub fn failure(&self) -> Option<Failure> {
+    pub(crate) fn failure(&self) -> Option<Failure> {
         first_failure(&self.verdict)
     }
 }
@@ -268,7 +268,7 @@ pub fn first_failure(verdict: &Verdict) -> Option<Failure> {
 }
 
 /// The keys, numbers and time that the first violation in this history mentions.
-pub fn mentioned(verdict: &Verdict, history: impl BufRead, main_phase_ns: u64) -> Option<Mentioned> {
+pub(crate) fn mentioned(verdict: &Verdict, history: impl BufRead, main_phase_ns: u64) -> Option<Mentioned> {
     let (_, witness) = violations(verdict).into_iter().next()?;
 
     // Read the ops that the witness refers to, and collect their keys and elements.
@@ -290,7 +290,7 @@ pub fn mentioned(verdict: &Verdict, history: impl BufRead, main_phase_ns: u64) -
 }
 
 /// Decides whether a plan still fails in the same way.
-pub struct SameFailure<'a> {
+pub(crate) struct SameFailure<'a> {
     trials: &'a Trials<'a>,
     cause: Cause,
     /// Returns false when shrinking has to stop.
@@ -306,17 +306,7 @@ pub struct SameFailure<'a> {
 }
 
 impl<'a> SameFailure<'a> {
-    /// An oracle for plans with this failure; `goes_on` says when to stop, and `keep` gets each smaller plan.
-    pub fn new(
-        trials: &'a Trials<'a>,
-        failure: Failure,
-        goes_on: impl Fn() -> bool + 'a,
-        keep: impl FnMut(&Plan) + 'a,
-    ) -> Self {
-        Self::of_cause(trials, Cause::of_failure(&failure), goes_on, keep)
-    }
-
-    /// An oracle that also tells crashes apart by their errors.
+    /// An oracle for plans that fail for this cause; `goes_on` says when to stop, and `keep` gets each smaller plan.
     pub(crate) fn of_cause(
         trials: &'a Trials<'a>,
         cause: Cause,

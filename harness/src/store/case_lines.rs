@@ -69,7 +69,7 @@ pub(crate) struct CaseLines {
 
 impl CaseLines {
     /// Reads the next bytes of the output. Returns the cases that ended in them.
-    pub fn feed(&mut self, bytes: &[u8]) -> Vec<CaseLine> {
+    pub(crate) fn feed(&mut self, bytes: &[u8]) -> Vec<CaseLine> {
         let mut cases = Vec::new();
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
             self.unfinished.extend(piece.iter().take(LINE_MAX.saturating_sub(self.unfinished.len())));

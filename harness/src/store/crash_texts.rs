@@ -246,7 +246,7 @@ pub(crate) fn found_in(line: &str) -> impl Iterator<Item = &'static CrashText> {
 }
 
 impl CrashText {
-    pub fn matches(&self, line: &str) -> bool {
+    pub(crate) fn matches(&self, line: &str) -> bool {
         match self.position {
             LineStart => line.starts_with(&self.text),
             _ if !line.contains(&self.text) => false,

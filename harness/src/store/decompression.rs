@@ -15,7 +15,7 @@ use crate::host::exit::usage;
 use crate::host::files::open_regular;
 
 /// The first bytes of a zstd frame.
-pub const ZSTD_MAGIC: [u8; 4] = [0x28, 0xB5, 0x2F, 0xFD];
+pub(crate) const ZSTD_MAGIC: [u8; 4] = [0x28, 0xB5, 0x2F, 0xFD];
 /// The first bytes of an archive.
 const ZIP_MAGIC: [u8; 4] = *b"PK\x03\x04";
 /// The first bytes of gzip.
@@ -24,7 +24,7 @@ const GZIP_MAGIC: [u8; 2] = [0x1F, 0x8B];
 const OTHER_MAGIC: [(&str, &[u8]); 3] = [("xz", b"\xFD7zX"), ("bzip2", b"BZh"), ("7z", b"7z\xBC\xAF")];
 
 /// The content of a file from its beginning. Its first bytes show whether it is compressed, not its name.
-pub fn unpacked(file: &File) -> io::Result<Box<dyn Read + '_>> {
+pub(crate) fn unpacked(file: &File) -> io::Result<Box<dyn Read + '_>> {
     unpacked_from(FromStart { file, at: 0 })
 }
 
@@ -45,7 +45,7 @@ pub(crate) fn unpacked_from<'a>(mut bytes: impl Read + 'a) -> io::Result<Box<dyn
 }
 
 /// Whether a file is compressed.
-pub fn is_packed(file: &File) -> io::Result<bool> {
+pub(crate) fn is_packed(file: &File) -> io::Result<bool> {
     first_bytes(file).map(|head| head == ZSTD_MAGIC || head.starts_with(&GZIP_MAGIC))
 }
 
@@ -56,7 +56,7 @@ fn first_bytes(file: &File) -> io::Result<Vec<u8>> {
 }
 
 /// A reader with its own position, so that several can read the same file.
-pub struct FromStart<'a> {
+pub(crate) struct FromStart<'a> {
     /// The file.
     pub file: &'a File,
     /// The next byte.
@@ -75,7 +75,7 @@ impl Read for FromStart<'_> {
 ///
 /// # Errors
 /// The file is an archive of something else, or it is damaged.
-pub fn unzipped(path: &Path) -> Result<Option<TempDir>> {
+pub(crate) fn unzipped(path: &Path) -> Result<Option<TempDir>> {
     unzipped_in(path, &std::env::temp_dir())
 }
 
@@ -96,14 +96,14 @@ pub(crate) fn unzipped_in(path: &Path, parent: &Path) -> Result<Option<TempDir>>
 }
 
 /// The content of a file that zstd has compressed.
-pub struct ZstdReader<R> {
+pub(crate) struct ZstdReader<R> {
     packed: R,
     frame: FrameDecoder,
 }
 
 impl<R: Read> ZstdReader<R> {
     /// The content of `packed`, from here on.
-    pub fn new(packed: R) -> Self {
+    pub(crate) fn new(packed: R) -> Self {
         Self { packed, frame: FrameDecoder::new() }
     }
 
@@ -159,7 +159,7 @@ impl<R: Read> Read for ZstdReader<R> {
 }
 
 /// The content of a file in gzip, with errors that say so.
-pub struct GzipReader<R>(pub flate2::read::MultiGzDecoder<R>);
+pub(crate) struct GzipReader<R>(pub flate2::read::MultiGzDecoder<R>);
 
 impl<R: Read> Read for GzipReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 /// The first difference between two histories.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Difference {
+pub(crate) struct Difference {
     /// The line, from 1.
     pub line: usize,
     /// The recorded line.
@@ -17,7 +17,7 @@ pub struct Difference {
 
 impl Difference {
     /// Finds the first different line, if any. Differences that are only due to another version of temblor don't count.
-    pub fn first(recorded: &[u8], now: &[u8]) -> Option<Self> {
+    pub(crate) fn first(recorded: &[u8], now: &[u8]) -> Option<Self> {
         if recorded == now {
             return None;
         }

@@ -92,7 +92,7 @@ impl ExcusedExit {
 
 impl ExcusedExits {
     /// Looks up the errors of these exits in the logs of the run in this folder.
-    pub fn of(exits: &[ObservedExit], run: &Path) -> Self {
+    pub(crate) fn of(exits: &[ObservedExit], run: &Path) -> Self {
         let mut all = Self::default();
         for ObservedExit { node, daemon, fault, incarnation_ns, status, crash_lines } in exits {
             let lines = Vec::from_iter(crash_lines.iter().map(String::as_str));
@@ -108,21 +108,21 @@ impl ExcusedExits {
         all
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// A key for each different exit, so that one run of each can be kept.
-    pub fn keys(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn keys(&self) -> impl Iterator<Item = String> {
         self.0.iter().map(ExcusedExit::key)
     }
 
     /// Records that the run with these exits is kept in this folder.
-    pub fn set_run(&mut self, folder: &str) {
+    pub(crate) fn set_run(&mut self, folder: &str) {
         self.0.iter_mut().for_each(|exit| exit.run = Some(folder.to_owned()));
     }
 
-    pub fn add_all(&mut self, others: &Self) {
+    pub(crate) fn add_all(&mut self, others: &Self) {
         others.0.iter().cloned().for_each(|exit| self.add(exit));
     }
 
@@ -146,13 +146,13 @@ impl ExcusedExits {
     }
 
     /// Each exit in words, with the folder of its run. A relative folder is below `base`.
-    pub fn listed(&self, base: &Path) -> Vec<(String, Option<String>)> {
+    pub(crate) fn listed(&self, base: &Path) -> Vec<(String, Option<String>)> {
         let folder = |run: &String| harmless(&base.join(run).display().to_string()).to_string();
         self.0.iter().map(|exit| (exit.in_words(), exit.run.as_ref().map(folder))).collect()
     }
 
     /// The list for a terminal; empty if there are none.
-    pub fn text(&self, base: &Path) -> String {
+    pub(crate) fn text(&self, base: &Path) -> String {
         list_with_runs(HEADING, self.listed(base))
     }
 }

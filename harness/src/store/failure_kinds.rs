@@ -83,7 +83,7 @@ pub(crate) enum FailureKind {
 impl FailureKind {
     /// The kind of a failure with this message and this type of exception. `is_failure` says that the runner calls it a
     /// failure, and not an error. It then counts as an assertion, unless something shows otherwise.
-    pub fn of(message: &str, type_name: &str, is_failure: bool) -> Self {
+    pub(crate) fn of(message: &str, type_name: &str, is_failure: bool) -> Self {
         // pytest reports the failure of a fixture as `failed on setup with "..."`.
         let wrapped = message.strip_prefix("failed on ").and_then(|rest| rest.split_once(" with \""));
         let message = wrapped.map_or(message, |(_, inner)| inner.trim_end_matches('"'));

@@ -87,7 +87,7 @@ impl RunFolder {
     }
 
     /// Removes empty data directories.
-    pub fn tidy(&self) {
+    pub(crate) fn tidy(&self) {
         for entry in fs::read_dir(self.path.join("nodes")).into_iter().flatten().flatten() {
             // Removing a directory fails if it has any files, which is intended.
             let _ = fs::remove_dir(entry.path());
@@ -98,7 +98,7 @@ impl RunFolder {
     ///
     /// # Errors
     /// Some of it can't be removed.
-    pub fn forget_data(&self, nodes: &[String]) -> Result<()> {
+    pub(crate) fn forget_data(&self, nodes: &[String]) -> Result<()> {
         for folder in nodes.iter().map(|node| self.path.join("nodes").join(node)).filter(|folder| folder.is_dir()) {
             fs::remove_dir_all(&folder).with_context(|| format!("failed to remove {}", folder.display()))?;
         }
@@ -107,7 +107,7 @@ impl RunFolder {
 
     /// Makes the `latest` link beside this folder point to it. The link is replaced in one step, so readers always find
     /// one.
-    pub fn make_latest(&self) -> Result<()> {
+    pub(crate) fn make_latest(&self) -> Result<()> {
         point_latest(self.path.parent().unwrap_or(Path::new(".")), &self.path)
     }
 }
@@ -126,13 +126,13 @@ pub(crate) fn move_run(from: &Path, to: &Path) -> Result<()> {
 }
 
 /// Creates a new folder in `results` for several runs, with a name like that of a single run of `what`.
-pub fn create_group(results: &Path, what: &str, seed: u64) -> Result<PathBuf> {
+pub(crate) fn create_group(results: &Path, what: &str, seed: u64) -> Result<PathBuf> {
     create(results, &run_name(what, seed))
 }
 
 /// Makes `latest` in `results` point to a run folder somewhere below it, in one step. If `latest` is not a link, it
 /// stays as it is.
-pub fn point_latest(results: &Path, run: &Path) -> Result<()> {
+pub(crate) fn point_latest(results: &Path, run: &Path) -> Result<()> {
     let latest = results.join("latest");
     if latest.symlink_metadata().is_ok_and(|metadata| !metadata.is_symlink()) {
         note(&format!("{} is not a symlink, so temblor left it unchanged", latest.display()));
@@ -177,7 +177,7 @@ fn run_name(what: &str, seed: u64) -> String {
 }
 
 /// The history for a path: the file itself, or `history.jsonl` (or `history.jsonl.zst`) in a run folder.
-pub fn history_of(path: &Path) -> PathBuf {
+pub(crate) fn history_of(path: &Path) -> PathBuf {
     if !path.is_dir() {
         return path.to_owned();
     }
@@ -186,7 +186,7 @@ pub fn history_of(path: &Path) -> PathBuf {
 }
 
 /// The trace in the same folder as a history, compressed or not.
-pub fn trace_of(history: &Path) -> Option<PathBuf> {
+pub(crate) fn trace_of(history: &Path) -> Option<PathBuf> {
     let name = history.file_name()?.to_str()?;
     if !matches!(name, "history.jsonl" | "history.jsonl.zst" | "history.jsonl.gz") {
         return None;
@@ -204,7 +204,7 @@ fn slug(system: &str) -> String {
 }
 
 /// The moment as `20261123T081500Z` (proleptic Gregorian, UTC).
-pub fn stamp(moment: SystemTime) -> String {
+pub(crate) fn stamp(moment: SystemTime) -> String {
     let moment = Timestamp::try_from(moment.max(UNIX_EPOCH)).unwrap_or(Timestamp::MAX);
     moment.strftime("%Y%m%dT%H%M%SZ").to_string()
 }

@@ -42,21 +42,21 @@ pub(crate) struct FreeSpace {
 }
 
 impl FreeSpace {
-    pub fn of(run: &Path) -> Self {
+    pub(crate) fn of(run: &Path) -> Self {
         let device = run.metadata().map_or(0, |folder| folder.dev());
         let begun = Instant::now();
         Self { run: run.to_owned(), device, begun, next_check: begun, is_low: false, is_full: false }
     }
 
     /// Checks the disk if it may have filled up since the last check.
-    pub fn poll(&mut self) {
+    pub(crate) fn poll(&mut self) {
         if self.is_low || Instant::now() >= self.next_check {
             self.check();
         }
     }
 
     /// Checks the disk now.
-    pub fn check(&mut self) {
+    pub(crate) fn check(&mut self) {
         self.next_check = Instant::now() + INTERVAL;
         let Ok(disk) = statvfs(&self.run) else { return };
         // Some file systems have no fixed size, and report zero.
@@ -74,7 +74,7 @@ impl FreeSpace {
 
     /// Looks for the error in the nodes' logs. A program may have asked for more than is free, or deleted its partial
     /// file.
-    pub fn check_logs(&mut self) {
+    pub(crate) fn check_logs(&mut self) {
         let logs = self.run.join("nodes");
         let has_error = |name: &String| {
             let lines = last_lines(&logs.join(name), SEARCHED_LINES);
@@ -84,7 +84,7 @@ impl FreeSpace {
     }
 
     /// The error, if the disk has been full during the run.
-    pub fn error(&self) -> Option<DiskFull> {
+    pub(crate) fn error(&self) -> Option<DiskFull> {
         self.is_full.then(|| DiskFull(self.run.clone()))
     }
 }

@@ -38,11 +38,11 @@ mod jepsen_verdict;
 mod lines;
 mod location;
 
-pub use super::decompression::{FromStart, is_packed, unpacked, unzipped};
+pub(crate) use super::decompression::{FromStart, is_packed, unpacked, unzipped};
 pub(crate) use super::decompression::{is_archive, unpacked_from, unzipped_in};
 use foreign::Converted;
 use lines::Lines;
-pub use location::present;
+pub(crate) use location::present;
 pub(crate) use location::{locate, refuse_campaign, unfinished_campaign};
 
 /// The usual compression ratio of a history with zstd.
@@ -312,7 +312,7 @@ impl History {
     }
 
     /// The approximate uncompressed size of the history and its trace.
-    pub fn bytes_about(&self) -> u64 {
+    pub(crate) fn bytes_about(&self) -> u64 {
         let trace = self.trace().map_or(0, |path| unpacked_size(path.metadata(), &path.to_string_lossy()));
         unpacked_size(self.file.metadata(), &self.name) + trace
     }
@@ -323,7 +323,7 @@ impl History {
     }
 
     /// The trace in the same folder, if there is one.
-    pub fn trace(&self) -> Option<&Path> {
+    pub(crate) fn trace(&self) -> Option<&Path> {
         self.trace.as_deref()
     }
 }
@@ -334,12 +334,6 @@ fn unpacked_size(metadata: io::Result<std::fs::Metadata>, name: &str) -> u64 {
     metadata.map_or(0, |metadata| metadata.len()) * ratio
 }
 
-/// Judges the history at `path`.
-pub fn judge_path(path: &Path, args: &JudgeArgs) -> Result<Verdict> {
-    let options = options(args)?;
-    History::open(path)?.judge(&options)
-}
-
 /// The error for `commit-on-quorum` on real processes.
 pub(crate) fn needs_virtual_time() -> anyhow::Error {
     usage(format!(
@@ -348,7 +342,7 @@ pub(crate) fn needs_virtual_time() -> anyhow::Error {
 }
 
 /// The judge's options; an unknown property is a mistake in the command line.
-pub fn options(args: &JudgeArgs) -> Result<Options> {
+pub(crate) fn options(args: &JudgeArgs) -> Result<Options> {
     let fifo_gaps = args.fifo_gaps.map(|gaps| match gaps {
         Gaps::Forbidden => FifoGaps::Forbidden,
         Gaps::Allowed => FifoGaps::Allowed,
@@ -369,7 +363,7 @@ pub(crate) fn unknown_property(error: &JudgeError) -> String {
 }
 
 /// The options for judging a run as it was judged originally, except where the command line overrides them.
-pub fn as_then(args: &JudgeArgs, run: &Path) -> Result<JudgeArgs> {
+pub(crate) fn as_then(args: &JudgeArgs, run: &Path) -> Result<JudgeArgs> {
     let original = History::open(run)?.options()?;
     let fifo_gaps = original.fifo_gaps.map(|gaps| match gaps {
         FifoGaps::Forbidden => Gaps::Forbidden,

@@ -27,16 +27,16 @@ pub(crate) struct LoadFailure {
 }
 
 impl LoadFailures {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub fn assertions(&self) -> impl Iterator<Item = &LoadFailure> {
+    pub(crate) fn assertions(&self) -> impl Iterator<Item = &LoadFailure> {
         self.0.iter().filter(|failure| failure.kind == FailureKind::Assertion)
     }
 
     /// Merges a failure into the entry with the same message, or adds an entry, or else counts it as overflow.
-    pub fn add(&mut self, mut new: LoadFailure) {
+    pub(crate) fn add(&mut self, mut new: LoadFailure) {
         // An outage fails whichever case is running, so only the case of a failed assertion means something.
         if new.kind != FailureKind::Assertion {
             new.case.clear();
@@ -54,12 +54,12 @@ impl LoadFailures {
         }
     }
 
-    pub fn add_all(&mut self, others: &Self) {
+    pub(crate) fn add_all(&mut self, others: &Self) {
         others.0.iter().cloned().for_each(|failure| self.add(failure));
     }
 
     /// A list for each kind, with the `fail-on` line that would make a failed assertion a violation.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let mut text = String::new();
         for (kind, heading) in [
             (FailureKind::Assertion, "Failed assertions in load tests. To enforce one, add it to the `during` test:"),

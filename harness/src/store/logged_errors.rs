@@ -30,11 +30,11 @@ pub(crate) struct LoggedError {
 }
 
 impl LoggedErrors {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub fn add(&mut self, new: LoggedError) {
+    pub(crate) fn add(&mut self, new: LoggedError) {
         let has_room = self.0.len() < LISTED_MAX || new.process.is_empty();
         match self.0.iter_mut().find(|known| known.is_same(&new)) {
             Some(same) => same.count = same.count.saturating_add(new.count),
@@ -43,12 +43,12 @@ impl LoggedErrors {
         }
     }
 
-    pub fn add_all(&mut self, others: &Self) {
+    pub(crate) fn add_all(&mut self, others: &Self) {
         others.0.iter().cloned().for_each(|error| self.add(error));
     }
 
     /// The list for a terminal; empty if there are none.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         if self.is_empty() {
             return String::new();
         }

@@ -12,9 +12,9 @@ use crate::host::files::{open_regular, open_within};
 
 /// The file beside the logs that says when they grew. Each line has the time of the run in ms, a length in bytes, and a
 /// log's name.
-pub const TIMES: &str = "log-times.txt";
+pub(crate) const TIMES: &str = "log-times.txt";
 /// The interval at which the lengths of the logs are recorded, in ms.
-pub const TIMES_MS: u64 = 50;
+pub(crate) const TIMES_MS: u64 = 50;
 
 /// The part at the end of a log to read, in bytes.
 const TAIL: u64 = 16 << 10;
@@ -30,7 +30,7 @@ const BACKTRACE: usize = 40;
 const WIDTH: usize = 160;
 
 /// The names of the logs in a run's `nodes` folder, sorted.
-pub fn names(folder: &Path) -> Vec<String> {
+pub(crate) fn names(folder: &Path) -> Vec<String> {
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
     let mut names: Vec<String> = names.filter(|name| is_log(name)).collect();
@@ -45,7 +45,7 @@ pub(crate) fn is_log(name: &str) -> bool {
 /// The last lines of a log, without control characters; none without a log. If a Rust program panicked shortly before
 /// the end, they begin at the panic instead, because a long backtrace may follow. The same holds for an error of
 /// another program if none of the last lines shows one.
-pub fn last_lines(path: &Path, count: usize) -> Vec<String> {
+pub(crate) fn last_lines(path: &Path, count: usize) -> Vec<String> {
     let bytes = tail(path, 0..u64::MAX, TAIL).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
     let lines: Vec<&str> = text.lines().collect();

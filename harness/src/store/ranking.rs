@@ -7,7 +7,7 @@ use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing, Step, Verd
 use crate::host::sort::StableSort;
 
 /// A witness and its property.
-pub type Violation<'v> = (&'v PropertyVerdict, &'v Witness);
+pub(crate) type Violation<'v> = (&'v PropertyVerdict, &'v Witness);
 
 /// If the same operations break one of these and another property, the other one is more specific.
 const LESS_SPECIFIC: &[&str] = &["gap-free-order", "acknowledged-is-charged", "polls-in-order"];
@@ -70,7 +70,7 @@ fn has_two_senders(witness: &Witness) -> bool {
 }
 
 /// The broken promises, in the order of [`violations`].
-pub fn broken(verdict: &Verdict) -> Vec<&PropertyVerdict> {
+pub(crate) fn broken(verdict: &Verdict) -> Vec<&PropertyVerdict> {
     let mut broken: Vec<&PropertyVerdict> = Vec::new();
     let without_witness = verdict.properties.iter().filter(|property| is_broken(property));
     for property in violations(verdict).into_iter().map(|(property, _)| property).chain(without_witness) {
@@ -82,12 +82,12 @@ pub fn broken(verdict: &Verdict) -> Vec<&PropertyVerdict> {
 }
 
 /// The names of the broken promises, for a sentence.
-pub fn names(verdict: &Verdict) -> String {
+pub(crate) fn names(verdict: &Verdict) -> String {
     broken(verdict).into_iter().map(|property| property.property.as_str()).collect::<Vec<_>>().join(", ")
 }
 
 /// Whether a promise was broken.
-pub fn is_broken(property: &PropertyVerdict) -> bool {
+pub(crate) fn is_broken(property: &PropertyVerdict) -> bool {
     property.judgement == Judgement::Invalid && property.standing == Standing::Promised
 }
 

@@ -31,20 +31,20 @@ pub(crate) struct Count {
 
 impl Replays {
     /// Replays of the whole plan. A control that the folder has already is kept.
-    pub fn of_plan(folder: &Path, runs: u64, returned: u64) -> Self {
+    pub(crate) fn of_plan(folder: &Path, runs: u64, returned: u64) -> Self {
         Self { count: Count { runs, returned }, is_part: false, control: Self::control_in(folder) }
     }
 
     /// Reads the file in a run's folder; `None` if nothing has been measured, or the file is damaged.
-    pub fn read(folder: &Path) -> Option<Self> {
+    pub(crate) fn read(folder: &Path) -> Option<Self> {
         serde_json::from_str(&read_within(folder, FILE).ok()?).ok()
     }
 
-    pub fn control_in(folder: &Path) -> Option<Count> {
+    pub(crate) fn control_in(folder: &Path) -> Option<Count> {
         Self::read(folder)?.control.filter(|control| control.runs > 0)
     }
 
-    pub fn write(&self, folder: &Path) -> std::io::Result<()> {
+    pub(crate) fn write(&self, folder: &Path) -> std::io::Result<()> {
         replace(&folder.join(FILE), serde_json::to_string(self)?.as_bytes())
     }
 }

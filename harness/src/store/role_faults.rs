@@ -23,11 +23,11 @@ pub(crate) struct RoleCounts {
 }
 
 impl RoleFaults {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub fn add_all(&mut self, other: &Self) {
+    pub(crate) fn add_all(&mut self, other: &Self) {
         for (role, counts) in &other.0 {
             let sum = self.0.entry(role.clone()).or_default();
             sum.faults = sum.faults.saturating_add(counts.faults);
@@ -37,7 +37,7 @@ impl RoleFaults {
     }
 
     /// Drops a role. If only one is left, that is dropped too.
-    pub fn leave_out(&mut self, role: &str) {
+    pub(crate) fn leave_out(&mut self, role: &str) {
         self.0.remove(role);
         if self.0.len() < 2 {
             self.0.clear();
@@ -45,7 +45,7 @@ impl RoleFaults {
     }
 
     /// The counts, and the roles that may fail but were never hit or crashed. Nothing if there were no faults.
-    pub fn lines(&self) -> Vec<String> {
+    pub(crate) fn lines(&self) -> Vec<String> {
         if self.0.values().all(|counts| counts.faults == 0) {
             return Vec::new();
         }

@@ -84,7 +84,7 @@ struct OpenElements {
 
 impl Junit {
     /// Reads a file or a folder of them, if it is there.
-    pub fn read(path: &Path) -> Option<Self> {
+    pub(crate) fn read(path: &Path) -> Option<Self> {
         path.symlink_metadata().ok()?;
         let mut junit = Self::default();
         junit.read_path(path, 0);
@@ -93,7 +93,7 @@ impl Junit {
     }
 
     /// The cases that a suite has printed.
-    pub fn of_lines(lines: &[CaseLine], output: &str) -> Self {
+    pub(crate) fn of_lines(lines: &[CaseLine], output: &str) -> Self {
         // pytest gives its reasons in a summary after all cases.
         let summary = output.lines().filter_map(|line| line.strip_prefix("FAILED ")?.split_once(" - "));
         let summary = BTreeMap::from_iter(summary);
@@ -111,14 +111,14 @@ impl Junit {
     }
 
     /// The name and the failure of each case that failed.
-    pub fn failed(&self) -> impl Iterator<Item = (&str, &CaseFailure)> {
+    pub(crate) fn failed(&self) -> impl Iterator<Item = (&str, &CaseFailure)> {
         self.cases.iter().filter_map(|case| {
             if let CaseEnd::Failed(failure) = &case.end { Some((&*case.name, failure)) } else { None }
         })
     }
 
     /// The names of the cases that ended in this way.
-    pub fn names(&self, end: CaseEnd) -> impl Iterator<Item = &String> {
+    pub(crate) fn names(&self, end: CaseEnd) -> impl Iterator<Item = &String> {
         self.cases.iter().filter(move |case| case.end == end).map(|case| &case.name)
     }
 

@@ -45,7 +45,7 @@ pub(crate) struct TraceLine<'a, Body = IgnoredAny> {
 
 impl<'a, Body: Deserialize<'a> + Default> TraceLine<'a, Body> {
     /// Parses a line; `None` if its JSON is damaged. The header gives a line whose fields are all missing.
-    pub fn parse(line: &'a [u8]) -> Option<Self> {
+    pub(crate) fn parse(line: &'a [u8]) -> Option<Self> {
         serde_json::from_slice(line).ok()
     }
 }
@@ -65,7 +65,7 @@ pub(crate) enum Field<'a> {
 
 impl Field<'_> {
     /// A number that must be present.
-    pub fn number(&self) -> Option<u64> {
+    pub(crate) fn number(&self) -> Option<u64> {
         match self {
             Self::Number(number) => Some(*number),
             _ => None,
@@ -73,17 +73,17 @@ impl Field<'_> {
     }
 
     /// A number that counts as 0 if it is missing.
-    pub fn number_or_zero(&self) -> Option<u64> {
+    pub(crate) fn number_or_zero(&self) -> Option<u64> {
         if matches!(self, Self::Missing) { Some(0) } else { self.number() }
     }
 
     /// A number that may be missing or null, which gives `Some(None)`.
-    pub fn nullable_number(&self) -> Option<Option<u64>> {
+    pub(crate) fn nullable_number(&self) -> Option<Option<u64>> {
         if matches!(self, Self::Missing | Self::Null) { Some(None) } else { self.number().map(Some) }
     }
 
     /// A string that must be present.
-    pub fn text(&self) -> Option<&str> {
+    pub(crate) fn text(&self) -> Option<&str> {
         match self {
             Self::Text(text) => Some(text),
             _ => None,
@@ -91,7 +91,7 @@ impl Field<'_> {
     }
 
     /// A string that counts as empty if it is missing.
-    pub fn text_or_empty(&self) -> Option<&str> {
+    pub(crate) fn text_or_empty(&self) -> Option<&str> {
         if matches!(self, Self::Missing) { Some("") } else { self.text() }
     }
 }
@@ -157,12 +157,12 @@ pub(crate) struct LineReader<R> {
 
 impl<R: Read> LineReader<R> {
     /// Creates a reader that returns a line of more than `line_max` bytes in pieces, which bounds its memory.
-    pub fn new(input: R, line_max: u64) -> Self {
+    pub(crate) fn new(input: R, line_max: u64) -> Self {
         Self { input: BufReader::with_capacity(1 << 18, input), line: Vec::new(), line_max }
     }
 
     /// The next line, with its LF if it has one; `None` at the end of the stream.
-    pub fn next_line(&mut self) -> io::Result<Option<&[u8]>> {
+    pub(crate) fn next_line(&mut self) -> io::Result<Option<&[u8]>> {
         self.line.clear();
         let length = self.input.by_ref().take(self.line_max).read_until(b'\n', &mut self.line)?;
         Ok(if length == 0 { None } else { Some(&self.line) })

@@ -42,7 +42,7 @@ impl Launch {
     }
 
     /// Whether the commands come from a description that the user wrote.
-    pub fn is_described(&self) -> bool {
+    pub(crate) fn is_described(&self) -> bool {
         self.real.as_ref().is_some_and(|real| !real.is_bundled())
     }
 }

@@ -133,7 +133,7 @@ impl System {
     }
 
     /// Whether the nodes talk HTTP to each other when they run as processes.
-    pub fn speaks_http(&self) -> bool {
+    pub(crate) fn speaks_http(&self) -> bool {
         self.stack().is_some_and(|stack| stack.http)
     }
 
@@ -143,7 +143,7 @@ impl System {
     }
 
     /// Returns the system without its planted bug; `None` unless its nodes run the bundled code.
-    pub fn sound(&self) -> Option<Self> {
+    pub(crate) fn sound(&self) -> Option<Self> {
         self.stack()?.is_bundled().then(|| self.clone().with_stack(|stack| stack.bug = None))
     }
 }

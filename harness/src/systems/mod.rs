@@ -8,8 +8,8 @@
 //! [`System::launch`] and [`System::header`].
 
 pub(crate) mod compose;
-pub mod daemons;
-pub mod launch;
+pub(crate) mod daemons;
+pub(crate) mod launch;
 mod layers;
 mod mentions;
 pub(crate) mod needs;
@@ -18,7 +18,7 @@ mod real;
 mod search_workloads;
 pub(crate) mod selection;
 pub(crate) mod sources;
-pub mod trust;
+pub(crate) mod trust;
 pub(crate) mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -83,7 +83,7 @@ pub struct Subject<'a> {
 }
 
 /// Layers that are not in the table, the top one first.
-pub type Layers = fn() -> Vec<Box<dyn Layer>>;
+pub(crate) type Layers = fn() -> Vec<Box<dyn Layer>>;
 
 impl System {
     /// Finds a system by its name or path. An unknown name is a usage error.
@@ -131,7 +131,7 @@ impl System {
 
     /// The default length of a run, in us. For a real system it grows with the patience, because some faults must end
     /// within the run.
-    pub fn length_us(&self) -> u64 {
+    pub(crate) fn length_us(&self) -> u64 {
         self.real().map_or(5_000_000, |real| (30 * real.description.model.patience).clamp(10_000_000, 60_000_000))
     }
 
@@ -141,7 +141,7 @@ impl System {
     }
 
     /// Whether one of the system's promises is a statistic, which needs many messages.
-    pub fn is_judged_as_statistic(&self) -> bool {
+    pub(crate) fn is_judged_as_statistic(&self) -> bool {
         self.promises.values().any(|condition| *condition == Condition::AsStatistic)
     }
 
@@ -158,7 +158,7 @@ impl System {
 
     /// Makes the system's plans draw transactions of this shape.
     #[must_use]
-    pub fn with_transactions(self, transactions: Transactions) -> Self {
+    pub(crate) fn with_transactions(self, transactions: Transactions) -> Self {
         Self { transactions, ..self }
     }
 
@@ -399,7 +399,7 @@ impl System {
     }
 
     /// Whether the system's nodes are known not to send messages to each other.
-    pub fn is_silent(&self) -> bool {
+    pub(crate) fn is_silent(&self) -> bool {
         matches!(self.asks(), Ask::Echo | Ask::Generate) && self.stack().is_some_and(Stack::is_bundled)
     }
 

@@ -19,7 +19,7 @@ const SETTLE_US: u64 = 10_000_000;
 impl System {
     /// Returns the system with the user's program as its nodes, if there is one. That program's messages are unknown.
     #[must_use]
-    pub fn played_by(self, node: Option<&NodeCommand>) -> Self {
+    pub(crate) fn played_by(self, node: Option<&NodeCommand>) -> Self {
         self.with_stack(|stack| stack.foreign = node.is_some()).upgradable(node)
     }
 
@@ -28,25 +28,25 @@ impl System {
     }
 
     /// How long the user's nodes have to agree after the heal, in us. It is not known how often they gossip.
-    pub fn settle_us(&self) -> Option<u64> {
+    pub(crate) fn settle_us(&self) -> Option<u64> {
         self.is_foreign().then_some(SETTLE_US)
     }
 }
 
 /// The command that starts a node.
-pub fn launch(NodeCommand { bin, args, env, .. }: &NodeCommand) -> Result<Launch> {
+pub(crate) fn launch(NodeCommand { bin, args, env, .. }: &NodeCommand) -> Result<Launch> {
     Ok(Launch { program: located(bin)?, arguments: args.clone(), environment: env.clone(), ..Launch::default() })
 }
 
 /// Finds a program by its path, or by its name as in a shell.
-pub fn searched(program: &Path) -> PathBuf {
+pub(crate) fn searched(program: &Path) -> PathBuf {
     let folders = std::env::var_os("PATH").unwrap_or_default();
     let is_name = program.components().count() == 1 && !program.exists();
     is_name.then(|| programs::file_in(program, &folders)).flatten().unwrap_or_else(|| program.to_owned())
 }
 
 /// Finds a program like [`searched`], and checks that it is an executable file.
-pub fn located(program: &Path) -> Result<PathBuf> {
+pub(crate) fn located(program: &Path) -> Result<PathBuf> {
     let absent = |error| usage(format!("the program {} does not exist: {error}", program.display()));
     let path = searched(program).canonicalize().map_err(absent)?;
     let is_executable = |metadata: &std::fs::Metadata| metadata.is_file() && metadata.permissions().mode() & 0o111 != 0;

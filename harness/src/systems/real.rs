@@ -91,7 +91,7 @@ impl System {
     ///
     /// # Errors
     /// The system's adapter does not support the workload.
-    pub fn serving(self, workload: &str) -> Result<Self> {
+    pub(crate) fn serving(self, workload: &str) -> Result<Self> {
         match self.nodes {
             Nodes::Daemons(real, _) if !workload.is_empty() => {
                 Ok(Self::from_description(self.name, self.over, real, workload)?.with_transactions(self.transactions))
@@ -225,7 +225,7 @@ impl System {
     ///
     /// # Errors
     /// The system is real, and the executor uses virtual time.
-    pub fn runs_on(&self, executor: Executor) -> Result<()> {
+    pub(crate) fn runs_on(&self, executor: Executor) -> Result<()> {
         match (self.real(), executor) {
             (None, _) | (_, Executor::Processes) => Ok(()),
             (Some(_), _) => {
@@ -285,7 +285,7 @@ fn promises_under(real: &RealSystem, workload: &str) -> BTreeMap<String, Conditi
 
 /// Checks that a real system can run here, and returns how to start its nodes, each in a sandbox of its own.
 /// `user_command` is the user's `--bin`, and `probes` says whether programs may be run to inspect them.
-pub fn launch(
+pub(super) fn launch(
     name: &str,
     real: &Arc<RealSystem>,
     user_command: Option<&NodeCommand>,

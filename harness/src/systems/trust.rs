@@ -47,7 +47,7 @@ impl Consent {
 ///
 /// # Errors
 /// One of the commands was never started in this folder, and there is no `--trust`.
-pub fn admit<'a>(launches: impl IntoIterator<Item = &'a Launch>, file: &Path, consent: Consent) -> Result<()> {
+pub(crate) fn admit<'a>(launches: impl IntoIterator<Item = &'a Launch>, file: &Path, consent: Consent) -> Result<()> {
     let is_untrusted = |launch: &&Launch| !hashes(launch).any(|hash| trusted::contains(&hash));
     let mut untrusted: BTreeMap<String, &Launch> = BTreeMap::new();
     untrusted.extend(
@@ -76,7 +76,7 @@ pub fn admit<'a>(launches: impl IntoIterator<Item = &'a Launch>, file: &Path, co
 }
 
 /// Remembers that the user has started a command here. If that is impossible, `--trust` will be necessary.
-pub fn remember(launch: &Launch) {
+pub(crate) fn remember(launch: &Launch) {
     launch.versions().flat_map(hashes).for_each(|hash| trusted::insert(&hash));
 }
 
@@ -95,7 +95,7 @@ pub(crate) fn admit_checker(history: &History, consent: Consent) {
 ///
 /// # Errors
 /// The folder is elsewhere and unknown, and there is no `--trust`.
-pub fn admit_folder(named: &Path, file: &Path, consent: Consent) -> Result<()> {
+pub(crate) fn admit_folder(named: &Path, file: &Path, consent: Consent) -> Result<()> {
     if consent == Consent::Given || is_below_current_folder(named) || trusted::contains(&hash_of_folder(named)) {
         return Ok(());
     }
@@ -105,7 +105,7 @@ pub fn admit_folder(named: &Path, file: &Path, consent: Consent) -> Result<()> {
 }
 
 /// Remembers that the user lets temblor write to this folder.
-pub fn remember_folder(named: &Path) {
+pub(crate) fn remember_folder(named: &Path) {
     trusted::insert(&hash_of_folder(named));
 }
 

@@ -37,7 +37,7 @@ pub(crate) struct HiddenVerb {
 
 impl HiddenVerb {
     /// The verb in a command line, if it has one with its settings. A user who types such a name gets clap's error.
-    pub fn parse(words: &[OsString]) -> Option<Self> {
+    pub(crate) fn parse(words: &[OsString]) -> Option<Self> {
         let [_, verb, json, command @ ..] = words else { return None };
         let (_, main) = VERBS.into_iter().find(|(name, _)| verb == name)?;
         if !json.as_encoded_bytes().starts_with(b"{") {
@@ -49,7 +49,7 @@ impl HiddenVerb {
     }
 
     /// Runs the verb, and returns the exit code if it fails. Call this before there is any other thread.
-    pub fn run(self) -> u8 {
+    pub(crate) fn run(self) -> u8 {
         if let Err(error) = (self.main)(&self.json, self.command) {
             note(&format!("error: {error:#}"));
         }

@@ -1,10 +1,10 @@
 //! What nodes run on: the proxy between processes, machines with their network, disks, and images.
 
 pub(crate) mod clock;
-pub mod disk;
+pub(crate) mod disk;
 pub(crate) mod hidden_verbs;
 pub(crate) mod images;
 pub(crate) mod launcher;
-pub mod machines;
-pub mod proxy;
+pub(crate) mod machines;
+pub(crate) mod proxy;
 mod seccomp;

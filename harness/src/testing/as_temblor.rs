@@ -34,7 +34,7 @@ extern "C" fn take_over() {
 }
 
 /// A command that starts this program as `temblor`.
-pub fn temblor() -> std::io::Result<Command> {
+pub(super) fn temblor() -> std::io::Result<Command> {
     let program = env::current_exe()?;
     let mut command = Command::new(&program);
     command.env(BINARY_VARIABLE, program);

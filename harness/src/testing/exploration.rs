@@ -7,9 +7,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 
 use super::Check;
-use crate::campaign::reached::Reached;
-use crate::campaign::report::{closing, commands, data_directory};
-use crate::campaign::summary::Summary;
+use crate::campaign::records::reached::Reached;
+use crate::campaign::reports::report::{closing, commands, data_directory};
+use crate::campaign::reports::summary::Summary;
 use crate::host::files::read_within;
 use crate::runner::sources::explore::CRASH_REPORT;
 use crate::store::folder::create_group;

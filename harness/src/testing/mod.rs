@@ -30,6 +30,8 @@ mod machines;
 mod mutations;
 #[cfg(test)]
 mod reasons;
+#[cfg(test)]
+mod requests;
 mod seeds;
 
 use std::ops::RangeInclusive;
@@ -45,9 +47,6 @@ use temblor_workloads::draw::Wishes;
 use temblor_workloads::plan::Plan;
 
 use self::seeds::Attempt;
-// Only the benchmark of the scheduler needs these.
-#[doc(hidden)]
-pub use crate::campaign::search::simulation::{SimulatedWork, simulate_search};
 use crate::config::node_command::NodeCommand;
 pub use crate::config::options::Executor;
 use crate::config::options::SystemArgs;

@@ -30,7 +30,7 @@ const TEMPLATES: [(&str, &[&str], &str); 3] = [
     ("rust", &["cargo", "build", "--offline", "--target-dir", "target"], "target/debug/adapter"),
 ];
 
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let protocols = PROTOCOLS.map(|(name, class, program)| {
         Trial::needing(&[Need::PYTHON, Need::Program(program)], name, move || passes(&mut unittest(class)))
     });

@@ -54,7 +54,7 @@ fn main() {
 }
 "#;
 
-pub fn are_in_order(language: &str, build: &[&str], adapter: &str) {
+pub(super) fn are_in_order(language: &str, build: &[&str], adapter: &str) {
     let temblor = Temblor::new();
     temblor.run(&format!("new system http --lang {language} -- store 7000")).expect(0);
     let (file, source) = match language {

@@ -18,7 +18,7 @@ fn names() -> [String; 4] {
 }
 
 /// The page of the run.
-pub fn page(temblor: &Temblor) -> PathBuf {
+pub(super) fn page(temblor: &Temblor) -> PathBuf {
     let names = names();
     let long = "y".repeat(100_000);
     let mut ops = vec![

@@ -29,7 +29,7 @@ const PAGES: &[(&str, &[&str])] = &[
 ];
 
 /// A trial for each page.
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let trial = |(name, cases): &'static (&str, &[&str])| {
         Trial::needing(&[Need::Browser], format!("{name}: {}", cases.join(", ")), move || {
             let (temblor, file) = made(name);

@@ -2,9 +2,7 @@
 
 use std::path::Path;
 
-use temblor::campaign::cells::Cell;
-use temblor::campaign::definition::Definition;
-use temblor::campaign::presets::{PRESETS, find};
+use temblor::internal::{Cell, Definition, PRESETS, find};
 
 use crate::runner::Need;
 

@@ -3,7 +3,7 @@
 use std::fs;
 
 use nix::sys::signal::Signal;
-use temblor::campaign::regressions::Regression;
+use temblor::internal::Regression;
 
 use super::parsed;
 use crate::command::{Ended, Temblor, until};

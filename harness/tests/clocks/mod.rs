@@ -30,7 +30,7 @@ const CASES: [Case; 9] = [
     ("a lease on the wall clock is caught, and one on the monotonic clock passes", "python3", leases),
 ];
 
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let trial = |(name, program, case): Case| {
         Trial::needing(&[Need::PYTHON, Need::Machines, Need::Clocks, Need::Program(program)], name, case)
             .and(name.contains("32 bits").then_some(Need::Programs32))

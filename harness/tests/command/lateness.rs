@@ -15,7 +15,7 @@ const DELAY_MIN_US: u64 = 20_000;
 impl Temblor {
     /// Makes a run that has to end with this exit code. A delay can only explain why it has no verdict.
     #[track_caller]
-    pub fn in_time(&self, run: impl FnOnce() -> Ended, code: i32) -> Ended {
+    pub(crate) fn in_time(&self, run: impl FnOnce() -> Ended, code: i32) -> Ended {
         // That reason also hides the one that a test of an inconclusive run asks for.
         let is_hidden = |ended: &Ended| {
             let out = Vec::from_iter(ended.out.split_whitespace()).join(" ");
@@ -28,13 +28,13 @@ impl Temblor {
 
     /// Runs a plan whose violation depends on its timing, which a delayed run may miss.
     #[track_caller]
-    pub fn violate_in_time(&self, words: &str) -> Ended {
+    pub(crate) fn violate_in_time(&self, words: &str) -> Ended {
         self.unless_delayed(|| self.run(words), |ended| !matches!(ended.code, Some(0 | 3))).expect(1)
     }
 
     /// Makes runs in this folder. If the result does not stand and a delay explains that, the test ends here.
     #[track_caller]
-    pub fn unless_delayed<T>(&self, run: impl FnOnce() -> T, stands: impl Fn(&T) -> bool) -> T {
+    pub(crate) fn unless_delayed<T>(&self, run: impl FnOnce() -> T, stands: impl Fn(&T) -> bool) -> T {
         let before = runs(self.folder());
         let result = run();
         if !stands(&result) {
@@ -48,7 +48,7 @@ impl Temblor {
 
 /// Ends the test as delayed if that explains the wrong result of the run in this folder. No delay explains a violation.
 #[track_caller]
-pub fn blame_delay(run: &Path) {
+pub(crate) fn blame_delay(run: &Path) {
     let read = |name| fs::read_to_string(run.join(name)).unwrap_or_default();
     let parse = |name| serde_json::from_str::<Value>(&read(name)).unwrap_or_default();
     if let Some(delay) = explaining_delay(&read("history.jsonl"), &parse("plan.json"), &parse("verdict.json")) {
@@ -57,7 +57,7 @@ pub fn blame_delay(run: &Path) {
 }
 
 /// Whether the text of a history says that the harness or a node waited for a core.
-pub fn records_lateness(history: &str) -> bool {
+pub(crate) fn records_lateness(history: &str) -> bool {
     history.contains(r#""delayed_us":"#) || history.contains(r#""late_us":"#)
 }
 

@@ -21,7 +21,7 @@ use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
 
-pub use lateness::{blame_delay, records_lateness};
+pub(crate) use lateness::{blame_delay, records_lateness};
 
 /// Nothing here takes a tenth of this even on a busy machine; anything slower hangs.
 const DEADLINE: Duration = Duration::from_secs(300);
@@ -30,14 +30,14 @@ const LOOK: Duration = Duration::from_millis(5);
 
 /// The binary in a folder of its own, which is also where it runs.
 #[derive(Debug)]
-pub struct Temblor {
+pub(crate) struct Temblor {
     folder: TempDir,
     program: PathBuf,
 }
 
 /// How a command ended.
 #[derive(Debug)]
-pub struct Ended {
+pub(crate) struct Ended {
     /// The exit code; `None` if a signal ended it.
     pub code: Option<i32>,
     /// Its stdout.
@@ -48,7 +48,7 @@ pub struct Ended {
 
 /// A command that is going on.
 #[derive(Debug)]
-pub struct Running {
+pub(crate) struct Running {
     pid: Pid,
     out: Receiver<String>,
     err: Receiver<String>,
@@ -57,7 +57,7 @@ pub struct Running {
 
 impl Temblor {
     /// A folder with nothing in it but the binary.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         heed_interrupts();
         let folder = tempfile::Builder::new().prefix("e2e-").tempdir_in(env!("CARGO_TARGET_TMPDIR"));
         let folder = folder.expect("the target folder can be written");
@@ -71,39 +71,39 @@ impl Temblor {
     }
 
     /// The binary.
-    pub fn program(&self) -> &Path {
+    pub(crate) fn program(&self) -> &Path {
         &self.program
     }
 
     /// The folder in which it runs.
-    pub fn folder(&self) -> &Path {
+    pub(crate) fn folder(&self) -> &Path {
         self.folder.path()
     }
 
     /// A file in the folder.
-    pub fn file(&self, name: &str) -> PathBuf {
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.folder().join(name)
     }
 
     /// Writes a file in the folder.
-    pub fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
+    pub(crate) fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
         fs::write(self.file(name), bytes).expect("the folder can be written");
     }
 
     /// Reads a text in the folder.
-    pub fn read(&self, name: &str) -> String {
+    pub(crate) fn read(&self, name: &str) -> String {
         let bytes = fs::read(self.file(name)).unwrap_or_else(|error| panic!("{name}: {error}"));
         String::from_utf8(bytes).unwrap_or_else(|error| panic!("{name}: {error}"))
     }
 
     /// The values of a file of JSON lines.
-    pub fn json_lines(&self, name: &str) -> Vec<Value> {
+    pub(crate) fn json_lines(&self, name: &str) -> Vec<Value> {
         let parse = |line: &str| serde_json::from_str(line).unwrap_or_else(|error| panic!("{name}: {error}: {line}"));
         self.read(name).lines().map(parse).collect()
     }
 
     /// Writes `plan.json`: the requests that `temblor plan` draws for these words, without faults, and with these keys in place of its own.
-    pub fn write_plan(&self, words: &str, keys: &Value) {
+    pub(crate) fn write_plan(&self, words: &str, keys: &Value) {
         let drawn = self.run(&format!("plan {words} --nemesis none --seed 1")).expect(0);
         let mut plan: Value = serde_json::from_str(&drawn.out).unwrap();
         keys.as_object().unwrap().iter().for_each(|(key, value)| plan[key] = value.clone());
@@ -111,7 +111,7 @@ impl Temblor {
     }
 
     /// The folders of runs in `results`, without the link `latest`.
-    pub fn run_folders(&self, results: &str) -> Vec<PathBuf> {
+    pub(crate) fn run_folders(&self, results: &str) -> Vec<PathBuf> {
         let entries = fs::read_dir(self.file(results)).expect("there are results").flatten();
         let mut found: Vec<PathBuf> =
             entries.map(|entry| entry.path()).filter(|path| path.is_dir() && !path.is_symlink()).collect();
@@ -120,7 +120,7 @@ impl Temblor {
     }
 
     /// Runs a command, given as words, to its end.
-    pub fn run(&self, words: &str) -> Ended {
+    pub(crate) fn run(&self, words: &str) -> Ended {
         self.start(words).end()
     }
 
@@ -128,7 +128,7 @@ impl Temblor {
     ///
     /// A run that has to fail gets `--verbose`, because timing decides which of its witnesses comes first.
     #[track_caller]
-    pub fn run_in_time(&self, words: &str, code: i32) -> Ended {
+    pub(crate) fn run_in_time(&self, words: &str, code: i32) -> Ended {
         let is_search = words.contains(" --for") || words.contains(" --resume");
         let words = match words.split_once(' ') {
             Some((verb @ ("run" | "test"), rest)) if code == 1 && !is_search => format!("{verb} --verbose {rest}"),
@@ -138,7 +138,7 @@ impl Temblor {
     }
 
     /// Runs a command, given as words, below a shell that did something first, such as lowering a limit.
-    pub fn run_below(&self, first: &str, words: &str) -> Ended {
+    pub(crate) fn run_below(&self, first: &str, words: &str) -> Ended {
         let command = self.command(words);
         let mut shell = Command::new("sh");
         shell
@@ -150,7 +150,7 @@ impl Temblor {
     }
 
     /// Runs a line of a shell in which `temblor` is this binary.
-    pub fn shell(&self, line: &str) -> Ended {
+    pub(crate) fn shell(&self, line: &str) -> Ended {
         let mut shell = Command::new("sh");
         shell.args(["-c", &format!("PATH=$PWD:$PATH; {line}")]).env("XDG_STATE_HOME", self.file("state"));
         shell.env("XDG_CACHE_HOME", self.file("cache"));
@@ -159,7 +159,7 @@ impl Temblor {
     }
 
     /// Runs a command, given as words, with `input` on its stdin.
-    pub fn run_on(&self, words: &str, input: Vec<u8>) -> Ended {
+    pub(crate) fn run_on(&self, words: &str, input: Vec<u8>) -> Ended {
         let mut command = self.command(words);
         let mut child = command.stdin(Stdio::piped()).spawn().expect("the binary can be started");
         feed(child.stdin.take().expect("stdin was asked to be a pipe"), input);
@@ -167,12 +167,12 @@ impl Temblor {
     }
 
     /// Starts a command, given as words.
-    pub fn start(&self, words: &str) -> Running {
+    pub(crate) fn start(&self, words: &str) -> Running {
         Running::new(self.command(words).spawn().expect("the binary can be started"))
     }
 
     /// Starts `temblor serve`, and waits until it says where it is.
-    pub fn serve(&self, words: &str) -> Serving {
+    pub(crate) fn serve(&self, words: &str) -> Serving {
         let mut child = self.command(&format!("serve {words}")).spawn().expect("the binary can be started");
         let mut line = String::new();
         BufReader::new(child.stdout.as_mut().expect("a pipe")).read_line(&mut line).expect("a line is text");
@@ -180,24 +180,24 @@ impl Temblor {
     }
 
     /// The command lines of all processes that were started from this folder and are alive.
-    pub fn processes(&self) -> Vec<String> {
+    pub(crate) fn processes(&self) -> Vec<String> {
         let folder = self.folder().to_str().expect("the target folder has a plain name");
         census().into_iter().map(|(_, line)| line).filter(|line| line.contains(folder)).collect()
     }
 
     /// The processes that temblor itself consists of during a run: the one that the user started comes first.
-    pub fn own_processes(&self) -> Vec<Pid> {
+    pub(crate) fn own_processes(&self) -> Vec<Pid> {
         let own = format!("{} run ", self.program.display());
         census().into_iter().filter(|(_, line)| line.starts_with(&own)).map(|(pid, _)| pid).collect()
     }
 
     /// Waits until nothing that was started from this folder is alive.
-    pub fn nothing_is_left(&self) {
+    pub(crate) fn nothing_is_left(&self) {
         until("no process is left", || self.processes().is_empty());
     }
 
     /// A text with what differs from run to run replaced: the folder and the names of runs.
-    pub fn plain(&self, text: &str) -> String {
+    pub(crate) fn plain(&self, text: &str) -> String {
         let text = text.replace(self.folder().to_str().expect("a plain name"), "FOLDER");
         // A broadcast's cost differs from run to run.
         let text: String = text.split_inclusive('\n').filter(|line| !line.starts_with("cost:")).collect();
@@ -226,7 +226,7 @@ impl Drop for Temblor {
 
 /// A server that goes on until it is dropped.
 #[derive(Debug)]
-pub struct Serving {
+pub(crate) struct Serving {
     child: Child,
     /// Where it is, without the slash at the end.
     pub url: String,
@@ -234,7 +234,7 @@ pub struct Serving {
 
 impl Serving {
     /// Its port.
-    pub fn port(&self) -> u16 {
+    pub(crate) fn port(&self) -> u16 {
         self.url.rsplit(':').next().and_then(|port| port.parse().ok()).expect("an address has a port")
     }
 }
@@ -254,12 +254,12 @@ impl Running {
     }
 
     /// Sends a signal to the process that the user started.
-    pub fn signal(&self, signal: Signal) {
+    pub(crate) fn signal(&self, signal: Signal) {
         kill(self.pid, signal).expect("the process is ours and was not waited for");
     }
 
     /// Waits for the end of the process and of its output.
-    pub fn end(self) -> Ended {
+    pub(crate) fn end(self) -> Ended {
         let Ok(status) = self.status.recv_timeout(DEADLINE) else {
             // SIGKILL of the outermost process ends all of them.
             let _ = kill(self.pid, Signal::SIGKILL);
@@ -275,28 +275,28 @@ impl Running {
 impl Ended {
     /// The exit code, which must be this one.
     #[track_caller]
-    pub fn expect(self, code: i32) -> Self {
+    pub(crate) fn expect(self, code: i32) -> Self {
         assert_eq!(self.code, Some(code), "stdout:\n{}\nstderr:\n{}", self.out, self.err);
         self
     }
 
     /// Its stderr in one line, with one blank between words: line breaks depend on the length of paths.
-    pub fn said(&self) -> String {
+    pub(crate) fn said(&self) -> String {
         unwrapped(&self.err)
     }
 
     /// Whether its stdout has this phrase, wherever the lines break.
-    pub fn out_has(&self, phrase: &str) -> bool {
+    pub(crate) fn out_has(&self, phrase: &str) -> bool {
         self.out.contains(phrase) || unwrapped(&self.out).contains(phrase)
     }
 
     /// Whether its stderr has this phrase, wherever the lines break.
-    pub fn err_has(&self, phrase: &str) -> bool {
+    pub(crate) fn err_has(&self, phrase: &str) -> bool {
         self.err.contains(phrase) || self.said().contains(phrase)
     }
 
     /// The verdicts that `--json` printed, one a line.
-    pub fn verdicts(&self) -> Vec<Value> {
+    pub(crate) fn verdicts(&self) -> Vec<Value> {
         let parse = |line: &str| serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"));
         self.out.lines().map(parse).collect()
     }
@@ -309,7 +309,7 @@ fn unwrapped(text: &str) -> String {
 
 /// A shell starts background jobs with SIGINT and SIGQUIT ignored, nohup(1) with SIGHUP, and temblor would inherit that.
 #[allow(unsafe_code, reason = "there is no safe way to reset a signal")]
-pub fn heed_interrupts() {
+pub(crate) fn heed_interrupts() {
     extern "C" fn ignore(_: i32) {}
     static ONCE: Once = Once::new();
     // Unlike an ignored signal, a handler is not inherited.
@@ -328,20 +328,20 @@ pub fn heed_interrupts() {
 }
 
 /// Takes a lock that all tests share, until it is dropped.
-pub fn lock(name: &str) -> Flock<fs::File> {
+pub(crate) fn lock(name: &str) -> Flock<fs::File> {
     let file = fs::File::create(format!("{}/{name}.lock", env!("CARGO_TARGET_TMPDIR")))
         .expect("the target folder can be written");
     Flock::lock(file, FlockArg::LockExclusive).expect("a file can be locked")
 }
 
 /// Makes a symbolic link; for tests of paths.
-pub fn link(to: &Path, name: &Path) {
+pub(crate) fn link(to: &Path, name: &Path) {
     symlink(to, name).expect("links can be made");
 }
 
 /// Looks again and again until it is so.
 #[track_caller]
-pub fn until(what: &str, is_so: impl Fn() -> bool) {
+pub(crate) fn until(what: &str, is_so: impl Fn() -> bool) {
     let begin = Instant::now();
     while !is_so() {
         assert!(begin.elapsed() < DEADLINE, "not seen within {DEADLINE:?}: {what}");
@@ -350,7 +350,7 @@ pub fn until(what: &str, is_so: impl Fn() -> bool) {
 }
 
 /// How often a word stands in the history of the only run in `results`; 0 while there is none.
-pub fn count_in_history(results: &Path, word: &str) -> usize {
+pub(crate) fn count_in_history(results: &Path, word: &str) -> usize {
     let folders = fs::read_dir(results).into_iter().flatten().flatten();
     let histories = folders.map(|entry| entry.path()).filter(|path| !path.is_symlink());
     let texts = histories.filter_map(|folder| fs::read_to_string(folder.join("history.jsonl")).ok());

@@ -83,7 +83,7 @@ const SPECIAL: [(Setting, Case); 10] = [
 ];
 
 /// All tests.
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let mut trials = Vec::new();
     for setting in SETTINGS {
         for end in ENDS {

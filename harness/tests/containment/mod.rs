@@ -8,5 +8,5 @@ mod cases;
 mod roles;
 mod stage;
 
-pub use cases::trials;
-pub use roles::play;
+pub(crate) use cases::trials;
+pub(crate) use roles::play;

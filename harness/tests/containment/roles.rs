@@ -12,7 +12,7 @@ use nix::sys::prctl;
 use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::unistd::{Gid, Pid, Uid, getegid, geteuid, getpid, pause, setgid, setgroups, setsid, setuid};
-use temblor::host::containment::{ContainmentMode, contain, end_with_parent, outer_pid, probe};
+use temblor::internal::{ContainmentMode, contain, end_with_parent, outer_pid, probe};
 
 /// The user and group `nobody`.
 const NOBODY: u32 = 65_534;
@@ -20,7 +20,7 @@ const NOBODY: u32 = 65_534;
 const NODES: usize = 3;
 
 /// Plays the role that the command line names, if any.
-pub fn play() -> Option<ExitCode> {
+pub(crate) fn play() -> Option<ExitCode> {
     let arguments: Vec<String> = env::args().collect();
     let [_, role, token, words @ ..] = arguments.as_slice() else { return None };
     let code = match role.as_str() {

@@ -19,7 +19,7 @@ const LOOK: Duration = Duration::from_millis(5);
 
 /// A process of the run.
 #[derive(Clone, Debug)]
-pub struct Process {
+pub(super) struct Process {
     pub pid: Pid,
     /// The short name that it has given itself.
     pub name: String,
@@ -29,7 +29,7 @@ pub struct Process {
 
 /// How a run ended.
 #[derive(Debug)]
-pub struct End {
+pub(super) struct End {
     /// The outer's exit code; `None` if a signal ended it.
     pub code: Option<i32>,
     /// The run's output that was not read before.
@@ -40,7 +40,7 @@ pub struct End {
 
 /// A run that is going on. Whatever is left when it is dropped is killed.
 #[derive(Debug)]
-pub struct Run {
+pub(super) struct Run {
     token: String,
     outer: Pid,
     lines: Receiver<String>,
@@ -49,19 +49,19 @@ pub struct Run {
 }
 
 /// A word that no other process has on its command line.
-pub fn token() -> String {
+pub(super) fn token() -> String {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     format!("containment-{}-{}", process::id(), COUNT.fetch_add(1, Ordering::Relaxed))
 }
 
 /// This program, to be started again.
-pub fn program() -> Command {
+pub(super) fn program() -> Command {
     Command::new(std::env::current_exe().expect("this program has a path"))
 }
 
 impl Run {
     /// Starts a command that leads a process group and has `token` on its command line.
-    pub fn start(command: &mut Command, token: &str) -> Self {
+    pub(super) fn start(command: &mut Command, token: &str) -> Self {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("this program can be started");
         let outer = Pid::from_raw(child.id().cast_signed());
@@ -72,12 +72,12 @@ impl Run {
     }
 
     /// The outer's pid, which is that of its process group too.
-    pub fn outer(&self) -> Pid {
+    pub(super) fn outer(&self) -> Pid {
         self.outer
     }
 
     /// Waits for the next line.
-    pub fn line(&self) -> String {
+    pub(super) fn line(&self) -> String {
         match self.lines.recv_timeout(DEADLINE) {
             Ok(line) => line,
             Err(_) => panic!("no line came; stderr: {}", self.errors.try_recv().unwrap_or_default()),
@@ -85,37 +85,37 @@ impl Run {
     }
 
     /// The processes of this run that are alive.
-    pub fn processes(&self) -> Vec<Process> {
+    pub(super) fn processes(&self) -> Vec<Process> {
         census(&self.token)
     }
 
     /// The process of that name.
-    pub fn named(&self, name: &str) -> Pid {
+    pub(super) fn named(&self, name: &str) -> Pid {
         let found = self.processes();
         let process = found.iter().find(|process| process.name == name);
         process.unwrap_or_else(|| panic!("no {name} among {found:#?}")).pid
     }
 
     /// The reaper, of whichever kind.
-    pub fn reaper(&self) -> Pid {
+    pub(super) fn reaper(&self) -> Pid {
         let found = self.processes();
         let process = found.iter().find(|process| ["temblor-init", "temblor-guard"].contains(&process.name.as_str()));
         process.unwrap_or_else(|| panic!("no keeper among {found:#?}")).pid
     }
 
     /// Sends a signal to one process.
-    pub fn signal(&self, pid: Pid, signal: Signal) {
+    pub(super) fn signal(&self, pid: Pid, signal: Signal) {
         kill(pid, signal).expect("the process is there and ours");
     }
 
     /// Sends a signal to the outer's process group.
-    pub fn signal_group(&self, signal: Signal) {
+    pub(super) fn signal_group(&self, signal: Signal) {
         killpg(self.outer, signal).expect("the group is there and ours");
     }
 
     /// Waits until the outer has ended and nobody holds stderr any more, which every process of a run does while it lives.
     /// Unless the outer was killed, nothing may be left from the moment of its end.
-    pub fn end(self) -> End {
+    pub(super) fn end(self) -> End {
         let (status, left) = self.status.recv_timeout(DEADLINE).expect("the outer ends");
         if status.signal().is_none() {
             assert!(left.is_empty(), "left when the outer ended: {left:#?}");
@@ -136,7 +136,7 @@ impl Drop for Run {
 }
 
 /// The living processes that have `token` on their command line. That of a zombie is empty.
-pub fn census(token: &str) -> Vec<Process> {
+pub(super) fn census(token: &str) -> Vec<Process> {
     let mut found = Vec::new();
     for entry in fs::read_dir("/proc").expect("these tests need /proc").flatten() {
         let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else { continue };
@@ -152,7 +152,7 @@ pub fn census(token: &str) -> Vec<Process> {
 }
 
 /// Looks again and again until it is so.
-pub fn until(what: &str, is_so: impl Fn() -> bool) {
+pub(super) fn until(what: &str, is_so: impl Fn() -> bool) {
     let begin = Instant::now();
     while !is_so() {
         assert!(begin.elapsed() < DEADLINE, "not seen within {DEADLINE:?}: {what}");

@@ -43,7 +43,7 @@ const CASES: &[Case] = &[
 ];
 
 /// All tests.
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let tried =
         |role: &str| CASES.iter().any(|case| case.role == role) || ["tells-its-pid", "takes-no-clock"].contains(&role);
     assert!(ROLES.iter().all(|role| tried(role.0)), "every role is tried");

@@ -6,5 +6,5 @@
 mod cases;
 mod roles;
 
-pub use cases::trials;
-pub use roles::play;
+pub(crate) use cases::trials;
+pub(crate) use roles::play;

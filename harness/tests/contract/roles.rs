@@ -10,13 +10,13 @@ use std::thread;
 use serde_json::{Value, json};
 
 /// Every role writes this to stderr before it does anything else.
-pub const LAST_WORDS: &str = "is here";
+pub(super) const LAST_WORDS: &str = "is here";
 
 /// A role: its name, and what n1 does with an input instead of keeping the contract.
-pub type Role = (&'static str, fn(&Node, &Value));
+pub(super) type Role = (&'static str, fn(&Node, &Value));
 
 /// Every role.
-pub const ROLES: &[Role] = &[
+pub(super) const ROLES: &[Role] = &[
     ("keeps-the-contract", Node::answer),
     ("exits", |_, _| std::process::exit(3)),
     ("panics", |_, input| panic!("no idea what to do with {}", input["body"])),
@@ -42,13 +42,13 @@ pub const ROLES: &[Role] = &[
 ];
 
 /// A node under a virtual clock.
-pub struct Node {
+pub(super) struct Node {
     name: String,
     peers: Vec<String>,
 }
 
 /// Plays the role that the command line names, if any.
-pub fn play() -> Option<ExitCode> {
+pub(crate) fn play() -> Option<ExitCode> {
     let arguments: Vec<String> = env::args().collect();
     let [_, word, name] = arguments.as_slice() else { return None };
     if word == "clocked" && name == "lingers" {

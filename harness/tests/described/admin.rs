@@ -19,7 +19,7 @@ action = [
 ]
 adapter.environment.A = 'b'"#;
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("an action runs on its machine, and a fault waits for the event", action_and_event),
         trial("an action that fails or hangs is no evidence", failing_actions),

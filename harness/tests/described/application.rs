@@ -8,7 +8,7 @@ use crate::runner::{Need, Trial};
 
 const SHOP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/example/shop/shop.toml");
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![Trial::needing(
         &[Need::Program("initdb"), Need::Driver("psycopg"), Need::Machines],
         "the shop charges a card twice, but not with an idempotency key",

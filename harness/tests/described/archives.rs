@@ -7,7 +7,7 @@ use super::{assert_says, describe, registers, trial};
 use crate::command::{Temblor, link};
 use crate::runner::{Need, Trial};
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("archive_with_an_own_checker_is_replayed_and_shrunk_by_a_stranger", own_checker),
         trial("archive_brings_its_tests_and_finds_the_program_of_its_reader", tests_and_programs),

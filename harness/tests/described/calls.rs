@@ -8,7 +8,7 @@ use crate::runner::{Need, Trial};
 
 const GO_DRIVER: &str = "/usr/share/gocode/src/github.com/go-sql-driver/mysql/driver.go";
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("each fault of a call leaves its evidence, and an idempotent server passes", each_form),
         trial("trying every call of a test finds an unsafe retry with one fault", every_call),

@@ -8,7 +8,7 @@ use crate::runner::{Need, Trial};
 
 const FILES: [&str; 4] = ["a", "b", "c", "d"];
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     let all = [
         trial("chains: items hold in one run, but not one whose node refused its reads", refused_reads),
         trial("chains: a key that refuses writes until the next restart is blamed on its item", || {

@@ -7,7 +7,7 @@ const QUIET: &str = "run store.toml --nemesis none --time-limit 1s --seed 1";
 const CRASHES: &str = "forbidden = ['<crashes>'],";
 const PANIC: &str = r#"echo "thread 'a' (7) panicked at a.rs:1:9:"; sleep 0.1; echo first above last"#;
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     let allowed = "forbidden = ['<crashes>'], allowed = ['first above'],";
     let logs = [
         ("a panic of Rust", PANIC, CRASHES, 1, "first above last"),

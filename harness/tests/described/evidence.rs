@@ -8,7 +8,7 @@ use crate::runner::Trial;
 
 const KILL_US: u64 = 700_000;
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     let cases = ["lin-kv", "batches"].into_iter().flat_map(|workload| [0, 1, 1_000_000].map(|lost| (workload, lost)));
     let of = |(workload, lost)| {
         trial(format!("evidence: {workload} with one kill that loses {lost} writes"), move || one_kill(workload, lost))

@@ -3,10 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use temblor::config::options::{Executor, SystemArgs, WishArgs};
-use temblor::runner::generator::drawn;
-use temblor::systems::System;
-use temblor::systems::daemons::{Description, Membership};
+use temblor::internal::{Description, Executor, Membership, System, SystemArgs, WishArgs, drawn};
 use toml::{Table, Value};
 
 use super::{assert_says, describe, registers, trial};
@@ -112,7 +109,7 @@ const OF_LOGS: [&str; 29] = [
     "log-file",
 ];
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("every key of a description changes something", every_key),
         trial("keys that a command shows", of_commands),

@@ -14,7 +14,7 @@ const TOGETHER: &str = "for id in 3 1 2; do ./store.py serve --id $id $FLAGS & d
 /// Waits until the server on a port answers.
 const AWAIT: &str = "await() { until ./store.py ask $1 about 2>/dev/null; do sleep 0.05; done; }";
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("launcher: each server restarts on its own node, and the launcher sees no exit", restarts),
         trial("launcher: daemons keep the files and the input that it gave them", daemons),

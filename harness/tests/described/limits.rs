@@ -19,7 +19,7 @@ for line in sys.stdin:
     print(json.dumps({"src": request["dest"], "dest": request["src"], "body": reply}), flush=True)
 "#;
 
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let trials = [
         trial("limits: a crash after a refused thread is repeated alone", refused_once),
         trial("limits: a crash that returns alone is a violation that names the limit", refused_always),

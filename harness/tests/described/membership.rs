@@ -20,7 +20,7 @@ min-members = 2
 ";
 const RUN: &str = "run set.toml --plan plan.json";
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("membership: a correct store is OK when nodes join, leave and are replaced", a_correct_store),
         trial("membership: a store that loses data in a replacement is caught", a_lossy_store),

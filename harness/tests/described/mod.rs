@@ -13,12 +13,12 @@ mod evidence;
 mod idle_connections;
 mod keys;
 mod launchers;
-pub mod limits;
+pub(crate) mod limits;
 mod membership;
 mod mornings;
 mod network;
 mod own;
-pub mod own_tests;
+pub(crate) mod own_tests;
 mod programs;
 mod recovery;
 mod replicas;
@@ -28,16 +28,16 @@ mod roles;
 mod schema;
 mod screening;
 mod scripts;
-pub mod searches;
+pub(crate) mod searches;
 mod setup;
-pub mod shards;
+pub(crate) mod shards;
 mod silent_drop;
 mod starts;
 mod stupid;
 mod suites;
 mod test_verdicts;
 mod untested;
-pub mod upgrades;
+pub(crate) mod upgrades;
 mod weaknesses;
 mod worklists;
 
@@ -46,7 +46,7 @@ use serde_json::{Value, json};
 use crate::command::{Ended, Temblor, link};
 use crate::runner::{Need, Trial};
 
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     [stupid::trials(), requests::trials(), setup::trials(), keys::trials(), admin::trials(), own::trials()]
         .into_iter()
         .chain([roles::trials(), schema::trials(), upgrades::trials(), membership::trials(), application::trials()])
@@ -70,7 +70,7 @@ fn trial(name: impl Into<String>, case: impl FnOnce() + Send + 'static) -> Trial
 }
 
 /// A folder with `store.py`, and with `store.toml` for one node of it.
-pub fn store(workload: &str, promises: &str, flaw: &str) -> Temblor {
+pub(crate) fn store(workload: &str, promises: &str, flaw: &str) -> Temblor {
     let temblor = Temblor::new();
     link(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/described/store.py").as_ref(), &temblor.file("store.py"));
     let promises: Vec<&str> = promises.split(',').collect();
@@ -88,7 +88,7 @@ fn registers(flaw: &str) -> Temblor {
 }
 
 /// Adds lines to the description, in place of those with the same keys.
-pub fn describe(temblor: &Temblor, lines: &str) {
+pub(crate) fn describe(temblor: &Temblor, lines: &str) {
     let stays = |old: &&str| lines.lines().all(|new| new.split(" = ").next() != old.split(" = ").next());
     let text = temblor.read("store.toml");
     temblor.write("store.toml", text.lines().filter(stays).chain([lines]).collect::<Vec<_>>().join("\n"));
@@ -119,7 +119,7 @@ fn daemon(script: &str, keys: &str) -> String {
 }
 
 #[track_caller]
-pub fn assert_says(ended: &Ended, words: &str) {
+pub(crate) fn assert_says(ended: &Ended, words: &str) {
     let text = format!("{} {}", ended.out.split_whitespace().collect::<Vec<_>>().join(" "), ended.said());
     assert!(text.contains(words), "{words:?} is not in:\n{}\n{}", ended.out, ended.err);
 }

@@ -10,7 +10,7 @@ use super::{assert_says, describe, registers, trial};
 use crate::command::{Temblor, count_in_history, until};
 use crate::runner::Trial;
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("mornings: a killed search has a shrunk failure to explain", killed),
         trial("mornings: a resumed search shrinks what it had only replayed", resumed),

@@ -4,7 +4,7 @@ use super::{assert_says, describe, trial};
 use crate::command::Temblor;
 use crate::runner::{Need, Trial};
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("localhost_behaves_as_the_link_and_the_gateway_answers_only_dns", behaves_as_the_link),
         trial("localhost_with_wrong_entries_is_refused", refusals),

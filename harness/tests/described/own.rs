@@ -10,9 +10,9 @@ use super::{assert_says, trial};
 use crate::command::{Temblor, link, until};
 use crate::runner::Trial;
 
-pub const RUN: &str = "run seats.toml --nemesis none --time-limit 300ms --rate 100 --settle 300ms --seed 1";
+pub(super) const RUN: &str = "run seats.toml --nemesis none --time-limit 300ms --rate 100 --settle 300ms --seed 1";
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("own_workload_of_the_docs_holds_for_a_correct_store", the_example_holds),
         trial("own_workload_of_the_docs_finds_explains_and_shrinks_a_flaw", the_example_finds_a_flaw),
@@ -28,7 +28,7 @@ pub fn trials() -> Vec<Trial> {
 }
 
 /// A folder with the files of the example.
-pub fn example() -> Temblor {
+pub(super) fn example() -> Temblor {
     let (temblor, root) = (Temblor::new(), Path::new(env!("CARGO_MANIFEST_DIR")));
     let page = std::fs::read_to_string(root.join("docs/own-workloads.md")).unwrap();
     let blocks = page.split("```").skip(1).step_by(2).map(|block| block.split_once('\n').unwrap().1);
@@ -37,7 +37,7 @@ pub fn example() -> Temblor {
     temblor
 }
 
-pub fn change(temblor: &Temblor, file: &str, old: &str, new: &str) {
+pub(super) fn change(temblor: &Temblor, file: &str, old: &str, new: &str) {
     let text = temblor.read(file);
     assert!(text.contains(old), "{file} has no {old}");
     temblor.write(file, text.replace(old, new));

@@ -8,9 +8,9 @@ use super::{IDLE, assert_says, daemon, describe, registers, trial};
 use crate::command::{Temblor, link};
 use crate::runner::{Need, Trial};
 
-pub const QUIET: &str = "run store.toml --nemesis none --time-limit 1s --seed 1";
+pub(crate) const QUIET: &str = "run store.toml --nemesis none --time-limit 1s --seed 1";
 
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let sdk = &[Need::Module("antithesis"), Need::Machines, Need::Fuse];
     vec![
         trial("own tests: a new system with a test passes, and its flaw is caught, explained and replayed", new_system),
@@ -35,7 +35,7 @@ pub fn trials() -> Vec<Trial> {
 }
 
 /// A description with an idle daemon, and these lines.
-pub fn idle(lines: &str) -> Temblor {
+pub(crate) fn idle(lines: &str) -> Temblor {
     let temblor = Temblor::new();
     let head = "format = 1\nabout = 'a'\nnodes = 1\nmodel.settle = '300ms'\nmodel.patience = '100ms'";
     temblor.write("store.toml", format!("{head}\n{}", daemon(IDLE, "")));
@@ -44,7 +44,7 @@ pub fn idle(lines: &str) -> Temblor {
 }
 
 /// The line for these tests: when each runs, its script, and further keys.
-pub fn tests(all: &[(&str, &str, &str)]) -> String {
+pub(crate) fn tests(all: &[(&str, &str, &str)]) -> String {
     let test = |(when, script, keys): &(&str, &str, &str)| {
         format!("{{ {keys} name = 't', when = '{when}', command = ['sh', '-c', {script:?}] }}")
     };
@@ -52,17 +52,17 @@ pub fn tests(all: &[(&str, &str, &str)]) -> String {
 }
 
 /// The type and the value of each op of a test.
-pub fn executions(temblor: &Temblor) -> Vec<(String, Value)> {
+pub(crate) fn executions(temblor: &Temblor) -> Vec<(String, Value)> {
     let ops = temblor.json_lines("results/latest/history.jsonl").into_iter().filter(|op| op["f"] == "test");
     ops.map(|op| (op["type"].as_str().unwrap().to_owned(), op["value"].clone())).collect()
 }
 
 /// Writes `plan.json` with these faults.
-pub fn plan(temblor: &Temblor, system: &str, length: &str, faults: Value) {
+pub(crate) fn plan(temblor: &Temblor, system: &str, length: &str, faults: Value) {
     temblor.write_plan(&format!("{system} --time-limit {length}"), &json!({ "faults": faults }));
 }
 
-pub fn kill(at_us: u64) -> Value {
+pub(crate) fn kill(at_us: u64) -> Value {
     json!({ "id": at_us, "when": { "at_us": at_us }, "for_us": 100_000, "fault": { "kill": { "node": "n1" } } })
 }
 
@@ -166,13 +166,13 @@ fn refusals() {
 fn plans() {
     let temblor = idle(&format!("nodes = 3\nsurvives = ['power-failure']\n{}", tests(&[("after", "true", "")])));
     describe(&temblor, &daemon(IDLE, "leader = ['leads'],"));
-    let args = temblor::config::options::SystemArgs {
+    let args = temblor::internal::SystemArgs {
         algorithm: temblor.file("store.toml").display().to_string(),
         over: None,
         fanout: None,
         http: false,
     };
-    let system = temblor::systems::System::find(&args, None).unwrap();
+    let system = temblor::internal::System::find(&args, None).unwrap();
     for seed in 0..40 {
         let text = temblor
             .run(&format!("plan {} --seed {seed} --time-limit {}", args.algorithm, 1 + seed % 4 * 5))
@@ -236,12 +236,16 @@ fn turns() {
 /// The argument with which this program is the daemon of [`rust_sdk`].
 const DAEMON: &str = "--daemon-with-assertions";
 
-pub fn play() -> Option<std::process::ExitCode> {
+pub(crate) fn play() -> Option<std::process::ExitCode> {
     std::env::args().find(|word| word == DAEMON)?;
     antithesis_sdk::antithesis_init();
     let incarnations = std::fs::read_to_string("lives").unwrap_or_default() + "x";
     std::fs::write("lives", &incarnations).unwrap();
-    antithesis_sdk::assert_always!(incarnations.len() != 2, "this is not the second life", &json!({ "lives": incarnations.len() }));
+    antithesis_sdk::assert_always!(
+        incarnations.len() != 2,
+        "this is not the second life",
+        &json!({ "lives": incarnations.len() })
+    );
     antithesis_sdk::assert_sometimes!(incarnations.len() > 99, "it gets old", &json!({}));
     if incarnations.len() == 3 {
         antithesis_sdk::assert_unreachable!("a third life", &json!({}));

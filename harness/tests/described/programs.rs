@@ -8,7 +8,7 @@ use crate::runner::{Need, Trial};
 
 const QUIET: &str = "run store.toml --nemesis none --time-limit 1s --seed 1";
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("words in braces work in leader and events, and a list becomes arguments", words),
         trial("a version that a variant is not for is refused before anything starts", versions),

@@ -24,7 +24,7 @@ for line in sys.stdin:
     print(json.dumps({"src": request["dest"], "dest": request["src"], "body": reply | {"in_reply_to": body["msg_id"]}}), flush=True)
 "#;
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("a healthy majority has to serve, and the longest outage is printed", majority),
         trial("probes after the heal don't make up for the plan's requests", cut_until_the_end),

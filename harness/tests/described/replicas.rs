@@ -59,7 +59,7 @@ count=$(ls {here}/{name} | wc -l)
 echo '{"state":'$count',"position":'POSITION'}'"""]
 "#;
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     let mut trials = vec![
         trial("replicas: a follower that lags for longer than the time to agree is correct", slow),
         trial("replicas: copies that differ before any load are a mistake in the set-up", wrong_command),

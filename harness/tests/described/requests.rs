@@ -9,7 +9,7 @@ use crate::runner::Trial;
 const RUN: &str = "run store.toml --plan plan.json";
 const SUPPORTS: &str = "adapter.supports = ['delete', 'large-values', 'renew', 'update']";
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     let mut trials = Vec::new();
     for (flaw, code, words) in [
         ("rewinds", 1, "VIOLATION of watch-order"),

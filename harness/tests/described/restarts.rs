@@ -8,7 +8,7 @@ const QUIET: &str = "run store.toml --nemesis none --time-limit 1s --seed 1";
 const ALWAYS: &str = "restart = 'always',";
 const PANIC: &str = "printf 'panic: no leader'; exit 2";
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     let exits = [
         (
             "covers its codes",

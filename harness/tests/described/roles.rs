@@ -8,7 +8,7 @@ use crate::runner::Trial;
 
 const RUN: &str = "run tiers.toml --plan plan.json --out out";
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("roles start in their order, and a drawn plan hits what it aims at", aimed),
         trial("a client that repeats a request whose reply was lost adds twice", lost_reply),

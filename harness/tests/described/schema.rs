@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use boon::{Compiler, Schemas};
 use serde_json::{Value, json};
-use temblor::systems::daemons::Description;
+use temblor::internal::Description;
 
 use crate::command::Temblor;
 use crate::runner::{Need, Trial};
@@ -14,7 +14,7 @@ use crate::runner::{Need, Trial};
 const PLAIN: &str =
     "format = 1\nabout = 'a'\nadapter = { command = ['a'], asks = ['echo'] }\npromises.echo = ['echoes-exact']\n";
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     let cases: [(&str, fn()); 3] = [
         ("the schema accepts every bundled and documented description", accepts_the_examples),
         ("the schema has the keys and values of the parser, and explains each key", agrees_with_the_parser),

@@ -6,7 +6,7 @@ use super::{assert_says, describe, registers, trial};
 use crate::command::{Ended, Temblor};
 use crate::runner::{Need, Trial};
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     let all = [
         trial("screening: it finds in a cluster what the list of crashes finds", suspect),
         trial("screening: it finds what the list of power losses finds", unsynced_rename),

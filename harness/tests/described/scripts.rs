@@ -10,7 +10,7 @@ use crate::runner::{Need, Trial};
 
 const PYTHON: &str = concat!("PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=", env!("CARGO_MANIFEST_DIR"), "/python");
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     let redis = &[Need::Program("redis-sentinel"), Need::Machines, Need::Module("pytest"), Need::Module("redis")];
     vec![
         trial("scripts: faults are in force at the reply, wrong ones change nothing, and the plan is kept", faults),

@@ -23,7 +23,7 @@ for line in sys.stdin:
     print(json.dumps({"src": request["dest"], "dest": request["src"], "body": reply | {"in_reply_to": body["msg_id"]}}), flush=True)
 "#;
 
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial("a search finds a crash during the first start, and goes past it if it is expected", first_start)
             .and([Need::Fuse]),
@@ -96,7 +96,7 @@ fn first_start() {
 }
 
 /// A campaign that searches a system under kills. These lines bound it by a number of runs, which `--for` can't.
-pub fn search(system: &str, lines: &str) -> String {
+pub(crate) fn search(system: &str, lines: &str) -> String {
     format!(
         "seed = 1\njobs = 2\ncanary = false\n{lines}\n[[scenario]]\nsystems = ['{system}']\nfaults = ['kill']\ntime-limit = '2s'\nrate = 30"
     )

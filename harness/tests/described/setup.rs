@@ -6,7 +6,7 @@ use crate::runner::{Need, Trial};
 
 const QUIET: &str = "--nemesis none --time-limit 1s --seed 1";
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     let daemon = "adapter.command = ['sleep', '600']\n\
                   process = [{ name = 'd', command = ['sh', '-c', 'echo ERROR: no colour; seq 99; exit 7'] }]";
     let mistakes: [(&str, i32, &[&str]); 7] = [

@@ -18,7 +18,7 @@ const COUNT_KILL: &str = "echo oom_kill $(date +%s%N) >{here}/cgroup/memory.even
 const WITHOUT_INOTIFY: &str =
     "unshare --map-root-user sh -ec 'echo 0 >/proc/sys/user/max_inotify_instances; exec \"$@\"' -";
 
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial("shards: each has all workloads, and no two record or try the same", split).and([Need::Fuse]),
         trial("shards: merge keeps the items and the failure of a killed shard", killed).and([Need::Fuse]),
@@ -52,7 +52,7 @@ pub fn trials() -> Vec<Trial> {
 }
 
 /// A folder with a correct store on one node, and `night.toml` to search it.
-pub fn searched_store() -> Temblor {
+pub(crate) fn searched_store() -> Temblor {
     let temblor = super::worklists::store("none");
     describe(&temblor, "promises = { lin-kv = ['linearizable'], g-set = ['reads-invent-nothing'] }");
     let scenario = "[[scenario]]\nsystems = ['store.toml']\nworkloads = ['lin-kv']\nfaults = ['crash-at-io,restart,pause']\ntime-limit = '1s'";
@@ -61,7 +61,7 @@ pub fn searched_store() -> Temblor {
 }
 
 /// The keys of the aimed items that held, in the worklist of the campaign in this folder.
-pub fn held_items(temblor: &Temblor, campaign: &str) -> BTreeSet<String> {
+pub(crate) fn held_items(temblor: &Temblor, campaign: &str) -> BTreeSet<String> {
     let text = fs::read_to_string(temblor.file(campaign).join("worklist.jsonl")).unwrap_or_default();
     let rows = text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     let held =

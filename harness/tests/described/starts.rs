@@ -29,7 +29,7 @@ test -e {here}/{name}-is-broken && { echo unknown cluster id >&2; exit 1; }
 exec {here}/store.py echo none"""]
 "#;
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("starts: a series and a campaign list a rare failed start, and pass", rare),
         trial("starts: three failed starts in six fail a series and a campaign", frequent),

@@ -14,7 +14,7 @@ use crate::runner::Trial;
 
 const RUN: &str = "run store.toml --plan plan.json";
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     let mut trials = Vec::new();
     let correct = WORKLOADS.iter().map(|workload| (workload.name, "none", 0));
     let flawed = [

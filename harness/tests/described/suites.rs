@@ -27,7 +27,7 @@ const QUIET: &str = "run store.toml --nemesis none";
 const RECOVERY: &str = "start 1; ask 1 put a; echo mine >data1/note; stop 1 KILL
     check 'keeps a note' 'grep mine data1/note'; check recovers 'start 1 && ask 1 get | grep -x a'; stop 1 KILL";
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     let on_disk = |name, case| trial(name, case).and([Need::Fuse]);
     vec![
         trial("suite: a case that fails in the control is set aside, and `check` agrees", set_aside),

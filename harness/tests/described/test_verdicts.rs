@@ -15,7 +15,7 @@ const SERVER: &str = "import socket\nwith open('lives', 'a') as f: f.write('x');
 const LIFE: &str = "bash -c 'cat </dev/tcp/{address}/80'";
 const PASSED: &str = "<testcase name='a'/><testcase name='b'/>";
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("test verdicts: exit code and JUnit have to agree", junit_counts),
         trial("test verdicts: an expected failure excuses only itself", expected),

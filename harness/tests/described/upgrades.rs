@@ -4,7 +4,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 
 use serde_json::{Value, json};
-use temblor::campaign::definition::Definition;
+use temblor::internal::Definition;
 use temblor::testing::Check;
 
 use super::{assert_says, describe, trial};
@@ -14,7 +14,7 @@ use crate::runner::Trial;
 const SOURCE: &str = include_str!("upgrades/store.py");
 const QUICK: &str = "--nodes 2 --time-limit 1s --rate 100 --settle 2s --seed 1";
 /// A campaign of one short run of the store as a node; the line with its programs is missing.
-pub const ONE_RUN: &str = "runs = 1\ncanary = false\n[[scenario]]\nalgorithms = ['g-set over durable-eager']\nnodes = [2]\n\
+pub(crate) const ONE_RUN: &str = "runs = 1\ncanary = false\n[[scenario]]\nalgorithms = ['g-set over durable-eager']\nnodes = [2]\n\
                            faults = ['none']\ntime-limit = '500ms'\n";
 /// A script starts the daemon, so it has to find each version by the same name.
 const DESCRIPTION: &str = "\
@@ -30,7 +30,7 @@ model.patience = '100ms'
 promises.g-set = ['reads-complete', 'reads-invent-nothing']
 ";
 
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let cases: [(&str, fn()); 9] = [
         ("a correct upgrade and its downgrade are OK, with mixed versions", correct),
         ("an upgrade to a version that misreads old files is caught, replayed and verified", misread),
@@ -46,7 +46,7 @@ pub fn trials() -> Vec<Trial> {
 }
 
 /// Writes the store in one of its versions: `old`, `new`, or `misreads`.
-pub fn write_version(temblor: &Temblor, path: &str, version: &str) {
+pub(crate) fn write_version(temblor: &Temblor, path: &str, version: &str) {
     let file = temblor.file(path);
     fs::create_dir_all(file.parent().unwrap()).unwrap();
     temblor.write(path, SOURCE.replace("VERSION = \"old\"", &format!("VERSION = {version:?}")));

@@ -6,7 +6,7 @@ use super::{assert_says, trial};
 use crate::command::Temblor;
 use crate::runner::{Need, Trial};
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("the worklist finds a crash between two renames, and its results are old after a change", two_renames)
             .and([Need::Fuse]),

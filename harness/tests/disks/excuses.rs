@@ -35,7 +35,7 @@ const RELAPSES: [(&str, &str, bool); 7] = [
     ("fsync-error", "truncates", false),
 ];
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     let ends =
         ENDS.map(|(way, code, text)| trial(format!("excuses: {way} after a full disk"), move || ends(way, code, text)));
     let others = [

@@ -40,7 +40,7 @@ const PROGRAMS: [(&str, &str); 5] = [
     ("create a,page a o,fsync a,page a n,fsync a", "ext4"),
 ];
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     let found =
         MISTAKES.map(|(way, flags, why)| trial(format!("exploring finds {way}"), move || finds(way, flags, why)));
     let twins = TWINS.map(|(way, flags)| trial(format!("exploring passes {way}"), move || passes(way, flags)));
@@ -72,12 +72,12 @@ fn summary(temblor: &Temblor) -> Value {
     serde_json::from_str(&temblor.read("results/latest/campaign.json")).unwrap()
 }
 
-pub fn counts(temblor: &Temblor) -> Value {
+pub(super) fn counts(temblor: &Temblor) -> Value {
     summary(temblor)["matrix"][0]["reached"]["explored"].clone()
 }
 
 /// The folder of the first failure.
-pub fn example(temblor: &Temblor) -> String {
+pub(super) fn example(temblor: &Temblor) -> String {
     format!("results/latest/runs/{:06}", summary(temblor)["failures"][0]["runs"][0].as_u64().unwrap())
 }
 

@@ -20,7 +20,7 @@ const FLAWS: [(&str, &str, &str); 7] = [
     ("rewrites maps", "kill", "a crash after unlink log"),
 ];
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     let found = FLAWS.map(|(flaws, fault, cause)| {
         trial(format!("exploring finds and replays {flaws}"), move || finds(flaws, fault, cause))
     });

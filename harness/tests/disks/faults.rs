@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::{assert_says, link, plan, run, store, value};
 use crate::command::Temblor;
 
-pub const CASES: [(&str, fn()); 13] = [
+pub(super) const CASES: [(&str, fn()); 13] = [
     ("a wiped first node joins the others, unless it is a fixed primary", rejoins),
     ("the end of a slow disk ends its delays", lifted),
     ("a node that is down loses its power too", crashed_first),

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{assert_says, plan, store};
 use crate::command::{count_in_history, until};
 
-pub const CASES: [(&str, fn()); 4] = [
+pub(super) const CASES: [(&str, fn()); 4] = [
     ("beyond its limit a disk ends the run, which is inconclusive", outgrown),
     ("nothing hangs or stays mounted, whoever is killed during a stall", killed),
     ("without /dev/fuse a named fault is refused, and all says what it left out", without_device),

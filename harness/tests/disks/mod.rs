@@ -41,7 +41,7 @@ const TWINS: [(&str, &str); 9] = [
     ("forgets-directory", "--nemesis power-failure"),
 ];
 
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let caught =
         MISTAKES.map(|(way, fault, why)| trial(format!("{way} is caught"), move || is_caught(way, fault, why)));
     let passing = TWINS.map(|(way, flags)| trial(format!("{way} passes {flags}"), move || passes(way, flags)));

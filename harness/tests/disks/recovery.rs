@@ -6,7 +6,7 @@ use super::{assert_says, link, run, store};
 use crate::command::Temblor;
 use crate::described::describe;
 
-pub const CASES: [(&str, fn()); 10] = [
+pub(super) const CASES: [(&str, fn()); 10] = [
     ("a generated plan shows that a store has ignored a full disk", ignores_full_disk),
     ("linux: the plan that a script leaves has the profile of its disk", profile_of_a_script),
     (
@@ -22,11 +22,11 @@ pub const CASES: [(&str, fn()); 10] = [
     ("a plan whose faults all had no effect is inconclusive", no_effect),
 ];
 
-pub fn script(temblor: &Temblor, name: &str) {
+pub(super) fn script(temblor: &Temblor, name: &str) {
     link(format!("{}/tests/disks/{name}", env!("CARGO_MANIFEST_DIR")).as_ref(), &temblor.file(name));
 }
 
-pub fn failing(way: &str, lines: &str) -> Temblor {
+pub(super) fn failing(way: &str, lines: &str) -> Temblor {
     let temblor = store("", lines);
     script(&temblor, "errors.py");
     describe(&temblor, &format!("survives = ['disk', 'io']\nadapter.command = ['{{here}}/errors.py', '{way}']"));

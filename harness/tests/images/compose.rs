@@ -11,7 +11,7 @@ const SUITE: &str = "set -e; ask() { etcdctl --endpoints=$ENDPOINTS --command-ti
 ask put run-$TEMBLOR_SEED x; [ -n \"$(ask get run-$TEMBLOR_SEED)\" ]; for key in $(cat /suite/keys); do [ -n \"$(ask get $key)\" ]; done
 echo run-$TEMBLOR_SEED >/suite/keys";
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     const ETCD: &[&str] = &["etcd", "etcdctl"];
     vec![
         trial("three etcd images and a test service of a compose file pass under all faults", ETCD, cluster),

@@ -13,7 +13,7 @@ const COUNTED: &str = "process = [{ name = 'd', image = '{here}/d.tar', file = [
 ready = { in = 'd', command = ['cat', '/dev/up'] }
 survives = ['wipe', 'power-failure', 'clock']";
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("the settings of an image count, and those of the description replace them", &[], settings),
         trial("a layer survives a crash, a volume is on the disk, and wipe erases both", &[], || layers(""))

@@ -8,7 +8,7 @@ use crate::runner::Trial;
 
 const RUN: &str = "run s-test/s.toml --nemesis none --time-limit 300ms --settle 1s --seed 1";
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("the first health check waits for its interval", &[], early),
         trial("a health check ends at its timeout, and runs in the shell of its image", &["env"], timeout),

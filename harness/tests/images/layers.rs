@@ -21,7 +21,7 @@ use crate::runner::Trial;
 const UNPACKED: &str = "has no /none";
 const ARCHITECTURE: &str = if cfg!(target_arch = "x86_64") { "amd64" } else { "arm64" };
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("later layers replace, hide and link the files of earlier ones", &[], meaning),
         trial("archives of any age and layouts give the same image", &[], forms),

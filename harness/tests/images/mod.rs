@@ -21,7 +21,7 @@ const TOOLS: &str = "/bin/sh cat sleep id mkdir rm chown setpriv date ls";
 const IDLE: &str = "while :; do sleep 0.2; done";
 const QUIET: &str = "run store.toml --nemesis none --time-limit 300ms --seed 1";
 
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let all = [compose::trials(), containers::trials(), layers::trials(), nodes::trials(), references::trials()];
     all.into_iter().flatten().chain(surroundings::trials()).chain(health::trials()).collect()
 }
@@ -33,7 +33,7 @@ fn trial(name: &str, programs: &'static [&str], case: fn()) -> Trial {
 }
 
 /// Builds an image with a shell and a few tools. `more` are further arguments of `build.py`.
-pub fn build(temblor: &Temblor, file: &str, config: &Value, more: &str) {
+pub(crate) fn build(temblor: &Temblor, file: &str, config: &Value, more: &str) {
     temblor.write("config.json", config.to_string());
     let programs = String::from_iter(TOOLS.split(' ').map(|program| format!(" --program {program}")));
     temblor.shell(&format!("{HERE}/build.py {file}{programs} --config \"$(cat config.json)\" {more}")).expect(0);

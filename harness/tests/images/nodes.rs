@@ -4,7 +4,7 @@ use super::{IDLE, QUIET, assert_refuses, assert_says, describe, described, trial
 use crate::command::Temblor;
 use crate::runner::Trial;
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("listed nodes have their own names, commands, variables and files", &["getent"], own),
         trial("nodes start in turn, and their set-up follows", &[], in_turn),

@@ -6,7 +6,7 @@ use super::{HERE, IDLE, QUIET, assert_says, build, described, trial};
 use crate::command::Temblor;
 use crate::runner::Trial;
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("skopeo fetches a reference once for many runs", &["skopeo"], registry),
         trial("the engines are tried in turn, and pull only what they lack", &["unshare"], engines),

@@ -7,7 +7,7 @@ use crate::runner::{Need, Trial};
 
 const READY: &str = "ready = { in = 'd', command = ['cat', '/dev/up'] }";
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         trial("a tmpfs is empty after a restart, and init passes on signals and a crash", &[], tmpfs_and_init),
         trial("a copied image has the home and the key of root, and a volume on another device", &["stat"], of_root),

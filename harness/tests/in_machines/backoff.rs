@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::thread::sleep;
 use std::time::Duration;
 
-use temblor::testbed::machines::{address, address6};
+use temblor::internal::{address, address6};
 use temblor_workloads::plan::{Kind, PartitionMode};
 
 use super::Case;
@@ -15,7 +15,7 @@ use super::stage::{DEADLINE, Stage, carry, cut};
 const OUTAGE: Duration = Duration::from_millis(1_800);
 const SOON: Duration = Duration::from_millis(500);
 
-pub const CASES: [Case; 11] = [
+pub(super) const CASES: [Case; 11] = [
     ("after a power failure, a sender is reset at once and an idle peer is not", power_failure),
     ("after a power failure, a sender over IPv6 is reset at once", power_failure_over_ipv6),
     ("after a power failure, a pending connect is refused at once", pending_connect),

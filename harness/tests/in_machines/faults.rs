@@ -5,7 +5,7 @@ use std::net::{TcpStream, UdpSocket};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use temblor::testbed::proxy::FaultImpacts;
+use temblor::internal::FaultImpacts;
 use temblor_workloads::plan::{Kind, PartitionMode};
 
 use super::Case;
@@ -17,7 +17,7 @@ const PACKETS: u32 = 100;
 /// Half of all, in millionths.
 const HALF: u32 = 500_000;
 
-pub const CASES: [Case; 10] = [
+pub(super) const CASES: [Case; 10] = [
     ("a connection goes on at once when a cut is lifted", goes_on_at_once),
     ("a cut in one direction lets the other pass", cut_in_one_direction),
     ("a partition that resets ends connections at both ends and refuses new ones", partition_resets),
@@ -58,7 +58,7 @@ fn goes_on_at_once() {
 
 fn over_ipv6() {
     let stage = Stage::set(3);
-    let (mut opened, mut accepted) = stage.connect_to(temblor::testbed::machines::address6(1).into());
+    let (mut opened, mut accepted) = stage.connect_to(temblor::internal::address6(1).into());
     stage.network.apply(1, &Kind::Delay { delay_us: 50_000, links: vec![] }, &[(0, 1)]);
     assert!(carry(&opened, &accepted) >= Duration::from_millis(50));
     stage.network.heal_fault(1);
@@ -90,7 +90,7 @@ fn partition_resets() {
     let (opened, accepted) = stage.connect();
     stage.network.apply(1, &cut(PartitionMode::Reset), &BOTH);
     assert_eq!([end(&opened), end(&accepted)], [ErrorKind::ConnectionReset; 2]);
-    let refused = stage.network.within(0, || TcpStream::connect((temblor::testbed::machines::address(1), 81)));
+    let refused = stage.network.within(0, || TcpStream::connect((temblor::internal::address(1), 81)));
     assert_eq!(refused.unwrap_err().kind(), ErrorKind::ConnectionRefused);
     assert_eq!(connections(&stage.network.heal_fault(1)), 1);
     drop((opened, accepted));
@@ -102,7 +102,7 @@ fn connections_are_reset() {
     let stage = Stage::set(2);
     // Connections that have ended or were refused are no evidence.
     drop(stage.connect());
-    stage.network.within(0, || TcpStream::connect((temblor::testbed::machines::address(1), 81))).unwrap_err();
+    stage.network.within(0, || TcpStream::connect((temblor::internal::address(1), 81))).unwrap_err();
     let (opened, accepted) = stage.connect();
     carry(&opened, &accepted);
     // The accepter has opened none of its own.

@@ -12,13 +12,12 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use temblor::host::containment::{Family, Halt};
-use temblor::testbed::machines::{MachineSpec, Program, address};
+use temblor::internal::{Family, Halt, MachineSpec, Program, address};
 
 use super::Case;
 use super::stage::Stage;
 
-pub const CASES: [Case; 4] = [
+pub(super) const CASES: [Case; 4] = [
     ("each life has a /run of its own, with the folders of the host", has_own_run),
     ("programs find a machine of their own, and are not root", is_a_machine),
     ("a pause and a kill reach whoever has left group, session and limits", reaches_everybody),

@@ -15,8 +15,7 @@ use std::env;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
-use temblor::host::containment::{ContainmentMode, contain};
-use temblor::testbed::machines;
+use temblor::internal::{ContainmentMode, contain, run_machine};
 
 use crate::runner::{Need, Trial};
 
@@ -24,11 +23,11 @@ use crate::runner::{Need, Trial};
 type Case = (&'static str, fn());
 
 /// Plays the role that the command line names, if any.
-pub fn play() -> Option<ExitCode> {
+pub(crate) fn play() -> Option<ExitCode> {
     let arguments: Vec<String> = env::args().collect();
     let role = arguments.get(1)?;
     if role == "machine" {
-        return Some(machines::run(arguments.get(2).map(Path::new)).into());
+        return Some(run_machine(arguments.get(2).map(Path::new)).into());
     }
     let name = role.strip_prefix("in-machines:")?;
     let mode = ContainmentMode::from_environment().expect("the environment is ours");
@@ -43,7 +42,7 @@ pub fn play() -> Option<ExitCode> {
 }
 
 /// All cases, and whole runs.
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let contained = cases().map(|(name, _)| {
         let trial = Trial::needing(&[Need::Machines], name, move || pass(name))
             .and(name.contains("IPv6").then_some(Need::Ipv6));

@@ -11,7 +11,7 @@ use super::stage::{DEADLINE, Stage, cut};
 
 const PORT: u16 = 7000;
 
-pub const CASES: [Case; 3] = [
+pub(super) const CASES: [Case; 3] = [
     ("multicast is copied to each link", || ["239.1.1.1", "224.0.0.251"].into_iter().for_each(is_copied)),
     ("broadcast is copied to each link", || ["10.77.255.255", "255.255.255.255"].into_iter().for_each(is_copied)),
     ("multicast over IPv6 is copied to each link", || ["ff05::7", "ff02::7"].into_iter().for_each(is_copied)),

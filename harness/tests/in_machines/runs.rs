@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::Case;
 use crate::command::{Temblor, until};
 
-pub const CASES: [Case; 7] = [
+pub(super) const CASES: [Case; 7] = [
     ("a run between machines is judged like any other, and its faults bite on packets", is_judged),
     ("a plain node speaks over the packets of its machine", plain_node),
     ("nothing is left of a run between machines, whoever in it is killed", killed),

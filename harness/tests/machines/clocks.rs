@@ -8,7 +8,7 @@ use super::MIXED;
 use crate::command::Temblor;
 
 /// The first session ends when a run budget is half done; the second begins, by the wall clock, twenty-five years before it.
-pub fn jump_back() {
+pub(super) fn jump_back() {
     let (steady, jumping) = (Temblor::new(), Temblor::new());
     let came_to = |temblor: &Temblor| -> (Value, String) {
         let text = temblor.read("results/latest/campaign.json");

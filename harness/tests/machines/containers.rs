@@ -8,7 +8,7 @@ use crate::command::Temblor;
 /// The capabilities of root in a container of CRI-O without options. Docker and Podman grant more.
 const DEFAULT: &str = "-all,+chown,+dac_override,+fowner,+fsetid,+kill,+net_bind_service,+setgid,+setpcap,+setuid";
 
-pub fn advice_is_enough() {
+pub(super) fn advice_is_enough() {
     let temblor = Temblor::new();
     let run = |added: &[&str]| {
         let set = [&[DEFAULT], added].concat().join(",+").to_lowercase();

@@ -23,7 +23,7 @@ nodes = [4]
 executors = ["sim"]
 "#;
 
-pub fn full() {
+pub(super) fn full() {
     let temblor = Temblor::new();
     // Runs that fail are kept, and fill it.
     temblor.write("busy.toml", FAILING);
@@ -48,7 +48,7 @@ pub fn full() {
     temblor.nothing_is_left();
 }
 
-pub fn vanishing() {
+pub(super) fn vanishing() {
     let temblor = Temblor::new();
     temblor.write("slow.toml", SLOW);
     let running = temblor.start("campaign slow.toml --out here");

@@ -11,12 +11,12 @@ use super::{CLEAN, SLOW};
 use crate::command::{Temblor, until};
 
 /// A recipe of harness/ci.
-pub fn recipe(name: &str) -> PathBuf {
+pub(super) fn recipe(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("ci").join(name)
 }
 
 /// The folders of campaigns in the shards' folders, but for those without a report.
-pub fn shards(temblor: &Temblor, out: &str) -> Vec<String> {
+pub(super) fn shards(temblor: &Temblor, out: &str) -> Vec<String> {
     let below = fs::read_dir(temblor.file(out)).into_iter().flatten().flatten();
     let folders = below.flat_map(|shard| fs::read_dir(shard.path()).into_iter().flatten().flatten());
     let campaigns = folders.map(|entry| entry.path()).filter(|path| !path.is_symlink());
@@ -26,7 +26,7 @@ pub fn shards(temblor: &Temblor, out: &str) -> Vec<String> {
     found
 }
 
-pub fn parallel() {
+pub(super) fn parallel() {
     let temblor = Temblor::new();
     temblor.write("slow.toml", SLOW);
     let command = |only: Option<&str>| {
@@ -56,7 +56,7 @@ pub fn parallel() {
     temblor.nothing_is_left();
 }
 
-pub fn parallel_quotes() {
+pub(super) fn parallel_quotes() {
     let temblor = Temblor::new();
     let (campaign, out) = ("it's {} $HOME.toml", "a b;{#}");
     temblor.write(campaign, CLEAN);

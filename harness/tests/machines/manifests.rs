@@ -13,7 +13,7 @@ const GITHUB: &[&str] = &["github.yml", "github-push.yml", "github-upgrade.yml",
 const KUBERNETES: [&str; 2] = ["kubernetes.yml", "kubernetes-merge.yml"];
 const GITLAB: &[&str] = &["gitlab.yml", "gitlab-push.yml", "gitlab-upgrade.yml"];
 
-pub fn are_well_formed() {
+pub(super) fn are_well_formed() {
     let rules = "{extends: default, rules: {line-length: {max: 160}, document-start: disable, truthy: disable, \
                  braces: disable, comments: disable, brackets: disable}}";
     for name in GITHUB.iter().chain(GITLAB).chain(&KUBERNETES) {
@@ -23,7 +23,7 @@ pub fn are_well_formed() {
 }
 
 /// By the schemas of the services themselves, as check-jsonschema carries them.
-pub fn fit_the_services() {
+pub(super) fn fit_the_services() {
     for (schema, names) in [("vendor.github-workflows", GITHUB), ("vendor.gitlab-ci", GITLAB)] {
         let files = names.iter().map(|name| recipe(name));
         passes(Command::new("check-jsonschema").args(["--builtin-schema", schema]).args(files));
@@ -31,7 +31,7 @@ pub fn fit_the_services() {
 }
 
 /// By the schema of the API of Kubernetes.
-pub fn fits_kubernetes() {
+pub(super) fn fits_kubernetes() {
     passes(Command::new("kubernetes-validate").arg("--strict").args(KUBERNETES.map(recipe)));
 }
 
@@ -42,7 +42,7 @@ fn passes(command: &mut Command) {
 }
 
 /// `JOB_COMPLETION_INDEX` is set by Kubernetes, from 0; `SHARD_TOTAL` by the manifest.
-pub fn kubernetes_environment() {
+pub(super) fn kubernetes_environment() {
     let manifest = std::fs::read_to_string(recipe("kubernetes.yml")).unwrap();
     for part in ["completionMode: Indexed", "backoffLimitPerIndex: 0", "SHARD_TOTAL", "--shard"] {
         assert!(manifest.contains(part), "{part} is not in the manifest");

@@ -12,7 +12,7 @@ fn shard(temblor: &Temblor, options: &str, out: &str) -> PathBuf {
     temblor.run_folders(out).remove(0)
 }
 
-pub fn without_empty_folders() {
+pub(super) fn without_empty_folders() {
     let temblor = Temblor::new();
     temblor.write("campaign.toml", CLEAN);
     for (options, out) in [("--seed 1 --shard 1/2", "a"), ("--seed 1 --shard 2/2", "b")] {
@@ -21,7 +21,7 @@ pub fn without_empty_folders() {
     assert!(temblor.run("merge a/latest b/latest").expect(0).out_has("8 of 8 runs"));
 }
 
-pub fn repeated() {
+pub(super) fn repeated() {
     let temblor = Temblor::new();
     temblor.write("campaign.toml", CLEAN);
     shard(&temblor, "--seed 1 --shard 1/2", "a");
@@ -38,7 +38,7 @@ pub fn repeated() {
     assert!(temblor.run("merge a/latest other/latest").expect(2).said().contains("their seeds are 1 and 2"));
 }
 
-pub fn keep_violations() {
+pub(super) fn keep_violations() {
     let temblor = Temblor::new();
     temblor.write("campaign.toml", MIXED);
     let journal = shard(&temblor, "--seed 5", "first").join("runs.jsonl");

@@ -57,7 +57,7 @@ const CASES: &[Case] = &[
 ];
 
 /// A trial for each.
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let trial = |(name, programs, case): &'static Case| Trial::needing(&needs(programs), *name, case);
     let of_search =
         [needs(&["slurmctld", "slurmd", "sbatch"]), vec![Need::PYTHON, Need::Machines, Need::Fuse]].concat();
@@ -78,11 +78,11 @@ fn needs(programs: &[&'static str]) -> Vec<Need> {
 }
 
 /// A campaign that takes a moment, without a bug.
-pub const CLEAN: &str = "runs = 8\ncanary = false\nshrink = 20\n\n[[scenario]]\nalgorithms = ['fifo']\nfaults = ['none']\n\
+pub(crate) const CLEAN: &str = "runs = 8\ncanary = false\nshrink = 20\n\n[[scenario]]\nalgorithms = ['fifo']\nfaults = ['none']\n\
                          nodes = [3]\nexecutors = ['sim']\ntime-limit = '300ms'\n";
 
 /// A campaign in virtual time that takes a moment, with a bug to find.
-pub const MIXED: &str = r#"
+pub(crate) const MIXED: &str = r#"
 runs = 12
 seed = 5
 canary = false
@@ -104,7 +104,7 @@ time-limit = "1s"
 "#;
 
 /// Real processes that take a while.
-pub const SLOW: &str = r#"
+pub(crate) const SLOW: &str = r#"
 runs = 12
 jobs = 1
 canary = false

@@ -47,7 +47,7 @@ fn assert_clean(said: &str, jobs: &[&str]) {
     assert!(said.contains(&format!("outcomes: {}", outcomes.join(" "))) && said.contains("8 of 8 runs"), "{said}");
 }
 
-pub fn run() {
+pub(super) fn run() {
     // On a program that has to be built, and that is not where the shards are joined.
     let campaign = CLEAN.replace("'sim'", "'lockstep'") + "node = { bin = './fifo.py' }\n";
     for (name, jobs) in RECIPES {
@@ -55,7 +55,7 @@ pub fn run() {
     }
 }
 
-pub fn upgrade_the_last_release() {
+pub(super) fn upgrade_the_last_release() {
     for (name, job) in [("github-upgrade.yml", "upgrade"), ("gitlab-upgrade.yml", "temblor-upgrade")] {
         let temblor = Temblor::new();
         std::fs::create_dir_all(temblor.file("project")).unwrap();
@@ -77,14 +77,14 @@ pub fn upgrade_the_last_release() {
     }
 }
 
-pub fn need_a_source() {
+pub(super) fn need_a_source() {
     for (name, jobs) in RECIPES {
         let said = play(name, &["no-source", jobs[0]], CLEAN);
         assert!(said.contains("TEMBLOR_SOURCE: set it") && !said.contains("built temblor"), "{said}");
     }
 }
 
-pub fn fetch_an_archive() {
+pub(super) fn fetch_an_archive() {
     for (name, jobs) in RECIPES {
         let temblor = Temblor::new();
         let pack = r#"f=temblor-$(uname -m)-linux; mkdir $f project; printf '#!/bin/sh\nexec "$PROGRAM" "$@"\n' >$f/temblor
@@ -105,14 +105,14 @@ pub fn fetch_an_archive() {
     }
 }
 
-pub fn repeat_a_shard() {
+pub(super) fn repeat_a_shard() {
     for (name, jobs) in &RECIPES[..2] {
         let again = format!("{}:2", jobs[1]);
         assert_clean(&play(name, &[*jobs, &["retry-tomorrow", &again, jobs[2]]].concat(), CLEAN), jobs);
     }
 }
 
-pub fn remember_failures() {
+pub(super) fn remember_failures() {
     let campaign = CLEAN.replace("['none']", "['partition']\nbug = 'skips-gap'");
     for (name, jobs) in RECIPES {
         let said = play(name, &[*jobs, &["next-run"], *jobs].concat(), &campaign);
@@ -124,7 +124,7 @@ pub fn remember_failures() {
 }
 
 /// Only the first night's plans hit the bug, so later nights are red only by its regression.
-pub fn keep_regressions() {
+pub(super) fn keep_regressions() {
     let campaign = CLEAN.replace("['none']", "['partition']\nbug = 'skips-gap'");
     let build = "[ -z \"${LATER:-}\" ] || sed -i 's/partition/none/' campaign.toml; [ -z \"${BROKEN:-}\" ]";
     let mishaps = [["BROKEN=1", "BROKEN="], ["hide-caches", "show-caches"]];
@@ -145,13 +145,13 @@ pub fn keep_regressions() {
     }
 }
 
-pub fn notice_an_unsaved_night() {
+pub(super) fn notice_an_unsaved_night() {
     let (name, jobs) = RECIPES[0];
     let said = play(name, &[jobs, &["next-run", "next-run"], jobs].concat(), CLEAN);
     assert!(said.contains("\n::error::No run since number 1 has saved") && said.contains("whole=1"), "{said}");
 }
 
-pub fn fit_into_an_artifact() {
+pub(super) fn fit_into_an_artifact() {
     let campaign = CLEAN.replace("['none']", "['partition']\nbug = 'skips-gap'");
     let (name, jobs) = RECIPES[1];
     let said = play(name, &[&["ARTIFACT_KB=1"], jobs, &["next-run"], jobs].concat(), &campaign);
@@ -162,7 +162,7 @@ pub fn fit_into_an_artifact() {
     assert!(said.rsplit("== temblor-whole").next().unwrap().contains("VIOLATION: 1 known failure"), "{said}");
 }
 
-pub fn keep_what_was_learned() {
+pub(super) fn keep_what_was_learned() {
     // In place of temblor: it tells what it finds in its results folder. Only a whole campaign leaves something there.
     let program = r#"#!/bin/sh
 out=results; for word; do [ "$last" = --out ] && out=$word; last=$word; done
@@ -177,7 +177,7 @@ case "$*" in *--shard*) ;; *) mkdir -p "$out"; touch "$out/night.learned.json" ;
     }
 }
 
-pub fn imitate_artifacts() {
+pub(super) fn imitate_artifacts() {
     let said = play("../tests/machines/artifacts.yml", &["upload", "download", "colon", "twice"], "");
     assert!(said.contains("outcomes: upload=0 download=0 colon=1 twice=1"), "{said}");
 }

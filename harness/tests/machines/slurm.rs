@@ -112,7 +112,7 @@ fn with_slurm(temblor: &Temblor, commands: &str) -> String {
     )
 }
 
-pub fn array() {
+pub(super) fn array() {
     let temblor = Temblor::new();
     temblor.write("mixed.toml", MIXED);
     let logs = with_slurm(&temblor, "SEED=5 submit --array=1-3 slurm.sh mixed.toml $PWD/shards");
@@ -124,7 +124,7 @@ pub fn array() {
     temblor.nothing_is_left();
 }
 
-pub fn killed_shard() {
+pub(super) fn killed_shard() {
     let temblor = searched_store();
     // Long preludes would take most of the time at the usual rate.
     temblor.write("night.toml", temblor.read("night.toml") + "\nrate = 150");

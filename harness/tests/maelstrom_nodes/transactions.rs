@@ -14,7 +14,7 @@ fn judged(options: &str, node: &str, violated: Option<&str>) {
     violated.into_iter().for_each(|level| says(&ended, &format!("VIOLATION of {level}")));
 }
 
-pub fn in_services() {
+pub(super) fn in_services() {
     let lists = "-w txn-list-append --node-count 2 --rate 100";
     judged(lists, "shared", None);
     judged(lists, "lazy", None);
@@ -24,7 +24,7 @@ pub fn in_services() {
     judged(lists, "lazy stale-reads", Some("strict-serializable"));
 }
 
-pub fn totally_available() {
+pub(super) fn totally_available() {
     let options = "-w txn-rw-register --node-count 2 --concurrency 2n --rate 300 --availability total";
     let options = format!("{options} --consistency-models read-uncommitted,read-committed");
     judged(&format!("{options} --nemesis partition"), "available", None);
@@ -48,7 +48,7 @@ fn writes(transactions: &[Vec<Value>]) -> Vec<usize> {
     writes.into_values().collect()
 }
 
-pub fn options_shape_the_plan() {
+pub(super) fn options_shape_the_plan() {
     let lengths =
         |all: &[Vec<Value>]| all.iter().map(Vec::len).collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>();
     let usual = drawn("test -w txn-list-append");
@@ -60,7 +60,7 @@ pub fn options_shape_the_plan() {
     assert_eq!((is_blind("test"), is_blind("run")), (true, false));
 }
 
-pub fn models_replace_the_levels() {
+pub(super) fn models_replace_the_levels() {
     let (temblor, skew) = (Temblor::new(), "txn-store -x sim --bug certifies-writes-only --plan certifies-writes-only");
     let ended = temblor.run(&format!("run {skew} --consistency-models snapshot-isolation")).expect(0);
     says(&ended, "survives held");

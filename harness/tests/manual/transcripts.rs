@@ -39,7 +39,7 @@ enum Step {
     Run { command: String, exit_code: i32, shown: String, numbers: Numbers },
 }
 
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let mut trials = Vec::new();
     for page in pages() {
         let text = fs::read_to_string(&page).unwrap();

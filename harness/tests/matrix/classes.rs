@@ -32,7 +32,7 @@ const PACE: u64 = 3;
 const ANSWERS: u64 = 1_000;
 
 /// A trial for each algorithm and class.
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     let mut trials = Vec::new();
     for (at, row) in rows().into_iter().enumerate() {
         for class in classes().filter(|class| row.outside != Some(class)) {

@@ -3,8 +3,7 @@
 use std::path::Path;
 
 use libtest_mimic::Failed;
-use temblor::config::options::SystemArgs;
-use temblor::systems::System;
+use temblor::internal::{System, SystemArgs};
 use temblor_checkers::table::CHECKERS;
 use temblor_node::algorithms::{ALGORITHMS, Algorithm};
 use temblor_node::bugs::BUGS;
@@ -16,7 +15,7 @@ use crate::runner::Trial;
 /// the leader, all nodes, most nodes live. `odds`: as a statistic, in a run without faults. `*`: there are planted bugs that
 /// break it, each with its case in `demonstrations.rs`. `no`: not promised, and a plan of `separations.rs` breaks it. `-`: not
 /// promised, and nothing here breaks it. `outside`: the class of faults that the model does not allow.
-pub const HIERARCHY: &str = "
+pub(super) const HIERARCHY: &str = "
                         crea  dupl  vali    agree   unif  fifo  caus  total utot  one   gap   lead    surv  outside
 best-effort             yes*  no    -       no      no    no    no    no    no    no    no    -       yes   -
 retransmit              yes*  yes*  yes*    sender* no    no    no    no    no    no    no    -       yes*  -
@@ -55,7 +54,7 @@ const COLUMNS: &[(&str, &str)] = &[
 const NAMES_WIDTH: usize = 24;
 
 /// An algorithm over a layer, and what it promises.
-pub struct Row {
+pub(super) struct Row {
     /// Its name, as in the text.
     pub name: &'static str,
     /// Its line of the table of algorithms.
@@ -68,7 +67,7 @@ pub struct Row {
 
 /// The claim about one property.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cell {
+pub(super) enum Cell {
     /// Promised under this condition, in the words of the table of algorithms; whether planted bugs break it.
     Promised(&'static str, bool),
     /// Not promised, and broken.
@@ -79,13 +78,13 @@ pub enum Cell {
 
 impl Row {
     /// The claim about a property.
-    pub fn cell(&self, property: &str) -> Cell {
+    pub(super) fn cell(&self, property: &str) -> Cell {
         let found = self.cells.iter().find(|(name, _)| *name == property);
         found.unwrap_or_else(|| panic!("{property} is no column")).1
     }
 
     /// The system, ready to run.
-    pub fn system(&self) -> System {
+    pub(super) fn system(&self) -> System {
         let Algorithm { name, over, .. } = self.algorithm;
         let arguments =
             SystemArgs { algorithm: (*name).to_owned(), over: over.map(str::to_owned), fanout: None, http: false };
@@ -132,12 +131,12 @@ fn label(algorithm: &Algorithm) -> String {
 }
 
 /// The rows of the text.
-pub fn rows() -> Vec<Row> {
+pub(super) fn rows() -> Vec<Row> {
     HIERARCHY.lines().skip(2).map(Row::parse).collect()
 }
 
 /// Checks of the text that need no run.
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         Trial::test("the_columns_are_the_properties_that_are_judged", columns_are_all),
         Trial::test("the_rows_are_the_algorithms_with_their_promises", rows_are_all),

@@ -12,6 +12,6 @@ mod observed;
 mod separations;
 
 /// All trials.
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     hierarchy::trials().into_iter().chain(classes::trials()).chain(separations::trials()).collect()
 }

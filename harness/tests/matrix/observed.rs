@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::hierarchy::Row;
 
 /// A run on real processes.
-pub struct Observed {
+pub(super) struct Observed {
     /// The exit code; `None` if a signal ended it.
     pub code: Option<i32>,
     /// The verdict.
@@ -21,7 +21,7 @@ pub struct Observed {
 
 impl Observed {
     /// Runs a plan on real processes.
-    pub fn run(row: &Row, plan: &Plan) -> Result<Observed, Failed> {
+    pub(super) fn run(row: &Row, plan: &Plan) -> Result<Observed, Failed> {
         let folder = tempfile::tempdir()?;
         std::fs::write(folder.path().join("plan.json"), plan.to_json())?;
         let mut words = vec!["run", row.algorithm.name, "--plan", "plan.json", "--json"];
@@ -33,29 +33,29 @@ impl Observed {
     }
 
     /// The verdict on a property.
-    pub fn of(&self, property: &str) -> &PropertyVerdict {
+    pub(super) fn of(&self, property: &str) -> &PropertyVerdict {
         let found = self.verdict.properties.iter().find(|judged| judged.property == property);
         found.unwrap_or_else(|| panic!("{property} was not judged"))
     }
 
     /// Whether the history violates a property, promised or not.
-    pub fn violates(&self, property: &str) -> bool {
+    pub(super) fn violates(&self, property: &str) -> bool {
         self.of(property).judgement == Judgement::Invalid
     }
 
     /// Ends the test as delayed, if that explains a wrong result.
-    pub fn blame_delay(&self) {
+    pub(super) fn blame_delay(&self) {
         crate::command::blame_delay(&self.folder.path().join("results/latest"));
     }
 
     /// What the history says of the faults.
-    pub fn faults(&self) -> Result<String, Failed> {
+    pub(super) fn faults(&self) -> Result<String, Failed> {
         let history = std::fs::read_to_string(self.folder.path().join("results/latest/history.jsonl"))?;
         Ok(history.split_inclusive('\n').filter(|line| line.contains("\"nemesis\"")).collect())
     }
 
     /// The exit code of a judgement of the same history by this property alone.
-    pub fn judged_by(&self, property: &str) -> Result<Option<i32>, Failed> {
+    pub(super) fn judged_by(&self, property: &str) -> Result<Option<i32>, Failed> {
         Ok(temblor(self.folder.path(), &["check", "results/latest", "--require", property])?.status.code())
     }
 }

@@ -4,9 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use libtest_mimic::Failed;
-use temblor::config::options::Executor;
-use temblor::runner::trial::Trials;
-use temblor::systems::Subject;
+use temblor::internal::{Executor, Subject, Trials};
 use temblor_checkers::table;
 use temblor_checkers::verdict::{Judgement, Outcome, Standing};
 use temblor_workloads::plan::Plan;
@@ -64,7 +62,7 @@ const STORIES: &[Story] = &[
 ];
 
 /// A trial for each system and story that breaks something of it, and one for all others together.
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     let mut trials = vec![
         Trial::test("every_no_of_the_matrix_has_its_separation", every_no_has_its_story),
         Trial::test("what_a_separation_breaks_stands_where_it_is_promised", stands_where_promised),

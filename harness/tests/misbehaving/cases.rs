@@ -59,7 +59,7 @@ const CASES: &[Case] = &[
 ];
 
 /// All tests.
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let tried =
         |role: &str| CASES.iter().any(|case| case.role == role) || role == "lingers" || wrappers::ROLES.contains(&role);
     assert!(ROLES.iter().all(|role| tried(role.name)), "every role is tried");

@@ -19,19 +19,19 @@ use nix::unistd::{Pid, getppid, setsid};
 use serde_json::{Value, json};
 
 /// Every role writes this to stderr before it does anything else.
-pub const LAST_WORDS: &str = "is here";
+pub(super) const LAST_WORDS: &str = "is here";
 /// How much [`shouts`] writes to stderr, bytes.
-pub const SHOUTED: usize = 40 << 20;
+pub(super) const SHOUTED: usize = 40 << 20;
 
 /// A role.
-pub struct Role {
+pub(super) struct Role {
     /// Its name.
     pub name: &'static str,
     play: fn(),
 }
 
 /// Every role.
-pub const ROLES: &[Role] = &[
+pub(super) const ROLES: &[Role] = &[
     Role { name: "behaves-well", play: behaves_well },
     Role { name: "exits-at-start", play: exits_at_start },
     Role { name: "exits-later", play: exits_later },
@@ -71,7 +71,7 @@ pub const ROLES: &[Role] = &[
 ];
 
 /// Plays the role that the command line names, if any.
-pub fn play() -> Option<ExitCode> {
+pub(crate) fn play() -> Option<ExitCode> {
     let arguments: Vec<String> = env::args().collect();
     let [_, word, name] = arguments.as_slice() else { return None };
     let role = ROLES.iter().find(|role| word == "role" && role.name == name)?;

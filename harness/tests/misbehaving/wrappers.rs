@@ -11,10 +11,10 @@ const BEGIN_US: u64 = 100_000;
 const FOR_US: u64 = 300_000;
 
 /// The roles that are tried here.
-pub const ROLES: &[&str] = &["signals-all", "counts", "wraps", "orphans", "escapes", "locks", "locks-alone"];
+pub(super) const ROLES: &[&str] = &["signals-all", "counts", "wraps", "orphans", "escapes", "locks", "locks-alone"];
 
 /// All tests.
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     vec![
         Trial::needing(&[Need::Landlock], "a node can neither stop nor kill the harness and other nodes", || {
             let words = words("--nodes 3 --time-limit 300ms --nemesis none --seed 1", "signals-all");

@@ -15,7 +15,7 @@ const RUN: &str = "run unique-ids --bin ./ids.py --nodes 2 --nemesis none --time
 const CAMPAIGN: &str = "runs = 2\ncanary = false\nshrink = 0\n[[scenario]]\nsystems = ['unique-ids']\nnode = { bin = './ids.py' }\n\
                         faults = ['none']\nnodes = [2]\ntime-limit = '500ms'\n";
 
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     // The exit code of new runs, then that of `verify` and its word.
     let builds = [
         ("buggy", 1, 1, "still there"),

@@ -185,8 +185,9 @@ fn a_restart_does_not_hide_a_long_time_without_one_leader() {
         ("echo won 1", "echo won 2; sleep 4; echo resigned", FLUSHED, 1, "both stayed leaders"),
         ("echo won 1", "echo won 2; sleep 0.5; echo resigned", FLUSHED, 0, PLAIN_OK),
     ] {
-        let script =
-            format!("if [ $1 = 2 ]; then {other}; elif [ -e old ]; then echo won 3; else touch old; {first_incarnation}; fi");
+        let script = format!(
+            "if [ $1 = 2 ]; then {other}; elif [ -e old ]; then echo won 3; else touch old; {first_incarnation}; fi"
+        );
         let temblor = election(&script, keys);
         temblor.write_plan("my.toml --nodes 2 --time-limit 4", &json!({ "faults": [kill(1, "n1", 3_000)] }));
         assert_says(&temblor.run_in_time("run my.toml --plan plan.json", code), text);

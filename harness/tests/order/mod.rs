@@ -37,7 +37,7 @@ const ROWS: [(&str, i32, [&str; 4]); 6] = [
 ];
 const TEXTS: &str = "broadcast = ['broadcast <id>'], deliver = ['deliver <id>'], leader = ['leader <term>']";
 
-pub fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Trial> {
     let mut trials: Vec<Trial> = replicated::trials().chain(demands::trials()).chain(leases::trials()).collect();
     for way in ["node", "adapter", "log", "script", "files"] {
         let needs =

@@ -6,7 +6,7 @@ use crate::command::Temblor;
 
 /// What a node logs: a key of `--text`, and the value of each placeholder.
 #[derive(Clone, Debug)]
-pub struct Event {
+pub(super) struct Event {
     pub node: String,
     pub key: &'static str,
     pub fields: Vec<(&'static str, String)>,
@@ -21,7 +21,7 @@ const PREFIXES: [(&str, &str); 4] = [
 ];
 
 #[derive(Debug)]
-pub struct Form {
+pub(super) struct Form {
     prefix: Option<(&'static str, &'static str)>,
     is_json: bool,
     has_colours: bool,
@@ -37,7 +37,7 @@ pub struct Form {
 }
 
 impl Form {
-    pub fn of(draws: [u8; 10]) -> Self {
+    pub(super) fn of(draws: [u8; 10]) -> Self {
         let chance = |at: usize| draws[at].is_multiple_of(3);
         Self {
             prefix: PREFIXES.get(usize::from(draws[0]) % 6).copied(),
@@ -54,7 +54,7 @@ impl Form {
     }
 
     /// Writes the files, and returns the command that checks them.
-    pub fn print(&self, temblor: &Temblor, events: &[Event]) -> String {
+    pub(super) fn print(&self, temblor: &Temblor, events: &[Event]) -> String {
         let mut patterns: BTreeMap<&str, String> =
             self.prefix.iter().map(|(_, pattern)| ("node", (*pattern).to_owned())).collect();
         let mut files: BTreeMap<String, Vec<String>> = BTreeMap::new();

@@ -21,7 +21,7 @@ const QUIET: &str = "run my.toml --nemesis none --time-limit 0.3";
 /// A daemon creates this file after its lines, so that a short run can't end before them.
 const READY: &str = "ready = ['test', '-e', 'up']";
 
-pub fn trials() -> impl Iterator<Item = Trial> {
+pub(super) fn trials() -> impl Iterator<Item = Trial> {
     MODES.into_iter().map(|(mode, code, text)| {
         Trial::needing(&[Need::PYTHON, Need::Machines], format!("replica: {mode}"), move || {
             let temblor = Temblor::new();

@@ -56,7 +56,7 @@ fn stored_files_open_and_stay_as_they_are() {
 
 #[apply(trial!)]
 fn every_flag_parses() {
-    let command = &mut temblor::cli::command();
+    let command = &mut temblor::internal::command();
     for release in RELEASES {
         for row in fs::read_to_string(folder(release).join("flags.txt")).unwrap().lines() {
             let (verb, flags) = row.split_once(':').unwrap();

@@ -17,9 +17,9 @@ use std::sync::Arc;
 
 use libtest_mimic::{Arguments, Completion, Failed};
 
-pub use needs::Need;
+pub(crate) use needs::Need;
 use pool::Pool;
-pub use repeats::fail_as_delayed;
+pub(crate) use repeats::fail_as_delayed;
 use report::Report;
 use tiers::Tiers;
 
@@ -49,7 +49,7 @@ macro_rules! trial {
 }
 
 /// One test.
-pub struct Trial {
+pub(crate) struct Trial {
     name: String,
     needs: Vec<Need>,
     is_alone: bool,
@@ -58,12 +58,12 @@ pub struct Trial {
 
 impl Trial {
     /// A test that can run anywhere.
-    pub fn test(name: impl Into<String>, case: impl FnOnce() -> Result<(), Failed> + Send + 'static) -> Self {
+    pub(crate) fn test(name: impl Into<String>, case: impl FnOnce() -> Result<(), Failed> + Send + 'static) -> Self {
         Self { name: name.into(), needs: Vec::new(), is_alone: false, case: Box::new(case) }
     }
 
     /// A test that is ignored where one of these is missing. With `TEMBLOR_REQUIRE_ALL=1` it fails instead.
-    pub fn needing(needs: &[Need], name: impl Into<String>, case: impl FnOnce() + Send + 'static) -> Self {
+    pub(crate) fn needing(needs: &[Need], name: impl Into<String>, case: impl FnOnce() + Send + 'static) -> Self {
         let case = || {
             case();
             Ok(())
@@ -72,23 +72,23 @@ impl Trial {
     }
 
     /// The same test with more needs.
-    pub fn and(mut self, needs: impl IntoIterator<Item = Need>) -> Self {
+    pub(crate) fn and(mut self, needs: impl IntoIterator<Item = Need>) -> Self {
         self.needs.extend(needs);
         self
     }
 
     /// The same test with no other beside it: it starves the machine, or has an upper bound on a time.
-    pub fn alone(self) -> Self {
+    pub(crate) fn alone(self) -> Self {
         Self { is_alone: true, ..self }
     }
 
-    pub fn within(self, module: &str) -> Self {
+    pub(crate) fn within(self, module: &str) -> Self {
         Self { name: format!("{module}::{}", self.name), ..self }
     }
 }
 
 /// Runs the tests that the command line selects. Those whose names begin with an entry of `first` start first, in that order.
-pub fn run(mut trials: Vec<Trial>, first: &[&str]) -> ExitCode {
+pub(crate) fn run(mut trials: Vec<Trial>, first: &[&str]) -> ExitCode {
     trials.extend(FUNCTIONS.iter().map(|trial| trial()));
     if let Some(position) = process::assigned() {
         (trials.swap_remove(position).case)()

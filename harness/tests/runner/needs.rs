@@ -11,7 +11,7 @@ use nix::libc;
 use super::process::PATH;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Need {
+pub(crate) enum Need {
     /// A program in `PATH`, or a file by its absolute path.
     Program(&'static str),
     /// A module for the `python3` in `PATH`.
@@ -59,9 +59,9 @@ const PACKAGES: &[(&str, &str)] = &[
 const UNSHARE: &str = "unshare --map-root-user --pid --fork --mount-proc";
 
 impl Need {
-    pub const PYTHON: Self = Self::Program("python3");
+    pub(crate) const PYTHON: Self = Self::Program("python3");
 
-    pub fn is_met(self) -> bool {
+    pub(crate) fn is_met(self) -> bool {
         static KNOWN: Mutex<BTreeMap<Need, bool>> = Mutex::new(BTreeMap::new());
         *KNOWN.lock().unwrap().entry(self).or_insert_with(|| self.probe())
     }
@@ -110,7 +110,7 @@ impl Need {
     }
 
     /// The command that provides it, if there is one.
-    pub fn remedy(self) -> String {
+    pub(crate) fn remedy(self) -> String {
         let apt = |package: &str| format!("sudo apt-get install {package}");
         match self {
             Self::Module(name) | Self::Program(name @ ("check-jsonschema" | "kubernetes-validate")) => {

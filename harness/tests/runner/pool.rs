@@ -16,7 +16,7 @@ const WEIGHT: f64 = 0.2;
 static CORES: LazyLock<usize> = LazyLock::new(|| thread::available_parallelism().map_or(2, usize::from));
 
 #[derive(Default)]
-pub struct Pool {
+pub(super) struct Pool {
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -34,14 +34,14 @@ struct State {
 }
 
 /// A place in the pool, until it is dropped.
-pub struct Turn<'a>(&'a Pool);
+pub(super) struct Turn<'a>(&'a Pool);
 
 impl Pool {
-    pub fn width_max() -> usize {
+    pub(super) fn width_max() -> usize {
         WIDTH_MAX * *CORES
     }
 
-    pub fn enter(&self) -> Turn<'_> {
+    pub(super) fn enter(&self) -> Turn<'_> {
         self.enter_when(|state| {
             state.queue += WEIGHT * ((runnable() - state.foreign).max(0.0) - state.queue);
             let has_room = state.running < WIDTH_MIN * *CORES || state.queue < QUEUE_MAX * *CORES as f64;
@@ -51,7 +51,7 @@ impl Pool {
         })
     }
 
-    pub fn enter_alone(&self) -> Turn<'_> {
+    pub(super) fn enter_alone(&self) -> Turn<'_> {
         self.enter_when(|state| {
             state.is_exclusive = state.running == 0;
             state.is_exclusive
@@ -59,7 +59,7 @@ impl Pool {
     }
 
     /// Enters alone once no other test runs or waits. Emptying the pool earlier would leave the cores idle.
-    pub fn enter_last(&self) -> Turn<'_> {
+    pub(super) fn enter_last(&self) -> Turn<'_> {
         loop {
             thread::sleep(10 * SAMPLING);
             let state = self.state.lock().unwrap();

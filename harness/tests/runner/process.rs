@@ -17,7 +17,7 @@ use nix::sys::signal::Signal;
 const FLAG: &str = "--run-trial=";
 
 /// `PATH` for tests. It has Debian's servers, and Python itself: a version manager's shim takes eight times as long to start.
-pub static PATH: LazyLock<OsString> = LazyLock::new(|| {
+pub(super) static PATH: LazyLock<OsString> = LazyLock::new(|| {
     let mut folders = Vec::from_iter(env::split_paths(&env::var_os("PATH").unwrap_or_default()));
     if let Some(first) = folders.iter().position(|folder| folder.join("python3").is_file())
         && let Ok(output) = Command::new("python3").args(["-c", "import sys; print(sys.executable)"]).output()
@@ -32,20 +32,20 @@ pub static PATH: LazyLock<OsString> = LazyLock::new(|| {
 
 /// What a test cost. The kernel leaves out the CPU time of processes that die with their PID namespace.
 #[derive(Clone, Copy)]
-pub struct Times {
+pub(super) struct Times {
     pub wall: Duration,
     pub cpu: Duration,
 }
 
 /// The position of the test that this process was started for, if any.
-pub fn assigned() -> Option<usize> {
+pub(super) fn assigned() -> Option<usize> {
     let position = env::args().nth(1)?.strip_prefix(FLAG)?.parse().ok()?;
     set_pdeathsig(Signal::SIGKILL).expect("a process can end with its parent");
     Some(position)
 }
 
 /// Runs the test at this position. A failure has its output.
-pub fn run(position: usize) -> io::Result<(Result<(), Failed>, Times)> {
+pub(super) fn run(position: usize) -> io::Result<(Result<(), Failed>, Times)> {
     let (mut output, begun) = (tempfile::tempfile()?, Instant::now());
     let mut command = Command::new(env::current_exe()?);
     command.arg(format!("{FLAG}{position}")).env("PATH", &*PATH);

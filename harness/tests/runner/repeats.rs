@@ -6,7 +6,7 @@ const PASSED_ON: [&str; 2] = ["a scoped thread panicked", "Any { .. }"];
 
 /// Fails the test because of this delay.
 #[track_caller]
-pub fn fail_as_delayed(delay: &str) -> ! {
+pub(crate) fn fail_as_delayed(delay: &str) -> ! {
     panic!("{DELAYED}{delay}");
 }
 

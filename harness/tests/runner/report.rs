@@ -17,7 +17,7 @@ const IGNORED: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/ignored.txt");
 const SLOWEST: usize = 5;
 
 #[derive(Default)]
-pub struct Report {
+pub(super) struct Report {
     times: Mutex<Vec<(String, Times)>>,
     ignored: Mutex<BTreeMap<Need, usize>>,
     repeats: Mutex<Vec<String>>,
@@ -25,26 +25,26 @@ pub struct Report {
 }
 
 impl Report {
-    pub fn add_times(&self, name: String, times: Times) {
+    pub(super) fn add_times(&self, name: String, times: Times) {
         self.times.lock().unwrap().push((name, times));
     }
 
-    pub fn add_ignored(&self, missing: &[Need]) {
+    pub(super) fn add_ignored(&self, missing: &[Need]) {
         for need in missing {
             *self.ignored.lock().unwrap().entry(*need).or_default() += 1;
         }
     }
 
-    pub fn add_repeat(&self, name: &str, delay: &str, result: &Result<(), Failed>) {
+    pub(super) fn add_repeat(&self, name: &str, delay: &str, result: &Result<(), Failed>) {
         let result = if result.is_ok() { "passed" } else { "FAILED" };
         self.repeats.lock().unwrap().push(format!("  {name}\n    {delay}; then it {result}\n"));
     }
 
-    pub fn add_slow(&self, count: usize) {
+    pub(super) fn add_slow(&self, count: usize) {
         *self.slow.lock().unwrap() += count;
     }
 
-    pub fn publish(&self) -> io::Result<()> {
+    pub(super) fn publish(&self) -> io::Result<()> {
         let (mut times, mut out) = (self.times.lock().unwrap(), io::stdout());
         times.sort_by_key(|(_, times)| Reverse(times.wall));
         let rows = times

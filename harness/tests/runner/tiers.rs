@@ -4,7 +4,7 @@ use std::fs;
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/tiers.txt");
 
-pub struct Tiers(Vec<Rule>);
+pub(super) struct Tiers(Vec<Rule>);
 
 struct Rule {
     prefix: String,
@@ -13,7 +13,7 @@ struct Rule {
 
 impl Tiers {
     /// Reads the rules. Each has to match one of these tests, so that renaming a test can't change its tier unnoticed.
-    pub fn read(names: &[&str]) -> Self {
+    pub(super) fn read(names: &[&str]) -> Self {
         let text = fs::read_to_string(FILE).expect("tiers.txt is checked in");
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
         let rules = lines.map(|line| {
@@ -26,7 +26,7 @@ impl Tiers {
         Self(rules.collect())
     }
 
-    pub fn is_slow(&self, name: &str) -> bool {
+    pub(super) fn is_slow(&self, name: &str) -> bool {
         let matching = self.0.iter().filter(|rule| name.starts_with(&rule.prefix));
         matching.max_by_key(|rule| rule.prefix.len()).is_some_and(|rule| rule.is_slow)
     }

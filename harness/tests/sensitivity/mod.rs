@@ -14,7 +14,7 @@ mod store;
 mod subjects;
 
 use serde_json::Value;
-use temblor::host::exit::Exit;
+use temblor::internal::Exit;
 
 use crate::command::Temblor;
 use cluster::Placement;

@@ -28,7 +28,7 @@ const AFRESH: Model = Model { crashes: Crashes::RecoverAfresh, faulty: Faulty::M
 const ROUNDS: Model = Model { bound_ms: 3_000, ..FAIR_LOSS };
 
 /// All of them, grouped by name.
-pub const OBJECTS: &[Algorithm] = &[
+pub(crate) const OBJECTS: &[Algorithm] = &[
     KV,
     Algorithm {
         over: Some("raft-reads"),

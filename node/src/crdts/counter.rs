@@ -17,7 +17,7 @@ use crate::packet::Payload;
 /// A counter that goes up and down.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Counter {
+pub(crate) struct Counter {
     /// By nodes and their incarnations: `{"n1/1":{"plus":7,"minus":2}}`.
     tallies: BTreeMap<String, Tally>,
 }
@@ -25,7 +25,7 @@ pub struct Counter {
 /// A counter that only goes up: the same, but it refuses subtractions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct GCounter {
+pub(crate) struct GCounter {
     counter: Counter,
 }
 

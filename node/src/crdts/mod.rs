@@ -23,8 +23,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-pub use counter::{Counter, GCounter};
-pub use set::GSet;
+pub(crate) use counter::{Counter, GCounter};
+pub(crate) use set::GSet;
 
 use crate::id::NodeId;
 use crate::layer::{Context, Layer, Nanos, To};
@@ -33,12 +33,12 @@ use crate::reply::{MALFORMED, Reply};
 use crate::request::Request;
 
 /// The pause between two exchanges of the whole state, in ns.
-pub const EXCHANGE_NS: Nanos = 250_000_000;
+pub(crate) const EXCHANGE_NS: Nanos = 250_000_000;
 
 const EXCHANGE: u32 = 0;
 
 /// A state with a merge operation (a least upper bound).
-pub trait Mergeable: std::fmt::Debug + Default + Serialize + DeserializeOwned {
+pub(crate) trait Mergeable: std::fmt::Debug + Default + Serialize + DeserializeOwned {
     /// The change of a request to add this, as a state with only that change; an error in words if the request is invalid.
     fn delta(&self, request: &Value, cx: &Context<'_>) -> Result<Self, String>;
 
@@ -51,7 +51,7 @@ pub trait Mergeable: std::fmt::Debug + Default + Serialize + DeserializeOwned {
 
 /// One node's copy.
 #[derive(Debug, Default)]
-pub struct CrdtReplica<S> {
+pub(crate) struct CrdtReplica<S> {
     state: S,
     /// Whether the whole state is exchanged again and again.
     exchanges: bool,
@@ -59,7 +59,7 @@ pub struct CrdtReplica<S> {
 
 impl<S: Mergeable> CrdtReplica<S> {
     /// For a broadcast layer that may miss nodes.
-    pub fn with_exchange() -> Self {
+    pub(crate) fn with_exchange() -> Self {
         Self { exchanges: true, ..Self::default() }
     }
 

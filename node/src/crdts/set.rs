@@ -14,7 +14,7 @@ use crate::packet::Payload;
 /// The elements as JSON, because clients may add any value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct GSet {
+pub(crate) struct GSet {
     elements: BTreeSet<String>,
 }
 

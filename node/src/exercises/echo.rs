@@ -9,7 +9,7 @@ use crate::packet::{Packet, Payload};
 
 /// An echo.
 #[derive(Debug, Default)]
-pub struct Echo {
+pub(crate) struct Echo {
     /// The last text.
     last: Option<Payload>,
 }

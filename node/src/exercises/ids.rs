@@ -11,7 +11,7 @@ use crate::packet::{Packet, Payload};
 
 /// A generator of ids.
 #[derive(Debug, Default)]
-pub struct Ids {
+pub(crate) struct Ids {
     count: u64,
 }
 

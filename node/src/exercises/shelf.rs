@@ -19,7 +19,7 @@ const PAGE: usize = 4;
 
 /// The shelf of a node.
 #[derive(Debug, Default)]
-pub struct Shelf {
+pub(crate) struct Shelf {
     /// The messages, in the order of their deliveries.
     messages: Vec<u64>,
     bugs: PlantedBugs,

@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 
 /// Numbers from 0; the memory depends on the missing ones, not on the existing ones.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct SequenceSet {
+pub(super) struct SequenceSet {
     below: u64,
     above: BTreeSet<u64>,
 }
 
 impl SequenceSet {
     /// Adds a number; `false` if it is already there.
-    pub fn insert(&mut self, number: u64) -> bool {
+    pub(super) fn insert(&mut self, number: u64) -> bool {
         if number < self.below || !self.above.insert(number) {
             return false;
         }

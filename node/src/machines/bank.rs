@@ -23,7 +23,6 @@ pub(crate) const REQUESTS: &[&str] = &["transfer", "balances"];
 /// An operation on the accounts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Operation {
     /// Moves money.
     Transfer {
@@ -55,7 +54,7 @@ impl Default for Bank {
 
 impl Bank {
     /// The next operation.
-    pub fn apply(&mut self, operation: &Operation, cx: &Context<'_>) -> Reply {
+    pub(crate) fn apply(&mut self, operation: &Operation, cx: &Context<'_>) -> Reply {
         let owed = self.owed.take();
         let reply = match *operation {
             Operation::Transfer { from, to, amount } => self.transfer(from, to, amount.into(), cx),

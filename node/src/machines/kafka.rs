@@ -18,14 +18,14 @@ use crate::layer::Context;
 use crate::reply::Reply;
 
 /// The most messages per key in a poll.
-pub const PAGE: u64 = 32;
+pub(crate) const PAGE: u64 = 32;
 /// The number of messages that a log keeps with a planted bug.
 const RETAINED: u64 = 16;
 /// The number of messages in a segment, for two planted bugs at its end.
 const SEGMENT: u64 = 8;
 
 /// The requests for it.
-pub const REQUESTS: &[&str] = &["send", "poll", "commit_offsets", "list_committed_offsets"];
+pub(crate) const REQUESTS: &[&str] = &["send", "poll", "commit_offsets", "list_committed_offsets"];
 
 /// An operation on the logs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,7 +57,7 @@ pub enum Operation {
 
 /// The logs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Kafka {
+pub(crate) struct Kafka {
     /// The offset of a message is its position.
     logs: BTreeMap<String, Vec<Value>>,
     committed: BTreeMap<String, u64>,
@@ -65,7 +65,7 @@ pub struct Kafka {
 
 impl Kafka {
     /// The next operation.
-    pub fn apply(&mut self, operation: &Operation, cx: &Context<'_>) -> Reply {
+    pub(crate) fn apply(&mut self, operation: &Operation, cx: &Context<'_>) -> Reply {
         match operation {
             Operation::Send { key, msg } => self.send(key, msg, cx),
             Operation::Poll { offsets } => {

@@ -19,7 +19,7 @@ use crate::layer::Context;
 use crate::reply::{NO_SUCH_KEY, PRECONDITION_FAILED, Reply};
 
 /// The requests for it.
-pub const REQUESTS: &[&str] = &["read", "write", "cas"];
+pub(crate) const REQUESTS: &[&str] = &["read", "write", "cas"];
 
 /// An operation on the store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,13 +51,13 @@ pub enum Operation {
 /// The store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Kv {
+pub(crate) struct Kv {
     store: BTreeMap<String, Value>,
 }
 
 impl Kv {
     /// The next operation.
-    pub fn apply(&mut self, operation: &Operation, cx: &Context<'_>) -> Reply {
+    pub(crate) fn apply(&mut self, operation: &Operation, cx: &Context<'_>) -> Reply {
         match operation {
             Operation::Read { key } => self.read(key),
             Operation::Write { key, value } => {
@@ -72,7 +72,7 @@ impl Kv {
     }
 
     /// The current value of a key.
-    pub fn read(&self, key: &Value) -> Reply {
+    pub(crate) fn read(&self, key: &Value) -> Reply {
         Reply::value("value", &self.store.get(&name(key)))
     }
 

@@ -21,7 +21,7 @@ use crate::layer::Context;
 use crate::reply::{PRECONDITION_FAILED, Reply, UNAVAILABLE};
 
 /// The requests for it.
-pub const REQUESTS: &[&str] = &["acquire", "release"];
+pub(crate) const REQUESTS: &[&str] = &["acquire", "release"];
 
 /// An operation on the locks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -13,11 +13,11 @@
 //! A machine is deterministic: it has no clock, no randomness and no knowledge of nodes. The snapshots of the log below contain
 //! its state.
 
-pub mod bank;
-pub mod kafka;
-pub mod kv;
+pub(crate) mod bank;
+pub(crate) mod kafka;
+pub(crate) mod kv;
 mod leases;
-pub mod lock;
+pub(crate) mod lock;
 pub mod queue;
 pub mod transactions;
 
@@ -78,7 +78,7 @@ impl Operation {
     }
 
     /// Whether it writes without a condition.
-    pub fn is_write(&self) -> bool {
+    pub(crate) fn is_write(&self) -> bool {
         matches!(self, Self::Kv(kv::Operation::Write { .. }))
     }
 }

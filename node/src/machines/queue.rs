@@ -23,7 +23,6 @@ pub(crate) const REQUESTS: &[&str] = &["enqueue", "dequeue"];
 /// An operation on the queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Operation {
     /// Adds an element at the end.
     Enqueue {
@@ -43,7 +42,7 @@ pub(crate) struct Queue {
 
 impl Queue {
     /// The next operation.
-    pub fn apply(&mut self, operation: &Operation, cx: &Context<'_>) -> Reply {
+    pub(crate) fn apply(&mut self, operation: &Operation, cx: &Context<'_>) -> Reply {
         let is_long = self.elements.len() >= BACKLOG;
         let slips = |bug| is_long && cx.bug(bug);
         match operation {

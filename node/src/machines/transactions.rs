@@ -82,7 +82,7 @@ impl Transaction {
 
 impl Store {
     /// Prepares a client's transaction for the log. Returns a reply if it does not go there.
-    pub fn prepare(&self, transaction: &mut Transaction, cx: &Context<'_>) -> Option<Reply> {
+    pub(crate) fn prepare(&self, transaction: &mut Transaction, cx: &Context<'_>) -> Option<Reply> {
         let has_forgotten = cx.bug(Bug::ForgetsVersions) && cx.identity.incarnation > 1;
         transaction.snapshot = if has_forgotten { u64::MAX } else { self.version };
         let writes = transaction.writes().next().is_some();
@@ -95,7 +95,7 @@ impl Store {
     }
 
     /// The next transaction of the log.
-    pub fn apply(&mut self, transaction: &Transaction, cx: &Context<'_>) -> Reply {
+    pub(crate) fn apply(&mut self, transaction: &Transaction, cx: &Context<'_>) -> Reply {
         let steps = if transaction.has_run {
             if let Some(key) = self.conflict(transaction, cx) {
                 return Reply::refused(CONFLICT, format!("another transaction has changed key {key}"));

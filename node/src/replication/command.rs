@@ -14,7 +14,7 @@ use crate::packet::Packet;
 ///
 /// Two commands with the same number are the same, because a sender never changes a numbered request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Command {
+pub(crate) struct Command {
     /// Its sender.
     pub sender: NodeId,
     /// The incarnation of the sender for `seq`. A sender with its number on stable storage continues after a crash, and always uses 1.
@@ -32,7 +32,7 @@ pub struct Command {
 
 /// The application's request: to broadcast a message, or to apply an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CommandBody {
+pub(crate) struct CommandBody {
     /// The message, or the number of the request.
     #[serde(rename = "m")]
     pub message: u64,
@@ -43,7 +43,7 @@ pub struct CommandBody {
 
 impl Command {
     /// The hash of a log after this entry, from the hash `before` and the entry's `term`.
-    pub fn hashed(&self, before: PrefixHash, term: u64) -> PrefixHash {
+    pub(crate) fn hashed(&self, before: PrefixHash, term: u64) -> PrefixHash {
         let sender = u64::from(self.sender.0) << 32 | u64::from(self.incarnation);
         [term, sender, self.seq, self.message].into_iter().fold(before, PrefixHash::and)
     }
@@ -75,7 +75,7 @@ impl Ord for Command {
 
 impl CommandBody {
     /// Parses a request from above: a plain number is a message to broadcast. `None`, with a complaint, if it is invalid.
-    pub fn read(packet: &Packet, cx: &mut Context<'_>) -> Option<Self> {
+    pub(crate) fn read(packet: &Packet, cx: &mut Context<'_>) -> Option<Self> {
         let broadcast = packet.payload.read().map(|message| Self { message, operation: None });
         broadcast.ok().or_else(|| cx.read(cx.me(), packet))
     }
@@ -91,12 +91,12 @@ impl CommandBody {
     }
 
     /// The same as the `seq`-th command of a sender in an incarnation.
-    pub fn as_command(&self, sender: NodeId, incarnation: u32, seq: u64) -> Command {
+    pub(crate) fn as_command(&self, sender: NodeId, incarnation: u32, seq: u64) -> Command {
         Command { sender, incarnation, seq, message: self.message, operation: self.operation.clone() }
     }
 
     /// Reports that a message was accepted for broadcast. Operations are only reported when they are applied.
-    pub fn taken(&self, cx: &mut Context<'_>) {
+    pub(crate) fn taken(&self, cx: &mut Context<'_>) {
         if self.operation.is_none() {
             cx.taken(self.message);
         }

@@ -28,7 +28,7 @@ type Source = (NodeId, u32);
 
 /// The progress of the deliveries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Deliveries {
+pub(crate) struct Deliveries {
     position: u64,
     hash: PrefixHash,
     next: BTreeMap<Source, u64>,
@@ -38,7 +38,7 @@ pub struct Deliveries {
 
 /// A command whose turn has come.
 #[derive(Clone, Debug)]
-pub struct ReadyCommand {
+pub(crate) struct ReadyCommand {
     /// The command.
     pub command: Command,
     /// Its result.
@@ -47,7 +47,7 @@ pub struct ReadyCommand {
 
 /// The result of a command.
 #[derive(Clone, Debug)]
-pub enum CommandResult {
+pub(crate) enum CommandResult {
     /// Its message is delivered at this position, from 1.
     Delivered(u64),
     /// Its operation was applied, and this is the reply.
@@ -70,7 +70,7 @@ struct Written {
 
 impl Deliveries {
     /// Handles the next entry of the log. Returns the deliveries that follow.
-    pub fn apply(&mut self, command: &Command, cx: &Context<'_>) -> Vec<ReadyCommand> {
+    pub(crate) fn apply(&mut self, command: &Command, cx: &Context<'_>) -> Vec<ReadyCommand> {
         let source = (command.sender, command.incarnation);
         if command.seq >= self.next.get(&source).copied().unwrap_or(0) {
             self.held.insert((source, command.seq), command.clone());
@@ -83,33 +83,33 @@ impl Deliveries {
     }
 
     /// The number of delivered messages.
-    pub fn position(&self) -> u64 {
+    pub(crate) fn position(&self) -> u64 {
         self.position
     }
 
     /// The hash of the delivered messages.
-    pub fn hash(&self) -> PrefixHash {
+    pub(crate) fn hash(&self) -> PrefixHash {
         self.hash
     }
 
     /// Whether this command was delivered.
-    pub fn delivered(&self, command: &Command) -> bool {
+    pub(crate) fn delivered(&self, command: &Command) -> bool {
         command.seq < self.next.get(&(command.sender, command.incarnation)).copied().unwrap_or(0)
     }
 
     /// Whether the log so far has this command, delivered or held back.
-    pub fn holds(&self, command: &Command) -> bool {
+    pub(crate) fn holds(&self, command: &Command) -> bool {
         self.delivered(command) || self.held.contains_key(&((command.sender, command.incarnation), command.seq))
     }
 
     /// The incomplete state of a snapshot with a planted bug, which does not record the delivered messages.
     #[must_use]
-    pub fn without_numbers(&self) -> Self {
+    pub(crate) fn without_numbers(&self) -> Self {
         Self { position: self.position, hash: self.hash, machines: self.machines.clone(), ..Self::default() }
     }
 
     /// The state machines.
-    pub fn machines(&self) -> &Machines {
+    pub(crate) fn machines(&self) -> &Machines {
         &self.machines
     }
 

@@ -11,7 +11,7 @@ mod deliveries;
 mod requests;
 mod service;
 
-pub use command::{Command, CommandBody};
-pub use deliveries::{CommandResult, Deliveries, ReadyCommand};
-pub use requests::{OpenRequests, Request};
-pub use service::{MachineKind, ReplicatedService};
+pub(crate) use command::{Command, CommandBody};
+pub(crate) use deliveries::{CommandResult, Deliveries, ReadyCommand};
+pub(crate) use requests::{OpenRequests, Request};
+pub(crate) use service::{MachineKind, ReplicatedService};

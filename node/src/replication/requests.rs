@@ -30,7 +30,7 @@ const PATIENCE_NS: Nanos = 100_000_000;
 
 /// Requests that are open.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct OpenRequests {
+pub(crate) struct OpenRequests {
     seq: u64,
     open: BTreeMap<u64, CommandBody>,
     /// The requests with waiting clients. Requests from before a crash are still executed, but need no reply.
@@ -44,7 +44,7 @@ pub struct OpenRequests {
 
 /// The record of a request, or of completed requests: `{"seq":3,"m":17}`, `{"seq":4}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Request {
+pub(crate) struct Request {
     seq: u64,
     /// Missing if only the number matters, which is that of the next request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -56,7 +56,7 @@ pub struct Request {
 
 impl OpenRequests {
     /// Accepts a request. The caller stores it if necessary, reports its acceptance, and sends it to the leader.
-    pub fn take(&mut self, asked: CommandBody) -> Request {
+    pub(crate) fn take(&mut self, asked: CommandBody) -> Request {
         if asked.operation.as_ref().is_none_or(|operation| operation.is_of_client()) {
             self.awaited.insert(self.seq);
         }
@@ -67,7 +67,7 @@ impl OpenRequests {
     }
 
     /// Restores a request from stable storage.
-    pub fn restore(&mut self, request: Request) {
+    pub(crate) fn restore(&mut self, request: Request) {
         match request.m {
             Some(message) => {
                 self.seq = self.seq.max(request.seq + 1);
@@ -78,12 +78,12 @@ impl OpenRequests {
     }
 
     /// The open requests in order, as commands of a node in this `incarnation`.
-    pub fn open(&self, sender: NodeId, incarnation: u32) -> impl DoubleEndedIterator<Item = Command> + '_ {
+    pub(crate) fn open(&self, sender: NodeId, incarnation: u32) -> impl DoubleEndedIterator<Item = Command> + '_ {
         self.open.iter().map(move |(seq, asked)| asked.as_command(sender, incarnation, *seq))
     }
 
     /// The next requests to send, as commands of a node in this `incarnation`, so that `window` requests are on their way.
-    pub fn next(&mut self, sender: NodeId, incarnation: u32, window: usize) -> Vec<Command> {
+    pub(crate) fn next(&mut self, sender: NodeId, incarnation: u32, window: usize) -> Vec<Command> {
         let on_their_way = self.open.range(..self.handed).take(window).count();
         let next = self.open.range(self.handed..).take(window - on_their_way);
         let next: Vec<Command> = next.map(|(seq, asked)| asked.as_command(sender, incarnation, *seq)).collect();
@@ -92,13 +92,13 @@ impl OpenRequests {
     }
 
     /// The same after a time-out or for a new leader, because earlier messages may be lost.
-    pub fn again(&mut self, sender: NodeId, incarnation: u32, window: usize) -> Vec<Command> {
+    pub(crate) fn again(&mut self, sender: NodeId, incarnation: u32, window: usize) -> Vec<Command> {
         self.handed = 0;
         self.next(sender, incarnation, window)
     }
 
     /// Handles the turn of a command: delivers its message, and replies to its client if there is one in this `incarnation`.
-    pub fn delivered(&mut self, delivery: ReadyCommand, incarnation: u32, cx: &mut Context<'_>) {
+    pub(crate) fn delivered(&mut self, delivery: ReadyCommand, incarnation: u32, cx: &mut Context<'_>) {
         let ReadyCommand { command, outcome } = delivery;
         if let CommandResult::Delivered(position) = outcome {
             cx.deliver_at(position, command.message);
@@ -116,7 +116,7 @@ impl OpenRequests {
 
     /// Handles a state from a snapshot. Requests that it includes will not be delivered here, so they are answered now;
     /// otherwise they would be proposed forever and block later ones. The results of operations are not in a snapshot.
-    pub fn settle(&mut self, state: &Deliveries, incarnation: u32, cx: &mut Context<'_>) {
+    pub(crate) fn settle(&mut self, state: &Deliveries, incarnation: u32, cx: &mut Context<'_>) {
         let open: Vec<Command> = self.open(cx.me(), incarnation).collect();
         for command in open.iter().filter(|command| state.delivered(command)) {
             self.open.remove(&command.seq);
@@ -130,7 +130,7 @@ impl OpenRequests {
     }
 
     /// Acknowledges open writes before they are done (a planted bug).
-    pub fn answer_writes(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn answer_writes(&mut self, cx: &mut Context<'_>) {
         let write = |asked: &CommandBody| asked.operation.as_ref().is_some_and(|operation| operation.is_write());
         for (seq, asked) in self.open.iter().filter(|(_, asked)| write(asked)) {
             if self.awaited.remove(seq) {
@@ -140,7 +140,7 @@ impl OpenRequests {
     }
 
     /// The operations that this node proposes itself: the ends of leases.
-    pub fn own(&mut self, state: &Deliveries, cx: &Context<'_>) -> Vec<CommandBody> {
+    pub(crate) fn own(&mut self, state: &Deliveries, cx: &Context<'_>) -> Vec<CommandBody> {
         let over = self.leases.over(state.machines().locks(), cx).into_iter();
         over.map(|operation| CommandBody { message: 0, operation: Some(Box::new(operation)) }).collect()
     }
@@ -175,7 +175,7 @@ impl OpenRequests {
     }
 
     /// All its records for stable storage, after a compaction.
-    pub fn records(&self) -> impl Iterator<Item = Request> + '_ {
+    pub(crate) fn records(&self) -> impl Iterator<Item = Request> + '_ {
         let open = self.open.iter().map(|(seq, asked)| {
             let CommandBody { message, operation } = asked.clone();
             Request { seq: *seq, m: Some(message), op: operation }

@@ -13,7 +13,7 @@ use crate::request::Request;
 
 /// The machine of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MachineKind {
+pub(crate) enum MachineKind {
     /// A key-value store.
     Kv,
     /// Logs with offsets.
@@ -30,13 +30,13 @@ pub enum MachineKind {
 
 /// A replicated service.
 #[derive(Debug)]
-pub struct ReplicatedService {
+pub(crate) struct ReplicatedService {
     kind: MachineKind,
 }
 
 impl ReplicatedService {
     /// A service with this machine, over an algorithm for total order broadcast.
-    pub fn new(kind: MachineKind) -> Self {
+    pub(crate) fn new(kind: MachineKind) -> Self {
         Self { kind }
     }
 

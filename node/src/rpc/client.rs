@@ -34,7 +34,7 @@ const TIMER: u32 = 0;
 
 /// Unanswered calls.
 #[derive(Debug)]
-pub struct Client {
+pub(super) struct Client {
     mode: RpcMode,
     made: u64,
     calls: BTreeMap<CallId, Call>,
@@ -49,17 +49,17 @@ struct Call {
 
 impl Client {
     /// A client without calls.
-    pub fn new(mode: RpcMode) -> Self {
+    pub(super) fn new(mode: RpcMode) -> Self {
         Self { mode, made: 0, calls: BTreeMap::new() }
     }
 
     /// The client's incarnation begins.
-    pub fn start(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn start(&mut self, cx: &mut Context<'_>) {
         cx.timer(TIMER, LOOK);
     }
 
     /// Sends a call to the server.
-    pub fn call(&mut self, charge: Charge, cx: &mut Context<'_>) -> Packet {
+    pub(super) fn call(&mut self, charge: Charge, cx: &mut Context<'_>) -> Packet {
         self.made += 1;
         // A reply to a call from before a crash must not match a new call.
         let incarnation = if cx.bug(Bug::CallNumbersReused) { 1 } else { cx.identity.incarnation };
@@ -73,21 +73,21 @@ impl Client {
     }
 
     /// Handles success.
-    pub fn charged(&mut self, call: CallId, cx: &mut Context<'_>) {
+    pub(super) fn charged(&mut self, call: CallId, cx: &mut Context<'_>) {
         if let Some(Call { charge, .. }) = self.calls.remove(&call) {
             cx.done(charge.charge);
         }
     }
 
     /// Handles a refusal.
-    pub fn declined(&mut self, call: CallId, cx: &mut Context<'_>) {
+    pub(crate) fn declined(&mut self, call: CallId, cx: &mut Context<'_>) {
         if let Some(Call { charge, .. }) = self.calls.remove(&call) {
             cx.refuse(charge.charge, "the card is declined");
         }
     }
 
     /// Handles the timer.
-    pub fn tick(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
         cx.timer(TIMER, LOOK);
         if self.mode == RpcMode::NoRetry || cx.bug(Bug::TimeoutIsFailure) {
             return self.give_up(cx);

@@ -34,7 +34,7 @@ pub struct Record {
 
 /// The server's state.
 #[derive(Debug)]
-pub struct Server {
+pub(super) struct Server {
     mode: RpcMode,
     ledger: Vec<Record>,
     keys: BTreeSet<String>,
@@ -42,17 +42,17 @@ pub struct Server {
 
 impl Server {
     /// A server with an empty ledger.
-    pub fn new(mode: RpcMode) -> Self {
+    pub(super) fn new(mode: RpcMode) -> Self {
         Self { mode, ledger: Vec::new(), keys: BTreeSet::new() }
     }
 
     /// All charges.
-    pub fn ledger(&self) -> &[Record] {
+    pub(crate) fn ledger(&self) -> &[Record] {
         &self.ledger
     }
 
     /// Handles a call; `None` means no reply.
-    pub fn charge(
+    pub(super) fn charge(
         &mut self,
         call: CallId,
         key: Option<String>,
@@ -88,7 +88,7 @@ impl Server {
     }
 
     /// Restores the ledger from stable storage. Keys that were only in memory are lost.
-    pub fn recover(&mut self, records: &[Vec<u8>], cx: &mut Context<'_>) {
+    pub(super) fn recover(&mut self, records: &[Vec<u8>], cx: &mut Context<'_>) {
         for bytes in records {
             let record: Record = serde_json::from_slice(bytes).expect("a record is as this layer wrote it");
             if self.mode == RpcMode::DurableKeys && !cx.bug(Bug::KeysForgotten) {

@@ -33,7 +33,7 @@ struct Client {
 }
 
 /// A running node.
-pub struct Core {
+pub(super) struct Core {
     me: NodeId,
     peers: Vec<NodeId>,
     node: Node<Client>,
@@ -59,7 +59,7 @@ enum Clock {
 
 impl Core {
     /// A node after `init`, with its data in this directory.
-    pub fn open(stack: Stack, directory: Option<PathBuf>, init: &Init, stdout: File) -> Result<Self> {
+    pub(super) fn open(stack: Stack, directory: Option<PathBuf>, init: &Init, stdout: File) -> Result<Self> {
         let within = format!("in {}", directory.as_deref().unwrap_or(Path::new("")).display());
         let storage = Storage::new(directory);
         let (node, actions) = Node::open(stack, &storage.files()?).context(within)?;
@@ -83,25 +83,25 @@ impl Core {
     }
 
     /// Sets the mailbox of a peer. Returns the old one.
-    pub fn connect(&mut self, peer: NodeId, mailbox: Mailbox) -> Option<Mailbox> {
+    pub(super) fn connect(&mut self, peer: NodeId, mailbox: Mailbox) -> Option<Mailbox> {
         self.mailboxes.insert(peer, mailbox)
     }
 
     /// Answers `init`.
-    pub fn introduce(&mut self, init: &Init, listen: Option<SocketAddr>) {
+    pub(super) fn introduce(&mut self, init: &Init, listen: Option<SocketAddr>) {
         let clock = Some(init.clock).filter(|clock| *clock != wire::Clock::Real);
         let body = InitOk { r#type: "init_ok", in_reply_to: init.msg_id, observe: &self.observed, listen, clock };
         wire::write(&mut self.out, self.me, &init.asker, None, &wire::body(&body));
     }
 
     /// Starts the stack.
-    pub fn begin(&mut self) {
+    pub(super) fn begin(&mut self) {
         let effects = self.node.start(self.now());
         self.carry_out(effects);
     }
 
     /// Handles a line from a client or a peer. An invalid one gets an error reply if a client waits, and is logged.
-    pub fn line(&mut self, line: &[u8]) {
+    pub(super) fn line(&mut self, line: &[u8]) {
         match serde_json::from_slice(line) {
             Ok(envelope) => self.envelope(&envelope),
             Err(error) => log(&format!("ignored a line that is not an envelope: {error}")),
@@ -109,7 +109,7 @@ impl Core {
     }
 
     /// Handles a parsed envelope.
-    pub fn envelope(&mut self, envelope: &Envelope<'_>) {
+    pub(super) fn envelope(&mut self, envelope: &Envelope<'_>) {
         match envelope.src.parse() {
             Ok(peer) if self.peers.contains(&peer) => {
                 let key = Key::from_wire(envelope.key.as_deref().unwrap_or("frame"));
@@ -123,13 +123,13 @@ impl Core {
     }
 
     /// Fires what is due.
-    pub fn wake(&mut self) {
+    pub(super) fn wake(&mut self) {
         let effects = self.node.wake(self.now());
         self.carry_out(effects);
     }
 
     /// When [`Core::wake`] is wanted.
-    pub fn next_wake(&self) -> Option<Instant> {
+    pub(super) fn next_wake(&self) -> Option<Instant> {
         match self.clock {
             Clock::Since(began) => self.node.next_wake().map(|at| began + Duration::from_nanos(at)),
             Clock::At(_) => None,
@@ -137,18 +137,18 @@ impl Core {
     }
 
     /// Sets the virtual time.
-    pub fn set_time(&mut self, now: Nanos) {
+    pub(super) fn set_time(&mut self, now: Nanos) {
         self.clock = Clock::At(now);
     }
 
     /// Ends the answer to an input.
-    pub fn idle(&mut self, input: u64) {
+    pub(super) fn idle(&mut self, input: u64) {
         let idle = Idle { r#type: "idle", input, wake: self.node.next_wake() };
         wire::write(&mut self.out, self.me, "observer", None, &wire::body(&idle));
     }
 
     /// Sends all results, in the order that the contract of [`crate::layer`] requires.
-    pub fn flush(&mut self) -> Result<()> {
+    pub(super) fn flush(&mut self) -> Result<()> {
         let actions = self.node.sync(|name| self.storage.read(name))?;
         self.store(actions)?;
         self.out.splice(0..0, self.synced.drain(..));

@@ -38,7 +38,7 @@ const FIELDS_MAX: usize = 64;
 const MESSAGE_MAX: usize = 16 << 20;
 
 /// Sends the frames in a peer's mailbox as requests, and handles their responses.
-pub async fn call(mailbox: Mailbox, address: String, core: Rc<RefCell<Core>>, rearmed: Rc<Notify>) {
+pub(super) async fn call(mailbox: Mailbox, address: String, core: Rc<RefCell<Core>>, rearmed: Rc<Notify>) {
     loop {
         for line in mailbox.next().await.split_inclusive(|byte| *byte == b'\n') {
             let (line, address) = (line.to_vec(), address.clone());
@@ -69,7 +69,7 @@ async fn exchange(address: &str, body: &[u8]) -> Result<Vec<u8>> {
 }
 
 /// Answers the requests of a connection, one after the other.
-pub async fn answer(stream: TcpStream, core: Rc<RefCell<Core>>, rearmed: Rc<Notify>) {
+pub(super) async fn answer(stream: TcpStream, core: Rc<RefCell<Core>>, rearmed: Rc<Notify>) {
     let mut messages = Messages::new(stream, Side::Server);
     loop {
         let (head, body) = match messages.next().await {

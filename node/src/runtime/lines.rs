@@ -9,7 +9,7 @@ const LINE_MAX: usize = 16 << 20;
 
 /// The incomplete line, and the new data.
 #[derive(Default)]
-pub struct Lines {
+pub(super) struct Lines {
     buffer: Vec<u8>,
     /// The length of the part without an LF, so that a long line is not searched again with every chunk.
     searched: usize,
@@ -18,10 +18,10 @@ pub struct Lines {
 /// A line that is too long. The next one begins after its LF.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a line of more than {LINE_MAX} bytes")]
-pub struct TooLong;
+pub(super) struct TooLong;
 
 /// The first non-empty line of a stream, and the data after it; `None` at the end of the stream. The last line needs no LF.
-pub fn first(stream: &mut impl Read) -> Result<Option<(Vec<u8>, Vec<u8>)>> {
+pub(super) fn first(stream: &mut impl Read) -> Result<Option<(Vec<u8>, Vec<u8>)>> {
     let (mut read, mut chunk) = (Vec::new(), vec![0; 64 << 10]);
     loop {
         let blank = read.iter().take_while(|byte| u8::is_ascii_whitespace(byte)).count();
@@ -42,13 +42,13 @@ pub fn first(stream: &mut impl Read) -> Result<Option<(Vec<u8>, Vec<u8>)>> {
 
 impl Lines {
     /// The buffer for the next chunk.
-    pub fn space(&mut self) -> &mut Vec<u8> {
+    pub(super) fn space(&mut self) -> &mut Vec<u8> {
         self.buffer.reserve(64 << 10);
         &mut self.buffer
     }
 
     /// Takes the complete lines from the front; `None` if there are none.
-    pub fn whole(&mut self) -> Result<Option<Vec<u8>>, TooLong> {
+    pub(super) fn whole(&mut self) -> Result<Option<Vec<u8>>, TooLong> {
         let Some(end) = memchr::memrchr(b'\n', &self.buffer[self.searched..]).map(|at| self.searched + at + 1) else {
             self.searched = self.buffer.len();
             return if self.searched > LINE_MAX { Err(TooLong) } else { Ok(None) };
@@ -61,7 +61,7 @@ impl Lines {
     }
 
     /// Discards everything up to the first LF. Returns whether there was one.
-    pub fn skip_line(&mut self) -> bool {
+    pub(crate) fn skip_line(&mut self) -> bool {
         let end = memchr::memchr(b'\n', &self.buffer).map(|at| at + 1);
         self.buffer.drain(..end.unwrap_or(self.buffer.len()));
         self.searched = 0;
@@ -69,14 +69,14 @@ impl Lines {
     }
 
     /// All remaining data.
-    pub fn rest(&mut self) -> Vec<u8> {
+    pub(super) fn rest(&mut self) -> Vec<u8> {
         self.searched = 0;
         std::mem::take(&mut self.buffer)
     }
 }
 
 /// Calls `each` with every line without its LF, except for empty ones.
-pub fn each(lines: &[u8], mut each: impl FnMut(&[u8])) {
+pub(super) fn each(lines: &[u8], mut each: impl FnMut(&[u8])) {
     let mut rest = lines;
     while !rest.is_empty() {
         let end = memchr::memchr(b'\n', rest).unwrap_or(rest.len());

@@ -26,14 +26,14 @@ const REDIAL: (Duration, Duration) = (Duration::from_millis(5), Duration::from_m
 
 /// Frames on their way to one peer.
 #[derive(Clone, Default)]
-pub struct Mailbox {
+pub(super) struct Mailbox {
     frames: Rc<RefCell<Vec<u8>>>,
     filled: Rc<Notify>,
 }
 
 impl Mailbox {
     /// Adds a frame, or drops it if the mailbox is full.
-    pub fn put(&self, write: impl FnOnce(&mut Vec<u8>)) {
+    pub(crate) fn put(&self, write: impl FnOnce(&mut Vec<u8>)) {
         let mut frames = self.frames.borrow_mut();
         if frames.len() < MAILBOX_MAX {
             write(&mut frames);
@@ -41,20 +41,20 @@ impl Mailbox {
     }
 
     /// Wakes the writer.
-    pub fn wake(&self) {
+    pub(super) fn wake(&self) {
         if !self.frames.borrow().is_empty() {
             self.filled.notify_one();
         }
     }
 
     /// Waits for frames, and takes them.
-    pub async fn next(&self) -> Vec<u8> {
+    pub(super) async fn next(&self) -> Vec<u8> {
         self.filled.notified().await;
         self.take()
     }
 
     /// What waits.
-    pub fn take(&self) -> Vec<u8> {
+    pub(super) fn take(&self) -> Vec<u8> {
         std::mem::take(&mut self.frames.borrow_mut())
     }
 
@@ -65,7 +65,7 @@ impl Mailbox {
 }
 
 /// Listens and connects according to `init`. Returns its address, or `None` if stdout is the network.
-pub async fn open(core: &Rc<RefCell<Core>>, rearmed: &Rc<Notify>, init: &Init) -> Result<Option<SocketAddr>> {
+pub(super) async fn open(core: &Rc<RefCell<Core>>, rearmed: &Rc<Notify>, init: &Init) -> Result<Option<SocketAddr>> {
     let Some(transport) = &init.transport else { return Ok(None) };
     let listener = TcpListener::bind(&transport.listen).await;
     let listener = listener.with_context(|| format!("failed to listen on {}", transport.listen))?;

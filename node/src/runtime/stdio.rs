@@ -16,7 +16,7 @@ use super::lines::Lines;
 use super::log;
 
 /// The node's stdin.
-pub struct Stdin {
+pub(super) struct Stdin {
     source: Source,
     buffer: Lines,
     /// Whether the rest of a line that was too long is still missing.
@@ -30,7 +30,7 @@ enum Source {
 
 impl Stdin {
     /// Takes over stdin, with the data that has already been read.
-    pub fn open(read: &[u8]) -> Result<Self> {
+    pub(super) fn open(read: &[u8]) -> Result<Self> {
         let file = File::from(std::io::stdin().as_fd().try_clone_to_owned()?);
         let source = match pipe::Receiver::from_file(file) {
             Ok(pipe) => Source::Pipe(pipe),
@@ -42,7 +42,7 @@ impl Stdin {
     }
 
     /// The next complete lines; `None` at the end. An incomplete last line counts too; lines that are too long are skipped.
-    pub async fn lines(&mut self) -> Result<Option<Vec<u8>>> {
+    pub(super) async fn lines(&mut self) -> Result<Option<Vec<u8>>> {
         loop {
             self.skipping = self.skipping && !self.buffer.skip_line();
             match self.buffer.whole() {

@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 use crate::journal::{FileChange, Files, generation};
 
 /// The data directory. Files are created when they are needed.
-pub struct Storage {
+pub(super) struct Storage {
     directory: Option<PathBuf>,
     /// The current file, with its name.
     open: Option<(String, File)>,
@@ -20,12 +20,12 @@ pub struct Storage {
 
 impl Storage {
     /// The storage in a directory. Without one, nothing can be stored.
-    pub fn new(directory: Option<PathBuf>) -> Self {
+    pub(super) fn new(directory: Option<PathBuf>) -> Self {
         Self { directory, open: None }
     }
 
     /// All files of the journal.
-    pub fn files(&self) -> Result<Files> {
+    pub(super) fn files(&self) -> Result<Files> {
         let Some(directory) = &self.directory else { return Ok(Files::new()) };
         let failed = || format!("failed to read {}", directory.display());
         let entries = match fs::read_dir(directory) {
@@ -45,13 +45,13 @@ impl Storage {
     }
 
     /// The bytes of a file. One that can't be read shows as a damaged one.
-    pub fn read(&self, name: &str) -> Vec<u8> {
+    pub(super) fn read(&self, name: &str) -> Vec<u8> {
         let path = self.directory.as_ref().map(|directory| directory.join(name));
         path.and_then(|path| fs::read(path).ok()).unwrap_or_default()
     }
 
     /// Carries out an action of the journal.
-    pub fn act(&mut self, action: FileChange) -> Result<()> {
+    pub(super) fn act(&mut self, action: FileChange) -> Result<()> {
         let directory = self.directory.clone();
         let directory = directory.context("TEMBLOR_DATA_DIR is not set, and there is something to store")?;
         let path = |name: &str| directory.join(name);

@@ -13,7 +13,7 @@ use super::lines::Lines;
 use super::wire::{Envelope, Init};
 
 /// Runs until stdin ends; `rest` is the data after `init`.
-pub fn live(mut core: Core, init: &Init, mut stdin: File, rest: Vec<u8>) -> Result<()> {
+pub(super) fn live(mut core: Core, init: &Init, mut stdin: File, rest: Vec<u8>) -> Result<()> {
     core.introduce(init, None);
     core.begin();
     core.idle(init.moment.input);

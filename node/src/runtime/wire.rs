@@ -14,7 +14,7 @@ use crate::reply::MALFORMED;
 
 /// An envelope, its body unread.
 #[derive(Debug, Deserialize)]
-pub struct Envelope<'a> {
+pub(super) struct Envelope<'a> {
     /// The sender.
     #[serde(borrow)]
     pub src: Cow<'a, str>,
@@ -34,7 +34,7 @@ pub struct Envelope<'a> {
 
 /// The parts of a body that all requests have.
 #[derive(Debug, Deserialize)]
-pub struct Head<'a> {
+pub(super) struct Head<'a> {
     /// The type of the request.
     #[serde(borrow, rename = "type")]
     pub kind: Cow<'a, str>,
@@ -45,7 +45,7 @@ pub struct Head<'a> {
 
 /// The content of `init`.
 #[derive(Debug, Deserialize)]
-pub struct Init {
+pub(super) struct Init {
     /// The request's number.
     #[serde(default)]
     pub msg_id: Option<u64>,
@@ -79,7 +79,7 @@ pub struct Init {
 /// The clock of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Clock {
+pub(super) enum Clock {
     /// Its machine's.
     #[default]
     Real,
@@ -89,7 +89,7 @@ pub enum Clock {
 
 /// The time and number of an input under a virtual clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct VirtualInstant {
+pub(super) struct VirtualInstant {
     /// The virtual time, in ns.
     pub now: Nanos,
     /// The number of the input in this incarnation, from 1.
@@ -98,7 +98,7 @@ pub struct VirtualInstant {
 
 /// Peers over TCP.
 #[derive(Debug, Deserialize)]
-pub struct Transport {
+pub(super) struct Transport {
     /// Where to listen.
     pub listen: String,
     /// The address of each peer.
@@ -111,7 +111,7 @@ pub struct Transport {
 /// The format of messages between peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Framing {
+pub(super) enum Framing {
     /// A line.
     #[default]
     Lines,
@@ -121,7 +121,7 @@ pub enum Framing {
 
 /// The reply to `init`: the accepted extensions.
 #[derive(Debug, Serialize)]
-pub struct InitOk<'a> {
+pub(super) struct InitOk<'a> {
     /// `init_ok`.
     pub r#type: &'static str,
     /// The request's number.
@@ -140,7 +140,7 @@ pub struct InitOk<'a> {
 
 /// The end of the answer to an input, under a virtual clock.
 #[derive(Debug, Serialize)]
-pub struct Idle {
+pub(super) struct Idle {
     /// `idle`.
     pub r#type: &'static str,
     /// The input.
@@ -151,7 +151,7 @@ pub struct Idle {
 
 /// An error reply.
 #[derive(Debug, Serialize)]
-pub struct ErrorReply<'a> {
+pub(super) struct ErrorReply<'a> {
     r#type: &'static str,
     in_reply_to: u64,
     code: u32,
@@ -160,20 +160,20 @@ pub struct ErrorReply<'a> {
 
 impl<'a> ErrorReply<'a> {
     /// Refuses the request with this number, with one of Maelstrom's codes and a text.
-    pub fn of(in_reply_to: u64, code: u32, text: &'a str) -> Self {
+    pub(super) fn of(in_reply_to: u64, code: u32, text: &'a str) -> Self {
         Self { r#type: "error", in_reply_to, code, text }
     }
 }
 
 impl Envelope<'_> {
     /// The time of this input; `None` if it has none.
-    pub fn moment(&self) -> Option<VirtualInstant> {
+    pub(super) fn moment(&self) -> Option<VirtualInstant> {
         Some(VirtualInstant { now: self.now?, input: self.input? })
     }
 }
 
 /// Reads the first line.
-pub fn read_init(line: &[u8]) -> Result<Init> {
+pub(crate) fn read_init(line: &[u8]) -> Result<Init> {
     let envelope: Envelope<'_> = serde_json::from_slice(line).context("no envelope")?;
     let head: Head<'_> = serde_json::from_str(envelope.body.get()).context("a body without a type")?;
     if head.kind != "init" {
@@ -204,7 +204,7 @@ fn check(init: &Init) -> Result<()> {
 }
 
 /// The reply to an invalid first line: an error for its sender, if that can be found.
-pub fn refusal_of_init(line: &[u8], why: &str) -> Vec<u8> {
+pub(crate) fn refusal_of_init(line: &[u8], why: &str) -> Vec<u8> {
     #[derive(Deserialize)]
     struct Asked<'a> {
         msg_id: u64,
@@ -219,7 +219,7 @@ pub fn refusal_of_init(line: &[u8], why: &str) -> Vec<u8> {
 }
 
 /// Appends a line from this node; `body` and `key` are already JSON.
-pub fn write(out: &mut Vec<u8>, src: NodeId, dest: &str, key: Option<&str>, body: &str) {
+pub(super) fn write(out: &mut Vec<u8>, src: NodeId, dest: &str, key: Option<&str>, body: &str) {
     use std::io::Write as _;
     let written = match key {
         Some(key) => {
@@ -231,7 +231,7 @@ pub fn write(out: &mut Vec<u8>, src: NodeId, dest: &str, key: Option<&str>, body
 }
 
 /// A body from plain data.
-pub fn body(value: &impl Serialize) -> String {
+pub(super) fn body(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("bodies are plain data")
 }
 

@@ -9,7 +9,7 @@ use temblor_node::request::Request;
 
 /// A client's request and its result.
 #[derive(Clone, Debug)]
-pub struct Call {
+pub(crate) struct Call {
     pub kind: String,
     pub body: Value,
     pub invoked: u64,
@@ -19,7 +19,7 @@ pub struct Call {
 
 impl Call {
     /// Whether it is known to have taken effect.
-    pub fn is_ok(&self) -> bool {
+    pub(crate) fn is_ok(&self) -> bool {
         self.answered.as_ref().is_some_and(|(_, body)| body["type"] != "error")
     }
 
@@ -37,7 +37,7 @@ impl Call {
 
 impl Network {
     /// A client asks a node for something; the number of its request.
-    pub fn ask(&mut self, node: u32, kind: &str, body: Value) -> usize {
+    pub(crate) fn ask(&mut self, node: u32, kind: &str, body: Value) -> usize {
         self.calls.push(Call { kind: kind.to_owned(), body: body.clone(), invoked: self.now, answered: None });
         let number = self.calls.len() - 1;
         let request = Request { number: number as u64, kind: kind.to_owned(), body };
@@ -46,7 +46,7 @@ impl Network {
     }
 
     /// Asks, and waits for the answer, for two seconds at most.
-    pub fn ask_and_wait(&mut self, node: u32, kind: &str, body: Value) -> Value {
+    pub(crate) fn ask_and_wait(&mut self, node: u32, kind: &str, body: Value) -> Value {
         let number = self.ask(node, kind, body);
         for _ in 0..2_000 {
             match &self.calls[number].answered {
@@ -58,19 +58,19 @@ impl Network {
     }
 
     /// A client writes a key, and waits.
-    pub fn write(&mut self, node: u32, value: u64) -> Value {
+    pub(crate) fn write(&mut self, node: u32, value: u64) -> Value {
         self.ask_and_wait(node, "write", json!({ "key": 4, "value": value }))
     }
 
     /// A client reads a key, and waits.
-    pub fn read(&mut self, node: u32) -> Value {
+    pub(crate) fn read(&mut self, node: u32) -> Value {
         self.ask_and_wait(node, "read", json!({ "key": 4 }))["value"].clone()
     }
 }
 
 /// Whether the calls that concern each key have an order that respects time, and in which every answer is right (Herlihy and Wing
 /// 1990), by trying all orders.
-pub fn linearizable(network: &Network) -> Result<(), String> {
+pub(crate) fn linearizable(network: &Network) -> Result<(), String> {
     let mut by_key: BTreeMap<String, Vec<&Call>> = BTreeMap::new();
     for call in &network.calls {
         by_key.entry(call.body["key"].to_string()).or_default().push(call);

@@ -1,10 +1,10 @@
 //! A network in memory, in virtual time: it drives real stacks, loses, doubles, delays and cuts what they send, pauses and
 //! kills them. One seed, one run.
 
-pub mod clients;
-pub mod objects;
-pub mod properties;
-pub mod replicas;
+pub(crate) mod clients;
+pub(crate) mod objects;
+pub(crate) mod properties;
+pub(crate) mod replicas;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -22,20 +22,20 @@ use temblor_node::rpc::Charge;
 use temblor_node::stack::{Output, Stack, Stored};
 
 /// A millisecond of virtual time.
-pub const MS: u64 = 1_000_000;
+pub(crate) const MS: u64 = 1_000_000;
 /// A frame's minimum delay, ns.
 const LATENCY: u64 = 200_000;
 /// The most extra delay: frames overtake each other.
 const JITTER: u64 = 400_000;
 
 /// A directed link.
-pub type Link = (u32, u32);
+pub(crate) type Link = (u32, u32);
 
 /// Builds the layers of a node.
 type Build = Box<dyn Fn() -> Vec<Box<dyn Layer>>>;
 
 /// A cluster n1, n2, ... and all that is on its way.
-pub struct Network {
+pub(crate) struct Network {
     pub now: u64,
     pub nodes: BTreeMap<u32, Node>,
     pub cut: BTreeSet<Link>,
@@ -53,7 +53,7 @@ pub struct Network {
 }
 
 /// One node and its reports.
-pub struct Node {
+pub(crate) struct Node {
     pub stack: Stack,
     pub state: State,
     pub broadcast: Vec<u64>,
@@ -78,7 +78,7 @@ pub struct Node {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
+pub(crate) enum State {
     Up,
     Paused,
     Killed,
@@ -87,7 +87,7 @@ pub enum State {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sent {
+pub(crate) struct Sent {
     pub link: Link,
     pub key: String,
     pub body: String,
@@ -100,13 +100,13 @@ enum Event {
 }
 
 /// A system of the table.
-pub fn network(name: &str, over: Option<&str>, nodes: u32) -> Network {
+pub(crate) fn network(name: &str, over: Option<&str>, nodes: u32) -> Network {
     let algorithm = algorithms::system(name, over).unwrap();
     Network::of(|| (algorithm.build)(Settings::default()), nodes)
 }
 
 impl Network {
-    pub fn of(build: impl Fn() -> Vec<Box<dyn Layer>> + 'static, count: u32) -> Network {
+    pub(crate) fn of(build: impl Fn() -> Vec<Box<dyn Layer>> + 'static, count: u32) -> Network {
         let nodes: Vec<NodeId> = (1..=count).map(NodeId).collect();
         let identity = |me: NodeId| NodeIdentity {
             me,
@@ -134,7 +134,7 @@ impl Network {
     }
 
     /// Begins the next incarnation of a node that was killed, with what it had stored.
-    pub fn restart(&mut self, at: u32) {
+    pub(crate) fn restart(&mut self, at: u32) {
         let nodes = self.nodes.keys().copied().map(NodeId).collect();
         let layers = (self.build)();
         let node = self.nodes.get_mut(&at).unwrap();
@@ -154,53 +154,53 @@ impl Network {
     }
 
     /// Kills a node, and takes from its disk what it had not made durable.
-    pub fn kill_and_lose(&mut self, at: u32) {
+    pub(crate) fn kill_and_lose(&mut self, at: u32) {
         self.kill(at);
         let node = self.node(at);
         node.disk.truncate(node.durable);
     }
 
     /// The same system with other chances.
-    pub fn seeded(mut self, seed: u64) -> Network {
+    pub(crate) fn seeded(mut self, seed: u64) -> Network {
         self.chance = seed.wrapping_mul(2).wrapping_add(1);
         self
     }
 
-    pub fn broadcast(&mut self, node: u32, message: u64) {
+    pub(crate) fn broadcast(&mut self, node: u32, message: u64) {
         self.step(node, |stack, now| stack.broadcast(now, message));
     }
 
     /// The application asks a node for a charge.
-    pub fn charge(&mut self, node: u32, charge: Charge) {
+    pub(crate) fn charge(&mut self, node: u32, charge: Charge) {
         let packet = Packet { key: Key::new("charge", charge.charge), payload: Payload::encode(&charge) };
         self.step(node, |stack, now| stack.ask(now, packet));
     }
 
     /// A frame that nobody sent.
-    pub fn forge(&mut self, link: Link, body: &str) {
+    pub(crate) fn forge(&mut self, link: Link, body: &str) {
         self.arrive(Event::Frame { link, key: "forged".to_owned(), body: body.to_owned() });
     }
 
-    pub fn cut(&mut self, links: &[Link]) {
+    pub(crate) fn cut(&mut self, links: &[Link]) {
         self.cut.extend(links);
     }
 
-    pub fn mend(&mut self, links: &[Link]) {
+    pub(crate) fn mend(&mut self, links: &[Link]) {
         self.cut.retain(|link| !links.contains(link));
     }
 
-    pub fn kill(&mut self, node: u32) {
+    pub(crate) fn kill(&mut self, node: u32) {
         self.node(node).state = State::Killed;
         self.node(node).waiting.clear();
     }
 
-    pub fn pause(&mut self, node: u32) {
+    pub(crate) fn pause(&mut self, node: u32) {
         if self.node(node).state == State::Up {
             self.node(node).state = State::Paused;
         }
     }
 
-    pub fn resume(&mut self, node: u32) {
+    pub(crate) fn resume(&mut self, node: u32) {
         if self.node(node).state == State::Paused {
             self.node(node).state = State::Up;
             let waiting = std::mem::take(&mut self.node(node).waiting);
@@ -209,7 +209,7 @@ impl Network {
     }
 
     /// All faults end; dead nodes stay dead.
-    pub fn heal(&mut self) {
+    pub(crate) fn heal(&mut self) {
         self.cut.clear();
         self.doubled.clear();
         self.loss_permille = 0;
@@ -218,7 +218,7 @@ impl Network {
     }
 
     /// Advances the time.
-    pub fn run_for(&mut self, span: u64) {
+    pub(crate) fn run_for(&mut self, span: u64) {
         let end = self.now + span;
         while let Some(event) = self.next_until(end) {
             self.arrive(event);
@@ -227,7 +227,7 @@ impl Network {
     }
 
     /// Lets time pass until something is so.
-    pub fn until(&mut self, condition: impl Fn(&Network) -> bool) {
+    pub(crate) fn until(&mut self, condition: impl Fn(&Network) -> bool) {
         let end = self.now + 5_000 * MS;
         while !condition(self) {
             let next = self.next_until(end).expect("it comes in time");
@@ -236,21 +236,21 @@ impl Network {
     }
 
     /// The delivery log of a node.
-    pub fn log(&self, node: u32) -> Vec<u64> {
+    pub(crate) fn log(&self, node: u32) -> Vec<u64> {
         self.nodes[&node].log.values().copied().collect()
     }
 
-    pub fn delivered(&self, node: u32) -> &[u64] {
+    pub(crate) fn delivered(&self, node: u32) -> &[u64] {
         &self.nodes[&node].delivered
     }
 
     /// How many frames with this key have been sent on this link.
-    pub fn count(&self, link: Link, key: &str) -> usize {
+    pub(crate) fn count(&self, link: Link, key: &str) -> usize {
         self.sent.iter().filter(|sent| sent.link == link && sent.key == key).count()
     }
 
     /// How many frames with a key that begins so have been sent on this link.
-    pub fn count_steps(&self, link: Link, step: &str) -> usize {
+    pub(crate) fn count_steps(&self, link: Link, step: &str) -> usize {
         self.sent.iter().filter(|sent| sent.link == link && sent.key.starts_with(step)).count()
     }
 
@@ -353,7 +353,7 @@ impl Network {
     }
 
     /// A number below `limit` (SplitMix64).
-    pub fn draw(&mut self, limit: u64) -> u64 {
+    pub(crate) fn draw(&mut self, limit: u64) -> u64 {
         self.chance = self.chance.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mixed = (self.chance ^ (self.chance >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);

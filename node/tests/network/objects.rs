@@ -8,7 +8,7 @@ use super::clients::Call;
 use super::{MS, Network};
 
 /// What is wrong with the logs. Offsets are dense here, so that a poll has all from the offset that it was asked for.
-pub fn of_logs(network: &Network) -> Vec<String> {
+pub(crate) fn of_logs(network: &Network) -> Vec<String> {
     let (mut wrong, mut messages) = (Vec::new(), BTreeMap::new());
     let mut note = |key: &str, offset: &Value, message: &Value, wrong: &mut Vec<String>| {
         let offset = offset.as_u64().unwrap();
@@ -35,7 +35,7 @@ pub fn of_logs(network: &Network) -> Vec<String> {
 }
 
 /// What is wrong with the locks. A client holds one from the answer until it asks to release it, or until its lease has run out.
-pub fn of_locks(network: &Network) -> Vec<String> {
+pub(crate) fn of_locks(network: &Network) -> Vec<String> {
     let mut wrong = Vec::new();
     let acquired: Vec<(&Call, u64, u64)> = done(network)
         .filter(|(call, _)| call.kind == "acquire")

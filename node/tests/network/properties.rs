@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::{Network, State};
 
 /// The properties that are violated, by name; agreement in the form that `condition` asks for.
-pub fn violated(network: &Network, promises: &[(&str, &str)]) -> Vec<String> {
+pub(crate) fn violated(network: &Network, promises: &[(&str, &str)]) -> Vec<String> {
     let broken = |(property, condition): &&(&str, &str)| match *property {
         "validity" => !validity(network),
         "no-duplication" => !no_duplication(network),

@@ -7,7 +7,7 @@ use temblor_node::indication::{Indication, PrefixHash};
 use super::{MS, Network, State};
 
 /// What is wrong with the terms: a second leader of a term, or a second vote of a node.
-pub fn of_terms(network: &Network) -> Vec<String> {
+pub(crate) fn of_terms(network: &Network) -> Vec<String> {
     let (mut leaders, mut votes, mut wrong) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
     for (at, indication) in indications(network) {
         match indication {
@@ -24,13 +24,13 @@ pub fn of_terms(network: &Network) -> Vec<String> {
 }
 
 /// The nodes whose terms fall.
-pub fn falling_terms(network: &Network) -> Vec<String> {
+pub(crate) fn falling_terms(network: &Network) -> Vec<String> {
     let falls = |at: &&u32| !terms(network, **at).is_sorted();
     network.nodes.keys().filter(falls).map(|at| format!("rising-terms: n{at}")).collect()
 }
 
 /// What is wrong with the logs: entries that differ though index and term don't, or though both are committed.
-pub fn of_logs(network: &Network) -> Vec<String> {
+pub(crate) fn of_logs(network: &Network) -> Vec<String> {
     let (mut entries, mut committed, mut wrong) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
     for at in network.nodes.keys() {
         let mut log: BTreeMap<u64, (u64, PrefixHash)> = BTreeMap::new();
@@ -60,7 +60,7 @@ pub fn of_logs(network: &Network) -> Vec<String> {
 }
 
 /// What is wrong with the leaders: one that lacks what was committed in an earlier term, or that takes entries away.
-pub fn of_leaders(network: &Network) -> Vec<String> {
+pub(crate) fn of_leaders(network: &Network) -> Vec<String> {
     let (mut logs, mut leading, mut committed) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
     let (mut covered, mut wrong) = (BTreeMap::new(), Vec::new());
     let mut all: Vec<(u64, u32, &Indication)> = Vec::new();
@@ -101,7 +101,7 @@ pub fn of_leaders(network: &Network) -> Vec<String> {
 
 /// What is wrong with the deliveries: two messages at one position, a gap that no snapshot covers, a message at two positions, one
 /// that is not among those `asked` for, or one that was answered and is nowhere.
-pub fn of_deliveries(network: &Network, asked: &BTreeSet<u64>) -> Vec<String> {
+pub(crate) fn of_deliveries(network: &Network, asked: &BTreeSet<u64>) -> Vec<String> {
     let mut wrong = Vec::new();
     let mut all: BTreeMap<u64, u64> = BTreeMap::new();
     for (at, node) in &network.nodes {
@@ -125,14 +125,14 @@ pub fn of_deliveries(network: &Network, asked: &BTreeSet<u64>) -> Vec<String> {
 }
 
 /// What is wrong with the run as a whole.
-pub fn unsafe_in(network: &Network) -> Vec<String> {
+pub(crate) fn unsafe_in(network: &Network) -> Vec<String> {
     let deliveries = of_deliveries(network, &taken(network));
     let order = if is_in_order(network) { vec![] } else { vec!["fifo-order".to_owned()] };
     [of_terms(network), falling_terms(network), of_logs(network), of_leaders(network), deliveries, order].concat()
 }
 
 /// What is missing once all is healed: a message that was taken and is not in everybody's log, by its end.
-pub fn missing(network: &Network) -> Vec<String> {
+pub(crate) fn missing(network: &Network) -> Vec<String> {
     let due = taken(network).len() as u64;
     let short = network.nodes.iter().filter(|(_, node)| reached(node) < due);
     short.map(|(at, node)| format!("n{at} has {} of {due}", reached(node))).collect()
@@ -144,7 +144,7 @@ fn taken(network: &Network) -> BTreeSet<u64> {
 }
 
 /// How many positions this node has delivered, or has from a snapshot.
-pub fn reached(node: &super::Node) -> u64 {
+pub(crate) fn reached(node: &super::Node) -> u64 {
     let installed = node.indications.iter().filter_map(|(_, indication)| match indication {
         Indication::Installed { through, .. } => Some(*through),
         _ => None,
@@ -167,7 +167,7 @@ fn indications(network: &Network) -> impl Iterator<Item = (u32, &Indication)> {
 }
 
 /// The node that claimed the latest term, and that term.
-pub fn leader(network: &Network) -> Option<(u32, u64)> {
+pub(crate) fn leader(network: &Network) -> Option<(u32, u64)> {
     let leads = indications(network).filter_map(|(at, indication)| match indication {
         Indication::Leader { term } => Some((at, *term)),
         _ => None,
@@ -176,7 +176,7 @@ pub fn leader(network: &Network) -> Option<(u32, u64)> {
 }
 
 /// Lets time pass until somebody leads a later term than `term`; who.
-pub fn elected_after(network: &mut Network, term: u64) -> (u32, u64) {
+pub(crate) fn elected_after(network: &mut Network, term: u64) -> (u32, u64) {
     for _ in 0..5_000 {
         match leader(network) {
             Some((at, later)) if later > term => return (at, later),
@@ -188,14 +188,14 @@ pub fn elected_after(network: &mut Network, term: u64) -> (u32, u64) {
 
 /// Makes this node lead, if the others let it: it alone lives until its term is the latest, though each other may have begun one
 /// more.
-pub fn put_forward(network: &mut Network, at: u32) {
+pub(crate) fn put_forward(network: &mut Network, at: u32) {
     stand_alone(network, at);
     let others: Vec<u32> = network.nodes.keys().copied().filter(|other| *other != at).collect();
     others.iter().for_each(|other| network.resume(*other));
 }
 
 /// The first half of [`put_forward`]: the others are paused.
-pub fn stand_alone(network: &mut Network, at: u32) {
+pub(crate) fn stand_alone(network: &mut Network, at: u32) {
     let others: Vec<u32> = network.nodes.keys().copied().filter(|other| *other != at).collect();
     others.iter().for_each(|other| network.pause(*other));
     let latest = others.iter().map(|other| term(network, *other)).max().unwrap();
@@ -205,7 +205,7 @@ pub fn stand_alone(network: &mut Network, at: u32) {
 }
 
 /// The term that a node has reported.
-pub fn term(network: &Network, at: u32) -> u64 {
+pub(crate) fn term(network: &Network, at: u32) -> u64 {
     terms(network, at).max().unwrap_or(0)
 }
 
@@ -217,7 +217,7 @@ fn terms(network: &Network, at: u32) -> impl Iterator<Item = u64> {
 }
 
 /// Makes this node lead; its term.
-pub fn elect(network: &mut Network, at: u32) -> u64 {
+pub(crate) fn elect(network: &mut Network, at: u32) -> u64 {
     put_forward(network, at);
     network.run_for(10 * MS);
     let (leader, term) = leader(network).unwrap();
@@ -227,7 +227,7 @@ pub fn elect(network: &mut Network, at: u32) -> u64 {
 
 /// A follower asks for this many messages, gets the snapshot in which they are delivered, crashes, and comes back: how many of its log
 /// the leader has a second later, once it has asked for one more.
-pub fn reached_after_a_snapshot_and_a_crash(mut network: Network, messages: u64) -> u64 {
+pub(crate) fn reached_after_a_snapshot_and_a_crash(mut network: Network, messages: u64) -> u64 {
     let (leader, _) = elected_after(&mut network, 0);
     network.run_for(1_000 * MS);
     let follower = 1 + leader % 3;
@@ -254,7 +254,7 @@ pub fn reached_after_a_snapshot_and_a_crash(mut network: Network, messages: u64)
 }
 
 /// How many of these messages, which a follower was asked for while it was cut off, the leader has after half a second.
-pub fn caught_up_with(mut network: Network, messages: u64) -> u64 {
+pub(crate) fn caught_up_with(mut network: Network, messages: u64) -> u64 {
     let (leader, _) = elected_after(&mut network, 0);
     network.run_for(200 * MS);
     let follower = 1 + leader % 3;
@@ -267,19 +267,19 @@ pub fn caught_up_with(mut network: Network, messages: u64) -> u64 {
 }
 
 /// The links from these nodes to those.
-pub fn links(from: &[u32], to: &[u32]) -> Vec<super::Link> {
+pub(crate) fn links(from: &[u32], to: &[u32]) -> Vec<super::Link> {
     let pairs = from.iter().flat_map(|one| to.iter().map(|other| (*one, *other)));
     pairs.filter(|(one, other)| one != other).collect()
 }
 
 /// Both directions between these nodes and those.
-pub fn between(some: &[u32], others: &[u32]) -> Vec<super::Link> {
+pub(crate) fn between(some: &[u32], others: &[u32]) -> Vec<super::Link> {
     [links(some, others), links(others, some)].concat()
 }
 
 /// Faults by chance for `turns` turns of some tens of milliseconds, with broadcasts between them; then everything is healed, and
 /// time passes.
-pub fn chaos(mut network: Network, turns: u64) -> Network {
+pub(crate) fn chaos(mut network: Network, turns: u64) -> Network {
     let nodes: Vec<u32> = network.nodes.keys().copied().collect();
     for turn in 0..turns {
         let at = nodes[network.draw(nodes.len() as u64) as usize];
@@ -296,7 +296,7 @@ pub fn chaos(mut network: Network, turns: u64) -> Network {
 }
 
 /// Heals everything, brings all nodes up, and advances the time.
-pub fn settle(network: &mut Network, calm: u64) {
+pub(crate) fn settle(network: &mut Network, calm: u64) {
     network.heal();
     let is_down = |at: &u32| network.nodes[at].state == State::Killed;
     let down: Vec<u32> = network.nodes.keys().copied().filter(is_down).collect();
@@ -305,7 +305,7 @@ pub fn settle(network: &mut Network, calm: u64) {
 }
 
 /// Something happens to this node, to its links, or to all.
-pub fn disturb(network: &mut Network, at: u32) {
+pub(crate) fn disturb(network: &mut Network, at: u32) {
     let links: Vec<_> = network.nodes.keys().filter(|other| **other != at).flat_map(|o| [(at, *o), (*o, at)]).collect();
     let state = network.nodes[&at].state;
     let one = links[network.draw(links.len() as u64) as usize];

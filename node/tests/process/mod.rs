@@ -8,16 +8,16 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 /// A longer wait for expected output means a bug.
-pub const DEADLINE: Duration = Duration::from_secs(20);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
 
-pub struct Process {
+pub(crate) struct Process {
     child: Child,
     stdin: Option<ChildStdin>,
     lines: Receiver<String>,
 }
 
 /// How a process has ended, and what it has said.
-pub struct Ended {
+pub(crate) struct Ended {
     pub code: Option<i32>,
     pub stdout: String,
     pub stderr: String,
@@ -25,7 +25,7 @@ pub struct Ended {
 
 impl Process {
     /// Starts `temblor-node` with these arguments, separated by blanks.
-    pub fn start(arguments: &str) -> Process {
+    pub(crate) fn start(arguments: &str) -> Process {
         let mut command = Command::new(env!("CARGO_BIN_EXE_temblor-node"));
         command.args(arguments.split_whitespace()).env_remove("TEMBLOR_DATA_DIR").env_remove("RUST_BACKTRACE");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -37,25 +37,25 @@ impl Process {
     }
 
     /// Writes a line to its stdin.
-    pub fn write_line(&mut self, line: &str) {
+    pub(crate) fn write_line(&mut self, line: &str) {
         let stdin = self.stdin.as_mut().unwrap();
         // A node that has ended does not read; its output shows why.
         let _ = stdin.write_all(format!("{line}\n").as_bytes());
     }
 
     /// The next line of its stdout.
-    pub fn read_line(&self) -> String {
+    pub(crate) fn read_line(&self) -> String {
         self.lines.recv_timeout(DEADLINE).expect("the node has something to say")
     }
 
     /// Closes its stdin and waits for its end.
-    pub fn close(mut self) -> Ended {
+    pub(crate) fn close(mut self) -> Ended {
         self.stdin = None;
         self.wait()
     }
 
     /// Waits until it ends by itself.
-    pub fn wait(mut self) -> Ended {
+    pub(crate) fn wait(mut self) -> Ended {
         let stdout: String =
             std::iter::from_fn(|| self.lines.recv_timeout(DEADLINE).ok()).map(|line| line + "\n").collect();
         let mut stderr = String::new();

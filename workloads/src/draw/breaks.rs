@@ -71,7 +71,7 @@ pub(super) struct AddedBreak {
 
 impl BreakPattern {
     /// All patterns, the most promising first. A handshake and a subscription take two messages each.
-    pub const ALL: [Self; 11] = [
+    pub(super) const ALL: [Self; 11] = [
         Self::InFlight(Direction::Out),
         Self::InFlight(Direction::In),
         Self::Twice,
@@ -85,7 +85,7 @@ impl BreakPattern {
         Self::TwiceOnSlowLink(6),
     ];
 
-    pub fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Self::Outage(_) => "outage",
             Self::InFlight(_) => "break",
@@ -93,7 +93,7 @@ impl BreakPattern {
         }
     }
 
-    pub fn in_words(self) -> String {
+    pub(super) fn in_words(self) -> String {
         match self {
             Self::Outage(PartitionMode::Reset) => "long outage that refuses connections".to_owned(),
             Self::Outage(_) => "long outage that drops packets".to_owned(),
@@ -105,7 +105,7 @@ impl BreakPattern {
     }
 
     /// The pattern's approximate length in a plan, if its first break loses packets for the time `loss_time`.
-    pub fn length(self, loss_time: u64) -> u64 {
+    pub(super) fn length(self, loss_time: u64) -> u64 {
         match self {
             Self::Outage(_) => OUTAGE + REPAIR,
             Self::InFlight(_) => loss_time + REPAIR,
@@ -116,7 +116,7 @@ impl BreakPattern {
 
 impl Connection {
     /// The connections of this kind at one node. `setting` describes the whole system.
-    pub fn new(
+    pub(super) fn new(
         setting: &Setting,
         allowed_faults: &[AllowedFault],
         kind: &ConnectionKind,
@@ -149,11 +149,11 @@ impl Connection {
         }
     }
 
-    pub fn allows(&self, fault: &str) -> bool {
+    pub(super) fn allows(&self, fault: &str) -> bool {
         self.fault_names.contains(&fault)
     }
 
-    pub fn links(&self, direction: Direction) -> Vec<Link> {
+    pub(super) fn links(&self, direction: Direction) -> Vec<Link> {
         links_between(&self.client, &self.servers, direction)
     }
 

@@ -57,7 +57,7 @@ use victims::Victims;
 pub use crate::plan::Latency;
 pub use crate::spelling::nearest;
 pub use faults::crash_points::to_points;
-pub use guide::{DrawnScene, Guide, Rate, Revisit, ObservedBehaviour, Stage};
+pub use guide::{DrawnScene, Guide, ObservedBehaviour, Rate, Revisit, Stage};
 pub use mutation::mutate;
 pub use requested::selection::needs_peers;
 pub use storms::{StormLimits, draw_storm};

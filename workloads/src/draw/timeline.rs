@@ -28,7 +28,7 @@ struct Outage {
 
 impl Timeline<'_> {
     /// Whether a crash keeps `node` down at some moment of `time`, as far as the plan's times show.
-    pub fn is_down(&self, node: &str, time: Range<u64>) -> bool {
+    pub(super) fn is_down(&self, node: &str, time: Range<u64>) -> bool {
         self.is_down_besides(node, time, 0)
     }
 
@@ -39,7 +39,7 @@ impl Timeline<'_> {
     }
 
     /// Whether `fault`, a crash that hits `node`, keeps it down at some moment of `time`.
-    pub fn keeps_down(&self, fault: &Fault, node: &str, time: Range<u64>) -> bool {
+    pub(super) fn keeps_down(&self, fault: &Fault, node: &str, time: Range<u64>) -> bool {
         let outage = match fault.for_us {
             Some(for_us) => Outage { after_us: 0, lasts_us: for_us.saturating_add(self.start_us()) },
             None => self.outage(&fault.fault, node),
@@ -79,7 +79,7 @@ impl Timeline<'_> {
     }
 
     /// Whether a node is neither down nor paused during `time`. A pause of the leader counts, since any node may lead.
-    pub fn is_running(&self, node: &str, time: Range<u64>) -> bool {
+    pub(super) fn is_running(&self, node: &str, time: Range<u64>) -> bool {
         !self.is_down(node, time.clone()) && !self.is_paused(node, time.clone()) && !self.is_paused(LEADER, time)
     }
 
@@ -109,7 +109,7 @@ impl Timeline<'_> {
     }
 
     /// Whether a fault that blocks this link falls into this time.
-    pub fn is_cut(&self, link: &Link, time: Range<u64>) -> bool {
+    pub(super) fn is_cut(&self, link: &Link, time: Range<u64>) -> bool {
         self.plan.faults.iter().any(|fault| {
             // The links of a partition around the leader are not known in advance.
             let may_cut_any_link = matches!(fault.fault, Kind::Partition { around_leader: Some(_), .. });

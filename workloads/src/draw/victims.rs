@@ -18,7 +18,7 @@ struct CrashedNode {
 
 impl Victims {
     /// The victims of all roles together.
-    pub fn of_all(roles: &[Self]) -> Self {
+    pub(super) fn of_all(roles: &[Self]) -> Self {
         Self {
             crashed: roles.iter().flat_map(|role| role.crashed.clone()).collect(),
             damaged: roles.iter().flat_map(|role| role.damaged.clone()).collect(),
@@ -62,7 +62,7 @@ impl Victims {
     }
 
     /// Whether the plan never kills `node` for good.
-    pub fn survives(&self, node: &str) -> bool {
+    pub(super) fn survives(&self, node: &str) -> bool {
         self.death_us(node) == u64::MAX
     }
 }

@@ -133,7 +133,7 @@ pub(crate) fn check_time(time_us: u64) -> Result<(), String> {
 }
 
 /// Rounds a number down to one non-zero digit.
-pub fn round(number: u64) -> u64 {
+pub(crate) fn round(number: u64) -> u64 {
     let unit = 10_u64.pow(number.max(1).ilog10());
     number / unit * unit
 }

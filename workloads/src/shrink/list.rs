@@ -1,7 +1,7 @@
 //! Removes entries from a list: halves, then quarters, and so on down to single entries.
 
 /// Calls `attempt` with ranges to remove from a list of this length. It returns the new length.
-pub fn thin_out(mut length: usize, mut attempt: impl FnMut(std::ops::Range<usize>) -> usize) {
+pub(super) fn thin_out(mut length: usize, mut attempt: impl FnMut(std::ops::Range<usize>) -> usize) {
     let mut size = length.div_ceil(2).max(1);
     loop {
         // Start at the end: late entries depend on early ones more often than the reverse.

@@ -121,7 +121,7 @@ pub(crate) struct Shrinker<'a> {
 impl Shrinker<'_> {
     /// Accepts a candidate if it is valid and fails, under its own seed or another one. Returns whether it was
     /// accepted.
-    pub fn attempt(&mut self, candidate: Plan) -> bool {
+    pub(crate) fn attempt(&mut self, candidate: Plan) -> bool {
         if candidate == self.best || validity::check(&candidate).is_err() {
             return false;
         }
@@ -145,7 +145,7 @@ impl Shrinker<'_> {
     }
 
     /// Whether there is time left.
-    pub fn goes_on(&self) -> bool {
+    pub(crate) fn goes_on(&self) -> bool {
         self.oracle.goes_on()
     }
 

@@ -7,7 +7,7 @@ use super::list::thin_out;
 use crate::plan::{Anchor, Fault, Kind, LEADER, Plan, Seen, When};
 
 /// Removes everything that is not needed.
-pub fn remove(shrinker: &mut Shrinker<'_>) {
+pub(super) fn remove(shrinker: &mut Shrinker<'_>) {
     remove_operations(shrinker);
     thin_out(shrinker.best.rules.len(), |range| {
         let mut plan = shrinker.best.clone();

@@ -20,7 +20,7 @@ pub(super) struct DefinedNames<'a> {
 
 impl<'a> DefinedNames<'a> {
     /// Collects the message numbers and fault ids, and checks that each is unique.
-    pub fn collect(plan: &'a Plan) -> Result<Self, Flaw> {
+    pub(super) fn collect(plan: &'a Plan) -> Result<Self, Flaw> {
         let nodes = plan.nodes.iter().map(String::as_str).collect();
         Ok(Self { plan, nodes, messages: messages(plan)?, faults: faults(plan)? })
     }
@@ -39,7 +39,7 @@ impl<'a> DefinedNames<'a> {
         if node == LEADER { Ok(()) } else { self.check_node(node, place) }
     }
 
-    pub fn check_message(&self, message: u64, place: Place) -> Result<(), Flaw> {
+    pub(super) fn check_message(&self, message: u64, place: Place) -> Result<(), Flaw> {
         if self.messages.contains(&message) {
             return Ok(());
         }

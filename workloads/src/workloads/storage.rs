@@ -81,12 +81,12 @@ impl Storage {
 }
 
 impl Substitutes {
-    pub fn generation(&self, position: usize) -> u8 {
+    pub(super) fn generation(&self, position: usize) -> u8 {
         self.generations.get(position).copied().unwrap_or(0)
     }
 
     /// The key that is sent for the numeric key at this position.
-    pub fn key(&self, position: usize, key: u64) -> u64 {
+    pub(super) fn key(&self, position: usize, key: u64) -> u64 {
         key + u64::from(self.generation(position)) * u64::from(self.stride)
     }
 }

@@ -14,7 +14,7 @@ const OUTSTANDING: usize = 40;
 
 /// In which order nodes deliver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Order {
+pub(super) enum Order {
     /// Now and then a message before an earlier one of its sender.
     Any,
     /// All in the order in which messages were broadcast.
@@ -31,7 +31,7 @@ struct Sent {
 }
 
 /// The nodes.
-pub struct Broadcasts<'f> {
+pub(super) struct Broadcasts<'f> {
     file: &'f mut File,
     order: Order,
     draws: Draws,
@@ -50,7 +50,7 @@ pub struct Broadcasts<'f> {
 
 impl<'f> Broadcasts<'f> {
     /// Writes a run of about this many lines.
-    pub fn run(file: &'f mut File, order: Order, nodes: usize, lines: u64) -> io::Result<()> {
+    pub(super) fn run(file: &'f mut File, order: Order, nodes: usize, lines: u64) -> io::Result<()> {
         let sent = (0..nodes).map(|_| (VecDeque::new(), 0)).collect();
         let (delivered, lengths) = (vec![vec![0; nodes]; nodes], vec![0; nodes]);
         let (late, draws, senders) = (vec![vec![None; nodes]; nodes], Draws(3), (VecDeque::new(), 0));

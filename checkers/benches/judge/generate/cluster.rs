@@ -28,7 +28,7 @@ enum Report {
 }
 
 /// The nodes and their clients.
-pub struct Cluster<'f> {
+pub(super) struct Cluster<'f> {
     file: &'f mut File,
     draws: Draws,
     /// The numbers of the clients, and whether each waits for an answer.
@@ -47,7 +47,7 @@ pub struct Cluster<'f> {
 
 impl<'f> Cluster<'f> {
     /// Writes the main phase and the drain of a run, with this many lines in all.
-    pub fn run(file: &'f mut File, lines: u64) -> io::Result<()> {
+    pub(super) fn run(file: &'f mut File, lines: u64) -> io::Result<()> {
         let mut cluster = Cluster {
             file,
             draws: Draws(2),

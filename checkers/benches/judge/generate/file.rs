@@ -6,11 +6,11 @@ use std::path::Path;
 use super::draws::Draws;
 
 /// How many nodes there are.
-pub const NODES: usize = 5;
+pub(super) const NODES: usize = 5;
 
 /// What was written.
 #[derive(Clone, Copy, Debug)]
-pub struct Written {
+pub(crate) struct Written {
     /// Lines.
     pub lines: u64,
     /// Messages that these lines name.
@@ -20,7 +20,7 @@ pub struct Written {
 }
 
 /// A history that is being written.
-pub struct File {
+pub(crate) struct File {
     out: BufWriter<std::fs::File>,
     written: Written,
     time_ns: u64,
@@ -29,38 +29,38 @@ pub struct File {
 
 impl File {
     /// An empty one.
-    pub fn create(path: &Path) -> io::Result<File> {
+    pub(crate) fn create(path: &Path) -> io::Result<File> {
         let out = BufWriter::with_capacity(1 << 20, std::fs::File::create(path)?);
         Ok(File { out, written: Written { lines: 0, messages: 0, bytes: 0 }, time_ns: 0, draws: Draws(1) })
     }
 
     /// How many lines it has.
-    pub fn lines(&self) -> u64 {
+    pub(crate) fn lines(&self) -> u64 {
         self.written.lines
     }
 
     /// Notes how many messages it names.
-    pub fn messages(&mut self, messages: u64) {
+    pub(crate) fn messages(&mut self, messages: u64) {
         self.written.messages = messages;
     }
 
     /// Appends an op of the nemesis; `value` is JSON, here and below.
-    pub fn nemesis(&mut self, kind: &str, f: &str, value: &str) -> io::Result<()> {
+    pub(crate) fn nemesis(&mut self, kind: &str, f: &str, value: &str) -> io::Result<()> {
         self.op("\"nemesis\"", [kind, f], value)
     }
 
     /// Appends an indication of a node.
-    pub fn node(&mut self, node: usize, f: &str, value: &str) -> io::Result<()> {
+    pub(crate) fn node(&mut self, node: usize, f: &str, value: &str) -> io::Result<()> {
         self.op(&format!("\"{}\"", name(node)), ["info", f], value)
     }
 
     /// Appends an indication of a node about a message.
-    pub fn indication(&mut self, node: usize, f: &str, message: u64) -> io::Result<()> {
+    pub(crate) fn indication(&mut self, node: usize, f: &str, message: u64) -> io::Result<()> {
         self.node(node, f, &message.to_string())
     }
 
     /// Appends an op of a client about its request.
-    pub fn request(&mut self, kind: &str, client: u64, node: usize, message: u64) -> io::Result<()> {
+    pub(crate) fn request(&mut self, kind: &str, client: u64, node: usize, message: u64) -> io::Result<()> {
         let value = format!("{{\"node\":\"{}\",\"message\":{message}}}", name(node));
         // A request whose end nobody knows says why.
         let value = if kind == "info" { value + ",\"error\":[\"timeout\",\"no answer within 1 s\"]" } else { value };
@@ -68,7 +68,7 @@ impl File {
     }
 
     /// Appends any op.
-    pub fn op(&mut self, process: &str, [kind, f]: [&str; 2], value: &str) -> io::Result<()> {
+    pub(crate) fn op(&mut self, process: &str, [kind, f]: [&str; 2], value: &str) -> io::Result<()> {
         let (index, time) = (self.written.lines, self.time_ns);
         writeln!(
             self.out,
@@ -81,7 +81,7 @@ impl File {
     }
 
     /// Ends the file.
-    pub fn finish(mut self) -> io::Result<Written> {
+    pub(crate) fn finish(mut self) -> io::Result<Written> {
         self.out.flush()?;
         self.written.bytes = self.out.get_ref().metadata()?.len();
         Ok(self.written)
@@ -89,12 +89,12 @@ impl File {
 }
 
 /// The name of a node.
-pub fn name(node: usize) -> String {
+pub(super) fn name(node: usize) -> String {
     format!("n{}", node + 1)
 }
 
 /// The value of the first line of a run of this many nodes; these properties are promised always, reliable delivery beside them.
-pub fn header(system: &str, nodes: usize, promises: &[&str], requested: &[&str]) -> String {
+pub(crate) fn header(system: &str, nodes: usize, promises: &[&str], requested: &[&str]) -> String {
     let quoted = |words: &[&str]| words.iter().map(|word| format!("\"{word}\"")).collect::<Vec<_>>().join(",");
     let nodes: Vec<String> = (0..nodes).map(name).collect();
     let nodes: Vec<&str> = nodes.iter().map(String::as_str).collect();

@@ -20,7 +20,7 @@ const DEFAULT_TOTAL: i64 = 100;
 const FROM_MOST_READS: &str = "as in most reads";
 
 #[derive(Default)]
-pub struct Bank {
+pub(super) struct Bank {
     /// By total: the reads that add up to it.
     totals: BTreeMap<i64, TotalReads>,
     /// The position at which the first transfer began that did not fail.

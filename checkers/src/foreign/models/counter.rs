@@ -13,7 +13,7 @@ use crate::foreign::translation::Translation;
 use crate::ledger::reads::as_integer;
 
 #[derive(Default)]
-pub struct Counter {
+pub(super) struct Counter {
     /// Whether the counter is eventually consistent, so that only its final reads are judged.
     is_eventual: bool,
     finals: FinalReads,
@@ -22,7 +22,7 @@ pub struct Counter {
 }
 
 impl Counter {
-    pub fn eventual() -> Self {
+    pub(crate) fn eventual() -> Self {
         Self { is_eventual: true, ..Self::default() }
     }
 }

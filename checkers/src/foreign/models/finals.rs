@@ -14,7 +14,7 @@ use crate::op::Kind;
 
 /// The candidates for a history's final reads and, once they are chosen, the node that each one stands for.
 #[derive(Default)]
-pub struct FinalReads {
+pub(super) struct FinalReads {
     /// By client: its last read that is marked with `:final?`.
     marked_reads: BTreeMap<u32, Span>,
     /// By client: its last request, and whether that is a read.
@@ -40,13 +40,13 @@ struct Span {
 
 impl FinalReads {
     /// Records a request that is not a read, in the first pass.
-    pub fn record_change(&mut self, request: &Request) {
+    pub(super) fn record_change(&mut self, request: &Request) {
         self.last_change = self.last_change.max(if request.is_ok() { request.end } else { request.begin });
         self.record_latest(request, false);
     }
 
     /// Records a read, in the first pass.
-    pub fn record_read(&mut self, request: &Request) {
+    pub(crate) fn record_read(&mut self, request: &Request) {
         let span = self.record_latest(request, true);
         if request.is_final || request.f == "final-read" {
             self.marked_reads.insert(span.client, span);
@@ -66,17 +66,17 @@ impl FinalReads {
         span
     }
 
-    pub fn has_marked_reads(&self) -> bool {
+    pub(crate) fn has_marked_reads(&self) -> bool {
         !self.marked_reads.is_empty()
     }
 
     /// Whether there are several clients, and each ends with a read after all changes.
-    pub fn every_client_ends_with_read(&self) -> bool {
+    pub(crate) fn every_client_ends_with_read(&self) -> bool {
         self.last_read_per_client().len() > 1
     }
 
     /// Whether a read began after all changes.
-    pub fn ends_with_read(&self) -> bool {
+    pub(crate) fn ends_with_read(&self) -> bool {
         self.last_read.is_some_and(|last| last.begin >= self.last_change)
     }
 
@@ -90,7 +90,7 @@ impl FinalReads {
     }
 
     /// Chooses the marked reads, or else the last one.
-    pub fn choose(&mut self, setup: &mut Setup) {
+    pub(super) fn choose(&mut self, setup: &mut Setup) {
         if self.has_marked_reads() {
             setup.assume("only the reads marked as final have to be complete");
             self.assign(self.marked_reads.values().copied().collect(), setup);
@@ -101,7 +101,7 @@ impl FinalReads {
     }
 
     /// Chooses the last read of each client.
-    pub fn choose_last_per_client(&mut self, setup: &mut Setup) {
+    pub(crate) fn choose_last_per_client(&mut self, setup: &mut Setup) {
         setup.assume("only the last read of each client has to be complete");
         self.assign(self.last_read_per_client(), setup);
     }
@@ -143,7 +143,7 @@ impl FinalReads {
     }
 
     /// The node of a client's requests.
-    pub fn node(&self, client: u32) -> &str {
+    pub(super) fn node(&self, client: u32) -> &str {
         let read_of_client = self.final_reads.iter().find(|(read, _)| read.client == client);
         let read_of_worker =
             || self.final_reads.iter().find(|(read, _)| self.worker(read.client) == self.worker(client));
@@ -151,7 +151,7 @@ impl FinalReads {
     }
 
     /// Why a read has to be skipped, if it has to. The judge takes the last reply of each node as final.
-    pub fn why_skipped(&self, request: &Request) -> Option<&'static str> {
+    pub(crate) fn why_skipped(&self, request: &Request) -> Option<&'static str> {
         let node = self.node(request.client);
         match self.final_reads.iter().find(|(_, read_node)| read_node == node) {
             _ if !request.is_ok() => Some("without a result"),

@@ -20,7 +20,7 @@ use crate::foreign::translation::Translation;
 use crate::op::Kind;
 
 #[derive(Default)]
-pub struct Kafka {
+pub(super) struct Kafka {
     /// By client and key: the offset after the last one that it polled.
     next_offsets: BTreeMap<u32, Map<String, Value>>,
     has_subscriptions: bool,

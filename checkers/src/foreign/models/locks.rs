@@ -7,13 +7,13 @@ use crate::foreign::ImportError;
 use crate::foreign::requests::Request;
 use crate::foreign::translation::Translation;
 
-pub const FUNCTIONS: [&str; 4] = ["acquire", "release", "lock", "unlock"];
+pub(super) const FUNCTIONS: [&str; 4] = ["acquire", "release", "lock", "unlock"];
 
 /// A register that `acquire` changes from free to held, and `release` back. As in Knossos, any client may release it.
-pub struct Mutex;
+pub(super) struct Mutex;
 
 /// Locks with leases: `:acquire {:key 4, :lease_ms 500}`. The reply adds `:token`, or is the token itself.
-pub struct Leases;
+pub(super) struct Leases;
 
 fn has_lease(request: &Request) -> bool {
     [&request.invoke_value, &request.reply_value]

@@ -12,7 +12,7 @@ use crate::op::Kind;
 use crate::reader::LINE_MAX;
 
 #[derive(Default)]
-pub struct Queue {
+pub(super) struct Queue {
     /// The structures of enqueued and dequeued elements. If they differ, the history is probably not of this model.
     structures: Structures,
 }

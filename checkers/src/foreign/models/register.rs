@@ -26,7 +26,7 @@ use initial::Initial;
 use nil_reads::NilReads;
 use shapes::Shapes;
 
-pub const FUNCTIONS: [&str; 10] =
+pub(super) const FUNCTIONS: [&str; 10] =
     ["read", "write", "cas", "get", "put", "set", "append", "delete", "compare-and-set", "final-read"];
 
 /// The key of a single register.
@@ -34,7 +34,7 @@ static ONLY_KEY: std::sync::LazyLock<Value> = std::sync::LazyLock::new(|| Value:
 
 /// Where a request has its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Layout {
+pub(super) enum Layout {
     /// The value has no key: there is only one register, or the op has a `:key`.
     Single,
     /// The key is the first part of the value.
@@ -52,7 +52,7 @@ enum Access {
 }
 
 #[derive(Default)]
-pub struct Registers {
+pub(super) struct Registers {
     /// `None` until `configure`, unless the user chose it.
     layout: Option<Layout>,
     /// Counts the forms of the requests, from which the layout is inferred.
@@ -85,11 +85,11 @@ impl Access {
 }
 
 impl Registers {
-    pub fn with(layout: Layout) -> Self {
+    pub(super) fn with(layout: Layout) -> Self {
         Self { layout: Some(layout), ..Self::default() }
     }
 
-    pub fn of_knossos() -> Self {
+    pub(crate) fn of_knossos() -> Self {
         Self { skips_nil: true, ..Self::default() }
     }
 

@@ -6,10 +6,10 @@ use crate::foreign::requests::Request;
 use crate::foreign::translation::Translation;
 
 /// `:echo "text"`. The value of the reply is the whole body of the node's message.
-pub struct Echo;
+pub(super) struct Echo;
 
 /// `:generate nil`. The value of the reply is the id.
-pub struct Ids;
+pub(super) struct Ids;
 
 impl Model for Echo {
     fn scan(&mut self, _: &Request) -> bool {

@@ -22,7 +22,7 @@ use crate::op::{Kind, MAX_MESSAGE};
 use crate::reader::LINE_MAX;
 
 #[derive(Default)]
-pub struct Set {
+pub(super) struct Set {
     /// Whether this is Maelstrom's broadcast, whose elements are messages.
     is_broadcast: bool,
     /// Decides which reads are final, and which node each client talks to.
@@ -44,7 +44,7 @@ pub struct Set {
 }
 
 impl Set {
-    pub fn of_messages() -> Self {
+    pub(crate) fn of_messages() -> Self {
         Self { is_broadcast: true, ..Self::default() }
     }
 

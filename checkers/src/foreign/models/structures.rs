@@ -13,7 +13,7 @@ const STRUCTURE_NAMES: [&str; 3] = ["a single value", "a collection", "a map"];
 
 /// By structure: whether it was written, and the first line in which it was read, with that value.
 #[derive(Default)]
-pub struct Structures {
+pub(crate) struct Structures {
     written: [bool; STRUCTURE_NAMES.len()],
     read: [Option<(u64, String)>; STRUCTURE_NAMES.len()],
 }
@@ -28,20 +28,20 @@ fn structure_index(value: &Value) -> Option<usize> {
 }
 
 impl Structures {
-    pub fn record_write(&mut self, value: &Value) {
+    pub(crate) fn record_write(&mut self, value: &Value) {
         if let Some(structure) = structure_index(value) {
             self.written[structure] = true;
         }
     }
 
-    pub fn record_read(&mut self, line: u64, value: &Value) {
+    pub(crate) fn record_read(&mut self, line: u64, value: &Value) {
         if let Some(structure) = structure_index(value) {
             self.read[structure].get_or_insert_with(|| (line, excerpt(value)));
         }
     }
 
     /// Refuses the history if a read has a structure that no write has.
-    pub fn check(&self, model: &str) -> Result<(), ImportError> {
+    pub(crate) fn check(&self, model: &str) -> Result<(), ImportError> {
         let unwritten =
             (0..STRUCTURE_NAMES.len()).filter(|structure| !self.written[*structure] && self.written.contains(&true));
         let Some(((line, value), structure)) =

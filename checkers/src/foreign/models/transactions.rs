@@ -17,7 +17,7 @@ use crate::op::Kind;
 use crate::property::listed;
 
 #[derive(Default)]
-pub struct Transactions {
+pub(super) struct Transactions {
     has_appends: bool,
     has_writes: bool,
     reads_lists: bool,
@@ -72,7 +72,7 @@ fn line(request: &Request, kind: Kind, micro_ops: &[MicroOp<'_>]) -> Line {
 }
 
 /// Whether a value is a list of at least one micro-operation.
-pub fn is_transaction(value: &Value) -> bool {
+pub(crate) fn is_transaction(value: &Value) -> bool {
     value
         .as_array()
         .is_some_and(|micro_ops| !micro_ops.is_empty() && micro_ops.iter().all(|item| parse_micro_op(item).is_some()))

@@ -17,7 +17,7 @@ use crate::ledger::transactions::micro_ops::Scalar;
 use crate::ledger::transactions::{Access, NONE};
 
 /// A list whose elements have been traced to their appends.
-pub struct List {
+pub(super) struct List {
     /// The key of the list.
     pub key: u32,
     /// By position, as far as that is certain: the append, or [`NONE`] if there is none that may have taken effect.

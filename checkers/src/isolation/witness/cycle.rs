@@ -12,7 +12,7 @@ use crate::isolation::versions::Versions;
 use crate::ledger::transactions::{Access, NONE};
 
 /// Explains a cycle that breaks an isolation rule, and no weaker one.
-pub fn of_cycle(versions: &Versions<'_>, rule: Rule, refutation: &Refutation) -> Explanation {
+pub(crate) fn of_cycle(versions: &Versions<'_>, rule: Rule, refutation: &Refutation) -> Explanation {
     // A refutation has a cycle for each order of writes that it rules out. `Cases` picks the mildest one to show.
     let Cases { cycle, others, phenomenon, timing } = Cases::of(versions, rule, refutation);
     let cycle = contract_cycle(versions, cycle);

@@ -12,7 +12,7 @@ use crate::ledger::transactions::Access;
 use crate::ledger::transactions::micro_ops::Scalar;
 
 /// Explains an anomaly.
-pub fn of_anomaly(versions: &Versions<'_>, anomaly: Anomaly) -> Explanation {
+pub(crate) fn of_anomaly(versions: &Versions<'_>, anomaly: Anomaly) -> Explanation {
     let mut builder = ExplanationBuilder::new(versions);
     let (description, sentence) = match anomaly {
         Anomaly::Duplicate { read, element } => ("", builder.explain_duplicate(read, element)),

@@ -55,7 +55,7 @@ impl Recording {
 
 impl<'a> SessionFilters<'a> {
     /// Matches the filter of each `session` op against the groups that have messages.
-    pub fn new(recording: &'a Recording, rerouted: &[Rerouted<'a>], wildcards: Wildcards) -> Self {
+    pub(super) fn new(recording: &'a Recording, rerouted: &[Rerouted<'a>], wildcards: Wildcards) -> Self {
         // A receiver may have a name of its own for a group.
         let mut aliases: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         for delivery in rerouted.iter().filter(|delivery| !delivery.are_both_groups_sent_to) {
@@ -91,7 +91,7 @@ impl<'a> SessionFilters<'a> {
     }
 
     /// The filters that apply to a group, or to the messages without one.
-    pub fn of_group(&self, group: Option<&str>) -> Vec<&'a str> {
+    pub(crate) fn of_group(&self, group: Option<&str>) -> Vec<&'a str> {
         let mut filters = self.unmatched.clone();
         match group {
             Some(group) => filters.extend(self.by_group.get(group).into_iter().flatten()),
@@ -105,12 +105,12 @@ impl<'a> SessionFilters<'a> {
     }
 
     /// Whether this filter matches no group, and seems to be a mistake.
-    pub fn is_unmatched(&self, filter: &str) -> bool {
+    pub(crate) fn is_unmatched(&self, filter: &str) -> bool {
         self.unmatched.binary_search(&filter).is_ok()
     }
 
     /// Why the sessions may not be those that the user means.
-    pub fn describe_mistake(&self) -> Option<String> {
+    pub(crate) fn describe_mistake(&self) -> Option<String> {
         let Some(filter) = self.unmatched.first() else {
             return Some(format!("a session is for {}, but no message has that group", quoted(self.unused?)));
         };
@@ -134,7 +134,7 @@ pub(super) struct UnusedFilter {
 
 impl UnusedFilter {
     /// Finds an unused filter, preferably a misread one.
-    pub fn find(recording: &Recording, messaging: &Messaging) -> Option<Self> {
+    pub(super) fn find(recording: &Recording, messaging: &Messaging) -> Option<Self> {
         let wildcards = messaging.wildcards;
         let all =
             messaging.subscribes.iter().flat_map(|(node, filters)| filters.iter().map(move |filter| (node, filter)));
@@ -152,7 +152,7 @@ impl UnusedFilter {
     }
 
     /// Makes a finding about the messages that subscribers must get unknown or unproven, because of this filter.
-    pub fn qualify(&self, finding: Finding) -> Finding {
+    pub(crate) fn qualify(&self, finding: Finding) -> Finding {
         let why = Some(self.why.clone());
         if self.is_misread { finding.unknown_if_held(why) } else { finding.unproven_if_held(why) }
     }

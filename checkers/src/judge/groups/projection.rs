@@ -53,7 +53,7 @@ pub(super) struct GroupResult {
 
 impl Projection<'_> {
     /// Replays the group's ops, and applies the rules for sessions and redeliveries.
-    pub fn judge(&self) -> GroupResult {
+    pub(super) fn judge(&self) -> GroupResult {
         // A session may begin at any message, so the checkers have to allow gaps.
         let has_sessions = self.messaging.subscriptions == Subscriptions::FromNow;
         let mut judge = self.start(if has_sessions { FifoGaps::Allowed } else { self.main_judge.fifo_gaps });
@@ -127,7 +127,7 @@ impl Projection<'_> {
     }
 
     /// Creates a judge for this group, which has seen no op yet.
-    pub fn start(&self, gaps: FifoGaps) -> Judge {
+    pub(super) fn start(&self, gaps: FifoGaps) -> Judge {
         let full_ledger = &self.main_judge.ledger;
         let options = Options { fifo_gaps: Some(gaps), ..Options::default() };
         let mut judge = Judge::with_checkers(
@@ -162,7 +162,7 @@ impl Projection<'_> {
     }
 
     /// Passes the ops to a judge. Returns the sessions, if a rule needs them.
-    pub fn replay(&self, judge: &mut Judge) -> Sessions {
+    pub(super) fn replay(&self, judge: &mut Judge) -> Sessions {
         let needs_sessions =
             self.messaging.subscriptions == Subscriptions::FromNow || self.messaging.redelivery == Redelivery::InOrder;
         let mut sessions = Sessions::default();
@@ -176,7 +176,7 @@ impl Projection<'_> {
     }
 
     /// Copies the final state of the whole history to a group's judge, and collects its checkers' findings.
-    pub fn finish(&self, judge: &mut Judge, names: &Names) -> Findings {
+    pub(super) fn finish(&self, judge: &mut Judge, names: &Names) -> Findings {
         let full_ledger = &self.main_judge.ledger;
 
         // Copy how the run ended, and what is known about its logs.

@@ -105,7 +105,7 @@ impl Recording {
 
     /// Keeps an op, if any group needs it.
     #[inline(never)]
-    pub fn add(&mut self, op: &Op, names: &Names) {
+    pub(crate) fn add(&mut self, op: &Op, names: &Names) {
         if self.names.len() < names.len() {
             self.names = names.of_nodes();
         }
@@ -146,14 +146,14 @@ impl Recording {
     }
 
     /// Returns a function that maps a message to the name of its group.
-    pub fn groups_of_messages<'a>(&'a self) -> impl Fn(Message) -> Option<&'a str> + 'a {
+    pub(crate) fn groups_of_messages<'a>(&'a self) -> impl Fn(Message) -> Option<&'a str> + 'a {
         let names = self.names_by_number();
         move |message| names[self.group_by_message.get(&message)?.group as usize]
     }
 
     /// Returns a function that decides whether a node subscribes to the group of a message. A message without a group
     /// is only for the nodes that subscribe to all.
-    pub fn subscriptions<'a>(&'a self, messaging: &'a Messaging) -> impl Fn(Node, Message) -> bool + 'a {
+    pub(crate) fn subscriptions<'a>(&'a self, messaging: &'a Messaging) -> impl Fn(Node, Message) -> bool + 'a {
         let group_of = self.groups_of_messages();
         move |node, message| {
             let name = self.names.name(node);

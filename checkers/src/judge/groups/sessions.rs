@@ -96,7 +96,7 @@ struct MissingMessages {
 
 impl Sessions {
     /// Records the next op of the group, which may begin a session or add a delivery to one.
-    pub fn observe(&mut self, op: &Op, members: &Members, filters: &SessionFilters<'_>) {
+    pub(super) fn observe(&mut self, op: &Op, members: &Members, filters: &SessionFilters<'_>) {
         if op.process == Process::Nemesis && matches!(&op.event, Event::Other(other) if other.f == "heal") {
             self.heal.get_or_insert(Moment::of(op));
         }
@@ -139,7 +139,7 @@ impl Sessions {
     }
 
     /// The messages that are missing between two deliveries of a session.
-    pub fn missing_between_deliveries(&self, end: &HistoryEnd<'_>) -> Finding {
+    pub(crate) fn missing_between_deliveries(&self, end: &HistoryEnd<'_>) -> Finding {
         let mut found = MissingMessages::new();
         for (&node, sessions) in &self.by_node {
             // Such a snapshot may contain any message.
@@ -164,7 +164,7 @@ impl Sessions {
     }
 
     /// The messages that are missing after the last deliveries of the sessions that are still open.
-    pub fn missing_after_last_deliveries(&self, end: &HistoryEnd<'_>) -> Finding {
+    pub(crate) fn missing_after_last_deliveries(&self, end: &HistoryEnd<'_>) -> Finding {
         let ledger = end.ledger;
         let mut found = MissingMessages::new();
         let mut backlog_warning = None;
@@ -231,12 +231,12 @@ impl Session {
         Self { line: op.index, began_ns: op.time, ..Self::default() }
     }
 
-    pub fn beginning(&self) -> Moment {
+    pub(crate) fn beginning(&self) -> Moment {
         Moment { index: self.line, time: self.began_ns }
     }
 
     /// The session's deliveries from each sender, in that sender's order.
-    pub fn by_sender(&self, ledger: &Ledger) -> Vec<Vec<OrderedDelivery>> {
+    pub(crate) fn by_sender(&self, ledger: &Ledger) -> Vec<Vec<OrderedDelivery>> {
         let mut senders: BTreeMap<Node, Vec<OrderedDelivery>> = BTreeMap::new();
         for &(message, at) in &self.deliveries {
             let Some(id) = ledger.messages.lookup(message) else { continue };
@@ -390,7 +390,7 @@ impl MissingMessages {
 
 impl MissingMessage {
     /// What explains that the delivery is missing; [`Absence::Proven`] if nothing does.
-    pub fn absence(&self, ledger: &Ledger) -> Absence {
+    pub(crate) fn absence(&self, ledger: &Ledger) -> Absence {
         let logs = &ledger.logs;
         let until = self.later.map_or(u64::MAX, |later| later.at.index);
 

@@ -23,7 +23,7 @@ pub(super) struct SharedOps {
 
 impl SharedOps {
     /// Files an op under its kind.
-    pub fn add(&mut self, op: &Op) {
+    pub(super) fn add(&mut self, op: &Op) {
         let node = if let Process::Node(node) = op.process { Some(node) } else { None };
         let (f, value) = match &op.event {
             Event::Other(other) => (other.f.as_str(), &other.value),
@@ -42,7 +42,7 @@ impl SharedOps {
 
     /// The history restricted to a group: its own ops, and the shared ones that it needs. `filters` are those of the
     /// sessions that apply to it.
-    pub fn merge_into<'a>(&'a self, group_ops: Vec<&'a Op>, filters: &[&str]) -> Vec<&'a Op> {
+    pub(super) fn merge_into<'a>(&'a self, group_ops: Vec<&'a Op>, filters: &[&str]) -> Vec<&'a Op> {
         let sessions = filters.iter().flat_map(|filter| self.sessions[*filter].values());
         let mut ops = Vec::from_iter(&self.always_needed);
         for same_kind in self.by_kind.values().chain(sessions) {

@@ -66,7 +66,7 @@ impl Broadcast {
 
 impl Silences {
     /// Adds the silences of another group.
-    pub fn merge(&mut self, other: Silences) {
+    pub(super) fn merge(&mut self, other: Silences) {
         self.may_be_buffered |= other.may_be_buffered;
         for (node, added) in other.by_receiver {
             let receiver = self.by_receiver.entry(node).or_default();
@@ -83,7 +83,7 @@ impl Silences {
     }
 
     /// Describes a receiver that may have stopped receiving, from all senders or from one.
-    pub fn deafness(&self, names: &Names) -> Option<String> {
+    pub(crate) fn deafness(&self, names: &Names) -> Option<String> {
         let (node, what) =
             self.by_receiver.iter().find_map(|(node, receiver)| Some((node, receiver.deafness(names)?)))?;
         let hint = if self.may_be_buffered { "; buffering can cause that, so flush each line" } else { "" };
@@ -137,7 +137,7 @@ impl SenderActivity {
 
 impl Sessions {
     /// What the last sessions of each correct receiver got after the heal.
-    pub fn silences(&self, end: &HistoryEnd<'_>) -> Silences {
+    pub(crate) fn silences(&self, end: &HistoryEnd<'_>) -> Silences {
         let mut silences = Silences { may_be_buffered: end.ledger.logs.summary.may_be_buffered, ..Silences::default() };
         // A member of a consumer group may have no partition.
         for node in end.correct_receivers().into_iter().filter(|node| !end.ledger.consumers.is_member(*node)) {

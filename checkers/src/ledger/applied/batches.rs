@@ -13,7 +13,7 @@ use crate::op::Node;
 
 /// The entries that a node applied at one index, in one go.
 #[derive(Clone, Debug)]
-pub struct Batch {
+pub(crate) struct Batch {
     pub index: u64,
     pub node: Node,
     /// The batch's entries in [`Batches::entries`].
@@ -27,21 +27,21 @@ pub struct Batch {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Entry {
+pub(crate) struct Entry {
     pub content: Content,
     pub at: Moment,
 }
 
 /// A report with its node, as a witness needs it.
 #[derive(Clone, Copy, Debug)]
-pub struct NodeApplyReport {
+pub(crate) struct NodeApplyReport {
     pub node: Node,
     pub report: ApplyReport,
 }
 
 /// A node skipped indexes between one report and its next entry.
 #[derive(Clone, Copy, Debug)]
-pub struct Jump {
+pub(crate) struct Jump {
     pub node: Node,
     pub from: ApplyReport,
     pub to: ApplyReport,
@@ -49,7 +49,7 @@ pub struct Jump {
 
 /// The batches of all nodes.
 #[derive(Default)]
-pub struct Batches {
+pub(crate) struct Batches {
     pub all: Vec<Batch>,
     /// The entries of all batches, back to back.
     pub entries: Vec<Entry>,
@@ -83,7 +83,7 @@ struct RisingSeries {
 
 impl Batches {
     /// Adds the reports of a node. `shows_restarts` says that the history shows each of its starts.
-    pub fn add(&mut self, node: Node, reports: &[ApplyReport], shows_restarts: bool) {
+    pub(crate) fn add(&mut self, node: Node, reports: &[ApplyReport], shows_restarts: bool) {
         for incarnation in reports.split(|report| report.kind == ApplyKind::Start) {
             let first_jump = self.jumps.len();
             let mut series = RisingSeries::default();
@@ -105,12 +105,12 @@ impl Batches {
         }
     }
 
-    pub fn entries_of(&self, batch: &Batch) -> &[Entry] {
+    pub(crate) fn entries_of(&self, batch: &Batch) -> &[Entry] {
         &self.entries[batch.entries.start as usize..batch.entries.end as usize]
     }
 
     /// The entry at this position of a batch, or else its last one.
-    pub fn report(&self, batch: &Batch, position: usize) -> NodeApplyReport {
+    pub(crate) fn report(&self, batch: &Batch, position: usize) -> NodeApplyReport {
         let entries = self.entries_of(batch);
         let Entry { content, at } = entries[position.min(entries.len() - 1)];
         NodeApplyReport {

@@ -20,7 +20,7 @@ const LAST_ENTRY: usize = usize::MAX;
 
 /// The result of the comparison.
 #[derive(Default)]
-pub struct Comparison {
+pub(crate) struct Comparison {
     /// Sorted by index, then by node, then by time.
     pub batches: Batches,
     pub anomalies: Vec<Anomaly>,
@@ -38,7 +38,7 @@ pub struct Comparison {
 
 /// Something that a correct log never shows.
 #[derive(Clone, Copy, Debug)]
-pub struct Anomaly {
+pub(crate) struct Anomaly {
     pub kind: AnomalyKind,
     /// The report that `wrong` contradicts.
     pub other: NodeApplyReport,
@@ -46,7 +46,7 @@ pub struct Anomaly {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub enum AnomalyKind {
+pub(crate) enum AnomalyKind {
     /// Different entries at one index.
     Fork,
     /// The batch of `wrong` lacks the entry `other`.
@@ -65,7 +65,7 @@ pub enum AnomalyKind {
 
 impl Comparison {
     /// Compares all the reports that the ledger has recorded, at the end of the history.
-    pub fn of(ledger: &Ledger) -> Self {
+    pub(crate) fn of(ledger: &Ledger) -> Self {
         let batches = collect_batches(ledger);
 
         let mut comparison = Self::default();
@@ -318,7 +318,7 @@ fn contents<'a>(batch: &Batch, batches: &'a Batches) -> impl DoubleEndedIterator
 }
 
 /// Whether both can be parts of one batch.
-pub fn can_be_same(one: &Batch, other: &Batch, batches: &Batches) -> bool {
+pub(crate) fn can_be_same(one: &Batch, other: &Batch, batches: &Batches) -> bool {
     let (short, long) = if one.entries.len() <= other.entries.len() { (one, other) } else { (other, one) };
     let has_same_length = short.entries.len() == long.entries.len();
     let is_whole = |batch: &Batch| !batch.may_lack_head && !batch.may_lack_tail;

@@ -13,7 +13,7 @@ use crate::ledger::Ledger;
 use crate::op::{Message, Node};
 
 /// Turns the reports of one node into deliveries, for the checkers of broadcasts.
-pub struct Deliveries<'a> {
+pub(crate) struct Deliveries<'a> {
     node: Node,
     comparison: &'a Comparison,
     /// The messages that somebody sent; `None` if the logs may lack broadcasts.
@@ -29,7 +29,7 @@ pub struct Deliveries<'a> {
 }
 
 impl<'a> Deliveries<'a> {
-    pub fn new(node: Node, comparison: &'a Comparison, sent: Option<&'a BTreeSet<Message>>) -> Self {
+    pub(crate) fn new(node: Node, comparison: &'a Comparison, sent: Option<&'a BTreeSet<Message>>) -> Self {
         Self {
             node,
             comparison,
@@ -42,7 +42,7 @@ impl<'a> Deliveries<'a> {
     }
 
     /// Processes the node's next report, and returns the messages that the node has for the first time.
-    pub fn after(&mut self, report: &ApplyReport) -> Vec<Message> {
+    pub(crate) fn after(&mut self, report: &ApplyReport) -> Vec<Message> {
         let mut messages = Vec::new();
         match report.kind {
             ApplyKind::Entry(Content::Message(message)) if self.is_member => return vec![message],
@@ -122,7 +122,12 @@ impl Comparison {
     }
 
     /// The first entry that a node lacks in the end, among the batches that it `owes`.
-    pub fn first_lacking(&self, node: Node, ledger: &Ledger, owes: impl Fn(&Batch) -> bool) -> Option<NodeApplyReport> {
+    pub(crate) fn first_lacking(
+        &self,
+        node: Node,
+        ledger: &Ledger,
+        owes: impl Fn(&Batch) -> bool,
+    ) -> Option<NodeApplyReport> {
         let reports = ledger.applied.nodes.get(&node).map_or(&[][..], Vec::as_slice);
         let covered = snapshot_indexes(reports).max();
         for at_index in self.batches.all.chunk_by(|one, other| one.index == other.index) {

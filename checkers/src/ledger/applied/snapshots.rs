@@ -8,7 +8,7 @@ use crate::op::Node;
 
 /// The indexes through which a node has got its state without applying each entry: those of its snapshots, and the one
 /// before the first report of each incarnation.
-pub fn snapshot_indexes(reports: &[ApplyReport]) -> impl Iterator<Item = u64> {
+pub(crate) fn snapshot_indexes(reports: &[ApplyReport]) -> impl Iterator<Item = u64> {
     let incarnations = reports.split(|report| report.kind == ApplyKind::Start);
     let first_reports =
         incarnations.filter_map(|incarnation| incarnation.iter().find(|report| report.kind != ApplyKind::State));
@@ -18,7 +18,7 @@ pub fn snapshot_indexes(reports: &[ApplyReport]) -> impl Iterator<Item = u64> {
 
 /// A node whose state covers an index that nobody has reported or passed over. That is a no-op, or an entry whose line
 /// was lost.
-pub fn unreported(batches: &Batches, ledger: &Ledger) -> Option<Node> {
+pub(super) fn unreported(batches: &Batches, ledger: &Ledger) -> Option<Node> {
     // If no line can be missing, an index that nobody reported is a no-op.
     let may_lack_lines = ledger
         .nodes

@@ -15,7 +15,7 @@ const REASON_MAX: usize = 200;
 
 /// The effects of all faults so far.
 #[derive(Default)]
-pub struct Effects {
+pub(crate) struct Effects {
     /// How many faults had an effect, by class (`link`, `kill`, ...).
     pub by_class: BTreeMap<String, u64>,
     /// How many ops show an effect, by class and name.
@@ -45,18 +45,18 @@ struct Miss {
 
 impl Effects {
     /// Whether a fault of this class or name had an effect.
-    pub fn has(&self, name: &str) -> bool {
+    pub(crate) fn has(&self, name: &str) -> bool {
         self.names.contains(name)
     }
 
     /// Whether any fault had an effect.
-    pub fn has_any(&self) -> bool {
+    pub(crate) fn has_any(&self) -> bool {
         !self.names.is_empty()
     }
 
     /// Why the faults with this class or name had no effect, or any faults without one: the first few different
     /// reasons.
-    pub fn reasons(&self, name: Option<&str>) -> Vec<&str> {
+    pub(crate) fn reasons(&self, name: Option<&str>) -> Vec<&str> {
         let mut reasons = Vec::new();
         for miss in &self.misses {
             let has_name = name.is_none_or(|name| miss.names.iter().any(|other| other == name));

@@ -12,7 +12,7 @@ use crate::text::shortened;
 
 /// One fault.
 #[derive(Clone, Debug)]
-pub struct RecordedFault {
+pub(crate) struct RecordedFault {
     pub id: u64,
     /// The fault's name: `kill`, `partition`, ...
     pub f: String,
@@ -62,32 +62,32 @@ impl RecordedFault {
     }
 
     /// From when the fault could have an effect, in ns.
-    pub fn onset_ns(&self) -> u64 {
+    pub(crate) fn onset_ns(&self) -> u64 {
         self.hit.as_ref().map_or(self.began.time, |hit| hit.at_ns)
     }
 
     /// Whether the fault can be blamed. A pause without a proven effect may still have stopped a part of its node.
-    pub fn may_have_harmed(&self) -> bool {
+    pub(crate) fn may_have_harmed(&self) -> bool {
         self.effect != Effect::Missed || self.has_killed || self.kind == FaultKind::Pause
     }
 
     /// Whether the fault keeps its node from running, at least in part.
-    pub fn suspends(&self) -> bool {
+    pub(crate) fn suspends(&self) -> bool {
         matches!(self.kind, FaultKind::Pause | FaultKind::Stutter | FaultKind::PauseProcess) || self.stalls_disk()
     }
 
     /// Whether the fault makes its node's disk calls hang or crawl.
-    pub fn stalls_disk(&self) -> bool {
+    pub(crate) fn stalls_disk(&self) -> bool {
         ["stall-at-io", "disk-slow"].contains(&&*self.f)
     }
 
     /// Whether the fault suspends its node, or makes its clock wrong.
-    pub fn affects_time(&self) -> bool {
+    pub(crate) fn affects_time(&self) -> bool {
         self.suspends() || self.f.starts_with("clock-")
     }
 
     /// Whether a test that passes under the fault has shown something.
-    pub fn had_effect(&self) -> bool {
+    pub(crate) fn had_effect(&self) -> bool {
         self.effect == Effect::Observed || self.has_killed
     }
 

@@ -11,7 +11,7 @@ use crate::op::Node;
 
 /// The explanation for a missing delivery, from the most harmless one to a violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Absence {
+pub(crate) enum Absence {
     /// The message may still have been on its way in the end.
     InFlight,
     /// The sender crashed without acknowledging the message.
@@ -36,11 +36,11 @@ pub enum Absence {
 
 /// How many missing deliveries of each kind there are.
 #[derive(Default)]
-pub struct Absences([u64; Absence::Proven as usize + 1]);
+pub(crate) struct Absences([u64; Absence::Proven as usize + 1]);
 
 impl Ledger {
     /// Classifies a message that a receiver has not reported. In a consumer group, the best excuse of a member counts.
-    pub fn absence(&self, node: Node, id: Id) -> Absence {
+    pub(crate) fn absence(&self, node: Node, id: Id) -> Absence {
         self.consumers.peers(node).map(|peer| self.absence_at(peer, id)).min().unwrap_or(Absence::Proven)
     }
 
@@ -83,7 +83,7 @@ impl Ledger {
     /// Classifies the messages in `lacking`, a bit mask of the ids from 64 * `word` on. Returns those that the node
     /// provably lacks, and counts the others in `absences`.
     #[inline]
-    pub fn proven_absent(&self, node: Node, word: usize, lacking: u64, absences: &mut Absences) -> u64 {
+    pub(crate) fn proven_absent(&self, node: Node, word: usize, lacking: u64, absences: &mut Absences) -> u64 {
         if !self.logs.has_deliveries {
             return lacking;
         }
@@ -99,7 +99,7 @@ impl Ledger {
     }
 
     /// Whether a message was sent too late to be due, and the logs are timely enough to show that.
-    pub fn may_be_in_flight(&self, id: Id) -> bool {
+    pub(crate) fn may_be_in_flight(&self, id: Id) -> bool {
         let logs = &self.logs;
         let Some(due) = &logs.due else { return false };
 
@@ -116,7 +116,7 @@ impl Ledger {
 
     /// Whether the log parser may have dropped the delivery as ambiguous, because its number fits several incarnations
     /// of its sender. That takes a sender that has restarted, or an unknown one.
-    pub fn may_be_left_out(&self, node: Node, id: Id) -> bool {
+    pub(crate) fn may_be_left_out(&self, node: Node, id: Id) -> bool {
         let message = self.messages.get(id);
         let has_restarted =
             self.logs.may_have_lost_lines(message.sender) || self.nodes.get(message.sender).incarnations > 1;
@@ -125,18 +125,18 @@ impl Ledger {
 }
 
 impl Absences {
-    pub fn add(&mut self, absence: Absence) {
+    pub(crate) fn add(&mut self, absence: Absence) {
         self.0[absence as usize] += 1;
     }
 
     /// Whether a missing delivery is neither excused nor proven, because its message was not due or its log not
     /// flushed.
-    pub fn has_undecided(&self) -> bool {
+    pub(crate) fn has_undecided(&self) -> bool {
         self.count(Absence::Undecided) > 0
     }
 
     /// Why the missing deliveries leave a property unknown, if they do.
-    pub fn unknown(&self, logs: &Logs) -> Option<String> {
+    pub(crate) fn unknown(&self, logs: &Logs) -> Option<String> {
         let undecided = self.count(Absence::Undecided);
         if undecided > 0 {
             let why = "lines may be unflushed, or messages still on their way; if your senders finish before the end, set `settled = true`";
@@ -155,7 +155,7 @@ impl Absences {
     }
 
     /// The losses that had to be excused, in words.
-    pub fn excused_losses(&self) -> Option<String> {
+    pub(crate) fn excused_losses(&self) -> Option<String> {
         let causes = [
             (Absence::SenderCrashed, "a crash of their sender"),
             (Absence::LostLine, "the lost end of a log"),
@@ -167,7 +167,7 @@ impl Absences {
     }
 
     /// The deliveries that were not due, in words.
-    pub fn in_flight(&self) -> Option<String> {
+    pub(crate) fn in_flight(&self) -> Option<String> {
         self.note(Absence::InFlight, "the end of the run")
     }
 

@@ -9,7 +9,7 @@ use crate::text::quoted;
 
 impl Logs {
     /// Why the lines with this key have no order.
-    pub fn unordered(&self, key: &str) -> Option<String> {
+    pub(crate) fn unordered(&self, key: &str) -> Option<String> {
         let keys = match key {
             "leader" => "leader`, `follows` and `steps-down",
             DELIVER if self.declares("subscribed") => "deliver` and `subscribed",
@@ -28,7 +28,7 @@ impl Logs {
     }
 
     /// Why some lines that feed this report were not understood.
-    pub fn unknown_name(&self, report: &str) -> Option<String> {
+    pub(crate) fn unknown_name(&self, report: &str) -> Option<String> {
         let key = match report {
             "leader" => "follows",
             "term" => "vote",
@@ -44,19 +44,19 @@ impl Logs {
 
     /// Reports a line that names an unknown node `0`. The program then counts its nodes from 0, so that every other
     /// number means the wrong node.
-    pub fn misnumbered(&self) -> Option<String> {
+    pub(crate) fn misnumbered(&self) -> Option<String> {
         let (key, _) = self.summary.unknown_names.iter().find(|(_, name)| *name == "0")?;
         self.unknown_name(key)
     }
 
     /// Reports an id that names two broadcasts.
-    pub fn reused(&self) -> Option<String> {
+    pub(crate) fn reused(&self) -> Option<String> {
         let id = quoted(self.summary.reused.as_ref()?);
         Some(format!("the id {id} was broadcast twice (name such messages by <sender> and <number>)"))
     }
 
     /// Why one number may name two messages.
-    pub fn unclear_numbers(&self) -> Option<String> {
+    pub(crate) fn unclear_numbers(&self) -> Option<String> {
         if let Some(number) = self.summary.repeated_number {
             let advice = "add <sender> to the `deliver` pattern, or use <id>";
             return Some(format!("a node delivered number {number} twice, so there may be several senders ({advice})"));
@@ -66,7 +66,7 @@ impl Logs {
     }
 
     /// Why the history lacks events that the logs have.
-    pub fn unread(&self) -> Option<String> {
+    pub(crate) fn unread(&self) -> Option<String> {
         if self.summary.truncated {
             return Some("the logs have more events than temblor reads".to_owned());
         }
@@ -77,7 +77,7 @@ impl Logs {
     }
 
     /// Why a line that feeds this report was not used.
-    pub fn skipped(&self, report: &str) -> Option<String> {
+    pub(crate) fn skipped(&self, report: &str) -> Option<String> {
         let keys: &[&str] = match report {
             DELIVER => &[
                 DELIVER,
@@ -98,7 +98,7 @@ impl Logs {
     }
 
     /// Why a property is unknown if it needs this many excuses that are not plausible.
-    pub fn implausible(&self, count: u64) -> Option<String> {
+    pub(crate) fn implausible(&self, count: u64) -> Option<String> {
         let is_undeclared = self.monitor.as_ref().is_some_and(|monitor| monitor.has_undeclared());
         let why = if is_undeclared {
             "the kill may have cut off their lines (if the program writes each line at once, set `flushed = true` on its \
@@ -110,7 +110,7 @@ impl Logs {
     }
 
     /// The deliveries that no order compares, in words.
-    pub fn left_out(&self) -> Option<String> {
+    pub(crate) fn left_out(&self) -> Option<String> {
         let count = self.summary.ambiguous;
         (count > 0).then(|| format!("deliveries not compared, since their numbers fit several incarnations: {count}"))
     }

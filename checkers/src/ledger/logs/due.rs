@@ -22,14 +22,14 @@ const WINDOW_MAX_NS: u64 = 1_000_000_000;
 
 impl LogMonitor {
     /// The end of the first part of a demand, in which it waits for every message that is sent, in ns.
-    pub fn window_end_ns(&self, demand: Demand) -> u64 {
+    pub(crate) fn window_end_ns(&self, demand: Demand) -> u64 {
         demand.began.time.saturating_add(WINDOW_MAX_NS.min(self.settle_ns / 4))
     }
 }
 
 impl Ledger {
     /// The due messages of a history that ends at `last`; `None` if the user says that all are.
-    pub fn due_messages(&self, last: Moment) -> Option<Bits> {
+    pub(crate) fn due_messages(&self, last: Moment) -> Option<Bits> {
         let heal = self.applied.heal.filter(|_| !self.logs.summary.settled)?;
         let owed_from = self.owed_from();
 
@@ -67,7 +67,7 @@ impl Ledger {
     }
 
     /// The messages that were waiting for their turn when the demand ended, in a history that ends at `last`.
-    pub fn queued_messages(&self, last: Moment) -> Queued {
+    pub(crate) fn queued_messages(&self, last: Moment) -> Queued {
         match self.logs.monitor.as_ref().and_then(|monitor| monitor.demand) {
             Some(demand) => Queued::at(demand.ended.unwrap_or(last).time, self, &self.owed_from()),
             None => Queued::default(),
@@ -76,7 +76,7 @@ impl Ledger {
 
     /// By message: the first line that shows that the system has it. That is a delivery or a send. If the log shows the
     /// outcomes of sends, the acknowledgement or else the last attempt counts as the send.
-    pub fn owed_from(&self) -> Vec<Option<Moment>> {
+    pub(crate) fn owed_from(&self) -> Vec<Option<Moment>> {
         let sends = &self.logs.sends;
         let mut first_seen: Vec<Option<Moment>> = vec![None; self.messages.len()];
         for event in self.logs.events.iter().flat_map(|(_, events)| events) {
@@ -93,14 +93,14 @@ impl Ledger {
     }
 
     /// The messages that count as broadcast, each with its sender and its time from `owed_from`, in ns.
-    pub fn timed_sends(&self, owed_from: &[Option<Moment>]) -> Vec<(Id, Node, u64)> {
+    pub(crate) fn timed_sends(&self, owed_from: &[Option<Moment>]) -> Vec<(Id, Node, u64)> {
         let sent = self.messages.iter().filter(|(id, _)| self.counts_as_broadcast(*id));
         sent.filter_map(|(id, message)| Some((id, message.sender, owed_from[id.at()]?.time))).collect()
     }
 
     /// The time of the latest message that a demand waits for, in ns. It waits for those of its window, and for the
     /// first fresh one of each sender.
-    pub fn awaited_until_ns(&self, monitor: &LogMonitor, demand: Demand, owed_from: &[Option<Moment>]) -> u64 {
+    pub(crate) fn awaited_until_ns(&self, monitor: &LogMonitor, demand: Demand, owed_from: &[Option<Moment>]) -> u64 {
         let mut first_fresh: BTreeMap<Node, u64> = BTreeMap::new();
         for (_, sender, time_ns) in self.timed_sends(owed_from) {
             if time_ns >= demand.began.time {

@@ -8,19 +8,19 @@ use crate::op::Node;
 
 /// The events of all nodes, if deliveries come from logs.
 #[derive(Default)]
-pub struct LogEvents {
+pub(crate) struct LogEvents {
     nodes: Vec<Vec<LogEvent>>,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct LogEvent {
+pub(crate) struct LogEvent {
     /// When the event's line arrived. Only a start and a request are known not to have happened earlier.
     pub at: Moment,
     pub kind: EventKind,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EventKind {
+pub(crate) enum EventKind {
     Deliver(Id),
     Broadcast(Id),
     /// An attempt to send a message that has no position in the node's order.
@@ -41,7 +41,7 @@ pub enum EventKind {
 
 impl EventKind {
     /// The message that the event is about, if any.
-    pub fn message(self) -> Option<Id> {
+    pub(crate) fn message(self) -> Option<Id> {
         match self {
             Self::Deliver(id) | Self::Broadcast(id) | Self::Send(id) | Self::Request(id) => Some(id),
             _ => None,
@@ -51,23 +51,23 @@ impl EventKind {
 
 impl LogEvents {
     #[inline]
-    pub fn push(&mut self, node: Node, at: Moment, kind: EventKind) {
+    pub(crate) fn push(&mut self, node: Node, at: Moment, kind: EventKind) {
         if node.at() >= self.nodes.len() {
             self.nodes.resize_with(node.at() + 1, Vec::new);
         }
         self.nodes[node.at()].push(LogEvent { at, kind });
     }
 
-    pub fn of_node(&self, node: Node) -> &[LogEvent] {
+    pub(crate) fn of_node(&self, node: Node) -> &[LogEvent] {
         self.nodes.get(node.at()).map_or(&[], Vec::as_slice)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (Node, &[LogEvent])> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Node, &[LogEvent])> {
         (0..).map(Node).zip(self.nodes.iter().map(Vec::as_slice))
     }
 
     /// The deliveries of a node, each with its position among the node's events.
-    pub fn deliveries(&self, node: Node) -> impl DoubleEndedIterator<Item = (usize, Id)> {
+    pub(crate) fn deliveries(&self, node: Node) -> impl DoubleEndedIterator<Item = (usize, Id)> {
         self.of_node(node).iter().enumerate().filter_map(|(position, event)| match event.kind {
             EventKind::Deliver(id) => Some((position, id)),
             _ => None,
@@ -75,7 +75,7 @@ impl LogEvents {
     }
 
     /// Restores the order of each log. Deliveries that waited for their broadcasts were added late.
-    pub fn sort(&mut self) {
+    pub(crate) fn sort(&mut self) {
         for events in &mut self.nodes {
             events.sort_by_key(|event| event.at.index);
         }
@@ -85,7 +85,7 @@ impl LogEvents {
     ///
     /// If only a sender's sequence numbers, which start over, reveal the restart, then the history has one cut, after
     /// the last old broadcast. But the restart may have come at any time until the first new one.
-    pub fn widen_unseen_restarts(&mut self) {
+    pub(crate) fn widen_unseen_restarts(&mut self) {
         for events in &mut self.nodes {
             let mut unexplained_cut = None;
             for event in std::mem::take(events) {

@@ -10,7 +10,7 @@ use crate::ledger::messages::Id;
 use crate::op::Node;
 
 #[derive(Default)]
-pub struct Gaps {
+pub(crate) struct Gaps {
     nodes: BTreeMap<Node, NodeGaps>,
     /// By node: the latest line that says whether it leads.
     last_role_lines: BTreeMap<Node, u64>,
@@ -34,20 +34,20 @@ struct NodeGaps {
 
 impl Gaps {
     /// Records a gap before this line. Nothing is known to be later than it yet.
-    pub fn add(&mut self, node: Node, line: u64, is_anywhere: bool) {
+    pub(crate) fn add(&mut self, node: Node, line: u64, is_anywhere: bool) {
         let gaps = self.nodes.entry(node).or_default();
         gaps.lines.push(line);
         gaps.is_anywhere |= is_anywhere;
         (gaps.nodes_after_gap, gaps.sent_after_gap) = Default::default();
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.nodes.is_empty()
     }
 
     /// A number for the segment that a line is in; 0 if the log is complete up to there.
     #[inline]
-    pub fn segment(&self, node: Node, line: u64) -> u64 {
+    pub(crate) fn segment(&self, node: Node, line: u64) -> u64 {
         match self.nodes.get(&node) {
             None => 0,
             Some(gaps) if gaps.is_anywhere => line,
@@ -56,28 +56,28 @@ impl Gaps {
     }
 
     /// Whether lines of a node may be missing after this one.
-    pub fn is_after(&self, node: Node, line: u64) -> bool {
+    pub(crate) fn is_after(&self, node: Node, line: u64) -> bool {
         self.nodes.get(&node).is_some_and(|gaps| gaps.is_after(line))
     }
 
-    pub fn is_anywhere(&self, node: Node) -> bool {
+    pub(crate) fn is_anywhere(&self, node: Node) -> bool {
         self.nodes.get(&node).is_some_and(|gaps| gaps.is_anywhere)
     }
 
     /// Records a line that says whether a node leads.
-    pub fn note_role(&mut self, node: Node, line: u64) {
+    pub(crate) fn note_role(&mut self, node: Node, line: u64) {
         self.last_role_lines.insert(node, line);
     }
 
     /// Whether a gap may hide that a node began or ceased to lead for the last time.
-    pub fn hides_role(&self, node: Node) -> bool {
+    pub(crate) fn hides_role(&self, node: Node) -> bool {
         self.is_after(node, self.last_role_lines.get(&node).copied().unwrap_or(0))
     }
 
     /// Records a delivery, to follow happens-before from each node's last gap. The chain starts where that node
     /// delivers its own message after the gap. Its `broadcast` line would not do, because a program may log those at
     /// the end.
-    pub fn delivered(&mut self, node: Node, id: Id, sender: Node, line: u64) {
+    pub(crate) fn delivered(&mut self, node: Node, id: Id, sender: Node, line: u64) {
         for (owner, gaps) in &mut self.nodes {
             if gaps.sent_after_gap.contains(id.at()) || node == *owner && sender == node && !gaps.is_after(line) {
                 gaps.nodes_after_gap.insert(node.at());
@@ -86,14 +86,14 @@ impl Gaps {
     }
 
     /// Records a broadcast. If its node is known to be past a gap, so is the message.
-    pub fn broadcast(&mut self, node: Node, id: Id) {
+    pub(crate) fn broadcast(&mut self, node: Node, id: Id) {
         for gaps in self.nodes.values_mut().filter(|gaps| gaps.nodes_after_gap.contains(node.at())) {
             gaps.sent_after_gap.insert(id.at());
         }
     }
 
     /// Whether the log of this node would show a delivery of this message.
-    pub fn covers(&self, node: Node, id: Id) -> bool {
+    pub(crate) fn covers(&self, node: Node, id: Id) -> bool {
         self.nodes.get(&node).is_none_or(|gaps| gaps.sent_after_gap.contains(id.at()))
     }
 }
@@ -105,6 +105,6 @@ impl NodeGaps {
 }
 
 /// Why a property is unknown if these things may be in the gaps of logs.
-pub fn unproven(count: u64, things: &str) -> Option<String> {
+pub(crate) fn unproven(count: u64, things: &str) -> Option<String> {
     (count > 0).then(|| format!("{things} may be in the missing lines of a log ({count})"))
 }

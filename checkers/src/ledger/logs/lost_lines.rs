@@ -39,7 +39,7 @@ use crate::op::Node;
 
 /// The deliveries that logs may have lost.
 #[derive(Default)]
-pub struct LostLines {
+pub(crate) struct LostLines {
     excuses: BTreeMap<(Node, Id), Excuse>,
     /// Whether a line may repeat a lost one: the promises allow redelivery, or the logs show it.
     pub may_repeat: bool,
@@ -51,7 +51,7 @@ pub struct LostLines {
 
 /// A delivery that lost lines can hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Excuse {
+pub(crate) struct Excuse {
     /// The line of the first cut at which the delivery fits.
     pub line: u64,
     /// Whether an OK may rest on this excuse.
@@ -99,7 +99,7 @@ enum TotalOrder {
 
 impl LostLines {
     /// Finds the excuses, once the ledger has all events of the logs.
-    pub fn find(ledger: &Ledger, promises: &BTreeMap<String, Condition>) -> Self {
+    pub(crate) fn find(ledger: &Ledger, promises: &BTreeMap<String, Condition>) -> Self {
         let Some(context) = Context::new(ledger, Promises::new(promises)) else { return Self::default() };
         let mut lost = Self { may_repeat: context.may_repeat, ..Self::default() };
 
@@ -119,13 +119,13 @@ impl LostLines {
 
     /// The excuse for a message that a node never logged, or logged out of order.
     #[inline]
-    pub fn excuse(&self, node: Node, id: Id) -> Option<Excuse> {
+    pub(crate) fn excuse(&self, node: Node, id: Id) -> Option<Excuse> {
         self.excuses.get(&(node, id)).copied()
     }
 
     /// Limits the excuses of a group to those that the whole history allows. `ids` has each message's id in that
     /// history.
-    pub fn narrow_to(&mut self, full_history: &LostLines, ids: &[Option<Id>]) {
+    pub(crate) fn narrow_to(&mut self, full_history: &LostLines, ids: &[Option<Id>]) {
         self.excuses.retain(|(node, id), excuse| {
             let Some(id) = ids[id.at()].filter(|_| !excuse.is_logged_later && !excuse.is_in_progress) else {
                 return true;
@@ -138,12 +138,12 @@ impl LostLines {
         });
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.excuses.is_empty()
     }
 
     /// All excuses of one node, by message.
-    pub fn at_node(&self, node: Node) -> impl Iterator<Item = (Id, Excuse)> {
+    pub(crate) fn at_node(&self, node: Node) -> impl Iterator<Item = (Id, Excuse)> {
         self.excuses.range((node, Id(0))..=(node, Id(u32::MAX))).map(|((_, id), excuse)| (*id, *excuse))
     }
 

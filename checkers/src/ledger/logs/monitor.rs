@@ -12,7 +12,7 @@ use crate::op::{Node, Op, Other};
 
 /// Exists if temblor followed the logs during the run, rather than reading log files afterwards.
 #[derive(Clone, Default)]
-pub struct LogMonitor {
+pub(crate) struct LogMonitor {
     /// How long the system may take to recover, in ns.
     pub settle_ns: u64,
     /// By node: whether its program writes each line at once.
@@ -26,19 +26,19 @@ pub struct LogMonitor {
 }
 
 #[derive(Clone, Copy)]
-pub struct Demand {
+pub(crate) struct Demand {
     pub began: Moment,
     /// `None` while the demand lasts. The run then checks its history so far, to learn what is still owed.
     pub ended: Option<Moment>,
 }
 
 impl LogMonitor {
-    pub fn new(settle_us: u64) -> Self {
+    pub(crate) fn new(settle_us: u64) -> Self {
         Self { settle_ns: settle_us.saturating_mul(1_000), ..Self::default() }
     }
 
     /// Records an op of the nemesis if it is about a demand or a fault-free period. Returns whether it is.
-    pub fn record(&mut self, op: &Op, Other { f, value }: &Other) -> bool {
+    pub(crate) fn record(&mut self, op: &Op, Other { f, value }: &Other) -> bool {
         match (f.as_str(), &mut self.demand) {
             (DEMAND, _) if value["ended"] != true => {
                 self.demand = Some(Demand { began: Moment::of(op), ended: None });
@@ -54,35 +54,35 @@ impl LogMonitor {
     }
 
     /// Records a heal. An earlier demand no longer counts.
-    pub fn heal(&mut self, at: Moment) {
+    pub(crate) fn heal(&mut self, at: Moment) {
         self.heal_ns = at.time;
         self.demand = None;
     }
 
-    pub fn has_buffered(&self) -> bool {
+    pub(crate) fn has_buffered(&self) -> bool {
         self.flushing.values().any(|flushing| *flushing == Flushing::Buffered)
     }
 
     /// Whether the user has not said of some program whether it flushes its lines.
-    pub fn has_undeclared(&self) -> bool {
+    pub(crate) fn has_undeclared(&self) -> bool {
         self.flushing.values().any(|flushing| *flushing == Flushing::Undeclared)
     }
 }
 
 impl Ledger {
     /// When a node writes its lines; `None` if the run did not monitor its log.
-    pub fn flushing(&self, node: Node) -> Option<Flushing> {
+    pub(crate) fn flushing(&self, node: Node) -> Option<Flushing> {
         self.logs.monitor.as_ref()?.flushing.get(&self.members.first(node)).copied()
     }
 
     /// Whether the log of a node may have lost lines at some place after this one.
-    pub fn may_lack_lines_after(&self, node: Node, line: u64) -> bool {
+    pub(crate) fn may_lack_lines_after(&self, node: Node, line: u64) -> bool {
         let is_cut = self.logs.get(node).is_some_and(|log| log.is_unflushed || log.last_cut > Some(line));
         self.logs.gaps.is_after(node, line) || is_cut && self.flushing(node) != Some(Flushing::Declared)
     }
 
     /// Whether the run knows that a node buffers its lines.
-    pub fn is_buffered(&self, node: Node) -> bool {
+    pub(crate) fn is_buffered(&self, node: Node) -> bool {
         self.flushing(node) == Some(Flushing::Buffered)
     }
 }

@@ -7,7 +7,7 @@ use crate::ledger::messages::Id;
 use crate::op::Node;
 
 #[derive(Default)]
-pub struct Neighbours {
+pub(crate) struct Neighbours {
     /// By message: the first pair that was seen to end with it.
     pair_ending_with: Vec<Option<Succession>>,
     /// By message: the first pair that was seen to begin with it.
@@ -22,7 +22,7 @@ pub struct Neighbours {
 
 /// A node delivered `to` right after `from`, or as its very first message.
 #[derive(Clone, Copy)]
-pub struct Succession {
+pub(crate) struct Succession {
     pub node: Node,
     pub from: Option<Id>,
     pub to: Id,
@@ -31,7 +31,7 @@ pub struct Succession {
 impl Neighbours {
     /// Records the first delivery of a message at a node. `segment` numbers the parts of its log between missing lines,
     /// and is 0 while the log is complete.
-    pub fn delivered(&mut self, node: Node, to: Id, segment: u64) {
+    pub(crate) fn delivered(&mut self, node: Node, to: Id, segment: u64) {
         // The previous delivery is a neighbour only if no lines are missing in between.
         let from = match self.latest.insert(node, (segment, to)) {
             None if segment == 0 => None,
@@ -50,7 +50,7 @@ impl Neighbours {
     }
 
     /// For each first delivery after a gap, the message that has to come just before it, if any log shows one.
-    pub fn presumed(&self) -> impl Iterator<Item = (Node, Id)> {
+    pub(crate) fn presumed(&self) -> impl Iterator<Item = (Node, Id)> {
         self.first_after_gaps
             .iter()
             .filter_map(|(node, id)| Some((*node, self.pair_ending_with.get(id.at())?.as_ref()?.from?)))

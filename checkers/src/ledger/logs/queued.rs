@@ -18,7 +18,7 @@ use crate::op::Node;
 
 /// By node: its queued messages.
 #[derive(Default)]
-pub struct Queued(BTreeMap<Node, Bits>);
+pub(crate) struct Queued(BTreeMap<Node, Bits>);
 
 /// The first delivery of a message by a receiver, or by any member of its consumer group.
 struct Delivery {
@@ -31,7 +31,7 @@ struct Delivery {
 impl Queued {
     /// The messages that are queued at this time. `owed_from` says when each was sent. There are none unless the run
     /// monitored its logs.
-    pub fn at(time_ns: u64, ledger: &Ledger, owed_from: &[Option<Moment>]) -> Self {
+    pub(crate) fn at(time_ns: u64, ledger: &Ledger, owed_from: &[Option<Moment>]) -> Self {
         let mut by_node = BTreeMap::new();
         let Some(monitor) = &ledger.logs.monitor else { return Self(by_node) };
         let half_ns = monitor.settle_ns / 2;
@@ -59,12 +59,12 @@ impl Queued {
         Self(by_node)
     }
 
-    pub fn contains(&self, node: Node, id: Id) -> bool {
+    pub(crate) fn contains(&self, node: Node, id: Id) -> bool {
         self.0.get(&node).is_some_and(|queued| queued.contains(id.at()))
     }
 
     /// The same for one group. `ids` maps the group's message ids to those of the whole history.
-    pub fn of_messages(&self, ids: &[Option<Id>]) -> Self {
+    pub(crate) fn of_messages(&self, ids: &[Option<Id>]) -> Self {
         let mut by_receiver = BTreeMap::new();
         for (node, queued) in &self.0 {
             let in_group: &mut Bits = by_receiver.entry(*node).or_default();

@@ -7,16 +7,16 @@ use serde_json::Value;
 use crate::text::shortened;
 
 /// The `f` of a transaction, and the key of its micro-operations in the op's value.
-pub const TXN: &str = "txn";
+pub(crate) const TXN: &str = "txn";
 
 /// An interned key, element or register value. An integer below [`Scalar::NUMBERS`] stands for itself; [`Scalars`] has
 /// the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Scalar(pub u32);
+pub(crate) struct Scalar(pub u32);
 
 /// The micro-operations of one line.
 #[derive(Debug, Default)]
-pub struct MicroOps {
+pub(crate) struct MicroOps {
     /// The key and the action of each, in order.
     pub ops: Vec<(Scalar, Action)>,
     /// The elements of all lists that were read.
@@ -25,7 +25,7 @@ pub struct MicroOps {
 
 /// What a micro-operation does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
+pub(crate) enum Action {
     /// Appends an element to a list.
     Append(Scalar),
     /// Writes a register.
@@ -38,34 +38,34 @@ pub enum Action {
 
 /// The values that are not small numbers, as JSON with sorted keys.
 #[derive(Debug, Default)]
-pub struct Scalars {
+pub(crate) struct Scalars {
     texts: Vec<String>,
     by_text: BTreeMap<String, Scalar>,
 }
 
 impl Scalar {
     /// The first number that does not stand for itself.
-    pub const NUMBERS: u32 = 1 << 31;
+    pub(crate) const NUMBERS: u32 = 1 << 31;
     /// `null`.
-    pub const NULL: Scalar = Scalar(u32::MAX);
+    pub(crate) const NULL: Scalar = Scalar(u32::MAX);
 
     /// A number, if it is small enough.
     #[inline]
-    pub fn of_number(number: u64) -> Option<Scalar> {
+    pub(crate) fn of_number(number: u64) -> Option<Scalar> {
         (number < u64::from(Scalar::NUMBERS)).then_some(Scalar(number as u32))
     }
 }
 
 impl Action {
     /// Whether the action changes nothing.
-    pub fn is_read(&self) -> bool {
+    pub(crate) fn is_read(&self) -> bool {
         matches!(self, Action::Read(_) | Action::ReadList(..))
     }
 }
 
 impl MicroOps {
     /// Parses a list such as `[["r",5,[1]],["append",5,3]]`. The error says what is wrong with the list.
-    pub fn parse(txn: &Value, scalars: &mut Scalars) -> Result<MicroOps, String> {
+    pub(crate) fn parse(txn: &Value, scalars: &mut Scalars) -> Result<MicroOps, String> {
         let shown = |value: &Value| shortened(&value.to_string());
         let mut parsed = MicroOps::default();
         for op in txn.as_array().ok_or_else(|| format!("{} is not a list of micro-operations", shown(txn)))? {
@@ -96,12 +96,12 @@ impl MicroOps {
     }
 
     /// Whether no micro-operation writes.
-    pub fn only_read(&self) -> bool {
+    pub(crate) fn only_read(&self) -> bool {
         self.ops.iter().all(|(_, action)| action.is_read())
     }
 
     /// Whether these micro-operations are the requested ones, with the reads filled in.
-    pub fn answer(&self, request: &[(Scalar, Action)]) -> bool {
+    pub(crate) fn answer(&self, request: &[(Scalar, Action)]) -> bool {
         let fits = |((key, action), (asked_key, asked)): (&(Scalar, Action), &(Scalar, Action))| {
             key == asked_key && (action == asked || action.is_read() && asked.is_read())
         };
@@ -123,7 +123,7 @@ fn is_rounded(value: &Value) -> bool {
 
 impl Scalars {
     /// The scalar of any value.
-    pub fn of(&mut self, value: &Value) -> Scalar {
+    pub(crate) fn of(&mut self, value: &Value) -> Scalar {
         match value.as_u64().and_then(Scalar::of_number) {
             Some(number) => number,
             None if value.is_null() => Scalar::NULL,
@@ -136,13 +136,13 @@ impl Scalars {
     }
 
     /// A whole list as one value, as a register may hold it.
-    pub fn of_list(&mut self, list: &[Scalar]) -> Scalar {
+    pub(crate) fn of_list(&mut self, list: &[Scalar]) -> Scalar {
         let elements: Vec<String> = list.iter().map(|element| self.text(*element)).collect();
         self.of_text(format!("[{}]", elements.join(",")))
     }
 
     /// A value as JSON.
-    pub fn text(&self, scalar: Scalar) -> String {
+    pub(crate) fn text(&self, scalar: Scalar) -> String {
         match scalar.0.checked_sub(Scalar::NUMBERS) {
             None => scalar.0.to_string(),
             Some(_) if scalar == Scalar::NULL => "null".to_owned(),

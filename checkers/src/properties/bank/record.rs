@@ -64,12 +64,12 @@ pub(super) struct InitialBalances {
 
 impl BankHistory {
     /// Whether no client has used a bank.
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.transfers.is_empty() && self.reads.is_empty() && self.unreadable.is_none()
     }
 
     /// Records a transfer, or its completion.
-    pub fn record_transfer(&mut self, request: &RecordedRequest, value: &Value) {
+    pub(crate) fn record_transfer(&mut self, request: &RecordedRequest, value: &Value) {
         let completion = (request.kind != Kind::Invoke).then_some((request.kind, request.at.index));
         if let Ok(index) = self.transfers.binary_search_by_key(&request.asked.index, |transfer| transfer.invoke_line) {
             self.transfers[index].completion = completion;
@@ -92,7 +92,7 @@ impl BankHistory {
     }
 
     /// Records a read once it has succeeded.
-    pub fn record_read(&mut self, request: &RecordedRequest, balances: &Value) {
+    pub(crate) fn record_read(&mut self, request: &RecordedRequest, balances: &Value) {
         if request.kind != Kind::Ok {
             return;
         }
@@ -113,7 +113,7 @@ impl BankHistory {
     }
 
     /// Parses the header's `initially` as the opening balances, or only their total.
-    pub fn opening(&mut self, initially: Option<&Value>) -> InitialBalances {
+    pub(super) fn opening(&mut self, initially: Option<&Value>) -> InitialBalances {
         let Some(initially) = initially.filter(|value| !value.is_null()) else { return InitialBalances::default() };
         if let Some(total) = as_integer(initially) {
             return InitialBalances { total: Some(total.into()), balances: None };
@@ -131,7 +131,7 @@ impl BankHistory {
     }
 
     /// An account's name, for a sentence.
-    pub fn name(&self, account: Account) -> &str {
+    pub(super) fn name(&self, account: Account) -> &str {
         &self.names[account]
     }
 
@@ -173,17 +173,17 @@ impl BankHistory {
 
 impl Transfer {
     /// The line of the transfer's acknowledgement.
-    pub fn acknowledgement_line(&self) -> Option<u64> {
+    pub(crate) fn acknowledgement_line(&self) -> Option<u64> {
         self.completion.filter(|(kind, _)| *kind == Kind::Ok).map(|(_, line)| line)
     }
 
     /// Whether the transfer may have taken effect before `read`.
-    pub fn may_precede(&self, read: &Read) -> bool {
+    pub(crate) fn may_precede(&self, read: &Read) -> bool {
         self.invoke_line < read.reply_line && !matches!(self.completion, Some((Kind::Fail, _)))
     }
 
     /// How the transfer changes each of its accounts.
-    pub fn changes(&self) -> impl Iterator<Item = (Account, i64)> + use<> {
+    pub(super) fn changes(&self) -> impl Iterator<Item = (Account, i64)> + use<> {
         let moves = self.from != self.to && self.amount != 0;
         [(self.from, -self.amount), (self.to, self.amount)].into_iter().filter(move |_| moves)
     }
@@ -191,7 +191,7 @@ impl Transfer {
 
 impl Read {
     /// The sum of the balances.
-    pub fn total(&self) -> i128 {
+    pub(super) fn total(&self) -> i128 {
         self.balances.iter().map(|(_, balance)| i128::from(*balance)).sum()
     }
 }

@@ -82,12 +82,12 @@ pub(super) struct Graph<'a> {
 }
 
 impl Trace {
-    pub fn broadcast(&mut self, node: Node, id: Id) {
+    pub(super) fn broadcast(&mut self, node: Node, id: Id) {
         let trace = self.node_mut(node);
         trace.broadcasts.push((id, trace.deliveries.len() as u32));
     }
 
-    pub fn delivered(&mut self, &Delivery { node, id, at, is_repeat, contested, is_partial, .. }: &Delivery) {
+    pub(super) fn delivered(&mut self, &Delivery { node, id, at, is_repeat, contested, is_partial, .. }: &Delivery) {
         self.node_mut(node).deliveries.push(Delivered { id, line: at.index, is_repeat, contested, is_partial });
     }
 
@@ -101,7 +101,7 @@ impl Trace {
 
 impl<'a> Graph<'a> {
     /// Builds the graph; `None` if the causes form a cycle.
-    pub fn new(trace: &'a Trace, ledger: &'a Ledger, counted: Causes) -> Option<Self> {
+    pub(super) fn new(trace: &'a Trace, ledger: &'a Ledger, counted: Causes) -> Option<Self> {
         let mut graph = Self {
             trace,
             ledger,
@@ -240,7 +240,7 @@ impl<'a> Graph<'a> {
     }
 
     /// Checks the deliveries of all nodes: by the weak form if `gaps` are allowed, otherwise by the strict one.
-    pub fn check(&self, gaps: FifoGaps) -> Outcome {
+    pub(super) fn check(&self, gaps: FifoGaps) -> Outcome {
         let mut outcome = Outcome { tally: Tally::new(), exercised: 0, implausible: 0 };
         for (node, trace) in (0..).map(Node).zip(&self.trace.0) {
             self.check_node(node, trace, gaps, &mut outcome);

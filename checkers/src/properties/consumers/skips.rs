@@ -14,7 +14,7 @@ use crate::property::{Finding, HistoryEnd};
 use crate::tally::ViolationKind;
 
 /// Ends the sentence about a skip in numbers whose sender has no log.
-pub const GAPS_HINT: &str = " (if numbers may be left out, as in a compacted or transactional topic, set `gaps = \
+pub(crate) const GAPS_HINT: &str = " (if numbers may be left out, as in a compacted or transactional topic, set `gaps = \
                              \"allowed\"` or pass --fifo-gaps allowed)";
 
 /// Two offsets that a receiver delivered, and between which it delivered none.

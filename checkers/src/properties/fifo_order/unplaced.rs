@@ -23,7 +23,7 @@ pub(super) struct Overtakers(BTreeMap<(Node, Id), (Id, Moment)>);
 impl Overtakers {
     /// Records the first delivery of a message that has no position in a stream.
     #[cold]
-    pub fn record(&mut self, ledger: &Ledger, delivery: &Delivery) {
+    pub(super) fn record(&mut self, ledger: &Ledger, delivery: &Delivery) {
         let sends = &ledger.logs.sends;
         let Some((first_attempt, position)) = sends.first_attempt(delivery.id) else { return };
         let stream = ledger.stream(position.sender);
@@ -39,7 +39,7 @@ impl Overtakers {
 
     /// The violation, if this first delivery has been overtaken.
     #[inline]
-    pub fn inversion(&mut self, delivery: &Delivery) -> Option<Inversion> {
+    pub(crate) fn inversion(&mut self, delivery: &Delivery) -> Option<Inversion> {
         let (early, early_at) = self.0.remove(&(delivery.node, delivery.id))?;
         Some(Inversion {
             node: delivery.node,

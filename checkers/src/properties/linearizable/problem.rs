@@ -11,7 +11,7 @@ use crate::linearizability::operation::{Action, NEVER, Object, TimedOperation};
 use crate::op::NULL;
 
 /// The operations on one register, ready to be judged.
-pub struct Problem<'a> {
+pub(super) struct Problem<'a> {
     /// The register's requests.
     pub register: &'a RegisterHistory,
     /// All registers, which map numbers to values.
@@ -26,7 +26,7 @@ pub struct Problem<'a> {
 
 impl<'a> Problem<'a> {
     /// The problem for this register.
-    pub fn of(register: &'a RegisterHistory, registers: &'a RegisterLedger) -> Problem<'a> {
+    pub(super) fn of(register: &'a RegisterHistory, registers: &'a RegisterLedger) -> Problem<'a> {
         // Number the values in the order of their appearance, beginning with the initial one.
         let mut values = vec![registers.initially.unwrap_or(NULL)];
         let mut numbers: HashMap<u64, u32, BuildHasherDefault<Mixer>> = HashMap::default();
@@ -57,7 +57,7 @@ impl<'a> Problem<'a> {
     }
 
     /// The request of an operation.
-    pub fn request(&self, operation: &TimedOperation) -> &'a RegisterRequest {
+    pub(super) fn request(&self, operation: &TimedOperation) -> &'a RegisterRequest {
         self.register.request(operation.call).expect("every operation was a request")
     }
 }

@@ -44,7 +44,7 @@ struct Violation<'a> {
 }
 
 /// The witness that a register is not linearizable, or the reason why we can't show one.
-pub fn explain_violation(problem: &Problem<'_>, end: &HistoryEnd<'_>) -> Result<Proof, String> {
+pub(crate) fn explain_violation(problem: &Problem<'_>, end: &HistoryEnd<'_>) -> Result<Proof, String> {
     // Cross-check the core by brute force, which returns `None` if there are too many orders to try.
     let (object, core) = core(&problem.object, &problem.operations);
     let brute_force_finds_order = has_order(&object, &core);
@@ -444,7 +444,7 @@ impl Problem<'_> {
     }
 
     /// Tags an op of the witness for reports: as a read, or with the value that it writes if that is a number.
-    pub fn tag_cited_op(&self, operation: &TimedOperation, cited_op: CitedOp) -> CitedOp {
+    pub(crate) fn tag_cited_op(&self, operation: &TimedOperation, cited_op: CitedOp) -> CitedOp {
         match self.original(operation).action {
             Action::Read(_) => cited_op.doing(steps::Action::Reads),
             Action::Differs(_) => cited_op,

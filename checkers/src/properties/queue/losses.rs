@@ -33,7 +33,7 @@ struct Missing {
 }
 
 /// Checks `acknowledged-survives` for a queue.
-pub fn losses(history: &QueueHistory, end: &HistoryEnd<'_>) -> Finding {
+pub(crate) fn losses(history: &QueueHistory, end: &HistoryEnd<'_>) -> Finding {
     let (returned, missing) = missing_elements(history);
     // An op whose element is unreadable takes precedence over all other reasons for an unknown result.
     let mut finding = Finding::of_safety(Tally::new(), returned as u64).unknown_if_held(history.unreadable.clone());

@@ -12,11 +12,11 @@ use crate::op::{Kind, Node};
 use crate::text::excerpt;
 
 /// The requests for a queue. A `drain` dequeues until the queue is empty; only Jepsen's clients send it.
-pub const REQUESTS: &[&str] = &["enqueue", "dequeue", "drain"];
+pub(crate) const REQUESTS: &[&str] = &["enqueue", "dequeue", "drain"];
 
 /// The requests of a queue's clients.
 #[derive(Default)]
-pub struct QueueHistory {
+pub(crate) struct QueueHistory {
     /// The lines of the dequeues that have no definite reply.
     pub(super) unanswered_dequeues: BTreeSet<u64>,
     /// The lines of the `drain` requests that have no definite reply. Each may have taken any number of elements.
@@ -62,7 +62,7 @@ pub(super) struct Dequeue {
 
 impl QueueHistory {
     /// Records one of the [`REQUESTS`], or its completion.
-    pub fn add(&mut self, request: &RecordedRequest, f: &str, value: &Value) {
+    pub(crate) fn add(&mut self, request: &RecordedRequest, f: &str, value: &Value) {
         if f == "enqueue" {
             return self.record_enqueue(request, &value["value"]);
         }
@@ -90,7 +90,7 @@ impl QueueHistory {
     }
 
     /// Whether a client has enqueued anything, readable or not.
-    pub fn has_enqueues(&self) -> bool {
+    pub(crate) fn has_enqueues(&self) -> bool {
         self.unreadable.is_some() || self.elements.values().any(|element| !element.enqueues.is_empty())
     }
 
@@ -139,19 +139,19 @@ impl QueueHistory {
 
 impl Element {
     /// The enqueues that may have taken effect.
-    pub fn sent(&self) -> impl Iterator<Item = &Enqueue> {
+    pub(super) fn sent(&self) -> impl Iterator<Item = &Enqueue> {
         self.enqueues.iter().filter(|enqueue| enqueue.refused().is_none())
     }
 
     /// The acknowledged enqueues, with the lines of their acknowledgements.
-    pub fn acknowledged(&self) -> impl Iterator<Item = (u64, &Enqueue)> {
+    pub(super) fn acknowledged(&self) -> impl Iterator<Item = (u64, &Enqueue)> {
         self.enqueues.iter().filter_map(|enqueue| Some((enqueue.completion_line(Kind::Ok)?, enqueue)))
     }
 }
 
 impl Enqueue {
     /// The line of the enqueue's refusal.
-    pub fn refused(&self) -> Option<u64> {
+    pub(super) fn refused(&self) -> Option<u64> {
         self.completion_line(Kind::Fail)
     }
 

@@ -30,7 +30,7 @@ struct Exit {
 
 impl Exits {
     /// Records a report, if it is the exit of a daemon.
-    pub fn record(&mut self, ledger: &Ledger, report: &NodeReport) {
+    pub(super) fn record(&mut self, ledger: &Ledger, report: &NodeReport) {
         let ReportContent::ProcessExited { daemon, status, error, .. } = &report.what else { return };
         self.has_any = true;
         if ledger.service.healed.is_some() {
@@ -40,7 +40,7 @@ impl Exits {
     }
 
     /// Adds a violation for each exit that came too late. Returns a doubt about the first late exit that has an excuse.
-    pub fn check(
+    pub(super) fn check(
         &self,
         healed: Moment,
         settle_ns: u64,

@@ -5,11 +5,11 @@ use temblor_checkers::op::Kind;
 
 use super::Past;
 
-pub fn agreement(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn agreement(past: &Past) -> Vec<Option<u16>> {
     lacking(past, |m| past.nodes().into_iter().any(|p| past.correct(p) && past.delivered(p, m)))
 }
 
-pub fn uniform_agreement(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn uniform_agreement(past: &Past) -> Vec<Option<u16>> {
     lacking(past, |m| {
         let acknowledged = !past.requests(m, Kind::Ok).is_empty();
         past.nodes().into_iter().any(|p| past.delivered(p, m))

@@ -15,7 +15,7 @@ fn of<'a>(op: &'a Op, f: &str, kind: Kind) -> Option<(u32, &'a Value)> {
     }
 }
 
-pub fn echoes(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn echoes(past: &Past) -> Vec<Option<u16>> {
     let mut wrong = Vec::new();
     for (at, op) in past.ops.iter().enumerate() {
         let Some((client, heard)) = of(op, "echo", Kind::Ok) else { continue };
@@ -27,12 +27,12 @@ pub fn echoes(past: &Past) -> Vec<Option<u16>> {
 }
 
 /// Whether some request of any client had no success.
-pub fn availability(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn availability(past: &Past) -> Vec<Option<u16>> {
     let count = |kind| past.at(|op| matches!(op.process, Process::Client(_)) && op.kind == kind).len();
     if count(Kind::Ok) < count(Kind::Invoke) { vec![None] } else { Vec::new() }
 }
 
-pub fn ids(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn ids(past: &Past) -> Vec<Option<u16>> {
     let ids: Vec<&Value> =
         past.ops.iter().filter_map(|op| of(op, "generate", Kind::Ok)).map(|(_, value)| &value["id"]).collect();
     (0..ids.len()).filter(|at| ids[..*at].contains(&ids[*at])).map(|_| None).collect()

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::Past;
 use super::requests::requests;
 
-pub fn refused(past: &Past) -> bool {
+pub(super) fn refused(past: &Past) -> bool {
     let all = requests(past);
     let is_refused = |element: &Value| {
         let adds = Vec::from_iter(all.iter().filter(|it| it.f == "add" && it.part("element") == element));

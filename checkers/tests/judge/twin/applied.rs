@@ -2,7 +2,7 @@
 
 /// One line of a replica. A snapshot has no message.
 #[derive(Clone, Copy, Debug)]
-pub struct Line {
+pub(crate) struct Line {
     pub node: u32,
     pub incarnation: u32,
     pub index: u64,
@@ -11,13 +11,13 @@ pub struct Line {
 }
 
 /// Two entries or two states at one index differ.
-pub fn has_fork(lines: &[Line]) -> bool {
+pub(crate) fn has_fork(lines: &[Line]) -> bool {
     let differ = |one: Option<u64>, other: Option<u64>| one.is_some() && other.is_some() && one != other;
     pairs(lines).any(|(a, b)| a.index == b.index && (differ(a.message, b.message) || differ(a.state, b.state)))
 }
 
 /// Within a life, a node goes on to an entry and skips an index that some node has applied.
-pub fn has_gap(lines: &[Line]) -> bool {
+pub(crate) fn has_gap(lines: &[Line]) -> bool {
     lines.windows(2).any(|two| {
         let is_skipped = |line: &Line| line.message.is_some() && two[0].index < line.index && line.index < two[1].index;
         (two[0].node, two[0].incarnation) == (two[1].node, two[1].incarnation)
@@ -27,7 +27,7 @@ pub fn has_gap(lines: &[Line]) -> bool {
 }
 
 /// A message stands at two indexes.
-pub fn has_duplicate(lines: &[Line]) -> bool {
+pub(crate) fn has_duplicate(lines: &[Line]) -> bool {
     pairs(lines).any(|(a, b)| a.message.is_some() && a.message == b.message && a.index != b.index)
 }
 

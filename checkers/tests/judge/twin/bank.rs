@@ -19,15 +19,15 @@ fn reads<'a>(past: &Past<'a>) -> Vec<(Request<'a>, usize, Vec<i64>)> {
     requests(past).into_iter().filter(|request| request.f == "balances").filter_map(read).collect()
 }
 
-pub fn wrong_total(past: &Past) -> bool {
+pub(super) fn wrong_total(past: &Past) -> bool {
     reads(past).iter().any(|(.., found)| found.iter().sum::<i64>() != opening(past).iter().sum::<i64>())
 }
 
-pub fn overdrawn(past: &Past) -> bool {
+pub(super) fn overdrawn(past: &Past) -> bool {
     reads(past).iter().any(|(.., found)| found.iter().any(|balance| *balance < 0))
 }
 
-pub fn misfit(past: &Past) -> bool {
+pub(super) fn misfit(past: &Past) -> bool {
     let (reads, healed) = (reads(past), healed(past).expect("tests heal"));
     let is_final = |read: &Request, at: usize| {
         read.asked > healed && !reads.iter().any(|(other, end, _)| other.node == read.node && *end > at)

@@ -104,17 +104,17 @@ impl<'a> Story<'a> {
     }
 }
 
-pub fn lost(past: &Past) -> bool {
+pub(super) fn lost(past: &Past) -> bool {
     let story = Story::of(past);
     let invents = |scan: usize| story.scans[scan].2.as_object().unwrap().keys().any(|key| story.is_invented(scan, key));
     story.loses(false) || (0..story.scans.len()).any(invents)
 }
 
-pub fn resurrected(past: &Past) -> bool {
+pub(super) fn resurrected(past: &Past) -> bool {
     Story::of(past).loses(true)
 }
 
-pub fn partial(past: &Past) -> bool {
+pub(super) fn partial(past: &Past) -> bool {
     let story = Story::of(past);
     let hides = |shown: &[(usize, &str)], batch: usize, other: usize| {
         shown.iter().any(|(its, key)| *its == batch && written(&story.batches[other], key).is_some())

@@ -16,7 +16,7 @@ fn counts(past: &Past, p: u16, at: usize) -> bool {
 }
 
 /// Whether the lines can't be put into any order that keeps each node's own and has every broadcast before its deliveries.
-pub fn circular(past: &Past) -> bool {
+pub(crate) fn circular(past: &Past) -> bool {
     let mut left: Vec<(u16, usize)> = past
         .nodes()
         .into_iter()
@@ -86,7 +86,7 @@ fn is_first_incarnation(past: &Past, m: u64) -> bool {
     }
 }
 
-pub fn causal_order(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn causal_order(past: &Past) -> Vec<Option<u16>> {
     let causes = causes(past);
     let mut violations = Vec::new();
     for p in past.nodes() {

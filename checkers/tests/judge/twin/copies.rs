@@ -1,17 +1,17 @@
 //! `replicas-agree`, from the table in harness/docs/replicas.md. A state is one number, and all rounds together cover the time to agree.
 
-pub const NAME: &str = "replicas-agree";
+pub(crate) const NAME: &str = "replicas-agree";
 
 /// One line of a node's answer.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Line {
+pub(crate) struct Line {
     pub position: Option<u64>,
     pub members: Vec<usize>,
     pub state: u64,
 }
 
 /// The line of each node about each part, in each round: `rounds[round][node][part]`.
-pub type Rounds = Vec<Vec<Vec<Option<Line>>>>;
+pub(crate) type Rounds = Vec<Vec<Vec<Option<Line>>>>;
 
 /// What one node has said about one part in each round.
 type Said = Vec<Option<Line>>;
@@ -29,7 +29,7 @@ fn position(line: &Option<Line>) -> Option<u64> {
 }
 
 /// Whether all members of a part, and nobody else, have one copy in this round.
-pub fn agrees(round: &[Vec<Option<Line>>], part: usize) -> bool {
+pub(crate) fn agrees(round: &[Vec<Option<Line>>], part: usize) -> bool {
     round.iter().filter_map(|parts| parts[part].as_ref()).all(|line| {
         let expected = |node| line.members.contains(&node).then(|| (line.members.clone(), line.state));
         (0..round.len()).all(|node| content(&round[node][part]) == expected(node))
@@ -94,7 +94,7 @@ fn is_catching_up(rounds: &Rounds, node: usize) -> bool {
 }
 
 /// The shape of each part that has a violation.
-pub fn violations(rounds: &Rounds) -> Vec<&'static str> {
+pub(crate) fn violations(rounds: &Rounds) -> Vec<&'static str> {
     let idle = Vec::from_iter((0..rounds[0].len()).filter(|node| !is_catching_up(rounds, *node)));
     let mut shapes = Vec::new();
     for part in 0..rounds[0][0].len() {

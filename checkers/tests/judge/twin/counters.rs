@@ -42,23 +42,23 @@ impl Sum {
     }
 }
 
-pub fn counter_sums(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn counter_sums(past: &Past) -> Vec<Option<u16>> {
     let wrong = |sum: &Sum| !sum.read.is_some_and(|read| sum.permits(read));
     sums(past).iter().filter(|sum| wrong(sum)).map(|_| None).collect()
 }
 
 /// Whether nothing can be said though nothing is wrong.
-pub fn undecided(past: &Past) -> bool {
+pub(super) fn undecided(past: &Past) -> bool {
     unread(past) || sums(past).iter().any(Sum::is_vague)
 }
 
 /// The reads that returned a number: where they began and ended, and the number.
-pub fn reads(past: &Past) -> Vec<(usize, usize, i64)> {
+pub(super) fn reads(past: &Past) -> Vec<(usize, usize, i64)> {
     let reads = requests(past).into_iter().filter(|request| request.f == "read");
     reads.filter_map(|read| Some((read.asked, read.ok()?.0, read.ok()?.1["value"].as_i64()?))).collect()
 }
 
-pub fn counter_bounds(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn counter_bounds(past: &Past) -> Vec<Option<u16>> {
     let adds: Vec<_> = requests(past).into_iter().filter(|add| add.f == "add" && add.may_be()).collect();
     let is_outside = |(asked, at, read): &(usize, usize, i64)| {
         let mut sums = vec![0];

@@ -7,7 +7,7 @@ use super::Past;
 use super::reads::final_reads;
 use super::requests::{Request, healed, requests};
 
-pub fn lost(past: &Past, drained: Kind) -> usize {
+pub(super) fn lost(past: &Past, drained: Kind) -> usize {
     let all = requests(past);
     let mut writes: Vec<_> = all.iter().filter(|of| ["add", "send"].contains(&of.f)).filter_map(Request::ok).collect();
     writes.sort_by_key(|(at, _)| *at);

@@ -6,7 +6,7 @@ use temblor_checkers::table::find;
 use super::Past;
 use super::past::{f, field, node};
 
-pub fn is_unfed(name: &str, past: &Past) -> bool {
+pub(crate) fn is_unfed(name: &str, past: &Past) -> bool {
     let reports = |kinds: &[&str]| past.ops.iter().any(|op| node(op).is_some() && kinds.contains(&f(op)));
     let asks = |is_meant: &dyn Fn(&Op) -> bool| {
         past.ops.iter().any(|op| matches!(op.process, Process::Client(_)) && is_meant(op))

@@ -7,7 +7,7 @@ use temblor_checkers::options::FifoGaps;
 use super::Past;
 
 /// Whether `first` comes before `second` in the order of their common sender, within one life of it.
-pub fn before(past: &Past, first: u64, second: u64) -> bool {
+pub(super) fn before(past: &Past, first: u64, second: u64) -> bool {
     let Some(sender) = past.sender(first) else { return false };
     if past.sender(second) != Some(sender) || first == second {
         return false;
@@ -23,7 +23,7 @@ pub fn before(past: &Past, first: u64, second: u64) -> bool {
     pair.is_some_and(|(a, b)| a < b && past.incarnation(sender, a) == past.incarnation(sender, b))
 }
 
-pub fn fifo_order(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn fifo_order(past: &Past) -> Vec<Option<u16>> {
     let mut violations = Vec::new();
     for p in past.nodes() {
         for m in past.messages() {
@@ -32,8 +32,9 @@ pub fn fifo_order(past: &Past) -> Vec<Option<u16>> {
                 let weak = past.gaps == FifoGaps::Allowed
                     || past.lacks_past(p)
                     || past.header.crashes == Crashes::Stop && incarnation > 0;
-                let delivered =
-                    |other: &u64| past.deliveries(p, *other).iter().any(|d| *d < at && past.incarnation(p, *d) == incarnation);
+                let delivered = |other: &u64| {
+                    past.deliveries(p, *other).iter().any(|d| *d < at && past.incarnation(p, *d) == incarnation)
+                };
                 let all = past.messages();
                 let violated = if weak {
                     all.iter().any(|later| before(past, m, *later) && delivered(later))
@@ -51,6 +52,7 @@ pub fn fifo_order(past: &Past) -> Vec<Option<u16>> {
 
 fn first_of_each_incarnation(past: &Past, p: u16, m: u64) -> Vec<usize> {
     let all = past.deliveries(p, m);
-    let first = |at: &usize| !all.iter().any(|other| other < at && past.incarnation(p, *other) == past.incarnation(p, *at));
+    let first =
+        |at: &usize| !all.iter().any(|other| other < at && past.incarnation(p, *other) == past.incarnation(p, *at));
     all.iter().copied().filter(first).collect()
 }

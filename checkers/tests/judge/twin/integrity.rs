@@ -5,13 +5,14 @@ use temblor_checkers::op::Kind;
 
 use super::Past;
 
-pub fn no_duplication(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn no_duplication(past: &Past) -> Vec<Option<u16>> {
     let mut violations = Vec::new();
     for p in past.nodes() {
         for m in past.messages().into_iter().filter(|m| past.sender(*m).is_some()) {
             let deliveries = past.deliveries(p, m);
             for (nth, at) in deliveries.iter().enumerate() {
-                let before = deliveries[..nth].iter().any(|earlier| past.incarnation(p, *earlier) == past.incarnation(p, *at));
+                let before =
+                    deliveries[..nth].iter().any(|earlier| past.incarnation(p, *earlier) == past.incarnation(p, *at));
                 let restarted =
                     nth > 0 && past.restarts(p).iter().any(|restart| (deliveries[nth - 1]..*at).contains(restart));
                 let excused = past.header.crashes == Crashes::Recover && restarted;
@@ -24,7 +25,7 @@ pub fn no_duplication(past: &Past) -> Vec<Option<u16>> {
     violations
 }
 
-pub fn no_creation(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn no_creation(past: &Past) -> Vec<Option<u16>> {
     let invented = past.messages().into_iter().filter(|m| past.sender(*m).is_none());
     let deliveries = invented.flat_map(|m| past.nodes().into_iter().flat_map(move |p| past.deliveries(p, m)));
     let refused = past.messages().into_iter().filter(|m| {

@@ -1,10 +1,10 @@
 //! One leader at a time, tick by tick, and all follow the leader, from each node's last words.
 
-pub const NAMES: [&str; 2] = ["one-leader-at-a-time", "all-follow-the-leader"];
+pub(crate) const NAMES: [&str; 2] = ["one-leader-at-a-time", "all-follow-the-leader"];
 
 /// What happens to a node in one tick.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Act {
+pub(crate) enum Act {
     Claims,
     StepsDown,
     Works,
@@ -16,13 +16,13 @@ pub enum Act {
 }
 
 /// One act for each tick.
-pub type Story = [(usize, Act)];
+pub(crate) type Story = [(usize, Act)];
 
 fn acts_until(story: &Story, node: usize, tick: usize) -> impl DoubleEndedIterator<Item = Act> + '_ {
     story[..=tick].iter().filter(move |(actor, _)| *actor == node).map(|(_, act)| *act)
 }
 
-pub fn is_paused(story: &Story, node: usize, tick: usize) -> bool {
+pub(crate) fn is_paused(story: &Story, node: usize, tick: usize) -> bool {
     acts_until(story, node, tick).rfind(|act| [Act::Pauses, Act::Resumes].contains(act)) == Some(Act::Pauses)
 }
 
@@ -31,7 +31,7 @@ fn last_role(story: &Story, node: usize, tick: usize) -> Option<Act> {
         .rfind(|act| matches!(act, Act::Claims | Act::StepsDown | Act::Follows(_) | Act::Restarts))
 }
 
-pub fn has_claim(story: &Story, node: usize, tick: usize) -> bool {
+pub(crate) fn has_claim(story: &Story, node: usize, tick: usize) -> bool {
     last_role(story, node, tick) == Some(Act::Claims)
 }
 
@@ -44,7 +44,7 @@ fn is_working(story: &Story, node: usize, tick: usize) -> bool {
 }
 
 /// The most ticks in a row after which the same two nodes lead and run.
-pub fn longest_overlap(story: &Story, nodes: usize) -> usize {
+pub(crate) fn longest_overlap(story: &Story, nodes: usize) -> usize {
     let has_works = story.iter().any(|(_, act)| *act == Act::Works);
     let leads = |node: usize, tick: usize| {
         !is_paused(story, node, tick)
@@ -63,7 +63,7 @@ pub fn longest_overlap(story: &Story, nodes: usize) -> usize {
 }
 
 /// Whether all nodes follow the last leader; `None` if nobody leads in the end.
-pub fn all_follow(story: &Story, nodes: usize) -> Option<bool> {
+pub(crate) fn all_follow(story: &Story, nodes: usize) -> Option<bool> {
     let end = story.len() - 1;
     let (leader, _) = *story.iter().rfind(|(node, act)| *act == Act::Claims && has_claim(story, *node, end))?;
     let follows = |node: usize| {

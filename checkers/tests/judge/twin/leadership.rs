@@ -5,7 +5,7 @@ use temblor_checkers::op::{Event, Kind, Op};
 use super::Past;
 use super::past::{f, field, node};
 
-pub fn follows(op: &Op, past: &Past) -> Option<(u64, u16)> {
+pub(super) fn follows(op: &Op, past: &Past) -> Option<(u64, u16)> {
     let Event::Other(other) = &op.event else { return None };
     node(op).filter(|_| other.f == "follows")?;
     let leader = other.value.get("leader")?.as_str()?;
@@ -13,7 +13,7 @@ pub fn follows(op: &Op, past: &Past) -> Option<(u64, u16)> {
     Some((other.value.get("term")?.as_u64()?, leader as u16))
 }
 
-pub fn one_leader_per_term(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn one_leader_per_term(past: &Past) -> Vec<Option<u16>> {
     let mut claims = Vec::new();
     for (at, op) in past.ops.iter().enumerate() {
         if let (Some(p), Event::Leader { term }) = (node(op), &op.event) {
@@ -47,7 +47,7 @@ fn never_got_ready(past: &Past, at: usize) -> bool {
     [past.ops[..at].iter().rev().find_map(kind), past.ops[at..].iter().find_map(kind)] == [Some(Kind::Invoke); 2]
 }
 
-pub fn eventual_leadership(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn eventual_leadership(past: &Past) -> Vec<Option<u16>> {
     let correct: Vec<u16> = past.nodes().into_iter().filter(|p| past.correct(*p)).collect();
     let leaderless = !correct.is_empty() && !correct.iter().any(|p| leads_in_the_end(past, *p));
     leaderless.then_some(None).into_iter().collect()
@@ -78,7 +78,7 @@ fn leads_in_the_end(past: &Past, p: u16) -> bool {
 }
 
 /// One leader in the end: the last claim of each correct node, against all that it said later.
-pub fn one_leader_in_the_end(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn one_leader_in_the_end(past: &Past) -> Vec<Option<u16>> {
     let leads = |p: &u16| {
         let own = Vec::from_iter(past.ops.iter().filter(|op| node(op) == Some(*p)));
         let claim = own

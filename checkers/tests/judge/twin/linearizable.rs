@@ -16,13 +16,13 @@ struct Operation {
     tells: bool,
 }
 
-pub fn linearizable(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn linearizable(past: &Past) -> Vec<Option<u16>> {
     let keys = by_key(past);
     keys.values().filter(|operations| !fits(&operations.iter().collect::<Vec<_>>(), NULL)).map(|_| None).collect()
 }
 
 /// How many answers could have been stale: another read at the same time that found nothing would have been wrong.
-pub fn could_be_stale(past: &Past) -> u64 {
+pub(crate) fn could_be_stale(past: &Past) -> u64 {
     let count = |operations: &Vec<Operation>| {
         let is_contested = |one: &&Operation| {
             let takes = Box::new(|held| (held == NULL).then_some(held));
@@ -36,7 +36,7 @@ pub fn could_be_stale(past: &Past) -> u64 {
 
 /// The values that the operation with its reply in this line could have found, in all of the history before any later violation.
 /// `effect` is what it leaves, unless it only reads.
-pub fn possible_values(past: &Past, key: u32, line: usize, effect: Option<u64>, values: &[u64]) -> Vec<u64> {
+pub(crate) fn possible_values(past: &Past, key: u32, line: usize, effect: Option<u64>, values: &[u64]) -> Vec<u64> {
     let until = |end: usize| {
         let shorter = Past { ops: &past.ops[..end], ..*past };
         let is_possible = |value: u64| {

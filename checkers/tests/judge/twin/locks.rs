@@ -87,7 +87,7 @@ fn holds(past: &Past) -> Vec<Hold> {
 }
 
 /// The locks that two clients held at once, each with these clients.
-pub fn mutual_exclusion(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn mutual_exclusion(past: &Past) -> Vec<Option<u16>> {
     let holds = holds(past);
     let mut both = BTreeSet::new();
     for second in &holds {
@@ -103,7 +103,7 @@ pub fn mutual_exclusion(past: &Past) -> Vec<Option<u16>> {
 }
 
 /// The grants whose tokens were refused, or whose locks went to another client, within their leases.
-pub fn lease_kept(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn lease_kept(past: &Past) -> Vec<Option<u16>> {
     let (holds, all) = (holds(past), requests(past));
     let is_lost = |hold: &&Hold| {
         let is_held = |at: usize, known: usize| {
@@ -130,7 +130,7 @@ pub fn lease_kept(past: &Past) -> Vec<Option<u16>> {
     holds.iter().filter(is_lost).map(|_| None).collect()
 }
 
-pub fn fencing(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn fencing(past: &Past) -> Vec<Option<u16>> {
     let given = given(past);
     let newer = |request: &Request, value: &Value, is_newer: fn(i64, i64) -> bool| {
         let token = value["token"].as_i64().expect("tests have tokens");
@@ -153,7 +153,7 @@ pub fn fencing(past: &Past) -> Vec<Option<u16>> {
 }
 
 /// The loads of values that nobody stored, and the stores that took effect on the same base as an earlier one.
-pub fn no_lost_update(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn no_lost_update(past: &Past) -> Vec<Option<u16>> {
     let all = requests(past);
     let loads: Vec<(usize, &Value)> = all.iter().filter(|of| of.f == "load").filter_map(Request::ok).collect();
     let stores: Vec<&Request> = all.iter().filter(|of| of.f == "store" && of.may_be()).collect();

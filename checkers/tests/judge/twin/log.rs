@@ -99,7 +99,7 @@ fn steps(past: &Past) -> Vec<(Step, Model)> {
     steps.map(|(at, (p, step))| (step, before(past, p, at))).collect()
 }
 
-pub fn log_matching(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn log_matching(past: &Past) -> Vec<Option<u16>> {
     let mut hashes: BTreeMap<(u64, u64), BTreeSet<u64>> = BTreeMap::new();
     for (step, _) in steps(past) {
         if let Step::Has(index, (term, hash)) | Step::Snapshot(index, (term, hash)) = step {
@@ -109,7 +109,7 @@ pub fn log_matching(past: &Past) -> Vec<Option<u16>> {
     hashes.values().flat_map(|hashes| vec![None; hashes.len() - 1]).collect()
 }
 
-pub fn leader_append_only(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn leader_append_only(past: &Past) -> Vec<Option<u16>> {
     let takes_away = |(step, model): &(Step, Model)| {
         let from = match step {
             Step::Has(index, _) => *index,
@@ -121,7 +121,7 @@ pub fn leader_append_only(past: &Past) -> Vec<Option<u16>> {
     steps(past).iter().filter(|at| takes_away(at)).map(|_| None).collect()
 }
 
-pub fn leader_completeness(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn leader_completeness(past: &Past) -> Vec<Option<u16>> {
     let steps = steps(past);
     let commits: Vec<(u64, u64, u64)> = steps
         .iter()
@@ -142,7 +142,7 @@ pub fn leader_completeness(past: &Past) -> Vec<Option<u16>> {
     steps.iter().filter(lacks).map(|_| None).collect()
 }
 
-pub fn commit_order(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn commit_order(past: &Past) -> Vec<Option<u16>> {
     let wrong = |(step, model): &(Step, Model)| match step {
         Step::Commits(index) => *index < model.committed || model.end.is_some_and(|end| end < *index),
         Step::Truncates(from) => *from <= model.committed,
@@ -155,7 +155,7 @@ pub fn commit_order(past: &Past) -> Vec<Option<u16>> {
     steps(past).iter().filter(|at| wrong(at)).map(|_| None).collect()
 }
 
-pub fn state_machine_safety(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn state_machine_safety(past: &Past) -> Vec<Option<u16>> {
     let mut committed: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();
     for (step, model) in steps(past) {
         let Step::Commits(last) = step else { continue };
@@ -168,7 +168,7 @@ pub fn state_machine_safety(past: &Past) -> Vec<Option<u16>> {
     committed.values().flat_map(|hashes| vec![None; hashes.len() - 1]).collect()
 }
 
-pub fn commit_on_quorum(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn commit_on_quorum(past: &Past) -> Vec<Option<u16>> {
     let mut committed = BTreeSet::new();
     let mut violations = Vec::new();
     for at in 0..past.ops.len() {

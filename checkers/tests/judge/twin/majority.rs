@@ -7,7 +7,7 @@ use super::Past;
 use super::past::{f, node};
 use super::requests::{Request, requests};
 
-pub const NAME: &str = "majority-serves";
+pub(crate) const NAME: &str = "majority-serves";
 
 fn value(op: &Op) -> &Value {
     if let Event::Other(other) = &op.event { &other.value } else { &Value::Null }
@@ -49,7 +49,7 @@ fn majority(past: &Past, at: usize) -> Option<u32> {
 }
 
 /// How often one majority left each of its nodes' clients without an answer for longer than the bound.
-pub fn stalls(past: &Past, bound_ns: u64) -> usize {
+pub(crate) fn stalls(past: &Past, bound_ns: u64) -> usize {
     let (all, time) = (requests(past), |at: usize| past.ops[at].time);
     let groups = Vec::from_iter((0..past.ops.len()).map(|at| majority(past, at)));
     let begins_stall = |first: &&Request| {

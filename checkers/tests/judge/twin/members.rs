@@ -7,7 +7,7 @@ use super::Past;
 use super::past::{f, field};
 
 /// The same history, in which `n2` is called `n2+1` once it has begun to join again, then `n2+2`, and so on.
-pub fn separated(header: &Header, ops: &[Op]) -> (Header, Vec<Op>) {
+pub(crate) fn separated(header: &Header, ops: &[Op]) -> (Header, Vec<Op>) {
     let (mut header, mut ops) = (header.clone(), ops.to_vec());
     if ops.iter().all(|op| f(op) != "join") {
         return (header, ops);
@@ -68,41 +68,41 @@ impl Past<'_> {
     }
 
     /// The first process with the same name.
-    pub fn namesake(&self, p: u16) -> u16 {
+    pub(crate) fn namesake(&self, p: u16) -> u16 {
         let name = first_name(&self.header.nodes[usize::from(p)]);
         self.header.nodes.iter().position(|other| other == name).expect("it had the name first") as u16
     }
 
-    pub fn joined(&self, p: u16) -> Option<usize> {
+    pub(crate) fn joined(&self, p: u16) -> Option<usize> {
         self.first("join", Kind::Ok, p)
     }
 
-    pub fn is_member(&self, p: u16, at: usize) -> bool {
+    pub(crate) fn is_member(&self, p: u16, at: usize) -> bool {
         let is_founder = !self.header.spares.contains(&self.header.nodes[usize::from(p)]);
         let is_past = |line: Option<usize>| line.is_some_and(|line| line < at);
         (is_founder || is_past(self.joined(p))) && !is_past(self.first("leave", Kind::Invoke, p))
     }
 
     /// Whether it is a member in the end, or its change is unfinished.
-    pub fn may_be_member(&self, p: u16) -> bool {
+    pub(crate) fn may_be_member(&self, p: u16) -> bool {
         let is_open = |what| self.first(what, Kind::Invoke, p).is_some() && self.first(what, Kind::Ok, p).is_none();
         self.is_member(p, self.ops.len()) || is_open("leave") || is_open("join")
     }
 
     /// Whether it was correct when it was asked to leave.
-    pub fn left_in_order(&self, p: u16) -> bool {
+    pub(crate) fn left_in_order(&self, p: u16) -> bool {
         let before = |at: usize| Past { ops: &self.ops[..at], ..*self };
         self.first("leave", Kind::Invoke, p).is_some_and(|at| before(at).correct(p))
     }
 
     /// Whether it joined a system that keeps no past for it.
-    pub fn lacks_past(&self, p: u16) -> bool {
+    pub(crate) fn lacks_past(&self, p: u16) -> bool {
         let is_forgetful = self.header.crashes == Crashes::Stop && self.header.ok == Acknowledges::Taken;
         is_forgetful && self.header.spares.contains(&self.header.nodes[usize::from(p)])
     }
 
     /// Whether a correct process has to deliver a message that others do.
-    pub fn owes(&self, p: u16, m: u64) -> bool {
+    pub(crate) fn owes(&self, p: u16, m: u64) -> bool {
         let is_old = |at: usize| Past { ops: &self.ops[..at], ..*self }.sender(m).is_some();
         !(self.lacks_past(p) && self.joined(p).is_some_and(is_old))
     }

@@ -4,9 +4,9 @@ use serde_json::Value;
 use temblor_checkers::op::{Event, Kind, Op, Process};
 
 /// The twins, by the names of their properties.
-pub type Violations = fn(&[Op]) -> u64;
+pub(crate) type Violations = fn(&[Op]) -> u64;
 
-pub const TWINS: [(&str, Violations); 2] = [("tests-pass", tests), ("assertions-hold", assertions)];
+pub(crate) const TWINS: [(&str, Violations); 2] = [("tests-pass", tests), ("assertions-hold", assertions)];
 
 fn value<'a>(op: &'a Op, f: &str) -> Option<&'a Value> {
     match &op.event {
@@ -32,7 +32,7 @@ fn assertions(ops: &[Op]) -> u64 {
 }
 
 /// Whether a fault of a node met load, second by second. Each use has its first and last second, and its server.
-pub fn has_contact(uses: &[(u64, u64, u8)], (from, until, node): (u64, u64, u8)) -> bool {
+pub(crate) fn has_contact(uses: &[(u64, u64, u8)], (from, until, node): (u64, u64, u8)) -> bool {
     let is_used = |at: usize, second: u64| {
         let (first, last, server) = uses[at];
         server == node

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::Past;
 use super::requests::{Request, healed, requests};
 
-pub fn gone(past: &Past, settle_ns: u64) -> usize {
+pub(crate) fn gone(past: &Past, settle_ns: u64) -> usize {
     let (healed, time) = (healed(past).expect("these histories have one"), |at: usize| past.ops[at].time);
     let ended = requests(past).into_iter().filter(|of| of.end.is_some());
     let (before, after): (Vec<Request>, Vec<Request>) = ended.partition(|of| of.asked < healed);

@@ -7,24 +7,24 @@ use temblor_checkers::options::FifoGaps;
 use super::requests::{Request, healed, requests};
 
 /// A history up to its `drained` line, and what it is to be judged by.
-pub struct Past<'a> {
+pub(crate) struct Past<'a> {
     pub header: &'a Header,
     pub ops: &'a [Op],
     pub gaps: FifoGaps,
 }
 
 impl<'a> Past<'a> {
-    pub fn new(header: &'a Header, ops: &'a [Op], gaps: FifoGaps) -> Past<'a> {
+    pub(crate) fn new(header: &'a Header, ops: &'a [Op], gaps: FifoGaps) -> Past<'a> {
         let end = ops.iter().position(|op| nemesis(op, "drained", &[Kind::Ok, Kind::Info])).unwrap_or(ops.len());
         Past { header, ops: &ops[..end], gaps }
     }
 
-    pub fn nodes(&self) -> Vec<u16> {
+    pub(crate) fn nodes(&self) -> Vec<u16> {
         (0..self.header.nodes.len() as u16).collect()
     }
 
     /// All message numbers that occur.
-    pub fn messages(&self) -> Vec<u64> {
+    pub(crate) fn messages(&self) -> Vec<u64> {
         let mut messages: Vec<u64> = self.ops.iter().filter_map(message).collect();
         messages.sort();
         messages.dedup();
@@ -32,24 +32,24 @@ impl<'a> Past<'a> {
     }
 
     /// The positions of the ops for which `is` holds.
-    pub fn at(&self, is: impl Fn(&Op) -> bool) -> Vec<usize> {
+    pub(crate) fn at(&self, is: impl Fn(&Op) -> bool) -> Vec<usize> {
         (0..self.ops.len()).filter(|at| is(&self.ops[*at])).collect()
     }
 
-    pub fn requests(&self, m: u64, kind: Kind) -> Vec<usize> {
+    pub(crate) fn requests(&self, m: u64, kind: Kind) -> Vec<usize> {
         self.at(|op| client(op) && op.kind == kind && message(op) == Some(m) && self.sender(m) == target(op))
     }
 
-    pub fn deliveries(&self, p: u16, m: u64) -> Vec<usize> {
+    pub(crate) fn deliveries(&self, p: u16, m: u64) -> Vec<usize> {
         self.at(|op| delivers(op, p) == Some(m))
     }
 
-    pub fn delivered(&self, p: u16, m: u64) -> bool {
+    pub(crate) fn delivered(&self, p: u16, m: u64) -> bool {
         !self.deliveries(p, m).is_empty()
     }
 
     /// The node that the first request, acknowledgement or report of this message names.
-    pub fn sender(&self, m: u64) -> Option<u16> {
+    pub(crate) fn sender(&self, m: u64) -> Option<u16> {
         self.ops.iter().filter(|op| message(op) == Some(m)).find_map(|op| match (op.process, &op.event) {
             (Process::Client(_), _) if matches!(op.kind, Kind::Invoke | Kind::Ok) => target(op),
             (Process::Node(p), Event::Broadcast(_)) => Some(p.0),
@@ -58,28 +58,28 @@ impl<'a> Past<'a> {
     }
 
     /// The position of the sender's own report of this message.
-    pub fn broadcast(&self, m: u64) -> Option<usize> {
+    pub(crate) fn broadcast(&self, m: u64) -> Option<usize> {
         let sender = self.sender(m)?;
         self.at(|op| node(op) == Some(sender) && op.event == Event::Broadcast(m)).first().copied()
     }
 
-    pub fn reports(&self, p: u16) -> bool {
+    pub(crate) fn reports(&self, p: u16) -> bool {
         self.messages().iter().any(|m| self.sender(*m) == Some(p) && self.broadcast(*m).is_some())
     }
 
-    pub fn starts(&self, p: u16) -> Vec<usize> {
+    pub(crate) fn starts(&self, p: u16) -> Vec<usize> {
         self.at(|op| node(op) == Some(p) && matches!(op.event, Event::Start { .. }))
     }
 
     /// The positions at which a later life of a node begins.
-    pub fn restarts(&self, p: u16) -> Vec<usize> {
+    pub(crate) fn restarts(&self, p: u16) -> Vec<usize> {
         let exits = self.at(|op| node(op) == Some(p) && f(op) == "exit");
         let lived = |at: &usize| exits.iter().any(|exit| exit < at) || self.starts(p)[0] < *at;
         self.starts(p).into_iter().filter(lived).collect()
     }
 
     /// Which life of a node, from 0, its line at this position belongs to, for the purposes of order and integrity.
-    pub fn incarnation(&self, p: u16, at: usize) -> usize {
+    pub(crate) fn incarnation(&self, p: u16, at: usize) -> usize {
         match self.header.crashes {
             Crashes::Stop => self.restarts(p).into_iter().filter(|restart| *restart < at).count(),
             Crashes::Recover => 0,
@@ -87,13 +87,13 @@ impl<'a> Past<'a> {
     }
 
     /// Whether what a node delivers at this position is judged by what others deliver: not after its first life in mode `stop`.
-    pub fn is_compared(&self, p: u16, at: usize) -> bool {
+    pub(crate) fn is_compared(&self, p: u16, at: usize) -> bool {
         let left = || self.at(|op| node(op) == Some(p) && f(op) == "exit").iter().any(|exit| *exit < at);
         self.header.crashes == Crashes::Recover || self.incarnation(p, at) == 0 && !left()
     }
 
     /// The exits of a node, each with whether a fault explains it.
-    pub fn exits(&self, p: u16) -> Vec<(usize, bool)> {
+    pub(crate) fn exits(&self, p: u16) -> Vec<(usize, bool)> {
         let name = &self.header.nodes[usize::from(p)];
         let mut kills = 0;
         let mut exits = Vec::new();
@@ -114,18 +114,18 @@ impl<'a> Past<'a> {
         exits
     }
 
-    pub fn crashed(&self, p: u16) -> bool {
+    pub(crate) fn crashed(&self, p: u16) -> bool {
         self.exits(p).iter().any(|(at, killed)| *killed && Some(*at) > self.joined(p))
     }
 
     /// Whether the disk of a node has failed it before this line.
-    pub fn is_impaired(&self, p: u16, at: usize) -> bool {
+    pub(crate) fn is_impaired(&self, p: u16, at: usize) -> bool {
         let name = &self.header.nodes[usize::from(p)];
         self.ops[..at].iter().any(|op| nemesis(op, "impaired", &[Kind::Info]) && value(op, "node") == Some(name))
     }
 
     /// Whether its last restart has no `ok`.
-    pub fn is_unready(&self, p: u16) -> bool {
+    pub(crate) fn is_unready(&self, p: u16) -> bool {
         let name = &self.header.nodes[usize::from(p)];
         let restarts = self.at(|op| f(op) == "restart" && value(op, "node") == Some(name));
         restarts.last().is_some_and(|at| self.ops[*at].kind == Kind::Invoke && Some(*at) > self.joined(p))
@@ -139,7 +139,7 @@ impl<'a> Past<'a> {
         !reads.is_empty() && reads.iter().all(|of| of.ok().is_none())
     }
 
-    pub fn correct(&self, p: u16) -> bool {
+    pub(crate) fn correct(&self, p: u16) -> bool {
         if !self.is_member(p, self.ops.len()) {
             return false;
         }
@@ -156,21 +156,21 @@ impl<'a> Past<'a> {
     }
 }
 
-pub fn node(op: &Op) -> Option<u16> {
+pub(super) fn node(op: &Op) -> Option<u16> {
     match op.process {
         Process::Node(p) => Some(p.0),
         _ => None,
     }
 }
 
-pub fn delivers(op: &Op, p: u16) -> Option<u64> {
+pub(super) fn delivers(op: &Op, p: u16) -> Option<u64> {
     match op.event {
         Event::Deliver { message, .. } if node(op) == Some(p) => Some(message),
         _ => None,
     }
 }
 
-pub fn f(op: &Op) -> &str {
+pub(super) fn f(op: &Op) -> &str {
     match &op.event {
         Event::Other(other) => &other.f,
         _ => "",
@@ -208,7 +208,7 @@ fn value<'o>(op: &'o Op, key: &str) -> Option<&'o String> {
 }
 
 /// What an op says under a key.
-pub fn field<'o>(op: &'o Op, key: &str) -> Option<&'o serde_json::Value> {
+pub(super) fn field<'o>(op: &'o Op, key: &str) -> Option<&'o serde_json::Value> {
     let Event::Other(other) = &op.event else { return None };
     other.value.get(key)
 }

@@ -24,7 +24,7 @@ fn charge(op: &Op) -> Option<Purchase> {
 }
 
 /// The records of the last reading.
-pub fn ledger(past: &Past) -> Option<Vec<Purchase>> {
+pub(crate) fn ledger(past: &Past) -> Option<Vec<Purchase>> {
     let mut readings = past.ops.iter().filter_map(|op| match (op.process, op.kind, &op.event) {
         (Process::Client(_), Kind::Ok, Event::Other(other)) if other.f == "ledger" => Some(&other.value["ledger"]),
         _ => None,
@@ -33,7 +33,7 @@ pub fn ledger(past: &Past) -> Option<Vec<Purchase>> {
 }
 
 /// Whether anybody asked for a charge.
-pub fn asked(past: &Past) -> bool {
+pub(crate) fn asked(past: &Past) -> bool {
     past.ops.iter().any(|op| op.kind == Kind::Invoke && charge(op).is_some())
 }
 
@@ -61,18 +61,18 @@ fn where_true(past: &Past, holds: impl Fn([usize; 4]) -> bool) -> Vec<Option<u16
     all.iter().filter(|p| holds(of(p))).map(|_| None).collect()
 }
 
-pub fn at_most_once(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn at_most_once(past: &Past) -> Vec<Option<u16>> {
     where_true(past, |[asked, _, failed, charged]| asked > failed && charged > asked - failed)
 }
 
-pub fn acknowledged(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn acknowledged(past: &Past) -> Vec<Option<u16>> {
     where_true(past, |[_, ok, _, charged]| charged < ok)
 }
 
-pub fn failed(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn failed(past: &Past) -> Vec<Option<u16>> {
     where_true(past, |[asked, _, failed, charged]| asked > 0 && failed >= asked && charged > 0)
 }
 
-pub fn invented(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn invented(past: &Past) -> Vec<Option<u16>> {
     where_true(past, |[asked, _, _, charged]| asked == 0 && charged > 0)
 }

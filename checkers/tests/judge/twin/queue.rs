@@ -39,18 +39,18 @@ fn copies(asked: &[Request], got: &Got) -> usize {
     enqueues(asked, got.value).iter().filter(|enqueue| enqueue.asked < got.at).count()
 }
 
-pub fn invented(past: &Past) -> bool {
+pub(super) fn invented(past: &Past) -> bool {
     let asked = &requests(past);
     elements(past).iter().any(|got| copies(asked, got) == 0)
 }
 
-pub fn repeated(past: &Past) -> bool {
+pub(super) fn repeated(past: &Past) -> bool {
     let (all, asked) = (elements(past), &requests(past));
     let times = |got: &Got| all.iter().filter(|other| other.value == got.value && other.at <= got.at).count();
     all.iter().any(|got| copies(asked, got) > 0 && times(got) > copies(asked, got))
 }
 
-pub fn overtaken(past: &Past) -> bool {
+pub(super) fn overtaken(past: &Past) -> bool {
     let (all, asked) = (elements(past), &requests(past));
     let is_invented = |value: &Value| all.iter().any(|got| got.value == value && copies(asked, got) == 0);
     let overtakes = |late: &Got, early: &Value| {
@@ -67,7 +67,7 @@ pub fn overtaken(past: &Past) -> bool {
     passed.values().any(|by| passed.values().filter(|at| *at <= by).count() > held(by))
 }
 
-pub fn lost(past: &Past) -> bool {
+pub(super) fn lost(past: &Past) -> bool {
     let (replies, healed) = (replies(past), healed(past).expect("tests heal"));
     let last = |node: u16| replies.iter().filter(|got| got.node == node).max_by_key(|got| got.asked);
     let emptied = |node| last(node).filter(|got| got.value.is_null() && got.asked > healed).map(|got| got.asked);

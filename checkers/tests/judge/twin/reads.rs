@@ -30,7 +30,7 @@ fn answers<'a>(past: &Past<'a>) -> Vec<(Request<'a>, usize, &'a Value)> {
 }
 
 /// The final read of a node: where it was asked for and answered, and what it found.
-pub fn final_read<'a>(past: &Past<'a>, node: u16) -> Option<(usize, usize, &'a Value)> {
+pub(super) fn final_read<'a>(past: &Past<'a>, node: u16) -> Option<(usize, usize, &'a Value)> {
     let is_final = |read: &Request| read.node == node && healed(past).is_none_or(|healed| read.asked > healed);
     let reads = answers(past).into_iter().filter(|(read, ..)| is_final(read));
     reads.max_by_key(|(_, at, _)| *at).map(|(read, at, found)| (read.asked, at, found))
@@ -44,13 +44,13 @@ fn overtaken(past: &Past, node: u16) -> bool {
 }
 
 /// What the final read of each correct node found, where it counts.
-pub fn final_reads<'a>(past: &Past<'a>) -> Vec<(usize, usize, &'a Value)> {
+pub(super) fn final_reads<'a>(past: &Past<'a>) -> Vec<(usize, usize, &'a Value)> {
     let correct = past.nodes().into_iter().filter(|node| past.correct(*node) && !overtaken(past, *node));
     correct.filter_map(|node| final_read(past, node)).collect()
 }
 
 /// Whether some correct node was never read.
-pub fn unread(past: &Past) -> bool {
+pub(super) fn unread(past: &Past) -> bool {
     past.nodes()
         .into_iter()
         .any(|node| past.correct(node) && (final_read(past, node).is_none() || overtaken(past, node)))
@@ -60,7 +60,7 @@ fn has(list: &Value, element: &Value) -> bool {
     list.as_array().is_some_and(|list| list.contains(element))
 }
 
-pub fn complete(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn complete(past: &Past) -> Vec<Option<u16>> {
     let (asked, acknowledged) = (elements(past, Kind::Invoke), elements(past, Kind::Ok));
     let shown = answers(past);
     let mut all: Vec<&Value> = asked.iter().chain(&acknowledged).map(|(.., element)| element).collect();
@@ -86,7 +86,7 @@ pub fn complete(past: &Past) -> Vec<Option<u16>> {
     missing
 }
 
-pub fn invented(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn invented(past: &Past) -> Vec<Option<u16>> {
     let asked = elements(past, Kind::Invoke);
     let mut invented = Vec::new();
     for (_, at, list) in answers(past) {
@@ -100,7 +100,7 @@ pub fn invented(past: &Past) -> Vec<Option<u16>> {
     vec![None; invented.len()]
 }
 
-pub fn repeated(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn repeated(past: &Past) -> Vec<Option<u16>> {
     let mut repeated = Vec::new();
     for list in answers(past).into_iter().filter_map(|(.., list)| list.as_array()) {
         for element in list {
@@ -113,7 +113,7 @@ pub fn repeated(past: &Past) -> Vec<Option<u16>> {
     vec![None; repeated.len()]
 }
 
-pub fn kept(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn kept(past: &Past) -> Vec<Option<u16>> {
     let (acknowledged, shown) = (elements(past, Kind::Ok), answers(past));
     let mut asked: Vec<Value> = elements(past, Kind::Invoke).into_iter().map(|(.., element)| element).collect();
     asked.sort_by_key(Value::to_string);

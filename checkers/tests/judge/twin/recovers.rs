@@ -6,7 +6,7 @@ use super::Past;
 use super::past::{f, node};
 use super::requests::{healed, requests};
 
-pub fn recovers(past: &Past, drained: Kind) -> usize {
+pub(crate) fn recovers(past: &Past, drained: Kind) -> usize {
     let Some(healed) = healed(past).filter(|_| drained == Kind::Ok) else { return 0 };
     let is_unready = |node: &u16| past.correct(*node) && past.is_unready(*node);
     let (before, after): (Vec<_>, Vec<_>) = requests(past).into_iter().partition(|request| request.asked < healed);
@@ -16,7 +16,7 @@ pub fn recovers(past: &Past, drained: Kind) -> usize {
 }
 
 /// The nodes with a daemon that exits after the time to settle, unless some node has an excuse.
-pub fn exiting(past: &Past, settle_ns: u64) -> usize {
+pub(crate) fn exiting(past: &Past, settle_ns: u64) -> usize {
     let is_whole = past.nodes().into_iter().all(|p| past.correct(p) && !past.is_impaired(p, past.ops.len()));
     let Some(healed) = healed(past).filter(|_| is_whole) else { return 0 };
     let late = past.at(|op| f(op) == "process-exit" && op.time > past.ops[healed].time + settle_ns);

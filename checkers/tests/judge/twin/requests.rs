@@ -32,7 +32,7 @@ const OBJECTS: [&str; 21] = [
 
 /// A request, and what became of it.
 #[derive(Clone, Debug)]
-pub struct Request<'a> {
+pub(super) struct Request<'a> {
     pub client: u32,
     pub node: u16,
     pub f: &'a str,
@@ -46,18 +46,18 @@ pub struct Request<'a> {
 
 impl<'a> Request<'a> {
     /// Where it was answered `ok`, and with which value.
-    pub fn ok(&self) -> Option<(usize, &'a Value)> {
+    pub(super) fn ok(&self) -> Option<(usize, &'a Value)> {
         self.end.filter(|(kind, ..)| *kind == Kind::Ok).map(|(_, at, value)| (at, value))
     }
 
     /// What it is about: a part of the question, or if that is not known of the answer.
-    pub fn part(&self, name: &str) -> &'a Value {
+    pub(super) fn part(&self, name: &str) -> &'a Value {
         let value = self.question.or(self.end.map(|(_, _, value)| value)).expect("there is a question or an answer");
         &value[name]
     }
 
     /// Whether it may have taken effect.
-    pub fn may_be(&self) -> bool {
+    pub(super) fn may_be(&self) -> bool {
         !self.end.is_some_and(|(kind, ..)| kind == Kind::Fail)
     }
 }
@@ -72,7 +72,7 @@ fn object(op: &Op) -> Option<(u32, &str, &Value)> {
 }
 
 /// All requests for objects, by the place of their question.
-pub fn requests<'a>(past: &Past<'a>) -> Vec<Request<'a>> {
+pub(super) fn requests<'a>(past: &Past<'a>) -> Vec<Request<'a>> {
     let ops: Vec<(usize, (u32, &str, &Value))> =
         past.ops.iter().enumerate().filter_map(|(at, op)| Some((at, object(op)?))).collect();
     let mut requests = Vec::new();
@@ -95,12 +95,12 @@ pub fn requests<'a>(past: &Past<'a>) -> Vec<Request<'a>> {
 }
 
 /// Whether what a node acknowledged has to last.
-pub fn binds(past: &Past, node: u16) -> bool {
+pub(super) fn binds(past: &Past, node: u16) -> bool {
     past.header.ok == Acknowledges::Delivered || past.correct(node) || past.left_in_order(node)
 }
 
 /// Where the history says that all was healed.
-pub fn healed(past: &Past) -> Option<usize> {
+pub(super) fn healed(past: &Past) -> Option<usize> {
     let heal =
         |op: &Op| op.process == Process::Nemesis && matches!(&op.event, Event::Other(other) if other.f == "heal");
     past.ops.iter().position(|op| heal(op) && matches!(op.kind, Kind::Ok | Kind::Info))

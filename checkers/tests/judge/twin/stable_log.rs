@@ -6,7 +6,7 @@ use temblor_checkers::op::Event;
 use super::Past;
 use super::past::node;
 
-pub fn stable_log(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn stable_log(past: &Past) -> Vec<Option<u16>> {
     if past.header.crashes == Crashes::Stop {
         return Vec::new();
     }

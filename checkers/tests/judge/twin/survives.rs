@@ -5,7 +5,7 @@ use temblor_checkers::op::{Event, Kind, Op};
 use super::Past;
 use super::past::{f, node};
 
-pub fn survives(past: &Past) -> Vec<Option<u16>> {
+pub(crate) fn survives(past: &Past) -> Vec<Option<u16>> {
     let exits = past.nodes().into_iter().flat_map(|p| past.exits(p)).filter(|(_, killed)| !killed);
     let misdeeds = past.at(|op| node(op).is_some() && ["silent", "nonsense", "flood", "breach"].contains(&f(op)));
     let is_excused = |at: &usize| {
@@ -47,14 +47,14 @@ fn has_bad_line(op: &Op) -> bool {
 }
 
 /// The lives with a crash after the first such life, in a history that is one join of one node.
-pub fn crashes_in_join(past: &Past) -> usize {
+pub(crate) fn crashes_in_join(past: &Past) -> usize {
     let is_crash = |op: &Op| matches!(&op.event, Event::Other(of) if of.value["crash"] == true || of.value["status"] == "signal 6");
     let incarnations = past.ops.split(|op| matches!(op.event, Event::Start { .. }) || f(op) == "process-exit");
     incarnations.filter(|incarnation| incarnation.iter().any(is_crash)).count().saturating_sub(1)
 }
 
 /// The memory errors of nodes whose disks have given them I/O errors, and nothing worse, in a history of such faults and errors.
-pub fn memory_errors(past: &Past) -> usize {
+pub(crate) fn memory_errors(past: &Past) -> usize {
     let value = |at: usize| if let Event::Other(other) = &past.ops[at].event { other.value.clone() } else { ().into() };
     let is_io_error = |impaired: &usize| {
         let fault =

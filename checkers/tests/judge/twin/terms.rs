@@ -9,7 +9,7 @@ fn own_term(past: &Past, at: usize) -> Option<u64> {
     node(op).filter(|_| matches!(f(op), "term" | "vote")).and_then(|_| field(op, "term")?.as_u64())
 }
 
-pub fn rising_terms(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn rising_terms(past: &Past) -> Vec<Option<u16>> {
     let of = |at: usize| own_term(past, at).map(|term| (node(&past.ops[at]), term));
     let falls = |at: &usize| {
         let (p, term) = of(*at).expect("asked of these only");
@@ -18,7 +18,7 @@ pub fn rising_terms(past: &Past) -> Vec<Option<u16>> {
     (0..past.ops.len()).filter(|at| of(*at).is_some()).filter(falls).map(|_| None).collect()
 }
 
-pub fn one_vote_per_term(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn one_vote_per_term(past: &Past) -> Vec<Option<u16>> {
     let vote = |at: usize| {
         let op = &past.ops[at];
         let candidate = field(op, "for").filter(|_| f(op) == "vote")?.as_str()?;

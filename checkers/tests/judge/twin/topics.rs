@@ -72,7 +72,7 @@ fn sends<'a>(past: &Past<'a>, key: &str, message: &str) -> Vec<Request<'a>> {
     sends
 }
 
-pub fn offsets_unique(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn offsets_unique(past: &Past) -> Vec<Option<u16>> {
     let all: BTreeSet<(String, i64, String)> =
         said(past).into_iter().map(|said| (said.key, said.offset, said.message)).collect();
     let offsets: BTreeSet<(&str, i64)> = all.iter().map(|(key, offset, _)| (key.as_str(), *offset)).collect();
@@ -86,7 +86,7 @@ pub fn offsets_unique(past: &Past) -> Vec<Option<u16>> {
     vec![None; all.len() - offsets.len() + messages.iter().map(twice).sum::<usize>()]
 }
 
-pub fn polls_invent_nothing(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn polls_invent_nothing(past: &Past) -> Vec<Option<u16>> {
     let strange = |said: &Said| {
         let sends = sends(past, &said.key, &said.message);
         let is_sent = sends.iter().any(|send| send.question.is_some() && send.asked < said.at);
@@ -98,7 +98,7 @@ pub fn polls_invent_nothing(past: &Past) -> Vec<Option<u16>> {
     vec![None; strange.len()]
 }
 
-pub fn polls_in_order(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn polls_in_order(past: &Past) -> Vec<Option<u16>> {
     let said = said(past);
     let exists = |key: &str, offset: i64| {
         said.iter().any(|said| said.key == key && said.offset == offset && binds(past, said.node))
@@ -158,7 +158,7 @@ fn due(past: &Past) -> Vec<Said> {
     due
 }
 
-pub fn log_complete(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn log_complete(past: &Past) -> Vec<Option<u16>> {
     let lost = |(said, ends): (Said, Vec<Option<bool>>)| {
         let nodes = ends.into_iter().filter(|end| *end == Some(false)).count();
         vec![Some(said.node); nodes]
@@ -167,11 +167,11 @@ pub fn log_complete(past: &Past) -> Vec<Option<u16>> {
 }
 
 /// Whether nobody polled some message in the end, or would have.
-pub fn unpolled(past: &Past) -> bool {
+pub(super) fn unpolled(past: &Past) -> bool {
     ends(past).iter().any(|(_, ends)| ends.iter().all(Option::is_none))
 }
 
-pub fn commits_never_ahead(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn commits_never_ahead(past: &Past) -> Vec<Option<u16>> {
     let all = requests(past);
     let mut ahead = Vec::new();
     for list in all.iter().filter(|request| request.f == "list_committed_offsets") {
@@ -189,7 +189,7 @@ pub fn commits_never_ahead(past: &Past) -> Vec<Option<u16>> {
 }
 
 /// Acknowledged messages that no poll returned, each with whether some poll would have.
-pub fn unseen(past: &Past) -> Vec<(u16, bool)> {
+pub(super) fn unseen(past: &Past) -> Vec<(u16, bool)> {
     let polled: Vec<Said> = said(past).into_iter().filter(|said| !said.acknowledged).collect();
     let is_polled = |due: &Said| {
         polled.iter().any(|said| (&said.key, said.offset, &said.message) == (&due.key, due.offset, &due.message))
@@ -214,11 +214,11 @@ pub fn unseen(past: &Past) -> Vec<(u16, bool)> {
     due(past).iter().filter(|due| !is_polled(due)).map(|due| (due.node, is_lost(due))).collect()
 }
 
-pub fn no_lost_message(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn no_lost_message(past: &Past) -> Vec<Option<u16>> {
     unseen(past).into_iter().filter(|(_, is_lost)| *is_lost).map(|(node, _)| Some(node)).collect()
 }
 
-pub fn sends_in_order(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn sends_in_order(past: &Past) -> Vec<Option<u16>> {
     let all = requests(past);
     let sends = || all.iter().filter(|request| request.f == "send").filter_map(|send| Some((send, send.ok()?)));
     let falls = |(send, (at, value)): &(&Request, (usize, &Value))| {
@@ -232,7 +232,7 @@ pub fn sends_in_order(past: &Past) -> Vec<Option<u16>> {
 }
 
 /// Lists in which a log's committed offset is lower than some commit that was acknowledged before they were asked for.
-pub fn commits_never_behind(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn commits_never_behind(past: &Past) -> Vec<Option<u16>> {
     let all = requests(past);
     let mut behind = Vec::new();
     for list in all.iter().filter(|request| request.f == "list_committed_offsets") {

@@ -37,16 +37,16 @@ fn pairs(past: &Past, counts: impl Fn(u16) -> bool) -> Vec<Option<u16>> {
     violations
 }
 
-pub fn total_order(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn total_order(past: &Past) -> Vec<Option<u16>> {
     pairs(past, |p| past.correct(p))
 }
 
-pub fn uniform_total_order(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn uniform_total_order(past: &Past) -> Vec<Option<u16>> {
     pairs(past, |_| true)
 }
 
 /// Takes away messages that nothing left stands before, until nothing can be taken away.
-pub fn one_order(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn one_order(past: &Past) -> Vec<Option<u16>> {
     let sequences: Vec<Vec<u64>> = past.nodes().into_iter().map(|p| sequence(past, p)).collect();
     let mut left: BTreeSet<u64> = sequences.iter().flatten().copied().collect();
     loop {
@@ -65,7 +65,7 @@ pub fn one_order(past: &Past) -> Vec<Option<u16>> {
 }
 
 /// At the first position at which two nodes differ, every node that differs from the one of the lowest number there.
-pub fn gap_free_order(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn gap_free_order(past: &Past) -> Vec<Option<u16>> {
     let sequences: Vec<Vec<u64>> =
         past.nodes().into_iter().filter(|p| !past.lacks_past(*p)).map(|p| sequence(past, p)).collect();
     let longest = sequences.iter().map(Vec::len).max().unwrap_or(0);

@@ -5,7 +5,7 @@ use temblor_checkers::op::Kind;
 
 use super::Past;
 
-pub fn validity(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn validity(past: &Past) -> Vec<Option<u16>> {
     past.messages().into_iter().filter(|m| violated(past, *m)).map(|m| past.sender(m)).collect()
 }
 

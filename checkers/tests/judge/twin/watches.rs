@@ -47,13 +47,13 @@ fn count_replies(past: &Past, is_wrong: impl Fn(u64, &[Change]) -> bool) -> Vec<
     requests(past).iter().filter(is_wrong).map(|_| None).collect()
 }
 
-pub fn order(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn order(past: &Past) -> Vec<Option<u16>> {
     count_replies(past, |from, events| {
         events.iter().any(|event| event.0 < from) || !events.is_sorted_by(|a, b| a.0 < b.0)
     })
 }
 
-pub fn gaps(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn gaps(past: &Past) -> Vec<Option<u16>> {
     let known = known(past);
     count_replies(past, |from, events| {
         let mut due =
@@ -91,7 +91,7 @@ fn quiet_since(requests: &[Request]) -> usize {
 }
 
 /// Gaps, and the watchers that have waited in vain.
-pub fn complete(past: &Past, drained: Kind) -> usize {
+pub(super) fn complete(past: &Past, drained: Kind) -> usize {
     let time = |at: usize| past.ops[at].time;
     let is_stuck = |of: &&Vec<Request>| {
         let (Some(healed), Some(next)) = (healed(past), next(&of[0])) else { return false };
@@ -104,7 +104,7 @@ pub fn complete(past: &Past, drained: Kind) -> usize {
 }
 
 /// Whether some correct node has no watcher that is past every change from before the heal.
-pub fn undecided(past: &Past) -> bool {
+pub(super) fn undecided(past: &Past) -> bool {
     let Some(healed) = healed(past) else { return false };
     let Some(last) = known(past).iter().filter(|(at, _)| *at < healed).map(|(_, change)| change.0).max() else {
         return false;
@@ -115,7 +115,7 @@ pub fn undecided(past: &Past) -> bool {
     past.nodes().into_iter().any(|node| past.correct(node) && !is_served(node))
 }
 
-pub fn consistent(past: &Past) -> Vec<Option<u16>> {
+pub(super) fn consistent(past: &Past) -> Vec<Option<u16>> {
     let (all, known) = (requests(past), known(past));
     let rivals = known.iter().filter(|(_, a)| known.iter().any(|(_, b)| (a.0, a.1) == (b.0, b.1) && a != b));
     let conflicts = rivals.map(|(_, change)| (change.0, change.1)).collect::<BTreeSet<_>>().len();

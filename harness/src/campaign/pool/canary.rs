@@ -21,7 +21,7 @@ const FALLBACK_BUG: &str = "skips-gap";
 const ATTEMPTS: usize = 3;
 
 /// The executors of a campaign, each with its planted bug.
-pub fn canaries(context: &CampaignContext<'_>) -> Vec<(Executor, &'static BugEntry)> {
+pub(crate) fn canaries(context: &CampaignContext<'_>) -> Vec<(Executor, &'static BugEntry)> {
     let executors = [Executor::Processes, Executor::Lockstep, Executor::Sim];
     let used =
         executors.into_iter().filter(|executor| context.definition.cells.iter().any(|cell| cell.executor == *executor));
@@ -42,7 +42,7 @@ fn bug(context: &CampaignContext<'_>, executor: Executor) -> &'static BugEntry {
 ///
 /// # Errors
 /// The demonstration can't be run.
-pub fn look(context: &CampaignContext<'_>, executor: Executor, entry: &'static BugEntry) -> Result<CanaryLine> {
+pub(crate) fn look(context: &CampaignContext<'_>, executor: Executor, entry: &'static BugEntry) -> Result<CanaryLine> {
     let args = SystemArgs { algorithm: entry.algorithm.to_owned(), over: None, fanout: None, http: false };
     let system = System::find(&args, Some(entry.name))?;
     let launch = system.launch(None)?;

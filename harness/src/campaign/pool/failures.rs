@@ -15,7 +15,7 @@ use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::split_error;
 use crate::campaign::records::line_state::Replays;
 use crate::campaign::records::reached::situation_clause;
-use crate::campaign::records::record::{FailureLine, Line, RunLine, TriageLine};
+use crate::campaign::records::record::{Line, RunLine, TriageLine};
 use crate::campaign::regression::situations;
 use crate::campaign::regression::state::RegressionState;
 use crate::campaign::settings::cells::Cell;
@@ -26,14 +26,6 @@ use crate::runner::engine::cause::Cause;
 use crate::runner::replay::PastRun;
 
 impl WorkerPool<'_> {
-    /// Triages the first failure of a recorded run. The pool itself uses `triage_run`, which covers all of them.
-    ///
-    /// # Errors
-    /// The result can't be written.
-    pub fn look_into(&self, run_number: u64, cell: &Cell, failure: &FailureLine) -> Result<()> {
-        self.triage_cause(run_number, cell, &failure.cause(), None)
-    }
-
     /// Triages each failure of a run that has no triage among these lines of the journal.
     pub(crate) fn triage_run(&self, run: &RunLine, cell: &Cell, lines: &[Line]) -> Result<()> {
         let lacks_triage = |cause: &&Cause| {

@@ -76,25 +76,25 @@ pub(super) struct FollowUpBudget {
 
 impl FollowUps {
     /// The follow-ups at the start of an invocation. An earlier one may have left some unfinished.
-    pub fn after(entries: &Entries) -> Self {
+    pub(super) fn after(entries: &Entries) -> Self {
         Self { due: BTreeSet::from_iter(entries.triages().next().map(|_| Stage::Replay)), ..Self::default() }
     }
 
     /// Makes the first stages due for a failure, unless it has been requested before.
-    pub fn request(&mut self, failure: String) {
+    pub(super) fn request(&mut self, failure: String) {
         if self.requested.insert(failure) {
             // Isolation and anomalies have time of their own, even if none is left for replays.
             self.due.extend([Stage::Replay, Stage::Isolate, Stage::ShrinkAnomalies]);
         }
     }
 
-    pub fn was_requested(&self, failure: &str) -> bool {
+    pub(crate) fn was_requested(&self, failure: &str) -> bool {
         self.requested.contains(failure)
     }
 
     /// Notes whether a worklist has yet to try each fault at each step. Once none has, the failures that lacked time
     /// get more.
-    pub fn set_early(&mut self, is_early: bool) {
+    pub(crate) fn set_early(&mut self, is_early: bool) {
         if self.is_early && !is_early && !self.requested.is_empty() {
             self.due.insert(Stage::Replay);
         }

@@ -19,7 +19,7 @@ pub(super) struct KeptExamples {
 
 impl KeptExamples {
     /// Adds the entries and causes of a run's expected failures. Returns whether any had no example yet.
-    pub fn add_expected(&mut self, line: &RunLine) -> bool {
+    pub(crate) fn add_expected(&mut self, line: &RunLine) -> bool {
         let matched_entries =
             line.reached().into_iter().flat_map(|reached| &reached.expected).filter(|(_, count)| **count > 0);
         let mut is_new = false;
@@ -33,12 +33,12 @@ impl KeptExamples {
     }
 
     /// Adds the excused exits of a kept run.
-    pub fn add_exits(&mut self, keys: impl Iterator<Item = String>) {
+    pub(crate) fn add_exits(&mut self, keys: impl Iterator<Item = String>) {
         self.exits.extend(keys);
     }
 
     /// Whether a run has an excused exit without an example, and there is room for one.
-    pub fn lacks_exit_of(&self, line: &RunLine) -> bool {
+    pub(crate) fn lacks_exit_of(&self, line: &RunLine) -> bool {
         line.excused_exits().any(|key| !self.exits.contains(&key)) && self.exits.len() < KEPT_EXITS_MAX
     }
 }

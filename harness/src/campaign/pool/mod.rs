@@ -8,8 +8,8 @@
 //! plan, `record_result` writes the journal, and `triage_run` triages a failure.
 
 mod attempts;
-pub mod canary;
-pub mod disk_quota;
+pub(crate) mod canary;
+pub(crate) mod disk_quota;
 mod dispatch;
 mod exploring;
 mod failures;
@@ -23,7 +23,7 @@ mod repeats;
 mod results;
 mod searching;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -35,10 +35,10 @@ use self::follow_ups::FollowUps;
 use self::kept_examples::KeptExamples;
 use self::ordered_starts::OrderedStarts;
 use self::repeats::Repeats;
-pub use crate::campaign::records::context::CampaignContext;
+use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::entries::{Entries, total};
 use crate::campaign::records::journal::Journal;
-use crate::campaign::records::record::{Line, RunLine};
+use crate::campaign::records::record::RunLine;
 use crate::campaign::records::run_numbers::RunNumbers;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::search::Searcher;
@@ -65,7 +65,7 @@ const FAILURES_MAX: u32 = 3;
 const CLUSTER_BYTES: u64 = 500_000_000;
 
 /// Distributes the runs among the threads.
-pub struct WorkerPool<'a> {
+pub(crate) struct WorkerPool<'a> {
     context: &'a CampaignContext<'a>,
     /// Maps the number of a run to its cell.
     rotation: Rotation,
@@ -205,7 +205,7 @@ fn initial_progress(context: &CampaignContext<'_>, rotation: &Rotation, done: &R
 }
 
 /// The end of a pool's work.
-pub struct PoolResult {
+pub(crate) struct PoolResult {
     /// The smallest and largest number of simultaneous runs.
     pub at_once: (usize, usize),
     /// The journal.
@@ -264,7 +264,7 @@ impl<'a> WorkerPool<'a> {
     ///
     /// # Errors
     /// The journal can't be written, or one run after the other can't be made.
-    pub fn work(self, width: usize) -> Result<PoolResult> {
+    pub(crate) fn work(self, width: usize) -> Result<PoolResult> {
         let width_max = self.width_max.min(width).max(1);
         let pool = Pool::new(pool::Settings {
             pace: Pace::growing(self.first_width.clamp(1, width_max), self.usual_width.clamp(1, width_max), width_max),
@@ -472,15 +472,6 @@ impl<'a> WorkerPool<'a> {
     fn state(&self) -> MutexGuard<'_, PoolState> {
         self.state.lock().expect("a panic ends the process")
     }
-}
-
-/// The numbers of the finished runs in these lines of a journal.
-pub fn done(lines: &[Line]) -> BTreeSet<u64> {
-    let runs = lines.iter().filter_map(|line| match line {
-        Line::Run(run) => Some(run.number),
-        _ => None,
-    });
-    runs.collect()
 }
 
 /// The bytes that a run is assumed to need until one has ended; `None` if the campaign starts no processes.

@@ -20,7 +20,7 @@ pub(super) struct OrderedStarts {
 impl OrderedStarts {
     /// Adds the outcome of a run, which counts as soon as all runs with lower numbers have ended. `running` yields
     /// the numbers of the runs under way in ascending order, and `earlier` has the runs of earlier invocations.
-    pub fn add(
+    pub(super) fn add(
         &mut self,
         run_number: u64,
         outcome: RunOutcome,
@@ -44,12 +44,12 @@ impl OrderedStarts {
     }
 
     /// The number of finished runs that don't count yet.
-    pub fn waiting_runs(&self) -> u64 {
+    pub(crate) fn waiting_runs(&self) -> u64 {
         self.waiting.len() as u64
     }
 
     /// Whether more runs would only fail to start too.
-    pub fn is_hopeless(&self) -> bool {
+    pub(crate) fn is_hopeless(&self) -> bool {
         self.starts.is_hopeless()
     }
 }

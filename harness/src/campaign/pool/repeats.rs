@@ -24,7 +24,7 @@ pub(super) struct Repeats {
 }
 
 impl Repeats {
-    pub fn count_time(&mut self, took: Duration) {
+    pub(crate) fn count_time(&mut self, took: Duration) {
         self.spent += took;
     }
 

@@ -8,7 +8,7 @@ use crate::campaign::settings::shard::Shard;
 use crate::executor::processes::Interrupts;
 
 /// The state of a campaign.
-pub struct CampaignContext<'a> {
+pub(crate) struct CampaignContext<'a> {
     /// The definition.
     pub definition: &'a Definition,
     /// The seed of all plans.
@@ -23,7 +23,7 @@ pub struct CampaignContext<'a> {
 
 impl CampaignContext<'_> {
     /// Whether the user has interrupted the campaign.
-    pub fn is_interrupted(&self) -> bool {
+    pub(crate) fn is_interrupted(&self) -> bool {
         self.interrupts.count() > 0
     }
 
@@ -31,7 +31,7 @@ impl CampaignContext<'_> {
     ///
     /// # Errors
     /// The folder can't be created.
-    pub fn scratch(&self) -> Result<tempfile::TempDir> {
+    pub(crate) fn scratch(&self) -> Result<tempfile::TempDir> {
         tempfile::tempdir_in(self.folder.make_scratch()?).context("failed to create a directory for the nodes")
     }
 }

@@ -68,7 +68,7 @@ impl Timeline {
 
 impl Counts {
     /// Adds a run's plan and its time.
-    pub fn observe(&mut self, invocation: usize, run: &RunLine) {
+    pub(crate) fn observe(&mut self, invocation: usize, run: &RunLine) {
         self.plans = self.plans.wrapping_add(mix(run.number, &[of_bytes(run.plan.as_bytes())]));
         let timeline = self.invocations.entry(invocation).or_default();
         timeline.latest_ms = timeline.latest_ms.max(run.at_ms);
@@ -78,7 +78,7 @@ impl Counts {
     }
 
     /// Adds the counts of another journal, whose invocations are numbered after the first `invocations_before`.
-    pub fn add_all(&mut self, other: &Self, invocations_before: usize) {
+    pub(crate) fn add_all(&mut self, other: &Self, invocations_before: usize) {
         self.groups.add_all(&other.groups);
         self.plans = self.plans.wrapping_add(other.plans);
         self.finished.add_all(&other.finished);
@@ -91,13 +91,13 @@ impl Counts {
     }
 
     /// Removes the counted run that has the same number as this one.
-    pub fn remove(&mut self, run: &RunLine) {
+    pub(crate) fn remove(&mut self, run: &RunLine) {
         self.groups.remove_one_like(run);
         self.plans = self.plans.wrapping_sub(mix(run.number, &[of_bytes(run.plan.as_bytes())]));
     }
 
     /// Reads the counts beside a journal. They are empty if the journal has a line for each run.
-    pub fn read(journal: &Path) -> Result<Self> {
+    pub(crate) fn read(journal: &Path) -> Result<Self> {
         let path = path_beside(journal);
         let text = match read_text(&path, FILE_MAX) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Self::default()),
@@ -111,7 +111,7 @@ impl Counts {
         Ok(counts)
     }
 
-    pub fn write(&self, journal: &Path) -> Result<()> {
+    pub(crate) fn write(&self, journal: &Path) -> Result<()> {
         let path = path_beside(journal);
         let text = serde_json::to_string(self)? + "\n";
         replace(&path, text.as_bytes()).with_context(|| format!("failed to write {}", path.display()))

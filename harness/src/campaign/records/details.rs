@@ -140,7 +140,7 @@ pub(crate) struct FailedItems {
 
 impl RunDetails {
     /// Adds the counts of another run. The facts of this run alone stay.
-    pub fn add_counts(&mut self, other: &Self) {
+    pub(crate) fn add_counts(&mut self, other: &Self) {
         self.reached.add(&other.reached);
         self.caveats.add(&other.caveats);
         self.undecided.add_all(&other.undecided);
@@ -149,7 +149,7 @@ impl RunDetails {
 
 impl CellDetails {
     /// The sums of these runs; `None` if there is nothing to add.
-    pub fn of_runs<'a>(runs: impl Iterator<Item = &'a RunDetails>) -> Option<Self> {
+    pub(crate) fn of_runs<'a>(runs: impl Iterator<Item = &'a RunDetails>) -> Option<Self> {
         let mut sum: Option<RunDetails> = None;
         runs.for_each(|run| sum.get_or_insert_default().add_counts(run));
         let RunDetails { reached, caveats, undecided, .. } = sum?;
@@ -159,7 +159,7 @@ impl CellDetails {
 
 impl Caveats {
     /// Adds those of another run or sum.
-    pub fn add(&mut self, other: &Self) {
+    pub(crate) fn add(&mut self, other: &Self) {
         self.versions.extend(other.versions.iter().cloned());
         self.unexamined_repeats = self.unexamined_repeats.saturating_add(other.unexamined_repeats);
         self.untested_runs = self.untested_runs.saturating_add(other.untested_runs);

@@ -36,22 +36,22 @@ pub(crate) struct Draft {
 
 impl Draft {
     /// A run of this class without any statistics.
-    pub fn new(run_number: u64, cell: &Cell, plan: &Plan, class: Class) -> Self {
+    pub(crate) fn new(run_number: u64, cell: &Cell, plan: &Plan, class: Class) -> Self {
         Self { line: RunLine::failed(run_number, cell, plan, ""), class, has_planted_bug: cell.planted.is_some() }
     }
 
     /// A batch of an exploration, which stands for many runs.
-    pub fn of_line(line: RunLine, class: Class) -> Self {
+    pub(crate) fn of_line(line: RunLine, class: Class) -> Self {
         Self { line, class, has_planted_bug: false }
     }
 
     /// A run that temblor could not make.
-    pub fn broken(run_number: u64, cell: &Cell, plan: &Plan, why: String) -> Self {
+    pub(crate) fn broken(run_number: u64, cell: &Cell, plan: &Plan, why: String) -> Self {
         Self::new(run_number, cell, plan, Class::new(RunOutcome::NoVerdict(Doubt::Harness), why))
     }
 
     /// A judged run, with all that it reached.
-    pub fn of_run(run_number: u64, cell: &Cell, plan: &Plan, run: &RunRecord) -> Self {
+    pub(crate) fn of_run(run_number: u64, cell: &Cell, plan: &Plan, run: &RunRecord) -> Self {
         let sorted = sort(&cell.system.expected_failures(), &run.verdict, run.path());
         let class = Class::of(&run.verdict, &sorted, Some(run), &cell.system);
         let mut draft = Self::of_verdict(run_number, cell, plan, run.verdict(), class);
@@ -64,7 +64,7 @@ impl Draft {
     }
 
     /// Like [`Draft::of_run`], for a run that has left no files in its `scratch` folder.
-    pub fn in_memory(
+    pub(crate) fn in_memory(
         run_number: u64,
         cell: &Cell,
         plan: &Plan,
@@ -111,12 +111,12 @@ impl Draft {
     }
 
     /// Whether the run has a violation, even an expected one.
-    pub fn is_violation(&self) -> bool {
+    pub(crate) fn is_violation(&self) -> bool {
         matches!(self.class.outcome, RunOutcome::Failed | RunOutcome::Expected)
     }
 
     /// The line for the journal.
-    pub fn into_line(self) -> RunLine {
+    pub(crate) fn into_line(self) -> RunLine {
         let Self { mut line, class: Class { outcome, why, declared_by }, has_planted_bug } = self;
 
         // A run that proves nothing also stores why, as data.

@@ -29,7 +29,7 @@ pub(crate) struct Runs<'a> {
 
 impl Entries {
     /// Adds a line. A run that no report needs is only counted.
-    pub fn add(&mut self, line: Line) {
+    pub(crate) fn add(&mut self, line: Line) {
         match line {
             Line::Run(run) if run.is_countable() => {
                 self.observe(&run);
@@ -40,7 +40,7 @@ impl Entries {
     }
 
     /// Like [`Entries::add`], for a line of a file, which may have a run twice.
-    pub fn add_once(&mut self, line: Line) {
+    pub(crate) fn add_once(&mut self, line: Line) {
         if !matches!(&line, Line::Run(run) if run.is_countable() && self.counts.finished.contains(run.number)) {
             self.add(line);
         }
@@ -73,11 +73,11 @@ impl Entries {
     }
 
     /// How many invocations have begun.
-    pub fn invocations(&self) -> usize {
+    pub(crate) fn invocations(&self) -> usize {
         self.invocations
     }
 
-    pub fn counts(&self) -> &Counts {
+    pub(crate) fn counts(&self) -> &Counts {
         &self.counts
     }
 
@@ -86,12 +86,12 @@ impl Entries {
     }
 
     /// All lines but those of the runs that are only counted.
-    pub fn lines(&self) -> &[Line] {
+    pub(crate) fn lines(&self) -> &[Line] {
         &self.lines
     }
 
     /// Each run once, in the order of their numbers. A sum of runs is sorted by its first run.
-    pub fn runs(&self) -> Vec<Runs<'_>> {
+    pub(crate) fn runs(&self) -> Vec<Runs<'_>> {
         let single = self.lines.iter().filter_map(|line| match line {
             Line::Run(line) => Some(Runs { line, count: 1 }),
             _ => None,
@@ -105,7 +105,7 @@ impl Entries {
     }
 
     /// A hash over the plans of all runs, which does not depend on the order in which they ended.
-    pub fn plans_hash(&self) -> u64 {
+    pub(crate) fn plans_hash(&self) -> u64 {
         // With too many runs to list their plans, their sum stands in.
         if total(&self.runs()) > self.plans.len() as u64 {
             return self.counts.plans;
@@ -117,7 +117,7 @@ impl Entries {
     }
 
     /// The triage lines, oldest first.
-    pub fn triages(&self) -> impl Iterator<Item = &TriageLine> {
+    pub(crate) fn triages(&self) -> impl Iterator<Item = &TriageLine> {
         self.lines.iter().filter_map(|line| match line {
             Line::Triage(triage) => Some(triage),
             _ => None,
@@ -125,7 +125,7 @@ impl Entries {
     }
 
     /// The regression lines, oldest first.
-    pub fn regressions(&self) -> impl Iterator<Item = &RegressionLine> {
+    pub(crate) fn regressions(&self) -> impl Iterator<Item = &RegressionLine> {
         self.lines.iter().filter_map(|line| match line {
             Line::Regression(regression) => Some(regression),
             _ => None,

@@ -42,7 +42,7 @@ struct Occurrences {
 
 impl ExpectedCauses {
     /// The causes in a run whose violations are all expected. `met` has 1 for the label of each entry that matched.
-    pub fn of_run(run: &RunRecord, met: &BTreeMap<String, u64>) -> Self {
+    pub(crate) fn of_run(run: &RunRecord, met: &BTreeMap<String, u64>) -> Self {
         let violations = violations(run.verdict());
         let mut found = causes(&violations, run);
         // An expected failure stays unfixed, so the violations behind it would never come first. They count too.
@@ -75,23 +75,23 @@ impl ExpectedCauses {
         Self(all)
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// What tells the causes apart: the entries that matched, and their errors or shapes without numbers.
-    pub fn keys(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &String> {
         self.0.keys()
     }
 
     /// Notes that the run with these causes is kept in this folder.
-    pub fn set_run(&mut self, folder: &str) {
+    pub(crate) fn set_run(&mut self, folder: &str) {
         for occurrences in self.0.values_mut() {
             occurrences.run = Some(folder.to_owned());
         }
     }
 
-    pub fn add_all(&mut self, others: &Self) {
+    pub(crate) fn add_all(&mut self, others: &Self) {
         for (key, new) in &others.0 {
             let has_room = self.0.len() < STORED_MAX || self.0.contains_key(key);
             let key = if has_room { key.as_str() } else { OTHERS };
@@ -107,7 +107,7 @@ impl ExpectedCauses {
     }
 
     /// Each cause in words, with the folder of its run. A relative folder is below `base`.
-    pub fn listed(&self, base: &Path) -> Vec<(String, Option<String>)> {
+    pub(crate) fn listed(&self, base: &Path) -> Vec<(String, Option<String>)> {
         let mut named = Vec::from_iter(self.0.iter().filter(|(key, _)| key.as_str() != OTHERS).map(|(_, cause)| cause));
         // Causes with a kept run come first.
         named.sort_by_key(|cause| cause.run.is_none());

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// Failures with one cause.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct FailureSummary {
+pub(crate) struct FailureSummary {
     /// The system under test.
     pub system: String,
     /// The names of the scenarios that showed it.

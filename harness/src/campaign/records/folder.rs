@@ -33,24 +33,24 @@ use crate::host::sort::StableSort;
 use crate::store::folder;
 
 /// The name of the folder for temporary runs.
-pub const SCRATCH: &str = ".scratch";
+pub(crate) const SCRATCH: &str = ".scratch";
 /// Starts the name of the folder in which the plan of a regression failed.
 pub(crate) const SAVED: &str = "saved-";
 
 /// The format version of a campaign's files.
-pub const FORMAT: u32 = 1;
+pub(crate) const FORMAT: u32 = 1;
 /// The most earlier campaigns to read.
 const EARLIER_CAMPAIGNS_MAX: usize = 30;
 
 /// The folder of a campaign's files.
 #[derive(Clone, Debug)]
-pub struct CampaignFolder {
+pub(crate) struct CampaignFolder {
     path: PathBuf,
 }
 
 /// The settings from the command line that started a campaign on one shard. They also apply whenever it is resumed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Invocation {
+pub(crate) struct Invocation {
     /// [`FORMAT`].
     pub format: u32,
     /// The version of temblor.
@@ -88,7 +88,7 @@ struct RecordedInvocation<'a> {
 
 impl Invocation {
     /// The budget.
-    pub fn budget(&self) -> Budget {
+    pub(crate) fn budget(&self) -> Budget {
         match (self.outline.runs, self.time_us) {
             (Some(runs), _) => Budget::Runs(runs),
             (None, time) => Budget::Time(time.unwrap_or(0)),
@@ -156,7 +156,7 @@ impl CampaignFolder {
     ///
     /// # Errors
     /// The folder can't be written.
-    pub fn create(results: &Path, text: &str, invocation: &Invocation) -> Result<Self> {
+    pub(crate) fn create(results: &Path, text: &str, invocation: &Invocation) -> Result<Self> {
         let shard = match invocation.shard.of {
             1 => String::new(),
             count => format!("-{}of{count}", invocation.shard.number),
@@ -182,7 +182,7 @@ impl CampaignFolder {
     ///
     /// # Errors
     /// The folder is not that of a campaign.
-    pub fn open(path: &Path) -> Result<(Self, String, Invocation)> {
+    pub(crate) fn open(path: &Path) -> Result<(Self, String, Invocation)> {
         let text = read_required(path, "campaign.toml")?;
         let invocation = read_required(path, "invocation.json")?;
         refuse_links(path)?;
@@ -199,17 +199,17 @@ impl CampaignFolder {
     }
 
     /// The folder itself.
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
     /// The journal.
-    pub fn journal(&self) -> PathBuf {
+    pub(crate) fn journal(&self) -> PathBuf {
         self.path.join("runs.jsonl")
     }
 
     /// The folder of the run with this number, relative to this one.
-    pub fn run(run_number: u64) -> String {
+    pub(crate) fn run(run_number: u64) -> String {
         format!("runs/{run_number:06}")
     }
 
@@ -219,7 +219,7 @@ impl CampaignFolder {
     }
 
     /// A path inside the campaign's folder.
-    pub fn below(&self, name: &str) -> PathBuf {
+    pub(crate) fn below(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }
 
@@ -227,7 +227,7 @@ impl CampaignFolder {
     ///
     /// # Errors
     /// The file can't be written.
-    pub fn write(&self, name: &str, text: &str) -> Result<()> {
+    pub(crate) fn write(&self, name: &str, text: &str) -> Result<()> {
         let path = self.path.join(name);
         replace(&path, text.as_bytes()).with_context(|| format!("failed to write {}", path.display()))
     }
@@ -236,7 +236,7 @@ impl CampaignFolder {
     ///
     /// # Errors
     /// The subfolder can't be created.
-    pub fn make(&self, name: &str) -> Result<PathBuf> {
+    pub(crate) fn make(&self, name: &str) -> Result<PathBuf> {
         let path = self.path.join(name);
         fs::create_dir_all(&path).with_context(|| format!("failed to create {}", path.display()))?;
         Ok(path)
@@ -246,7 +246,7 @@ impl CampaignFolder {
     ///
     /// # Errors
     /// The subfolder can't be deleted.
-    pub fn remove(&self, name: &str) -> Result<()> {
+    pub(crate) fn remove(&self, name: &str) -> Result<()> {
         remove_folder(&self.path.join(name))
     }
 
@@ -254,7 +254,7 @@ impl CampaignFolder {
     ///
     /// # Errors
     /// The file is no longer valid, for example because a program is gone.
-    pub fn define(text: &str, invocation: &Invocation) -> Result<Definition> {
+    pub(crate) fn define(text: &str, invocation: &Invocation) -> Result<Definition> {
         let defined = invocation.as_begun(text)?;
         Ok(Definition {
             seed: Some(invocation.seed),
@@ -288,7 +288,7 @@ fn refuse_links(folder: &Path) -> Result<()> {
 }
 
 /// The folder name and the `campaign.json` of each earlier campaign with this name beside `folder`, latest first.
-pub fn before(folder: &Path, campaign: &str) -> Vec<(String, Value)> {
+pub(crate) fn before(folder: &Path, campaign: &str) -> Vec<(String, Value)> {
     let Ok(own) = folder.canonicalize() else { return Vec::new() };
     let Some(Ok(siblings)) = own.parent().map(fs::read_dir) else { return Vec::new() };
 
@@ -318,6 +318,6 @@ pub(crate) fn regressions_of(folder: &Path) -> Option<PathBuf> {
 }
 
 /// The name of a folder.
-pub fn name(path: &Path) -> String {
+pub(crate) fn name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }

@@ -130,7 +130,7 @@ impl Identity {
 
     /// Whether a failure that this one explains is probably the same, although this one has not failed again: a promise
     /// breaks in the same way, or both need the same kinds of fault.
-    pub fn resembles(&self, other: &Identity) -> bool {
+    pub(crate) fn resembles(&self, other: &Identity) -> bool {
         let has = |one: &Identity, symptom: &Symptom| {
             let mut own = one.shows.iter().chain([&one.symptom]);
             own.any(|own| own == symptom || own.property == symptom.property && has_random_shape(&own.property))
@@ -180,7 +180,7 @@ impl fmt::Display for Symptom {
 
 impl Tries {
     /// Whether each try failed.
-    pub fn is_sure(self) -> bool {
+    pub(crate) fn is_sure(self) -> bool {
         self.failed > 0 && self.failed == self.of
     }
 }

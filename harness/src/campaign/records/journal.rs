@@ -42,7 +42,7 @@ enum Syncing {
 
 /// A journal, locked and open for appending.
 #[derive(Debug)]
-pub struct Journal {
+pub(crate) struct Journal {
     path: PathBuf,
     file: Flock<File>,
     /// The content of the journal and of the counts file, in memory. Its own counts also cover runs that have a line.
@@ -60,7 +60,7 @@ impl Journal {
     ///
     /// # Errors
     /// Another invocation has locked the file, it can't be written, or a complete line is invalid.
-    pub fn open(path: &Path) -> Result<Self> {
+    pub(crate) fn open(path: &Path) -> Result<Self> {
         let failed = || format!("failed to open {}", path.display());
         let mut options = OpenOptions::new();
         // Opening must not block if the path is not a regular file, which `regular` then rejects.
@@ -111,7 +111,7 @@ impl Journal {
     ///
     /// # Errors
     /// The line can't be written. Earlier lines stay intact.
-    pub fn append(&mut self, line: &Line) -> Result<()> {
+    pub(crate) fn append(&mut self, line: &Line) -> Result<()> {
         self.add(line.clone(), Syncing::Now)
     }
 
@@ -227,7 +227,7 @@ impl Drop for Journal {
 ///
 /// # Errors
 /// The file can't be read, or a complete line is invalid.
-pub fn read(path: &Path) -> Result<Vec<Line>> {
+pub(crate) fn read(path: &Path) -> Result<Vec<Line>> {
     let mut lines = Vec::new();
     for_each(path, &mut |line| {
         lines.push(line);

@@ -27,7 +27,7 @@ pub(crate) enum MarkReason {
 }
 
 impl MarkReason {
-    pub fn of(doubt: Doubt) -> Self {
+    pub(crate) fn of(doubt: Doubt) -> Self {
         match doubt {
             Doubt::NeverStarted => Self::NeverStarted,
             Doubt::CrashedAtStart => Self::CrashedAtStart,
@@ -38,7 +38,7 @@ impl MarkReason {
     }
 
     /// What this reason means for a run without a verdict.
-    pub fn doubt(self) -> Doubt {
+    pub(crate) fn doubt(self) -> Doubt {
         match self {
             Self::NeverStarted => Doubt::NeverStarted,
             Self::CrashedAtStart => Doubt::CrashedAtStart,
@@ -48,7 +48,7 @@ impl MarkReason {
         }
     }
 
-    pub fn is_failed_start(self) -> bool {
+    pub(crate) fn is_failed_start(self) -> bool {
         matches!(self, Self::NeverStarted | Self::CrashedAtStart)
     }
 }
@@ -143,7 +143,7 @@ pub(crate) const NO_LONGER_WAIT: &str = "not tried with a longer wait";
 
 impl TriageState {
     /// The state of a failure that needs no note. `reproduced_by` is the executor that shrank it in virtual time.
-    pub fn without_note(reproduced_by: Option<&str>) -> Self {
+    pub(crate) fn without_note(reproduced_by: Option<&str>) -> Self {
         match reproduced_by {
             Some(_) => Self { shrinking: Shrinking::Finished, ..Self::default() },
             None => Self { replays: Replays::Reproduced, shrinking: Shrinking::Skipped, ..Self::default() },
@@ -151,29 +151,29 @@ impl TriageState {
     }
 
     /// What a longer wait has shown, if one was tried.
-    pub fn result_of_longer_wait(&self) -> Option<&str> {
+    pub(crate) fn result_of_longer_wait(&self) -> Option<&str> {
         let note = self.longer_wait.trim_end_matches("; ");
         (!note.is_empty() && !note.starts_with(NO_LONGER_WAIT)).then_some(note)
     }
 
     /// Records what became of shrinking, with the words for the reports.
-    pub fn set_shrinking(&mut self, shrinking: Shrinking, note: impl Into<String>) {
+    pub(crate) fn set_shrinking(&mut self, shrinking: Shrinking, note: impl Into<String>) {
         self.shrinking = shrinking;
         self.shrinking_note = note.into();
     }
 
     /// The end of the note in the journal.
-    pub fn situation_note(&self) -> &'static str {
+    pub(crate) fn situation_note(&self) -> &'static str {
         if self.is_first_in_situation { FIRST_IN_SITUATION } else { "" }
     }
 
     /// Whether a replay by the user would show more than the campaign knows.
-    pub fn needs_replay(&self) -> bool {
+    pub(crate) fn needs_replay(&self) -> bool {
         matches!(self.replays, Replays::Pending | Replays::Unreproduced)
     }
 
     /// The flags that `temblor shrink` needs; `None` if the failure is fully shrunk, or too rare to shrink.
-    pub fn shrink_flags(&self) -> Option<&'static str> {
+    pub(crate) fn shrink_flags(&self) -> Option<&'static str> {
         match (self.shrinking, self.replays) {
             (Shrinking::Finished, _) | (_, Replays::Unreproduced) => None,
             (Shrinking::NeedsProcesses, _) => Some(" --executor processes"),

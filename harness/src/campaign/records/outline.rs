@@ -9,7 +9,7 @@ use crate::campaign::settings::schedule;
 
 /// What a campaign runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Outline {
+pub(crate) struct Outline {
     /// The campaign's name.
     pub name: String,
     /// The hash of the campaign file.
@@ -24,7 +24,7 @@ pub struct Outline {
 
 /// The names of one cell.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Combination {
+pub(crate) struct Combination {
     /// The cell's row in the matrix: the system.
     pub row: String,
     /// The cell's column: the faults.
@@ -35,14 +35,14 @@ pub struct Combination {
 
 impl Combination {
     /// The cell's row and column. Several cells may share them.
-    pub fn place(&self) -> (&str, &str) {
+    pub(crate) fn place(&self) -> (&str, &str) {
         (&self.row, &self.under)
     }
 }
 
 impl Outline {
     /// The outline of a definition.
-    pub fn of(definition: &Definition) -> Self {
+    pub(crate) fn of(definition: &Definition) -> Self {
         let cells = definition.cells.iter().map(|cell| Combination {
             row: cell.row(),
             under: cell.fault_list(),
@@ -85,7 +85,7 @@ impl Outline {
     }
 
     /// The cell of the run with this number.
-    pub fn cell(&self, run_number: u64) -> &Combination {
+    pub(crate) fn cell(&self, run_number: u64) -> &Combination {
         &self.cells[schedule::cell(run_number, self.cells.len())]
     }
 }

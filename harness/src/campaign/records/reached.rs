@@ -23,7 +23,7 @@ const ROUNDS_TO_SUSPECT: u64 = 5;
 /// The counts of one run, or their sums.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Reached {
+pub(crate) struct Reached {
     /// The changes of the leader; `None` if the system names no leaders.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub elections: Option<u64>,
@@ -89,7 +89,7 @@ pub struct Reached {
 
 /// An action or a named event that no run of a system reached.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Unreached {
+pub(crate) struct Unreached {
     /// The system, with all its workloads.
     pub system: String,
     /// `action`, `event` or `assertion`.

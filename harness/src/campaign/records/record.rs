@@ -21,7 +21,7 @@ use crate::store::ranking::violations;
 /// One line of the journal.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "line", rename_all = "kebab-case")]
-pub enum Line {
+pub(crate) enum Line {
     /// The start of an invocation. An interrupted campaign continues in a new one.
     Began(Began),
     /// A search for a planted bug.
@@ -40,7 +40,7 @@ pub enum Line {
 
 /// When and where an invocation began. A campaign's result does not depend on that.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Began {
+pub(crate) struct Began {
     /// The date and time.
     pub date: String,
     /// The shard, such as `2/3`.
@@ -51,7 +51,7 @@ pub struct Began {
 
 /// The end of an invocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ended {
+pub(crate) struct Ended {
     /// How long the invocation took, in ms.
     pub took_ms: u64,
     /// The signal that ended the invocation, if one did.
@@ -62,7 +62,7 @@ pub struct Ended {
 
 /// The result of the search for a planted bug.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CanaryLine {
+pub(crate) struct CanaryLine {
     /// How the nodes ran.
     pub executor: String,
     /// The bug.
@@ -75,7 +75,7 @@ pub struct CanaryLine {
 
 /// The new result for a failure of an earlier campaign.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RegressionLine {
+pub(crate) struct RegressionLine {
     /// The name of the regression's file.
     pub name: String,
     /// What identifies the failure.
@@ -96,7 +96,7 @@ pub struct RegressionLine {
 /// The result of retrying a regression in this campaign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum RetryOutcome {
+pub(crate) enum RetryOutcome {
     /// The failure is still there.
     Fails,
     /// The saved plan fails, but now without its faults too. So this is another failure, which may hide the old one.
@@ -115,7 +115,7 @@ pub enum RetryOutcome {
 
 /// A finished run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct RunLine {
+pub(crate) struct RunLine {
     /// The number of the run, from 0.
     #[serde(rename = "k")]
     pub number: u64,
@@ -170,7 +170,7 @@ pub struct RunLine {
 
 /// How a run failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FailureLine {
+pub(crate) struct FailureLine {
     /// The property that was violated first.
     pub property: String,
     /// The shape of the violation.
@@ -184,7 +184,7 @@ pub struct FailureLine {
 
 /// The result of a failure's triage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TriageLine {
+pub(crate) struct TriageLine {
     /// The number of the run.
     #[serde(rename = "k")]
     pub run_number: u64,
@@ -244,7 +244,7 @@ impl RunLine {
     }
 
     /// The record of a run that failed to start or could not be judged.
-    pub fn failed(run_number: u64, cell: &Cell, plan: &Plan, why: &str) -> Self {
+    pub(crate) fn failed(run_number: u64, cell: &Cell, plan: &Plan, why: &str) -> Self {
         Self {
             number: run_number,
             scenario: cell.scenario.clone(),
@@ -299,7 +299,7 @@ impl RunLine {
     }
 
     /// The run's row (system) and column (faults) in the matrix of results.
-    pub fn place(&self) -> (String, String) {
+    pub(crate) fn place(&self) -> (String, String) {
         (in_scenario(&self.scenario, &self.system), self.under.clone())
     }
 }
@@ -325,7 +325,7 @@ impl FailureLine {
     }
 
     /// The failure of a run according to its verdict.
-    pub fn new(failure: Failure, verdict: &Verdict) -> Self {
+    pub(crate) fn new(failure: Failure, verdict: &Verdict) -> Self {
         // The same witness that `explain` shows first.
         let candidates = violations(verdict).into_iter().filter(|(broken, _)| broken.property == failure.property);
         let witness = candidates.map(|(_, witness)| witness).min_by_key(|witness| witness.shape != failure.shape);
@@ -336,14 +336,13 @@ impl FailureLine {
 }
 
 /// A hash of a plan, to compare the plans of two campaigns.
-pub fn hash(plan: &Plan) -> String {
+pub(crate) fn hash(plan: &Plan) -> String {
     format!("{:016x}", temblor_workloads::chance::of_bytes(plan.to_json().as_bytes()))
 }
 
 /// The removal of a run's files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct DroppedLine {
+pub(crate) struct DroppedLine {
     /// The number of the run.
     #[serde(rename = "k")]
     pub run_number: u64,

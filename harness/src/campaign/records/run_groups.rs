@@ -84,11 +84,11 @@ impl RunLine {
 }
 
 impl RunGroups {
-    pub fn add(&mut self, shard: Shard, run: RunLine) {
+    pub(crate) fn add(&mut self, shard: Shard, run: RunLine) {
         self.add_group(RunGroup { shard, runs: 1, sum: run });
     }
 
-    pub fn add_all(&mut self, other: &Self) {
+    pub(crate) fn add_all(&mut self, other: &Self) {
         other.iter().for_each(|group| self.add_group(group.clone()));
     }
 
@@ -108,7 +108,7 @@ impl RunGroups {
     }
 
     /// Removes a run of the same cell as this one, if there is any. Its share of the sums is unknown, and stays.
-    pub fn remove_one_like(&mut self, run: &RunLine) {
+    pub(crate) fn remove_one_like(&mut self, run: &RunLine) {
         let alike = self.0.values_mut().filter(|group| group.shard.has(run.number) && group.sum.place() == run.place());
         if let Some(group) = alike.max_by_key(|group| (group.sum.mark != RunMark::Violation, group.runs)) {
             group.runs = group.runs.saturating_sub(1);
@@ -116,12 +116,12 @@ impl RunGroups {
         self.0.retain(|_, group| group.runs > 0);
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &RunGroup> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &RunGroup> {
         self.0.values()
     }
 
     /// The number of runs in all groups.
-    pub fn runs(&self) -> u64 {
+    pub(crate) fn runs(&self) -> u64 {
         self.iter().map(|group| group.runs).fold(0, u64::saturating_add)
     }
 }

@@ -33,7 +33,7 @@ fn number(shard: Shard, position: u64) -> u64 {
 
 impl RunNumbers {
     /// Adds a run, which belongs to this shard.
-    pub fn insert(&mut self, shard: Shard, run_number: u64) {
+    pub(crate) fn insert(&mut self, shard: Shard, run_number: u64) {
         let run_position = position(shard, run_number);
         self.insert_range(shard, run_position..run_position.saturating_add(1));
     }
@@ -51,13 +51,13 @@ impl RunNumbers {
         ranges.insert(start, end);
     }
 
-    pub fn add_all(&mut self, other: &Self) {
+    pub(crate) fn add_all(&mut self, other: &Self) {
         for (shard, ranges) in &other.0 {
             ranges.iter().for_each(|(start, end)| self.insert_range(*shard, *start..*end));
         }
     }
 
-    pub fn contains(&self, run_number: u64) -> bool {
+    pub(crate) fn contains(&self, run_number: u64) -> bool {
         self.0.iter().filter(|(shard, _)| shard.has(run_number)).any(|(shard, ranges)| {
             let run_position = position(*shard, run_number);
             ranges.range(..=run_position).next_back().is_some_and(|(_, end)| run_position < *end)
@@ -65,7 +65,7 @@ impl RunNumbers {
     }
 
     /// The runs among these numbers, in no particular order, and at most `per_range_max` of each range.
-    pub fn within(&self, numbers: Range<u64>, per_range_max: usize) -> impl Iterator<Item = u64> {
+    pub(crate) fn within(&self, numbers: Range<u64>, per_range_max: usize) -> impl Iterator<Item = u64> {
         self.0.iter().flat_map(move |(shard, ranges)| {
             let from = position(*shard, numbers.start);
             let to = position(*shard, numbers.end);
@@ -77,12 +77,12 @@ impl RunNumbers {
     }
 
     /// The positions of the cells that have a run, in a campaign with this many cells.
-    pub fn cells(&self, cells: usize) -> BTreeSet<usize> {
+    pub(crate) fn cells(&self, cells: usize) -> BTreeSet<usize> {
         self.within(0..u64::MAX, cells).map(|run_number| schedule::cell(run_number, cells)).collect()
     }
 
     /// Fills the oldest gaps of each shard, until it has this many ranges.
-    pub fn fill_gaps(&mut self, ranges_max: usize) {
+    pub(crate) fn fill_gaps(&mut self, ranges_max: usize) {
         for ranges in self.0.values_mut() {
             while ranges.len() > ranges_max
                 && let Some(((start, _), (_, end))) = ranges.pop_first().zip(ranges.pop_first())

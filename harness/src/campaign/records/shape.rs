@@ -12,7 +12,7 @@ use super::identity::Trouble;
 use crate::runner::trial::Failure;
 
 /// The shape of a failure, from its smallest plan: `gap: kill, loss`; without faults `gap`.
-pub fn shape(failure: &Failure, plan: &Plan) -> String {
+pub(crate) fn shape(failure: &Failure, plan: &Plan) -> String {
     let mut needed = BTreeSet::new();
     for fault in &plan.faults {
         match &fault.fault {
@@ -27,7 +27,7 @@ pub fn shape(failure: &Failure, plan: &Plan) -> String {
 }
 
 /// The broad kinds of fault in a plan.
-pub fn needs(plan: &Plan) -> BTreeSet<Trouble> {
+pub(crate) fn needs(plan: &Plan) -> BTreeSet<Trouble> {
     let trouble_of = |kind: &Kind| if kind.is_crash() { Trouble::Crashes } else { trouble(class_of(kind)) };
     plan.faults.iter().map(|fault| trouble_of(&fault.fault)).collect()
 }

@@ -6,7 +6,7 @@ use temblor_checkers::verdict::{PropertyVerdict, Standing};
 /// The result of a run in one word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum RunMark {
+pub(crate) enum RunMark {
     /// OK: every promise held, though it could have been broken.
     #[serde(rename = "held")]
     Ok,
@@ -29,7 +29,7 @@ pub enum RunMark {
 
 impl RunMark {
     /// The mark's name in files.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             RunMark::Ok => "held",
             RunMark::Found => "found",
@@ -51,7 +51,7 @@ impl RunMark {
     }
 
     /// The mark's word in the matrix, which does not depend on colours.
-    pub fn sign(self) -> &'static str {
+    pub(crate) fn sign(self) -> &'static str {
         match self {
             RunMark::Ok | RunMark::Found => "ok",
             mark => mark.name(),
@@ -61,7 +61,7 @@ impl RunMark {
 
 /// The combined mark of two runs. If one of them was exercised, both count as exercised; otherwise the worse mark
 /// counts.
-pub fn combine(one: RunMark, other: RunMark) -> RunMark {
+pub(crate) fn combine(one: RunMark, other: RunMark) -> RunMark {
     match (one, other) {
         (RunMark::HardlyTested, RunMark::Ok) | (RunMark::Ok, RunMark::HardlyTested) => RunMark::Ok,
         (one, other) => one.max(other),
@@ -69,6 +69,6 @@ pub fn combine(one: RunMark, other: RunMark) -> RunMark {
 }
 
 /// Whether a property counts for a run.
-pub fn is_promised(property: &PropertyVerdict) -> bool {
+pub(crate) fn is_promised(property: &PropertyVerdict) -> bool {
     property.standing == Standing::Promised
 }

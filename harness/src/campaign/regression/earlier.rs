@@ -13,7 +13,7 @@ use crate::campaign::records::record::{RegressionLine, RetryOutcome};
 use crate::host::text::counted;
 
 /// How many campaigns in a row had no time for a regression. `campaigns` has their `campaign.json`, latest first.
-pub fn waited(name: &str, campaigns: &[(String, Value)]) -> usize {
+pub(crate) fn waited(name: &str, campaigns: &[(String, Value)]) -> usize {
     campaigns.iter().take_while(|(_, summary)| was_untried(name, summary)).count()
 }
 
@@ -25,7 +25,7 @@ fn was_untried(name: &str, summary: &Value) -> bool {
 
 /// A line for each regression that is not among the campaign's `failures`. Those that belong to another shard or
 /// campaign (`NotRun`) are only counted, unlike those for which time ran out (`Untried`).
-pub fn lines(regressions: &[RegressionLine], failures: &[FailureSummary]) -> Vec<String> {
+pub(crate) fn lines(regressions: &[RegressionLine], failures: &[FailureSummary]) -> Vec<String> {
     let mut lines = Vec::new();
     let mut not_run: BTreeMap<&str, usize> = BTreeMap::new();
     for regression in others(regressions, failures) {
@@ -45,7 +45,7 @@ pub fn lines(regressions: &[RegressionLine], failures: &[FailureSummary]) -> Vec
 }
 
 /// Counts the regressions that are not among the `failures`, for the closing line: `1 fixed`, `4 not run`.
-pub fn counts(regressions: &[RegressionLine], failures: &[FailureSummary]) -> Vec<String> {
+pub(crate) fn counts(regressions: &[RegressionLine], failures: &[FailureSummary]) -> Vec<String> {
     // `Unclear` and `Untried` are left out: the summary already gives them as reasons for an inconclusive result.
     let words = [
         (RetryOutcome::Fixed, "fixed"),
@@ -65,7 +65,7 @@ pub fn counts(regressions: &[RegressionLine], failures: &[FailureSummary]) -> Ve
 }
 
 /// The regressions that the reports don't list among the campaign's failures.
-pub fn others<'a>(
+pub(crate) fn others<'a>(
     regressions: &'a [RegressionLine],
     failures: &'a [FailureSummary],
 ) -> impl Iterator<Item = &'a RegressionLine> {
@@ -82,13 +82,13 @@ fn is_return_of(failure: &FailureSummary, name: &str) -> bool {
 }
 
 /// The result of a regression's retry, as `word: reason`.
-pub fn in_words(regression: &RegressionLine) -> String {
+pub(crate) fn in_words(regression: &RegressionLine) -> String {
     let (word, why) = words(regression);
     format!("{word}: {why}")
 }
 
 /// The result of a regression's retry as a word, and the reason.
-pub fn words(regression: &RegressionLine) -> (&'static str, &str) {
+pub(crate) fn words(regression: &RegressionLine) -> (&'static str, &str) {
     let why = regression.why.as_str();
     match regression.outcome {
         RetryOutcome::Fails => ("still there", why),

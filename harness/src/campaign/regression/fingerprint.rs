@@ -21,7 +21,7 @@ pub(super) enum Build {
 
 impl Build {
     /// Compares the system that `launch` starts with the fingerprint in a regression.
-    pub fn since(regression: &Regression, launch: &Launch) -> Self {
+    pub(crate) fn since(regression: &Regression, launch: &Launch) -> Self {
         let Some(saved) = &regression.program else { return Self::Unknown };
         let now = if saved.contains(OTHER_FILES) { of(launch) } else { of_main_programs(launch) };
         if now.as_ref() == Some(saved) { Self::Unchanged } else { Self::Changed }

@@ -3,12 +3,12 @@
 //! A *try* is one run that looks for a saved failure. `retry_policy` chooses the tries, `retry_runner` runs them,
 //! `try_result` decides what each shows, and `state` saves the progress for the next campaign.
 
-pub mod earlier;
+pub(crate) mod earlier;
 mod fingerprint;
-pub mod recurrence;
-pub mod regressions;
+pub(crate) mod recurrence;
+pub(crate) mod regressions;
 pub(crate) mod remembered;
-pub mod rerun;
+pub(crate) mod rerun;
 pub(crate) mod retry_policy;
 pub(crate) mod retry_runner;
 pub(crate) mod saved_settings;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use temblor_checkers::options::FifoGaps;
 use temblor_workloads::faults::find;
 use temblor_workloads::faults::{class_of, name_of};
@@ -13,16 +13,13 @@ use temblor_workloads::plan::{Fault, Plan};
 use temblor_workloads::workloads;
 
 use super::regressions::Regression;
-use super::try_result::{CleanTryCondition, TryJudge, TryResult};
 use crate::config::options::parse_concurrency;
 use crate::config::options::{Executor, WishArgs};
-use crate::executor::processes::Interrupts;
 use crate::host::paths::seen_from;
 use crate::host::text::{quoted, seconds};
 use crate::runner::engine::settings::RunSettings;
 use crate::runner::execution::INIT_TIMEOUT_US;
 use crate::runner::sources::generator::drawn;
-use crate::store::ranking::violations;
 use crate::systems::System;
 use crate::systems::launch::Launch;
 
@@ -37,24 +34,6 @@ const LENGTH_MIN_US: u64 = 1_000_000;
 /// A new plan for a real system also lasts at least this many times the system's patience.
 const LENGTH_MIN_IN_PATIENCES: u64 = 7;
 
-/// A new plan that breaks the promise of an old failure.
-#[derive(Debug)]
-pub struct Recurrence {
-    /// The violation in words.
-    pub sentence: String,
-    /// The command that runs this plan.
-    pub command: String,
-}
-
-/// The result of running new plans.
-#[derive(Debug)]
-pub enum NewPlans {
-    /// A new plan broke the same promise.
-    Relapse(Recurrence),
-    /// No new plan broke the same promise. These other properties were violated.
-    Kept(BTreeSet<String>),
-}
-
 /// The rate of `temblor run` without `--rate`.
 fn usual_rate(system: &System) -> u32 {
     system.rate().unwrap_or(RATE_MIN)
@@ -62,37 +41,8 @@ fn usual_rate(system: &System) -> u32 {
 
 impl Regression {
     /// The default number of new plans.
-    pub fn new_plans(&self) -> u64 {
+    pub(crate) fn new_plans(&self) -> u64 {
         if self.needs_real_time() { PLANS_REAL } else { PLANS_VIRTUAL }
-    }
-
-    /// Runs this many new plans, until one breaks the same promise.
-    ///
-    /// # Errors
-    /// The plans can't be run, or the user interrupts.
-    pub fn recurrence(&self, launch: &Launch, scratch: &Path, plans: u64, interrupts: &Interrupts) -> Result<NewPlans> {
-        let runner = self.settings(launch.clone(), None)?.runner()?;
-        let settings = &runner.settings;
-        let mut other_properties = BTreeSet::new();
-        for seed in 1..=plans {
-            anyhow::ensure!(interrupts.count() == 0, "interrupted by {}", interrupts.name());
-            let plan = self.new_plan(settings, seed)?;
-            let folder = tempfile::tempdir_in(scratch).context("failed to create a directory for the run")?;
-            let run = runner.run(&plan, folder.path(), interrupts).execution?;
-            let judge = TryJudge { saved: &self.cause(), settings, plan: &plan, needed: &CleanTryCondition::AnyFault };
-            let sentence = match judge.result_of(&run) {
-                TryResult::Returned(returned) => returned.cause.sentence,
-                TryResult::Hidden(other) if other.property == self.property => other.sentence,
-                _ => {
-                    other_properties.extend(
-                        violations(run.record.verdict()).into_iter().map(|(violated, _)| violated.property.clone()),
-                    );
-                    continue;
-                }
-            };
-            return Ok(NewPlans::Relapse(Recurrence { sentence, command: self.command(settings, seed) }));
-        }
-        Ok(NewPlans::Kept(other_properties))
     }
 
     /// The new plan with this seed, from 1.

@@ -21,7 +21,7 @@ use super::situations;
 use crate::campaign::records::identity::{Identity, Symptom, Tries, split_error, with_error};
 use crate::campaign::records::migration::Recovered;
 use crate::campaign::records::shape::needs;
-use crate::campaign::regression::fingerprint::{self, Build};
+use crate::campaign::regression::fingerprint::{self};
 use crate::campaign::settings::cells::Cell;
 use crate::config::node_command::NodeCommand;
 use crate::config::options::{Executor, SystemArgs};
@@ -35,7 +35,7 @@ use crate::systems::launch::Launch;
 use crate::systems::selection::selection_of;
 
 /// The format version of the files.
-pub const FORMAT: u32 = 1;
+pub(crate) const FORMAT: u32 = 1;
 /// Ends the shape of a failure on real processes that needs its faults. That is learned late, so the name ignores it.
 pub(crate) const NEEDS_FAULTS: &str = ": faults";
 
@@ -165,18 +165,13 @@ impl Regression {
         let (_, stored_error) = split_error(&self.shape);
         let error = self.recovered.error.as_deref().or(stored_error);
         Identity {
-            system: self.what(),
+            system: self.system_label(),
             symptom: Symptom { property: self.property.clone(), shape: with_error(&self.violation, error) },
             shows: self.symptoms.clone(),
             // `needs` has the kinds of faults in the plan, and `is_small` says whether the plan counts as shrunk.
             needs: needs(plan),
             is_small: !self.needs_real_time(),
         }
-    }
-
-    /// Whether the user's program has changed since the failure was saved.
-    pub fn is_changed(&self, launch: &Launch) -> bool {
-        Build::since(self, launch) == Build::Changed
     }
 
     /// Whether the failure only shows in real time, where the same plan may pass or fail.
@@ -242,7 +237,7 @@ impl Regression {
     }
 
     /// The name of the system for reports, with its lower layer or variant, planted bug and program.
-    pub fn what(&self) -> String {
+    pub(crate) fn system_label(&self) -> String {
         let over = selection_of(&self.plan).base.map_or(String::new(), |over| format!(" over {over}"));
         let bug = self.bug.as_ref().map_or(String::new(), |bug| format!(" with {bug}"));
         let program = self.node.as_ref().map_or(String::new(), |node| format!(" ({})", node.short_name()));
@@ -250,7 +245,7 @@ impl Regression {
     }
 
     /// Whether a cell has the same system; `base` is the folder of the campaign file.
-    pub fn is_of(&self, cell: &Cell, base: &Path) -> bool {
+    pub(crate) fn is_of(&self, cell: &Cell, base: &Path) -> bool {
         // Only the lower layer or variant counts: the failure stays one of this system even if the description drops
         // its drawn variants.
         let Ok(system) = self.system_over(selection_of(&self.plan).base) else { return false };
@@ -264,16 +259,9 @@ impl Regression {
         self.node.as_ref().map(|node| node.placed(base))
     }
 
-    /// Renames the regression if a failure of another system among `kept` has its name already.
-    pub fn step_aside(&mut self, cell: &Cell, base: &Path, kept: &[Self]) {
-        while kept.iter().any(|saved| saved.name() == self.name() && !saved.is_of(cell, base)) {
-            self.before += 1;
-        }
-    }
-
     /// The folder for the regression's relative paths if there is no campaign file: the nearest one above `regressions`
     /// that has its program, or else the parent.
-    pub fn base(&self, regressions: &Path) -> PathBuf {
+    pub(crate) fn base(&self, regressions: &Path) -> PathBuf {
         for folder in regressions.ancestors().skip(1) {
             if self.node_in(folder).is_some_and(|node| node.all_files().all(|file| file.exists())) {
                 return folder.to_owned();
@@ -314,7 +302,7 @@ fn is_zero(count: &u32) -> bool {
 ///
 /// # Errors
 /// The files can't be read or deleted.
-pub fn forget(folder: &Path, name: &str) -> Result<()> {
+pub(crate) fn forget(folder: &Path, name: &str) -> Result<()> {
     for path in files(folder)? {
         if read(&path)?.name() == name {
             fs::remove_file(&path).with_context(|| format!("failed to remove {}", path.display()))?;
@@ -329,7 +317,7 @@ pub fn forget(folder: &Path, name: &str) -> Result<()> {
 ///
 /// # Errors
 /// A JSON file in the folder is not a valid regression.
-pub fn load(folder: &Path) -> Result<Vec<Regression>> {
+pub(crate) fn load(folder: &Path) -> Result<Vec<Regression>> {
     files(folder)?.iter().map(|path| read(path)).collect()
 }
 
@@ -357,7 +345,7 @@ pub(super) fn files(folder: &Path) -> Result<Vec<PathBuf>> {
 ///
 /// # Errors
 /// A JSON file in the folder is not a valid regression.
-pub fn load_for(cells: &[Cell], folder: &Path) -> Result<Vec<Regression>> {
+pub(crate) fn load_for(cells: &[Cell], folder: &Path) -> Result<Vec<Regression>> {
     let mut all = load(folder)?;
     for name in all.iter_mut().map(|regression| &mut regression.plan.algorithm) {
         let path = Path::new(name);
@@ -374,7 +362,7 @@ pub fn load_for(cells: &[Cell], folder: &Path) -> Result<Vec<Regression>> {
 ///
 /// # Errors
 /// The file can't be read, or is not a valid regression.
-pub fn read(path: &Path) -> Result<Regression> {
+pub(crate) fn read(path: &Path) -> Result<Regression> {
     let text = read_text(path, PLAN_MAX).with_context(|| format!("failed to read {}", path.display()))?;
     let wrong = |error: String| usage(format!("{} is not a regression file: {error}", path.display()));
     let mut regression: Regression = serde_json::from_str(&text).map_err(|error| wrong(error.to_string()))?;
@@ -431,14 +419,12 @@ pub(crate) mod tests {
                                  "sentence": "an old value", "executor": "processes", "plan": plan });
         std::fs::create_dir(&kept).unwrap();
         std::fs::write(kept.join("one.json"), regression.to_string()).unwrap();
-        let mut one = load_for(&cells, &kept).unwrap().remove(0);
+        let one = load_for(&cells, &kept).unwrap().remove(0);
         assert!(one.is_of(&cells[0], base));
-        // Now there is such a description: its failure does not take the place of this one.
+        // Now there is such a description: the saved failure belongs to it.
         std::fs::write(base.join("other/toy.toml"), toy).unwrap();
         let others = load_for(&cells, &kept).unwrap();
         assert!(!others[0].is_of(&cells[0], base));
-        one.step_aside(&cells[0], base, &others);
-        assert_ne!(one.name(), others[0].name());
     }
 
     #[test]
@@ -464,7 +450,7 @@ pub(crate) mod tests {
     }
 
     /// A regression that only real processes showed.
-    pub fn regression() -> Regression {
+    pub(crate) fn regression() -> Regression {
         let plan = json!({ "format": 1, "algorithm": "test/kv.toml", "workload": "lin-kv", "seed": 1, "nodes": ["n1"],
                            "length_us": 9, "operations": [] });
         let regression = json!({ "format": 1, "property": "linearizable", "violation": "stale", "shape": "stale",

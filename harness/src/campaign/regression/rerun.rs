@@ -26,11 +26,11 @@ const ATTEMPTS: u32 = 3;
 /// A new failure that only real processes show is tried this many times, to learn how rare it is.
 const FIRST_ATTEMPTS: u32 = 4;
 /// All tries of a new failure, with those without its faults.
-pub const TRIES_MAX: u32 = FIRST_ATTEMPTS + ATTEMPTS;
+pub(crate) const TRIES_MAX: u32 = FIRST_ATTEMPTS + ATTEMPTS;
 
 /// The time that is left for tries. None begins that would probably end too late.
 #[derive(Debug, Default)]
-pub struct TimeLeft {
+pub(crate) struct TimeLeft {
     /// When the last try should have ended; `None` if there is no limit. Tries that run longer are not stopped.
     until: Option<Instant>,
     /// How long a try takes, as far as that is known.
@@ -41,7 +41,7 @@ pub struct TimeLeft {
 
 impl TimeLeft {
     /// The time until this deadline, for tries that probably take as long as the run that `took` this time.
-    pub fn new(until: Option<Instant>, took: Duration) -> Self {
+    pub(crate) fn new(until: Option<Instant>, took: Duration) -> Self {
         Self { until, longest: took, ..Self::default() }
     }
 
@@ -56,15 +56,14 @@ impl TimeLeft {
     }
 
     /// Whether there is time for one more try.
-    pub fn is_enough(&self) -> bool {
+    pub(crate) fn is_enough(&self) -> bool {
         self.until.is_none_or(|until| Instant::now() + self.longest < until)
     }
 }
 
 /// What some runs of a plan showed.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct RerunResult {
+pub(crate) struct RerunResult {
     /// How often the plan broke the property.
     pub tries: Tries,
     /// The first violation in words, or why there is none.
@@ -105,7 +104,7 @@ impl Regression {
 
     /// How many runs must pass for the failure to count as fixed. If it still failed a third as often as before, one of
     /// them would have failed with a probability of 95 %.
-    pub fn enough(&self) -> u32 {
+    pub(crate) fn enough(&self) -> u32 {
         if !self.needs_real_time() {
             return 1;
         }
@@ -118,7 +117,7 @@ impl Regression {
     ///
     /// # Errors
     /// The plan can't be run.
-    pub fn examine(&mut self, launch: &Launch, scratch: &Path, time: &TimeLeft) -> Result<()> {
+    pub(crate) fn examine(&mut self, launch: &Launch, scratch: &Path, time: &TimeLeft) -> Result<()> {
         let runner = self.settings(launch.clone(), None)?.runner()?;
         self.examine_with(&runner, &Pool::of_width(1, runner.settings.executor), scratch, time).map(drop)
     }
@@ -167,7 +166,7 @@ impl Regression {
 
     /// How often to run a plan that may fail. Once is enough in virtual time, where a plan always gives the same
     /// history.
-    pub fn attempts(&self) -> u32 {
+    pub(crate) fn attempts(&self) -> u32 {
         if self.needs_real_time() { ATTEMPTS } else { 1 }
     }
 

@@ -179,7 +179,7 @@ pub(crate) struct RetryPolicy {
 
 impl RetryPolicy {
     /// The policy for a regression, with its other plans in `folder`. `settings` is called for each of their workloads.
-    pub fn new(
+    pub(crate) fn new(
         regression: Regression,
         folder: Option<&Path>,
         settings: &dyn Fn(&Regression) -> Result<RunSettings>,
@@ -190,7 +190,7 @@ impl RetryPolicy {
     }
 
     /// Like [`RetryPolicy::new`], but it runs only the saved plans that are in scope.
-    pub fn within(
+    pub(crate) fn within(
         is_in_scope: &dyn Fn(&Plan) -> bool,
         regression: Regression,
         folder: Option<&Path>,
@@ -265,7 +265,7 @@ impl RetryPolicy {
     }
 
     /// How many passes of each saved plan it takes to call the failure fixed.
-    pub fn passes_needed(&self) -> u32 {
+    pub(crate) fn passes_needed(&self) -> u32 {
         let is_unchanged = self.build == Build::Unchanged && self.regression.needs_real_time();
         // `enough` is the number of passes that the earlier failure rate calls for.
         self.regression.enough().max(if is_unchanged { PASSES_IF_UNCHANGED } else { 0 })

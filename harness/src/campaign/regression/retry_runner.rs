@@ -57,7 +57,7 @@ pub(crate) struct RetryRunner<'a> {
 
 impl<'a> RetryRunner<'a> {
     /// A runner that makes one try at a time, without a time limit.
-    pub fn unlimited(run: Run<'a>, scratch: &'a Path, interrupts: &'a Interrupts) -> Self {
+    pub(crate) fn unlimited(run: Run<'a>, scratch: &'a Path, interrupts: &'a Interrupts) -> Self {
         Self {
             run,
             progress,
@@ -74,7 +74,7 @@ impl<'a> RetryRunner<'a> {
     ///
     /// # Errors
     /// The host failed. What the policies have learned until then is valid.
-    pub fn run_tries(&self, policies: &mut [RetryPolicy]) -> Result<Duration> {
+    pub(crate) fn run_tries(&self, policies: &mut [RetryPolicy]) -> Result<Duration> {
         let begun = Instant::now();
         let mut tries = TryJobs {
             retries: self,

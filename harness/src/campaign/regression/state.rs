@@ -54,7 +54,7 @@ pub(crate) struct RegressionState {
 
 impl RegressionState {
     /// Reads the state of the regression with this name. A damaged file only costs the clean tries in it.
-    pub fn read(regressions: &Path, name: &str) -> Self {
+    pub(crate) fn read(regressions: &Path, name: &str) -> Self {
         let Some((_, path)) = files(regressions, name).pop() else { return Self::default() };
         let read = || anyhow::Ok(serde_json::from_str(&read_text(&path, RECORD_MAX)?)?);
         read().unwrap_or_else(|error| {
@@ -64,7 +64,7 @@ impl RegressionState {
     }
 
     /// The state after the failure was seen again: the facts about the failure stay, and the counts start from zero.
-    pub fn reopened(&self) -> Self {
+    pub(crate) fn reopened(&self) -> Self {
         Self {
             ineffective_faults: self.ineffective_faults.clone(),
             background: self.background.clone(),
@@ -74,14 +74,14 @@ impl RegressionState {
     }
 
     /// Records the signature of the failure, unless it is known. A crash needs none, because its error identifies it.
-    pub fn learn_signature(&mut self, cause: &Cause) {
+    pub(crate) fn learn_signature(&mut self, cause: &Cause) {
         if self.signature.is_none() && [TESTS_PASS, ASSERTIONS_HOLD].contains(&&*cause.property) {
             self.signature.clone_from(&cause.signature);
         }
     }
 
     /// Records which faults had no effect in the failed run of a plan, and which background requests succeeded.
-    pub fn learn_from_run(&mut self, plan: &Plan, run: &Path) {
+    pub(crate) fn learn_from_run(&mut self, plan: &Plan, run: &Path) {
         // `reached` is the run's coverage.
         let reached = RunFile::read(run).run.and_then(|facts| facts.reached);
         if let Some(reached) = reached.filter(|reached| !reached.background.is_empty()) {
@@ -98,12 +98,12 @@ impl RegressionState {
     }
 
     /// Writes the state, unless nothing has changed.
-    pub fn save(&self, regressions: &Path, name: &str) -> Result<()> {
+    pub(crate) fn save(&self, regressions: &Path, name: &str) -> Result<()> {
         if *self == Self::read(regressions, name) { Ok(()) } else { self.write(regressions, name) }
     }
 
     /// Writes the state as the next update, and deletes the earlier ones.
-    pub fn write(&self, regressions: &Path, name: &str) -> Result<()> {
+    pub(crate) fn write(&self, regressions: &Path, name: &str) -> Result<()> {
         let earlier = files(regressions, name);
         let number = earlier.last().map_or(1, |(number, _)| number.saturating_add(1));
         let result = if *self == self.reopened() { "returned" } else { "clean" };

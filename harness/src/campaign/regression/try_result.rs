@@ -86,7 +86,7 @@ pub(in crate::campaign) enum CleanTryCondition {
 
 impl CleanTryCondition {
     /// What a random plan needs to stand in for these saved ones.
-    pub fn in_place_of<'a>(mut saved: impl Iterator<Item = &'a Plan>) -> Self {
+    pub(crate) fn in_place_of<'a>(mut saved: impl Iterator<Item = &'a Plan>) -> Self {
         if saved.any(has_dequeues) { Self::AnyFaultWithDequeues } else { Self::AnyFault }
     }
 
@@ -114,7 +114,7 @@ pub(in crate::campaign) struct TryJudge<'a> {
 
 impl TryJudge<'_> {
     /// What a finished run shows about the saved failure.
-    pub fn result_of(&self, run: &ExecutedRun) -> TryResult {
+    pub(crate) fn result_of(&self, run: &ExecutedRun) -> TryResult {
         let record = &run.record;
         let mut expected = self.settings.system.expected_failures();
         let unexpected = sort(&expected, &record.verdict, record.path()).others;

@@ -34,7 +34,7 @@ pub(crate) struct Verified {
 }
 
 impl Verifier<'_> {
-    pub fn verify(&self, mut regression: Regression) -> Verified {
+    pub(crate) fn verify(&self, mut regression: Regression) -> Verified {
         let name = regression.name();
         regression.recover_settings(&results_near(self.folder), None);
         let mut effort =

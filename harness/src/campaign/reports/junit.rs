@@ -46,7 +46,7 @@ impl Problem {
 }
 
 /// The whole file; `folder` is that of the campaign.
-pub fn junit(summary: &Summary, folder: &Path) -> String {
+pub(crate) fn junit(summary: &Summary, folder: &Path) -> String {
     // One bug may break many cells, but is one failed test. So cells with a violation are left to their failures.
     let cells = summary.matrix.iter().filter(|cell| cell.mark != RunMark::Violation || summary.failures.is_empty());
     let mut cases = Vec::from_iter(cells.map(case_of_cell));

@@ -9,7 +9,7 @@ const WIDTH: usize = 70;
 
 /// The cells of a campaign, with the titles of their rows and columns.
 #[derive(Debug)]
-pub struct Matrix<'a> {
+pub(crate) struct Matrix<'a> {
     /// The titles of the rows.
     pub rows: Vec<&'a str>,
     /// The titles of the columns.
@@ -21,7 +21,7 @@ pub struct Matrix<'a> {
 
 impl<'a> Matrix<'a> {
     /// Arranges the cells.
-    pub fn new(cells: &'a [CellSummary]) -> Self {
+    pub(crate) fn new(cells: &'a [CellSummary]) -> Self {
         let mut systems: Vec<&str> = Vec::new();
         let mut faults: Vec<&str> = Vec::new();
         for cell in cells {
@@ -43,7 +43,7 @@ impl<'a> Matrix<'a> {
     }
 
     /// The cell in this row and column, if there is one.
-    pub fn at(&self, row: &str, head: &str) -> Option<&'a CellSummary> {
+    pub(crate) fn at(&self, row: &str, head: &str) -> Option<&'a CellSummary> {
         let (system, under) = if self.is_turned { (head, row) } else { (row, head) };
         self.cells.iter().find(|cell| cell.system == system && cell.under == under)
     }

@@ -3,10 +3,10 @@
 pub(crate) mod brief;
 pub(crate) mod coverage;
 pub(crate) mod explored;
-pub mod junit;
-pub mod matrix;
+pub(crate) mod junit;
+pub(crate) mod matrix;
 mod other_wordings;
-pub mod page;
-pub mod report;
-pub mod services;
-pub mod summary;
+pub(crate) mod page;
+pub(crate) mod report;
+pub(crate) mod services;
+pub(crate) mod summary;

@@ -47,7 +47,7 @@ struct CampaignTotals {
 }
 
 /// The page of a campaign, whose folder is `folder`.
-pub fn page(summary: &Summary, folder: &Path) -> String {
+pub(crate) fn page(summary: &Summary, folder: &Path) -> String {
     let (class, verdict_word, symbol) = word(&summary.outcome);
     let campaigns = campaign_totals(summary, folder);
     let body = html! {

@@ -11,7 +11,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 pub(super) use self::markdown::code;
-pub use self::markdown::{earlier, failures, plain};
+pub(crate) use self::markdown::{earlier, failures, plain};
 use super::coverage;
 use super::explored;
 use super::matrix::Matrix;
@@ -42,7 +42,7 @@ const WIDTH: usize = 80;
 const NAMED_ITEMS_MAX: usize = 2;
 
 /// The matrix and the result of the campaign. `folder` is the folder of the runs, for the commands.
-pub fn text(summary: &Summary, folder: &Path) -> String {
+pub(crate) fn text(summary: &Summary, folder: &Path) -> String {
     // `of_all` is `Some` if all cells are explorations, which have tables of their own instead of the matrix.
     let mut text = if explored::of_all(summary).is_some() { String::new() } else { matrix(summary) };
     if !summary.left_out.is_empty() {
@@ -137,7 +137,7 @@ pub(super) fn headline_at(summary: &Summary, position: usize) -> String {
 }
 
 /// The closing line.
-pub fn closing(summary: &Summary) -> String {
+pub(crate) fn closing(summary: &Summary) -> String {
     format!("{}. Seed {}.", verdict(summary), summary.seed)
 }
 
@@ -280,7 +280,7 @@ fn counts_by_novelty(failures: &[FailureSummary]) -> String {
 }
 
 /// Whether an earlier campaign has found a failure. It is "back again" if it resembles a regression whose plan passed.
-pub fn news(failure: &FailureSummary) -> &'static str {
+pub(crate) fn news(failure: &FailureSummary) -> &'static str {
     match (failure.is_new, &failure.back) {
         (true, _) => "new",
         (false, Some(_)) => "back again",
@@ -289,12 +289,12 @@ pub fn news(failure: &FailureSummary) -> &'static str {
 }
 
 /// What happened, and whether it is new.
-pub fn headline(failure: &FailureSummary) -> String {
+pub(crate) fn headline(failure: &FailureSummary) -> String {
     format!("{}: {}", news(failure), failure.sentence)
 }
 
 /// Which system broke which promise, how often, and what replays and shrinking have shown.
-pub fn details(failure: &FailureSummary) -> String {
+pub(crate) fn details(failure: &FailureSummary) -> String {
     let note = triage_note(failure).map_or(String::new(), |note| format!("; {note}"));
     violated_promise(failure) + &note
 }
@@ -358,7 +358,7 @@ fn history_clause(failure: &FailureSummary) -> String {
 }
 
 /// A line with the name of a failure's regression, which `temblor regressions verify` takes.
-pub fn kept_as(failure: &FailureSummary) -> Option<String> {
+pub(crate) fn kept_as(failure: &FailureSummary) -> Option<String> {
     let words = if failure.is_new && failure.count == 0 && failure.folder.is_none() {
         "found while retrying regression"
     } else {

@@ -15,7 +15,7 @@ const SUMMARY_MAX: usize = 900_000;
 
 /// A CI service that reads temblor's output.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Service {
+pub(crate) enum Service {
     /// GitHub Actions, with the file of its step summary.
     GitHub(Option<PathBuf>),
     /// GitLab CI.
@@ -24,7 +24,7 @@ pub enum Service {
 
 impl Service {
     /// Detects the service from the environment.
-    pub fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Option<Self> {
+    pub(crate) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Option<Self> {
         let is_set = |name: &str| variable(name).is_some_and(|value| value == "true");
         if is_set("GITHUB_ACTIONS") {
             return Some(Self::GitHub(variable("GITHUB_STEP_SUMMARY").map(PathBuf::from)));
@@ -35,7 +35,7 @@ impl Service {
 
 /// GitHub's workflow commands: one error for each distinct failure, and one for any other reason why the campaign
 /// fails.
-pub fn annotations(summary: &Summary, folder: &Path) -> String {
+pub(crate) fn annotations(summary: &Summary, folder: &Path) -> String {
     let mut text = String::new();
     let more = summary.failures.len().saturating_sub(ANNOTATIONS_MAX - 1);
     let shown = if more > 0 { ANNOTATIONS_MAX - 1 } else { summary.failures.len() };
@@ -56,7 +56,7 @@ pub fn annotations(summary: &Summary, folder: &Path) -> String {
 }
 
 /// The step summary: the matrix as a table, and as many failures as fit.
-pub fn step_summary(summary: &Summary, failures: &str) -> String {
+pub(crate) fn step_summary(summary: &Summary, failures: &str) -> String {
     let mut text = format!("## temblor: {}\n\n{}\n\n", plain(&summary.name), plain(&closing(summary)));
     text.push_str(&table(summary));
     if summary.failures.is_empty() {
@@ -117,12 +117,12 @@ fn table(summary: &Summary) -> String {
 }
 
 /// Opens a section in GitLab's log. The two markers' timestamps only give its duration, so both are 0.
-pub const SECTION_BEGINS: &str = "\u{1b}[0Ksection_start:0:temblor[collapsed=false]\r\u{1b}[0K";
+pub(crate) const SECTION_BEGINS: &str = "\u{1b}[0Ksection_start:0:temblor[collapsed=false]\r\u{1b}[0K";
 /// Closes the section in GitLab's log.
-pub const SECTION_ENDS: &str = "\u{1b}[0Ksection_end:0:temblor\r\u{1b}[0K\n";
+pub(crate) const SECTION_ENDS: &str = "\u{1b}[0Ksection_end:0:temblor\r\u{1b}[0K\n";
 
 /// The content of GitLab's section: the closing line, and the failures.
-pub fn section(summary: &Summary, body: &str) -> String {
+pub(crate) fn section(summary: &Summary, body: &str) -> String {
     format!("temblor: {}\n{body}", harmless(&closing(summary)))
 }
 

@@ -34,7 +34,7 @@ use crate::host::exit::Exit;
 use crate::host::sort::StableSort;
 
 /// The format version of `campaign.json`.
-pub const FORMAT: u32 = 1;
+pub(crate) const FORMAT: u32 = 1;
 /// The result of a run whose violations are all expected.
 const EXPECTED: &str = "expected";
 /// The result of a run in which a search only recorded steps or calls.
@@ -46,7 +46,7 @@ const UNTESTED: &str = "untested";
 
 /// Everything in the reports of a campaign.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Summary {
+pub(crate) struct Summary {
     /// [`FORMAT`].
     pub format: u32,
     /// The name of the campaign.
@@ -92,7 +92,7 @@ pub struct Summary {
 
 /// The results of one system with one set of faults.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct CellSummary {
+pub(crate) struct CellSummary {
     /// The system under test.
     pub system: String,
     /// The faults.
@@ -116,7 +116,7 @@ pub struct CellSummary {
 
 /// The place and time of a campaign, which differ from machine to machine.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Here {
+pub(crate) struct Here {
     /// The version of temblor.
     pub temblor: String,
     /// The beginning, machine and shard of each session.
@@ -143,7 +143,7 @@ impl CellSummary {
     }
 
     /// The result of the cell's runs, for a table: `1 of 4 failed`, `ok 4/4`, or just `ok` for a single run.
-    pub fn result(&self) -> String {
+    pub(crate) fn result(&self) -> String {
         // A mark's `sign` is `ok` for `Ok` and `Found`, and otherwise its `name`.
         self.result_as(self.mark.sign())
     }
@@ -353,7 +353,7 @@ fn result_in_words(result: &str) -> &str {
 }
 
 /// The word for an exit code.
-pub fn word(exit: Exit) -> &'static str {
+pub(crate) fn word(exit: Exit) -> &'static str {
     match exit {
         Exit::Clean => "clean",
         Exit::Violation => "violation",

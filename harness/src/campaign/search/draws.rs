@@ -19,11 +19,11 @@ pub(crate) struct InvalidDraw {
 
 impl InvalidDraw {
     /// Whether this invalid draw rules out these choices in a cell.
-    pub fn rules_out(&self, cell: &Cell, choices: &Choices) -> bool {
+    pub(crate) fn rules_out(&self, cell: &Cell, choices: &Choices) -> bool {
         self.system == cell.system.name() && self.choices.iter().all(|(name, value)| choices.get(name) == Some(value))
     }
 
-    pub fn in_words(&self) -> String {
+    pub(crate) fn in_words(&self) -> String {
         let choices = Selection::default().with_choices(self.choices.clone());
         format!("{} does not start with {choices}, so the search avoided that draw: {}", self.system, self.error)
     }

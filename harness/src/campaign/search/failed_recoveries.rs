@@ -38,7 +38,7 @@ pub(crate) struct RecoveryGoal {
 
 impl RecoveryGoal {
     /// Whether the recovery has had no full run. One that is not urgent gets it when the time is up, at the latest.
-    pub fn is_owed(&self) -> bool {
+    pub(crate) fn is_owed(&self) -> bool {
         self.is_open && self.is_untried
     }
 }
@@ -103,7 +103,7 @@ pub(super) fn items(
 
 impl Screening {
     /// The counts of the worklists with these names, of which this many states were left unscreened.
-    pub fn of(learned: &Learned, worklists: &BTreeSet<String>, left: u64) -> Self {
+    pub(super) fn of(learned: &Learned, worklists: &BTreeSet<String>, left: u64) -> Self {
         let mut screening = Self { left, ..Self::default() };
         for (name, progress) in learned.worklists.iter().filter(|(name, _)| worklists.contains(*name)) {
             let prefix = if worklists.len() > 1 { format!("{name}: ") } else { String::new() };
@@ -143,7 +143,7 @@ impl Screening {
     }
 
     /// How many crash states were screened, in a sentence.
-    pub fn amount(&self) -> Option<String> {
+    pub(crate) fn amount(&self) -> Option<String> {
         let states = counted(self.states, "crash state", "crash states");
         let kinds = counted(self.kinds, "distinct outcome", "distinct outcomes");
         let tried = self.kinds_tried;
@@ -151,7 +151,7 @@ impl Screening {
     }
 
     /// Lines on what was not screened, and on the crash states that failed only in screening.
-    pub fn warnings(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<String> {
         let mut lines = Vec::from_iter(self.skipped.iter().map(|why| format!("crash states were not screened: {why}")));
         let unconfirmed = self.suspects.iter().take(NAMED_MAX);
         lines

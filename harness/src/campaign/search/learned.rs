@@ -73,7 +73,7 @@ impl Default for Learned {
 impl Recording {
     /// Adds the steps of another recording. That of a newer build replaces this one, and so does a newer one of remote
     /// calls, which counts them.
-    pub fn unite(&mut self, other: Self) {
+    pub(crate) fn unite(&mut self, other: Self) {
         if self.has_calls() || other.has_calls() {
             if other.at >= self.at {
                 *self = other;
@@ -98,7 +98,7 @@ impl Recording {
 
 impl Learned {
     /// Adds what another shard or search has learned.
-    pub fn unite(&mut self, other: Self) {
+    pub(crate) fn unite(&mut self, other: Self) {
         other.systems.into_iter().for_each(|(name, memory)| self.systems.entry(name).or_default().unite(memory));
         for (name, theirs) in other.worklists {
             let WorklistProgress { recordings, results, unfinished, screening } =
@@ -137,7 +137,7 @@ impl Learned {
     }
 
     /// Writes the file, together with what other searches have written there meanwhile.
-    pub fn save(mut self, path: &Path) -> Result<()> {
+    pub(crate) fn save(mut self, path: &Path) -> Result<()> {
         // Some network file systems can't lock a folder. There, two searches that end at the same moment may lose an
         // update.
         let _lock =

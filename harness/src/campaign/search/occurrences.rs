@@ -31,7 +31,7 @@ pub(super) struct Faults {
 
 impl Faults {
     /// The faults of a plan whose ids `keep` accepts, in the run of this item.
-    pub fn of(plan: &Plan, item: Option<&Item>, keep: impl Fn(u32) -> bool) -> Self {
+    pub(super) fn of(plan: &Plan, item: Option<&Item>, keep: impl Fn(u32) -> bool) -> Self {
         let names = plan.faults.iter().filter(|fault| keep(fault.id)).map(|fault| name_of(&fault.fault)).collect();
         Self { names, step: item.and_then(Item::step).map(|step| step.event.clone()) }
     }
@@ -51,14 +51,14 @@ fn failures(run: &RunLine) -> Vec<Failure> {
 }
 
 impl FailureOccurrences {
-    pub fn add(&mut self, system: &str, run: &RunLine, faults: &Faults) {
+    pub(super) fn add(&mut self, system: &str, run: &RunLine, faults: &Faults) {
         for failure in failures(run) {
             self.0.entry((system.to_owned(), failure)).or_default().insert(faults.clone());
         }
     }
 
     /// Whether a run failed, and each of its failures has appeared without these faults before.
-    pub fn have_occurred_without(&self, system: &str, run: &RunLine, faults: &Faults) -> bool {
+    pub(crate) fn have_occurred_without(&self, system: &str, run: &RunLine, faults: &Faults) -> bool {
         let is_unrelated = |failure: &Failure| {
             let seen = self.0.get(&(system.to_owned(), failure.clone()));
             seen.is_some_and(|all| all.iter().any(|other| other.is_unrelated_to(faults)))

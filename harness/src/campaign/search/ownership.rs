@@ -64,7 +64,7 @@ impl Default for ShardShare {
 
 impl ShardShare {
     /// The share of a shard among those that run any of the cells at these positions.
-    pub fn new(definition: &Definition, positions: &[usize], shard: Shard) -> Self {
+    pub(super) fn new(definition: &Definition, positions: &[usize], shard: Shard) -> Self {
         let runs_the_cells = |number: &u64| {
             let other = Shard { number: *number, of: shard.of };
             positions.iter().any(|cell_index| other.has_cell(*cell_index, definition.cells.len()))
@@ -76,17 +76,17 @@ impl ShardShare {
         }
     }
 
-    pub fn is_only_shard(self) -> bool {
+    pub(crate) fn is_only_shard(self) -> bool {
         self.shard_count == 1
     }
 
     /// Whether the item or plan with this key is in this share.
-    pub fn has(self, key: &str) -> bool {
+    pub(super) fn has(self, key: &str) -> bool {
         self.has_id(of_bytes(key.as_bytes()))
     }
 
     /// Whether the entry at this position is in this share, if the shards take entries in turn.
-    pub fn has_nth(self, position: usize) -> bool {
+    pub(crate) fn has_nth(self, position: usize) -> bool {
         position as u64 % self.shard_count == self.rotated_number()
     }
 
@@ -112,7 +112,7 @@ impl ShardShare {
 
 impl Ownership {
     /// Splits the situations of these recordings, which are in the order of their ranks.
-    pub fn new(share: ShardShare, recordings: &[Item], inherited: Inherited) -> Self {
+    pub(super) fn new(share: ShardShare, recordings: &[Item], inherited: Inherited) -> Self {
         let (short, long): (Vec<_>, Vec<_>) = recordings.iter().partition(|item| item.is_short());
         let situations = short.iter().chain(&long).map(|item| item.situation.clone()).collect();
         Self { share, situations, short_situations: short.len(), inherited }
@@ -120,7 +120,7 @@ impl Ownership {
 
     /// Gives the items of each rank an order of this shard's own. Situations share many steps, and their owners would
     /// otherwise all begin with the same ones.
-    pub fn break_ties(&self, items: &mut [Item]) {
+    pub(crate) fn break_ties(&self, items: &mut [Item]) {
         if !self.share.is_only_shard() {
             items.sort_by_cached_key(|item| {
                 (item.rank, mix(of_bytes(item.text.as_bytes()), &[self.share.rotated_number()]))
@@ -128,12 +128,12 @@ impl Ownership {
         }
     }
 
-    pub fn share(&self) -> ShardShare {
+    pub(crate) fn share(&self) -> ShardShare {
         self.share
     }
 
     /// Whose work the item with this key is.
-    pub fn claim(&self, item: &Item, key: &str) -> Claim {
+    pub(crate) fn claim(&self, item: &Item, key: &str) -> Claim {
         // Remote calls are counted anew in each search, so every shard needs their recording.
         if self.share.is_only_shard() || item.is_of_calls() && item.is_recording() {
             return Claim::Own;
@@ -151,7 +151,7 @@ impl Ownership {
     }
 
     /// Whether this shard is the first owner of a situation, which screens it.
-    pub fn screens(&self, situation: &str) -> bool {
+    pub(crate) fn screens(&self, situation: &str) -> bool {
         match self.position(situation) {
             Some(position) => self.share.has_nth(position),
             None => self.share.has(situation),
@@ -160,7 +160,7 @@ impl Ownership {
 
     /// Whether this shard tries the failed recovery with this id. The others may know nothing of one that it has just
     /// found.
-    pub fn owns_failed_recovery(&self, id: u32) -> bool {
+    pub(crate) fn owns_failed_recovery(&self, id: u32) -> bool {
         let inherited = self.inherited.recoveries.iter().find(|(known, _)| *known == id);
         inherited.is_none_or(|(_, situation)| self.screens(situation))
     }

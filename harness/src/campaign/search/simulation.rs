@@ -26,7 +26,6 @@ const FILES: usize = 4;
 
 /// What the workers of a simulated search have done together.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct SimulatedWork {
     /// The number of runs.
     pub runs: u64,

@@ -152,7 +152,7 @@ pub(crate) struct PlannedRun {
 
 impl Knowledge {
     /// What is learned, with the latest findings of screening.
-    pub fn snapshot(&self) -> Learned {
+    pub(super) fn snapshot(&self) -> Learned {
         let mut learned = self.learned.clone();
         for (name, screener) in &self.screeners {
             learned.worklists.entry(name.clone()).or_default().screening =
@@ -163,14 +163,14 @@ impl Knowledge {
 
     /// Whether the run of an item failed only for causes that are known to appear without the item's fault. That never
     /// applies to an item from screening, whose crash state has already failed a node.
-    pub fn is_blocked(&self, cell: &Cell, planned: &PlannedRun, episode: usize, line: &RunLine) -> bool {
+    pub(crate) fn is_blocked(&self, cell: &Cell, planned: &PlannedRun, episode: usize, line: &RunLine) -> bool {
         let Some((items, drawn)) = &planned.items else { return false };
         let faults = Faults::of(planned.plan(), items.get(episode), |id| drawn.faults[episode].contains(&id));
         planned.goal.is_none() && self.occurrences.have_occurred_without(&cell.system.name(), line, &faults)
     }
 
     /// Notes under which faults a run of a real system has failed, if it has.
-    pub fn add_occurrence(&mut self, cell: &Cell, planned: &PlannedRun, line: &RunLine) {
+    pub(crate) fn add_occurrence(&mut self, cell: &Cell, planned: &PlannedRun, line: &RunLine) {
         if cell.system.real().is_some() && line.mark == RunMark::Violation {
             let episode = line.item().and_then(|item| item.episode).unwrap_or(0);
             let item = planned.items.as_ref().and_then(|(items, _)| items.get(episode));
@@ -182,7 +182,7 @@ impl Knowledge {
     }
 
     /// What random plans have shown about a cell's system.
-    pub fn memory(&mut self, cell: &Cell) -> &mut Memory {
+    pub(super) fn memory(&mut self, cell: &Cell) -> &mut Memory {
         self.learned.systems.entry(memory_name(cell)).or_default()
     }
 }

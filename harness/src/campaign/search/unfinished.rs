@@ -39,7 +39,7 @@ pub(super) struct Unfinished {
 
 impl Unfinished {
     /// The unfinished plans of the cell at this position.
-    pub fn of(cells: &[Cell], cell_index: usize, share: ShardShare) -> Result<Self> {
+    pub(super) fn of(cells: &[Cell], cell_index: usize, share: ShardShare) -> Result<Self> {
         let cell = &cells[cell_index];
         let planner = cell.system.real().map(|_| planner(cell)).transpose()?;
         Ok(Self {

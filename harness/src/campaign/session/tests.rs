@@ -18,23 +18,23 @@ use temblor_workloads::plan::Plan;
 use tempfile::TempDir;
 
 use super::saved_failures::{deadlines, try_regressions, update_regressions};
-use crate::campaign::definition::Definition;
-use crate::campaign::folder::{CampaignFolder, FORMAT, Invocation};
-use crate::campaign::identity::Tries;
-use crate::campaign::journal::{self, Journal};
-use crate::campaign::outline::Outline;
-use crate::campaign::pool::CampaignContext;
-use crate::campaign::record::{Ended, Line, RunLine};
+use crate::campaign::records::context::CampaignContext;
+use crate::campaign::records::folder::{CampaignFolder, FORMAT, Invocation};
+use crate::campaign::records::identity::Tries;
+use crate::campaign::records::journal::{self, Journal};
+use crate::campaign::records::outline::Outline;
+use crate::campaign::records::record::{Ended, Line, RunLine};
+use crate::campaign::records::status::RunMark;
+use crate::campaign::regression::regressions::{self, Regression};
 use crate::campaign::regression::remembered;
 use crate::campaign::regression::retry_runner::{Deadlines, RetryRunner};
 use crate::campaign::regression::state::RegressionState;
 use crate::campaign::regression::verifier::Verifier;
-use crate::campaign::regressions::{self, Regression};
-use crate::campaign::shard::Shard;
-use crate::campaign::status::RunMark;
-use crate::campaign::summary::Summary;
+use crate::campaign::reports::summary::Summary;
+use crate::campaign::settings::definition::Definition;
+use crate::campaign::settings::shard::Shard;
 use crate::config::options::{Executor, Keep};
-use crate::executor::processes::{Ending, Interrupts, Stopper};
+use crate::executor::processes::{Interrupts, RunEnd, Stopper};
 use crate::host::exit::Exit;
 use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::engine::scheduler::Attempt;
@@ -101,7 +101,7 @@ impl Project {
         let plan = cell.plan(0, 77).unwrap();
         let mut found =
             Regression::new(cell, Executor::Processes, &definition.base, &failure, "duplicate", "two ids", plan);
-        found.under = [cell.under()].into();
+        found.under = [cell.fault_list()].into();
         found.found = Some(Tries { failed: 4, of: 4 });
         found.keep(&project.saved()).unwrap();
         project.name = found.name();
@@ -242,7 +242,7 @@ impl Project {
         fs::write(folder.file("plan.json"), json!(plan).to_string()).unwrap();
         let verdict = History::open(folder.path()).unwrap().judge(&runner.settings.options).unwrap();
         let is_stopped = build == Build::Hanging;
-        let execution = Ok(ExecutedRun::new(folder, verdict, Ending { is_aborted: is_stopped, ..Ending::default() }));
+        let execution = Ok(ExecutedRun::new(folder, verdict, RunEnd { is_aborted: is_stopped, ..RunEnd::default() }));
         Finished { execution, took: Duration::ZERO, is_stopped, attempt: Attempt::new(RunOutcome::Ok) }
     }
 }

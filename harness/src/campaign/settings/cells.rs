@@ -137,7 +137,7 @@ impl Cell {
     ///
     /// # Errors
     /// This program's own file can't be found.
-    pub fn with_planted(scenario: &str, entry: &'static BugEntry, executor: Executor) -> Result<Self> {
+    pub(crate) fn with_planted(scenario: &str, entry: &'static BugEntry, executor: Executor) -> Result<Self> {
         let args = SystemArgs { algorithm: entry.algorithm.to_owned(), over: None, fanout: None, http: false };
         let system = System::find(&args, Some(entry.name))?;
         let nodes = demonstration(entry)?.nodes.len() as u16;
@@ -213,7 +213,7 @@ impl Cell {
     }
 
     /// The cluster sizes in words: `5 nodes`, `3 to 7 nodes`.
-    pub fn sizes(&self) -> String {
+    pub(crate) fn sizes(&self) -> String {
         match (self.nodes.start(), self.nodes.end()) {
             (least, most) if least == most => counted(usize::from(*least), "node", "nodes"),
             (least, most) => format!("{least} to {most} nodes"),
@@ -225,11 +225,6 @@ impl Cell {
         let chat = self.workloads.iter().position(|name| *name == "chat" && self.system.promises("causal-order"));
         let at = (chat.unwrap_or(0) as u64 + round) % self.workloads.len() as u64;
         self.workloads[at as usize]
-    }
-
-    /// The cell's faults as one word, for the title of a column.
-    pub fn under(&self) -> String {
-        self.fault_list()
     }
 
     /// The cell's faults as for `--nemesis`, joined with commas.
@@ -295,12 +290,12 @@ impl Cell {
 ///
 /// # Errors
 /// The bug has no valid demonstration, which is never so for a bundled bug.
-pub fn demonstration(entry: &BugEntry) -> Result<Plan> {
+pub(crate) fn demonstration(entry: &BugEntry) -> Result<Plan> {
     let text = demonstrations::find(entry.name).context("every bug has a demonstration")?;
     Plan::parse(text).with_context(|| format!("the demonstration of {}", entry.name))
 }
 
 /// What runs, with the name of its scenario if that has one: `checkout: fifo`.
-pub fn in_scenario(scenario: &str, system: &str) -> String {
+pub(crate) fn in_scenario(scenario: &str, system: &str) -> String {
     if scenario.is_empty() { system.to_owned() } else { format!("{scenario}: {system}") }
 }

@@ -191,10 +191,5 @@ fn is_same_but_for_workload(one: &Cell, other: &Cell) -> bool {
         && one.nodes == other.nodes
 }
 
-/// The cell whose turn a run is. Unlike `cell_of_run`, this ignores that a search may have used another workload.
-pub fn cell_of(definition: &Definition, run_number: u64) -> &Cell {
-    &definition.cells[super::schedule::cell(run_number, definition.cells.len())]
-}
-
 #[cfg(test)]
 mod tests;

@@ -21,7 +21,7 @@ const JOBS_MAX: usize = 256;
 /// The whole file. Missing keys have the values of [`Default`].
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
-pub struct CampaignFile {
+pub(crate) struct CampaignFile {
     /// The campaign's name in reports; by default the name of the file.
     pub name: Option<String>,
     /// The seed of all plans.
@@ -66,7 +66,7 @@ pub struct CampaignFile {
 /// Lists whose combinations are run: each algorithm with each set of faults, each size and each executor.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
-pub struct Scenario {
+pub(crate) struct Scenario {
     /// The scenario's name in reports.
     pub name: Option<String>,
     /// Real systems, or algorithms such as `fifo over eager`; `all` means each algorithm over each layer.
@@ -130,7 +130,7 @@ pub struct Scenario {
 /// Which planted bugs a campaign must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Planted {
+pub(crate) enum Planted {
     /// One in each algorithm, preferably one that needs a fault.
     One,
     /// All of each algorithm.
@@ -179,7 +179,7 @@ fn mistake(error: toml::de::Error) -> Mistake {
 ///
 /// # Errors
 /// The text is not TOML, or something in it is unknown or of the wrong kind.
-pub fn parse(text: &str) -> Result<CampaignFile, Mistake> {
+pub(crate) fn parse(text: &str) -> Result<CampaignFile, Mistake> {
     let file: CampaignFile = toml::from_str(text).map_err(mistake)?;
 
     if file.runs.is_some() && file.time.is_some() {

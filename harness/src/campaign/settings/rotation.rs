@@ -23,7 +23,7 @@ struct Workloads {
 }
 
 impl Rotation {
-    pub fn new(definition: &Definition, shard: Shard) -> Self {
+    pub(crate) fn new(definition: &Definition, shard: Shard) -> Self {
         let cells = definition.cells.len();
         let mut workloads = Vec::new();
         for (cell_index, cell) in definition.cells.iter().enumerate() {
@@ -37,7 +37,7 @@ impl Rotation {
     }
 
     /// The position of a run's cell.
-    pub fn cell(&self, run_number: u64) -> usize {
+    pub(crate) fn cell(&self, run_number: u64) -> usize {
         let cell_index = schedule::cell(run_number, self.workloads.len());
         let Workloads { all, are_all_met } = &self.workloads[cell_index];
         if *are_all_met {

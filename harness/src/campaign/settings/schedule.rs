@@ -8,23 +8,23 @@ const SEEDS: u64 = 1_000_000_000_000;
 const SALT: u64 = 0x43_41_4D_50;
 
 /// The cell of a run; the cells take turns.
-pub fn cell(run_number: u64, cells: usize) -> usize {
+pub(crate) fn cell(run_number: u64, cells: usize) -> usize {
     (run_number % cells as u64) as usize
 }
 
 /// The round of a run, from 0.
-pub fn round(run_number: u64, cells: usize) -> u64 {
+pub(crate) fn round(run_number: u64, cells: usize) -> u64 {
     run_number / cells as u64
 }
 
 /// The seed of a run in a campaign with this seed, for this attempt, from 0.
-pub fn seed(campaign: u64, run_number: u64, attempt: u64) -> u64 {
+pub(crate) fn seed(campaign: u64, run_number: u64, attempt: u64) -> u64 {
     let inputs = [SALT, run_number, attempt];
     mix(campaign, if attempt == 0 { &inputs[..2] } else { &inputs }) % SEEDS
 }
 
 /// The seed for a day, such as `20261124`: the same on every host, and different tomorrow.
-pub fn seed_of_day(moment: std::time::SystemTime) -> u64 {
+pub(crate) fn seed_of_day(moment: std::time::SystemTime) -> u64 {
     let stamp = crate::store::folder::stamp(moment);
     stamp[..8].parse().expect("a stamp begins with eight digits")
 }

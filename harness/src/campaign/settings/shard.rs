@@ -12,7 +12,7 @@ const SHARDS_MAX: u64 = 100_000;
 
 /// One part of a campaign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
-pub struct Shard {
+pub(crate) struct Shard {
     /// The shard's number, from 1.
     pub number: u64,
     /// The number of shards.
@@ -69,7 +69,7 @@ impl Shard {
     ///
     /// # Errors
     /// The text has neither form, or the environment variables are missing or invalid.
-    pub fn parse(text: &str, variable: impl Fn(&str) -> Option<String>) -> Result<Self> {
+    pub(crate) fn parse(text: &str, variable: impl Fn(&str) -> Option<String>) -> Result<Self> {
         if text == "auto" {
             return Self::of_environment(variable);
         }
@@ -113,12 +113,12 @@ impl Shard {
     }
 
     /// Whether the numbers are valid; those from a file may not be.
-    pub fn is_sound(self) -> bool {
+    pub(crate) fn is_sound(self) -> bool {
         self.of <= SHARDS_MAX && (1..=self.of).contains(&self.number)
     }
 
     /// The number of runs in this shard, out of a total.
-    pub fn share(self, runs: u64) -> u64 {
+    pub(crate) fn share(self, runs: u64) -> u64 {
         runs / self.of + u64::from(runs % self.of >= self.number)
     }
 
@@ -134,7 +134,7 @@ impl Shard {
     }
 
     /// Whether the run with this number, from 0, belongs to this shard.
-    pub fn has(self, run_number: u64) -> bool {
+    pub(crate) fn has(self, run_number: u64) -> bool {
         run_number % self.of == self.number - 1
     }
 }

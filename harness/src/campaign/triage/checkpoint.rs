@@ -18,7 +18,7 @@ pub(super) struct Checkpoint<'a> {
 }
 
 impl<'a> Checkpoint<'a> {
-    pub fn new(run: &RunLine, cause: &Cause, past: &'a PastRun) -> Self {
+    pub(super) fn new(run: &RunLine, cause: &Cause, past: &'a PastRun) -> Self {
         // An expected failure is not among the causes, but `explain` may show it first.
         let has_expected =
             run.reached().into_iter().flat_map(|reached| reached.expected.values()).any(|count| *count > 0);
@@ -26,12 +26,12 @@ impl<'a> Checkpoint<'a> {
         Self { past: is_first.then_some(past), property: cause.property.clone() }
     }
 
-    pub fn load(&self, system: &System) -> Option<Plan> {
+    pub(super) fn load(&self, system: &System) -> Option<Plan> {
         self.past?.shrunk_plan(system)
     }
 
     /// Saves a plan. An error is only a warning, because shrinking can continue without the file.
-    pub fn save(&self, plan: &Plan, progress: &Progress) {
+    pub(super) fn save(&self, plan: &Plan, progress: &Progress) {
         let Some(past) = self.past else { return };
         if let Err(error) = Shrunk::write(&past.folder, plan, &self.property, progress) {
             note(&format!("warning: failed to write {}: {error}", past.folder.join(SHRUNK).display()));

@@ -57,7 +57,7 @@ pub(crate) enum Stage {
 }
 
 impl Stage {
-    pub const ALL: [Self; 4] = [Self::Replay, Self::Isolate, Self::ShrinkAnomalies, Self::ShrinkOutages];
+    pub(crate) const ALL: [Self; 4] = [Self::Replay, Self::Isolate, Self::ShrinkAnomalies, Self::ShrinkOutages];
 }
 
 /// A failure that has yet to be replayed or shrunk.

@@ -54,7 +54,7 @@ pub(super) fn depends_on_wait(cause: &Cause) -> bool {
 
 impl LongerWait<'_> {
     /// Repeats a run, and returns the result in words.
-    pub fn run(mut self, past: &PastRun) -> Result<String> {
+    pub(super) fn run(mut self, past: &PastRun) -> Result<String> {
         // Choose the largest factor that fits into the time that is left.
         let (wait_start, waited) = wait_in(&events::read(&History::open(&past.folder)?)?, self.cause)?;
         let left = self.until.map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()));

@@ -5,7 +5,7 @@
 //! other programs in `lockstep`. The budget is a number of plans, so the result is the same on every host unless a
 //! deadline cuts it short. A failure that virtual time can't show is saved with its whole plan, and replayed later.
 
-pub mod causes;
+pub(crate) mod causes;
 mod checkpoint;
 pub(crate) mod follow_up;
 mod longer_wait;
@@ -13,7 +13,6 @@ mod other_failure;
 pub(crate) mod virtual_plan;
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::Instant;
 
 use anyhow::Result;
@@ -51,7 +50,7 @@ const UNFINISHED: &str = "shrinking stopped early";
 pub(crate) const UNREPLAYED: &str = "not replayed yet; ";
 
 /// The result of a failure's triage.
-pub struct Triaged {
+pub(crate) struct Triaged {
     /// The line for the journal.
     pub line: TriageLine,
     /// The regression for later campaigns.
@@ -59,7 +58,7 @@ pub struct Triaged {
 }
 
 /// The result of retrying each regression in this campaign, by its name.
-pub type RetryResults = BTreeMap<String, RetryOutcome>;
+pub(crate) type RetryResults = BTreeMap<String, RetryOutcome>;
 
 /// Triages one failure of the run with this number, which must have a folder. No plan is tried after the `deadline`.
 pub(crate) fn triage(
@@ -331,31 +330,4 @@ fn is_same_failure(
         }
     }
     if by_cause { identity.is_cause_of(new) } else { identity.explains(new) }
-}
-
-/// The result of a search for a smaller plan.
-pub enum Small {
-    /// The smallest plan that fails in the same way, and its executor.
-    Plan(Executor, Box<Plan>),
-    /// The run's plan does not fail in virtual time, for this reason.
-    None(String),
-}
-
-/// The smallest plan that fails in the same way in virtual time, after at most `tries` smaller plans or an interrupt.
-///
-/// # Errors
-/// Plans can't be run at all.
-pub fn small(
-    past: &PastRun,
-    cell: &Cell,
-    failure: &Failure,
-    tries: u64,
-    interrupts: &Interrupts,
-    scratch: &Path,
-) -> Result<Small> {
-    let limit = Limit { plans: Some(tries), until: None, interrupts: interrupts.clone() };
-    Ok(match smallest(past, cell, &Cause::of_failure(failure), &limit, scratch)? {
-        VirtualPlan::Found(executor, plan) => Small::Plan(executor, plan),
-        VirtualPlan::None(obstacle) => Small::None(obstacle.to_string()),
-    })
 }

@@ -55,7 +55,7 @@ pub(crate) struct ExplainArgs {
 
 impl ExplainArgs {
     /// The history, or all log files.
-    pub fn paths(&self) -> Vec<PathBuf> {
+    pub(crate) fn paths(&self) -> Vec<PathBuf> {
         [std::slice::from_ref(&self.path), &self.more_logs].concat()
     }
 }

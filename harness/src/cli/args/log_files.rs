@@ -70,7 +70,7 @@ pub(crate) struct LogArgs {
 
 impl LogArgs {
     /// Whether these paths are the logs of one run.
-    pub fn are_meant(&self, paths: &[PathBuf]) -> bool {
+    pub(crate) fn are_meant(&self, paths: &[PathBuf]) -> bool {
         let Self {
             logs,
             text,
@@ -96,7 +96,7 @@ impl LogArgs {
     }
 
     /// The flags with which another command reads the same logs.
-    pub fn words(&self) -> Vec<String> {
+    pub(crate) fn words(&self) -> Vec<String> {
         let Self {
             logs,
             text,
@@ -135,7 +135,7 @@ impl LogArgs {
         words
     }
 
-    pub fn open(&self, paths: &[PathBuf], options: &Options) -> Result<History> {
+    pub(crate) fn open(&self, paths: &[PathBuf], options: &Options) -> Result<History> {
         let mut settings = Settings {
             texts: self.text.clone(),
             publishers: self.publishers.clone(),

@@ -22,7 +22,7 @@ pub(crate) struct NewArgs {
 
 impl NewArgs {
     /// Whether temblor runs the user's launcher or suite once, to learn about its servers.
-    pub fn starts_processes(&self) -> bool {
+    pub(crate) fn starts_processes(&self) -> bool {
         matches!(&self.what, NewWhat::System(args) if args.launch.is_some() || !args.servers.is_empty())
     }
 }
@@ -147,7 +147,7 @@ pub(crate) enum Protocol {
 
 impl ProtocolArgs {
     /// The protocol whose flag was given.
-    pub fn chosen(&self) -> Option<Protocol> {
+    pub(crate) fn chosen(&self) -> Option<Protocol> {
         let flags = [
             (self.replicated_log, Protocol::ReplicatedLog),
             (self.broadcast, Protocol::Broadcast),

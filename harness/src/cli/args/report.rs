@@ -35,7 +35,7 @@ pub(crate) struct ReportArgs {
 
 impl ReportArgs {
     /// The history, or all log files.
-    pub fn paths(&self) -> Vec<PathBuf> {
+    pub(crate) fn paths(&self) -> Vec<PathBuf> {
         [std::slice::from_ref(&self.run), &self.more_logs].concat()
     }
 }

@@ -68,7 +68,7 @@ pub(crate) struct RunArgs {
 
 impl RunArgs {
     /// Somebody else's program, if that is what is to be started.
-    pub fn foreign(&self) -> Option<NodeCommand> {
+    pub(crate) fn foreign(&self) -> Option<NodeCommand> {
         let programs = NodeCommand::of(self.bin.clone(), self.upgrade_to.clone())?;
         Some(NodeCommand { args: self.bin_args.clone(), env: self.env.iter().cloned().collect(), ..programs })
     }

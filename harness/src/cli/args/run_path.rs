@@ -8,9 +8,9 @@ use anyhow::Result;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use serde_json::Value;
 
-use crate::campaign::folder::{CampaignFolder, Invocation};
-use crate::campaign::journal;
-use crate::campaign::summary::Summary;
+use crate::campaign::records::folder::{CampaignFolder, Invocation};
+use crate::campaign::records::journal;
+use crate::campaign::reports::summary::Summary;
 use crate::host::files::read_within;
 use crate::host::terminal::note;
 use crate::host::text::{clipped, counted, harmless, quoted_path};
@@ -20,7 +20,7 @@ use crate::store::history::unfinished_campaign;
 const NAMED: usize = 10;
 
 /// Reads the path of a run. A link is followed once, here.
-pub fn run_path() -> impl TypedValueParser<Value = PathBuf> {
+pub(crate) fn run_path() -> impl TypedValueParser<Value = PathBuf> {
     OsStringValueParser::new().map(followed)
 }
 

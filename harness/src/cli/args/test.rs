@@ -76,7 +76,7 @@ pub(crate) enum Distribution {
 impl TestArgs {
     /// Reads the three arguments that mean more here than their fields in [`RunArgs`] can hold: the words that are no
     /// options, `--nodes` and `--rate`.
-    pub fn read_as_typed(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+    pub(crate) fn read_as_typed(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         let (algorithm, words) = words(matches)?;
         self.has_bare_word = algorithm.is_empty() && words.len() == 1;
         self.run.system.algorithm = algorithm;
@@ -92,14 +92,14 @@ impl TestArgs {
     }
 
     /// How long clients send requests, in us.
-    pub fn time_limit_us(&self) -> u64 {
+    pub(crate) fn time_limit_us(&self) -> u64 {
         self.run.wishes.time_limit.expect("it has a default")
     }
 }
 
 impl IgnoredArgs {
     /// A note for each of these options that was given.
-    pub fn notes(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn notes(&self) -> impl Iterator<Item = String> {
         const LOGGED: &str = "messages between nodes are always logged to messages.jsonl in the run directory";
         const LOCAL: &str = "all nodes run on this host";
         let options = [

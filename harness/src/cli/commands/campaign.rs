@@ -10,19 +10,20 @@ use std::time::SystemTime;
 use anyhow::{Context, Result};
 
 use super::{answer, answer_json, complain, note};
-use crate::campaign::definition::{Budget, Definition};
-use crate::campaign::folder::{CampaignFolder, FORMAT, Invocation};
-use crate::campaign::outline::Outline;
-use crate::campaign::pool::CampaignContext;
+use crate::campaign::records::context::CampaignContext;
+use crate::campaign::records::folder::{CampaignFolder, FORMAT, Invocation};
+use crate::campaign::records::outline::Outline;
 use crate::campaign::records::relocation::relocated;
+use crate::campaign::regression::regressions;
 use crate::campaign::regression::remembered;
-use crate::campaign::regressions;
 use crate::campaign::reports::brief;
-use crate::campaign::services::{self, Service};
+use crate::campaign::reports::services::{self, Service};
+use crate::campaign::reports::summary::Summary;
+use crate::campaign::reports::{junit, report};
 use crate::campaign::session;
-use crate::campaign::shard::Shard;
-use crate::campaign::summary::Summary;
-use crate::campaign::{junit, presets, report, schedule};
+use crate::campaign::settings::definition::{Budget, Definition};
+use crate::campaign::settings::shard::Shard;
+use crate::campaign::settings::{presets, schedule};
 use crate::cli::args::CampaignArgs;
 use crate::executor::processes::Interrupts;
 use crate::host::exit::{Exit, usage};
@@ -36,7 +37,7 @@ use crate::systems::launch::Launch;
 use crate::systems::trust::{Consent, admit, admit_folder, remember, remember_folder};
 
 /// The text of a campaign file or of a preset, before it is parsed.
-pub struct CampaignSource {
+pub(super) struct CampaignSource {
     /// The campaign's name, unless the text sets one.
     pub name: String,
     /// The TOML source.
@@ -46,7 +47,7 @@ pub struct CampaignSource {
 }
 
 /// A campaign that is ready to be run.
-pub struct PreparedCampaign {
+pub(super) struct PreparedCampaign {
     /// The folder for the campaign's files.
     pub folder: CampaignFolder,
     definition: Definition,
@@ -93,7 +94,7 @@ impl Detail {
 }
 
 /// Begins or continues a campaign.
-pub fn campaign(args: &CampaignArgs) -> Result<Exit> {
+pub(super) fn campaign(args: &CampaignArgs) -> Result<Exit> {
     let prepared = match &args.resume {
         Some(path) => prepare_resumed(path, args)?,
         None => prepare_new(args, read_file_or_preset(args.file.as_deref().unwrap_or_default())?)?,
@@ -105,7 +106,7 @@ pub fn campaign(args: &CampaignArgs) -> Result<Exit> {
 ///
 /// # Errors
 /// The journal can't be read.
-pub fn run_campaign(
+pub(crate) fn run_campaign(
     PreparedCampaign { folder, definition, invocation }: &PreparedCampaign,
     args: &CampaignArgs,
 ) -> Result<Exit> {
@@ -161,7 +162,7 @@ fn mark_as_running(CampaignContext { definition, folder, .. }: &CampaignContext<
 ///
 /// # Errors
 /// The file has a mistake, or its folder can't be made.
-pub fn prepare_new(
+pub(crate) fn prepare_new(
     args: &CampaignArgs,
     CampaignSource { name, text, base }: CampaignSource,
 ) -> Result<PreparedCampaign> {
@@ -279,7 +280,7 @@ fn read_file_or_preset(file: &str) -> Result<CampaignSource> {
     Ok(CampaignSource { name, text, base: absolute(folder)? })
 }
 
-pub fn absolute(path: &Path) -> Result<PathBuf> {
+pub(crate) fn absolute(path: &Path) -> Result<PathBuf> {
     std::path::absolute(path).with_context(|| format!("failed to find {}", path.display()))
 }
 
@@ -320,7 +321,7 @@ fn overlooks_local_regressions(context: &CampaignContext<'_>) -> bool {
 }
 
 /// Writes a campaign's reports, prints its result, and passes that to CI. Tries all three, and returns the first error.
-pub fn publish(summary: &Summary, folder: &CampaignFolder, json: bool, detail: Detail) -> Option<anyhow::Error> {
+pub(super) fn publish(summary: &Summary, folder: &CampaignFolder, json: bool, detail: Detail) -> Option<anyhow::Error> {
     // Control characters are escaped, because people also read these files on terminals.
     let text = harmless(&report::text(summary, folder.path()));
     let failures = harmless(&report::failures(summary, folder.path()));
@@ -330,7 +331,7 @@ pub fn publish(summary: &Summary, folder: &CampaignFolder, json: bool, detail: D
         ("matrix.txt", &text),
         ("FAILURES.md", &failures),
         ("junit.xml", &junit::junit(summary, folder.path())),
-        ("index.html", &crate::campaign::page::page(summary, folder.path())),
+        ("index.html", &crate::campaign::reports::page::page(summary, folder.path())),
     ];
     let written = files.iter().try_for_each(|(name, text)| folder.write(name, text));
 

@@ -6,9 +6,10 @@ use anyhow::{Context, Result};
 
 use super::campaign::{CampaignSource, absolute, prepare_new, run_campaign};
 use super::note;
-use crate::campaign::record::Line;
-use crate::campaign::status::RunMark;
-use crate::campaign::{journal, presets};
+use crate::campaign::records::journal;
+use crate::campaign::records::record::Line;
+use crate::campaign::records::status::RunMark;
+use crate::campaign::settings::presets;
 use crate::cli::args::{CampaignArgs, DemoArgs};
 use crate::config::options::{Executor, SystemArgs};
 use crate::host::exit::Exit;
@@ -17,7 +18,7 @@ use crate::store::folder::point_latest;
 use crate::systems::System;
 
 /// Runs the preset.
-pub fn demo(args: &DemoArgs) -> Result<Exit> {
+pub(crate) fn demo(args: &DemoArgs) -> Result<Exit> {
     for name in &args.algorithms {
         System::find(&SystemArgs { algorithm: name.clone(), over: None, fanout: None, http: false }, None)?;
     }

@@ -26,7 +26,7 @@ const HISTORY_MAX: u64 = 1 << 30;
 const WIDTH: usize = 80;
 
 /// Compares the histories of two runs without their times, as a whole and process by process.
-pub fn diff(args: &DiffArgs) -> Result<Exit> {
+pub(crate) fn diff(args: &DiffArgs) -> Result<Exit> {
     let first = read(&args.first)?;
     let second = read(&args.second)?;
     if first == second {

@@ -28,7 +28,7 @@ const NODES: u64 = 3;
 const LENGTH_US: u64 = 200_000;
 
 /// Checks this host. The exit code is 5 if runs on real processes don't work.
-pub fn doctor(args: &DoctorArgs) -> Result<Exit> {
+pub(crate) fn doctor(args: &DoctorArgs) -> Result<Exit> {
     // The probe forks, so it must come before the first thread.
     let probe = probe();
     let machines = examine_contained();

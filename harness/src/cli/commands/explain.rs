@@ -24,7 +24,7 @@ use crate::systems::trust::{Consent, admit_checker};
 const LISTED_MAX: usize = 10;
 
 /// Explains every violation of a promised property. Without any, draws the run instead.
-pub fn explain(args: &ExplainArgs) -> Result<Exit> {
+pub(super) fn explain(args: &ExplainArgs) -> Result<Exit> {
     let options = args.foreign.options(&args.judge)?;
     let history = args.foreign.open(&args.paths(), &options)?;
     admit_checker(&history, Consent::of(args.trust));

@@ -26,7 +26,7 @@ const REPLAY: &str = "# requires the system's programs and the archive from `tem
      temblor replay run.zip --trust";
 
 /// Writes the run to a file or to stdout.
-pub fn export(args: ExportArgs) -> Result<Exit> {
+pub(crate) fn export(args: ExportArgs) -> Result<Exit> {
     match args.format {
         ExportFormat::Zip => archive::pack(&ExportArgs { run: chosen_run(&args.run), ..args }),
         ExportFormat::Markdown => markdown(&ExportArgs { run: chosen_run(&args.run), ..args }),

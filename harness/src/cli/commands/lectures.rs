@@ -19,7 +19,7 @@ use crate::host::text::{quoted, suggested, wrap};
 use crate::store::history::History;
 
 /// Lists the scenes, or runs one.
-pub fn lectures(args: &LecturesArgs) -> Result<Exit> {
+pub(super) fn lectures(args: &LecturesArgs) -> Result<Exit> {
     let name = args.scene.join(" ");
     if name.is_empty() {
         return list(args.json);

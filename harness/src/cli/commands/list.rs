@@ -17,7 +17,7 @@ use crate::host::text::{and_listed, counted, wrap};
 use crate::systems::daemons::{Description, RealSystem, Role, bundled};
 
 /// Prints a table.
-pub fn list(args: &ListArgs) -> Result<Exit> {
+pub(super) fn list(args: &ListArgs) -> Result<Exit> {
     let rows = rows(args.what);
     if args.json {
         answer_json(&serde_json::to_string_pretty(&rows)?)?;

@@ -17,17 +17,17 @@ use anyhow::{Context, Result};
 
 use super::campaign::{Detail, publish};
 use super::{complain, note};
-use crate::campaign::folder::{CampaignFolder, Invocation};
-use crate::campaign::journal::{self, Journal};
-use crate::campaign::quota::Quota;
-use crate::campaign::record::{Line, RetryOutcome};
+use crate::campaign::pool::disk_quota::Quota;
 use crate::campaign::records::counts::Counts;
 use crate::campaign::records::entries::{Entries, total};
+use crate::campaign::records::folder::{CampaignFolder, Invocation};
+use crate::campaign::records::journal::{self, Journal};
+use crate::campaign::records::record::{Line, RetryOutcome};
+use crate::campaign::records::status::RunMark;
+use crate::campaign::reports::summary::{Summary, word};
 use crate::campaign::search;
 use crate::campaign::search::merge::ShardFolder;
-use crate::campaign::shard::Shard;
-use crate::campaign::status::RunMark;
-use crate::campaign::summary::{Summary, word};
+use crate::campaign::settings::shard::Shard;
 use crate::cli::args::MergeArgs;
 use crate::host::exit::{Exit, usage};
 use crate::host::files::copy_folder;
@@ -79,7 +79,7 @@ enum Failure {
 }
 
 /// Merges shards.
-pub fn merge(args: &MergeArgs) -> Result<Exit> {
+pub(super) fn merge(args: &MergeArgs) -> Result<Exit> {
     let results = args.shards.iter().map(|path| ShardResult::open(path)).collect::<Result<Vec<_>>>()?;
     check_same_campaign(&results)?;
     let all_facts = Vec::from_iter(results.iter().map(ShardFacts::new));

@@ -12,7 +12,7 @@ use crate::systems::upgrade::names_upgrade;
 const RUNS: &str = "20";
 
 /// The command to run next; `None` if there is none, or if another line of the output already names it.
-pub fn next(args: &RunArgs, verdict: &Verdict) -> Option<String> {
+pub(super) fn next(args: &RunArgs, verdict: &Verdict) -> Option<String> {
     let typed: Vec<String> = std::env::args().skip(1).collect();
     let is_user_system = args.foreign().is_some() || is_description(&args.system.algorithm);
     let has_random_plan = is_user_system && args.plan.is_none();

@@ -11,7 +11,7 @@ use crate::runner::sources::generator;
 use crate::systems::{System, upgrade};
 
 /// Creates a plan and prints it. If the user gave no seed, it is on stderr.
-pub fn plan(args: &PlanArgs) -> Result<Exit> {
+pub(super) fn plan(args: &PlanArgs) -> Result<Exit> {
     if !args.wishes.transactions.consistency_models.is_empty() {
         return Err(usage("--consistency-models is not part of a plan; pass it to `temblor run`".to_owned()));
     }

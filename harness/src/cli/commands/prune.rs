@@ -19,7 +19,7 @@ use crate::testbed::images;
 const STAMP_LENGTH: usize = 16;
 
 /// Deletes old runs.
-pub fn prune(args: &PruneArgs) -> Result<Exit> {
+pub(crate) fn prune(args: &PruneArgs) -> Result<Exit> {
     let mut folders = folders(&args.results)?;
     // Newest first, because the names begin with the date.
     folders.sort_by(|a, b| b.file_name().cmp(&a.file_name()));

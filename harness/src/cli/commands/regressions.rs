@@ -8,16 +8,16 @@ use anyhow::{Context, Result};
 use serde_json::json;
 
 use super::{answer, answer_json, note};
-use crate::campaign::cells::Cell;
-use crate::campaign::folder::regressions_of;
-use crate::campaign::identity::{split_error, with_error};
-use crate::campaign::record::has_causes;
+use crate::campaign::records::folder::regressions_of;
+use crate::campaign::records::identity::{split_error, with_error};
+use crate::campaign::records::record::has_causes;
+use crate::campaign::records::shape::shape;
+use crate::campaign::regression::regressions::{self, Regression};
+use crate::campaign::regression::rerun::TimeLeft;
 use crate::campaign::regression::retry_runner::RetryRunner;
 use crate::campaign::regression::state::RegressionState;
 use crate::campaign::regression::verifier::{Verified, Verifier};
-use crate::campaign::regressions::{self, Regression};
-use crate::campaign::rerun::TimeLeft;
-use crate::campaign::shape::shape;
+use crate::campaign::settings::cells::Cell;
 use crate::campaign::triage::virtual_plan::{VirtualPlan, smallest};
 use crate::cli::args::{RegressionsArgs, RegressionsVerb};
 use crate::config::options::Executor;
@@ -110,7 +110,7 @@ fn list(folder: &Path, as_json: bool) -> Result<Exit> {
         let data: Vec<_> = saved
             .iter()
             .map(|regression| {
-                json!({ "name": regression.name(), "system": regression.what(), "property": regression.property,
+                json!({ "name": regression.name(), "system": regression.system_label(), "property": regression.property,
                         "shape": regression.shape, "executor": regression.executor, "sentence": regression.sentence,
                         "fixed": RegressionState::read(folder, &regression.name()).fixed })
             })
@@ -122,7 +122,7 @@ fn list(folder: &Path, as_json: bool) -> Result<Exit> {
     for regression in &saved {
         let Regression { property, shape, sentence, .. } = regression;
         let shape = split_error(shape).0.trim_end_matches(regressions::NEEDS_FAULTS);
-        let text = format!("{}: {property} ({shape}): {sentence}", regression.what());
+        let text = format!("{}: {property} ({shape}): {sentence}", regression.system_label());
         let suffix = match RegressionState::read(folder, &regression.name()) {
             state if state.fixed => " (fixed)",
             state if state.clean_tries.is_empty() => "",

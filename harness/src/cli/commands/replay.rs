@@ -40,10 +40,10 @@ use crate::systems::trust::Consent;
 use crate::systems::{Subject, upgrade};
 
 /// The name of the frame-by-frame plan in the run's folder.
-pub const CONCRETE: &str = "concrete.json";
+pub(crate) const CONCRETE: &str = "concrete.json";
 
 /// Repeats a run.
-pub fn replay(args: &ReplayArgs) -> Result<Exit> {
+pub(super) fn replay(args: &ReplayArgs) -> Result<Exit> {
     let mut output = Output::new(&args.judge);
     let exit = dispatch(args, &mut output)?;
     output.finish(exit)?;
@@ -334,7 +334,7 @@ fn returns_text(property: &str, same: u64, alike: u64, runs: &str) -> String {
 
 /// The arguments of `temblor run` that repeat a past run. The plan is given, so `beyond_model` is the only plan option
 /// that is kept.
-pub fn replay_args(args: &ReplayArgs, past: &PastRun) -> RunArgs {
+pub(crate) fn replay_args(args: &ReplayArgs, past: &PastRun) -> RunArgs {
     let foreign = past.foreign.clone().unwrap_or_default();
     let executor = args.executor.unwrap_or(past.executor);
     RunArgs {

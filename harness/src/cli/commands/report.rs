@@ -17,7 +17,7 @@ use crate::store::history::{is_archive, locate};
 use crate::systems::trust::{Consent, admit_checker};
 
 /// Writes the page and prints its path.
-pub fn report(args: &ReportArgs) -> Result<Exit> {
+pub(super) fn report(args: &ReportArgs) -> Result<Exit> {
     let path = match &args.out {
         Some(path) => path.clone(),
         None if args.run == Path::new("-") => {

@@ -14,7 +14,7 @@ use temblor_workloads::plan::{Ask, Kind, Plan};
 
 use self::output::{announce, report, wrapped};
 use super::{complain, note};
-use crate::campaign::reached::Reached;
+use crate::campaign::records::reached::Reached;
 use crate::cli::args::{RunArgs, SearchArgs};
 use crate::config::options::{Executor, WishArgs};
 use crate::executor::processes::Interrupts;
@@ -37,7 +37,7 @@ use crate::systems::{System, upgrade};
 use cost::Cost;
 
 /// Runs one plan, or one plan per seed, and judges each run.
-pub fn run(args: &RunArgs, search_args: &SearchArgs) -> Result<Exit> {
+pub(super) fn run(args: &RunArgs, search_args: &SearchArgs) -> Result<Exit> {
     if search_args.resume.is_some() {
         return search::resume(args, search_args);
     }
@@ -178,7 +178,7 @@ fn check_real_time(plan: &Plan) -> Result<()> {
 }
 
 /// Runs the plan of `args` repeatedly without output on stdout, or a script in its place; an interrupt ends this.
-pub fn repeat(
+pub(super) fn repeat(
     args: &RunArgs,
     script: Option<&Script>,
     times: u64,
@@ -215,7 +215,7 @@ pub fn repeat(
 }
 
 /// A finished run.
-pub struct FinishedRun {
+pub(super) struct FinishedRun {
     pub(crate) record: RunRecord,
     /// The run's exit code.
     pub exit: Exit,

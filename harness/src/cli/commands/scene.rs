@@ -19,7 +19,12 @@ use crate::store::history::{History, unpacked};
 ///
 /// # Errors
 /// The history or its trace can't be read.
-pub fn drawn(history: &History, verdict: &Verdict, scene: Option<&Scene>, style: Style) -> Result<Option<String>> {
+pub(super) fn drawn(
+    history: &History,
+    verdict: &Verdict,
+    scene: Option<&Scene>,
+    style: Style,
+) -> Result<Option<String>> {
     let lost = lost_properties(verdict).find(|(lost, _)| scene.is_none_or(|scene| lost.property == scene.loses));
     let focus = Focus {
         steps: scene.map_or(&[], |scene| scene.steps),

@@ -20,7 +20,7 @@ macro_rules! output_schema {
 }
 
 /// Prints a schema.
-pub fn schema(args: &SchemaArgs) -> Result<Exit> {
+pub(super) fn schema(args: &SchemaArgs) -> Result<Exit> {
     let schema: &str = match args.what {
         SchemaWhat::History => temblor_checkers::schema::SCHEMA,
         SchemaWhat::Plan => temblor_workloads::schema::SCHEMA,

@@ -9,7 +9,7 @@ use crate::host::files::is_there;
 use crate::report::serve::Site;
 
 /// Serves pages until it is interrupted.
-pub fn serve(args: &ServeArgs) -> Result<Exit> {
+pub(super) fn serve(args: &ServeArgs) -> Result<Exit> {
     if !is_there(&args.results)? || !args.results.is_dir() {
         let folder = args.results.display();
         return Err(usage(format!(

@@ -10,7 +10,7 @@ use crate::cli::args::{Cli, CompletionsArgs, ManArgs};
 use crate::host::exit::Exit;
 
 /// Prints a completion script.
-pub fn completions(args: &CompletionsArgs) -> Result<Exit> {
+pub(crate) fn completions(args: &CompletionsArgs) -> Result<Exit> {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "temblor", &mut script);
     answer(&String::from_utf8(script).context("a completion script is text")?)?;
@@ -18,7 +18,7 @@ pub fn completions(args: &CompletionsArgs) -> Result<Exit> {
 }
 
 /// Writes a manual page for each subcommand.
-pub fn man(args: &ManArgs) -> Result<Exit> {
+pub(crate) fn man(args: &ManArgs) -> Result<Exit> {
     let folder = &args.folder;
     fs::create_dir_all(folder).with_context(|| format!("failed to create {}", folder.display()))?;
     clap_mangen::generate_to(Cli::command(), folder)

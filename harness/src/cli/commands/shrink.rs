@@ -52,7 +52,7 @@ struct ShrinkResult<'a> {
 }
 
 /// Shrinks the plan of a run.
-pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
+pub(super) fn shrink(args: &ShrinkArgs) -> Result<Exit> {
     let begun = Instant::now();
 
     // Open the run. `true` keeps an archive unpacked, because the result is saved in its folder. `typed` gives the
@@ -245,7 +245,7 @@ fn save_and_explain(
 }
 
 /// Shrinks the plan of a run. If its node has no virtual clock, smaller plans run on real processes.
-pub fn by_any_clock(args: &ShrinkArgs) -> Result<Exit> {
+pub(crate) fn by_any_clock(args: &ShrinkArgs) -> Result<Exit> {
     match shrink(args) {
         Err(error) if args.executor.is_none() && is_clockless(&error) => {
             note("the node has no virtual clock, so smaller plans run on real processes");

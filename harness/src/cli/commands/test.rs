@@ -35,7 +35,7 @@ const NODE_COUNT: u16 = 5;
 const WAIT_US: u64 = 10_000_000;
 
 /// Tests a node. `search_args` has the flags for a series of runs, such as `--for` and `--resume`.
-pub fn test(args: &TestArgs, search_args: &SearchArgs) -> Result<Exit> {
+pub(super) fn test(args: &TestArgs, search_args: &SearchArgs) -> Result<Exit> {
     let mut run = as_run(args);
     if search_args.resume.is_some() {
         return run::run(&run, search_args);

@@ -16,7 +16,7 @@ const SLEEP: Duration = Duration::from_millis(1);
 const LATE_MAX: Duration = Duration::from_millis(1);
 
 /// Checks the number of cores, and whether they are free.
-pub fn cores() -> Diagnosis {
+pub(crate) fn cores() -> Diagnosis {
     let allowed = thread::available_parallelism().map_or(1, usize::from) as u64;
     let present = count(&read("/sys/devices/system/cpu/online")).unwrap_or(allowed);
     let load = read("/proc/loadavg").split(' ').next().map(str::to_owned).unwrap_or_default();
@@ -45,7 +45,7 @@ fn count(list: &str) -> Option<u64> {
 }
 
 /// Measures how late timers are.
-pub fn timers() -> Diagnosis {
+pub(crate) fn timers() -> Diagnosis {
     let late = || {
         let begun = Instant::now();
         thread::sleep(SLEEP);

@@ -12,7 +12,7 @@ use crate::host::containment::{Probe, remedy};
 const VERSION_MIN: (u32, u32) = (5, 3);
 
 /// Whether the kernel itself ends all processes of a run.
-pub fn namespaces(probe: &Probe) -> Diagnosis {
+pub(super) fn namespaces(probe: &Probe) -> Diagnosis {
     let name = "containment";
     match (&probe.namespace, &probe.guardian) {
         (Ok(()), _) => Diagnosis::ok(name, "a PID namespace: the kernel cleans up all of a run's processes"),
@@ -26,7 +26,7 @@ pub fn namespaces(probe: &Probe) -> Diagnosis {
 }
 
 /// Whether a guardian can adopt and end leftover processes.
-pub fn guardian(probe: &Probe) -> Diagnosis {
+pub(crate) fn guardian(probe: &Probe) -> Diagnosis {
     match &probe.guardian {
         Ok(()) => Diagnosis::ok("subreaper", "a guardian process can kill leftover processes"),
         Err(reason) => Diagnosis::missing("subreaper", reason.clone()).enabled_by("sudo mount -t proc proc /proc"),
@@ -34,7 +34,7 @@ pub fn guardian(probe: &Probe) -> Diagnosis {
 }
 
 /// Whether nodes can have their own networks.
-pub fn network_namespaces(probe: &Probe) -> Diagnosis {
+pub(crate) fn network_namespaces(probe: &Probe) -> Diagnosis {
     match &probe.network {
         Ok(()) => Diagnosis::ok("network ns", "unprivileged user and network namespaces work"),
         Err(reason) => {
@@ -44,7 +44,7 @@ pub fn network_namespaces(probe: &Probe) -> Diagnosis {
 }
 
 /// Whether a node can harm the harness and other nodes.
-pub fn fence(probe: &Probe) -> Diagnosis {
+pub(crate) fn fence(probe: &Probe) -> Diagnosis {
     match &probe.fence {
         Ok(()) => Diagnosis::ok("signals", "nodes can't stop or kill the harness or each other"),
         Err(reason) => Diagnosis::limited("signals", format!("nodes can stop or kill each other: {reason}")),
@@ -52,7 +52,7 @@ pub fn fence(probe: &Probe) -> Diagnosis {
 }
 
 /// Whether process descriptors work.
-pub fn pidfd(probe: &Probe) -> Diagnosis {
+pub(crate) fn pidfd(probe: &Probe) -> Diagnosis {
     match &probe.pidfd {
         Ok(()) => Diagnosis::ok("pidfd", "process descriptors work"),
         Err(reason) => Diagnosis::limited("pidfd", format!("{reason}; temblor uses PIDs instead")),
@@ -60,7 +60,7 @@ pub fn pidfd(probe: &Probe) -> Diagnosis {
 }
 
 /// The kernel's version.
-pub fn version() -> Diagnosis {
+pub(super) fn version() -> Diagnosis {
     let release = uname().map(|names| names.release().to_string_lossy().into_owned()).unwrap_or_default();
     match parse_release(&release) {
         Some(version) if version >= VERSION_MIN => Diagnosis::ok("kernel", format!("Linux {release}")),
@@ -76,7 +76,7 @@ fn parse_release(release: &str) -> Option<(u32, u32)> {
 }
 
 /// Whether this process can create control groups.
-pub fn cgroups() -> Diagnosis {
+pub(crate) fn cgroups() -> Diagnosis {
     let Some(folder) = own_group(&read("/proc/self/mountinfo"), &read("/proc/self/cgroup")) else {
         return Diagnosis::missing("cgroup v2", "not mounted; runs work without it")
             .enabled_by("sudo mount -t cgroup2 none /sys/fs/cgroup");

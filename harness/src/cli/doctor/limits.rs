@@ -13,7 +13,7 @@ const SIZES: &[u64] = &[3, 5, 10, 25, 50, 100, NODES_MAX];
 
 /// The needs of a run with this many nodes, and whether the limit allows them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct NodesAllowed {
+pub(crate) struct NodesAllowed {
     /// The number of nodes.
     pub nodes: u64,
     /// The number of open files that they need.
@@ -23,14 +23,14 @@ pub struct NodesAllowed {
 }
 
 /// Clusters of several sizes.
-pub fn nodes_allowed() -> Vec<NodesAllowed> {
+pub(crate) fn nodes_allowed() -> Vec<NodesAllowed> {
     let limit = limit();
     let row = |nodes: u64| NodesAllowed { nodes, open_files: needed_descriptors(nodes), allowed: fits(nodes, limit) };
     SIZES.iter().map(|nodes| row(*nodes)).collect()
 }
 
 /// Whether the limit of open files allows clusters of every size.
-pub fn open_files() -> Diagnosis {
+pub(crate) fn open_files() -> Diagnosis {
     of_limit(limit()).as_needed()
 }
 

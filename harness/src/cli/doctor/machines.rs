@@ -4,7 +4,7 @@ use super::Diagnosis;
 use crate::testbed::machines::Refusal;
 
 /// The diagnosis for a trial with a machine.
-pub fn machines(tried: &Result<(), Refusal>) -> Diagnosis {
+pub(crate) fn machines(tried: &Result<(), Refusal>) -> Diagnosis {
     match tried {
         Ok(()) => Diagnosis::ok("machines", "each node can have its own network, processes and files"),
         Err(refusal) => {

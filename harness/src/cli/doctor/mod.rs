@@ -27,13 +27,13 @@ pub(crate) use clocks::clocks;
 pub(crate) use disks::disks;
 pub(crate) use images::images;
 pub(crate) use launchers::launchers;
-pub use limits::{NodesAllowed, nodes_allowed};
-pub use machines::machines;
+pub(crate) use limits::{NodesAllowed, nodes_allowed};
+pub(crate) use machines::machines;
 
 /// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Health {
+pub(crate) enum Health {
     /// The feature works.
     Ok,
     /// The feature works in part.
@@ -44,7 +44,7 @@ pub enum Health {
 
 /// One feature that works or doesn't.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Diagnosis {
+pub(crate) struct Diagnosis {
     /// The feature's name.
     pub name: &'static str,
     /// The result.
@@ -59,38 +59,38 @@ pub struct Diagnosis {
 
 impl Diagnosis {
     /// A feature that works.
-    pub fn ok(name: &'static str, found: impl Into<String>) -> Self {
+    pub(crate) fn ok(name: &'static str, found: impl Into<String>) -> Self {
         Self { name, state: Health::Ok, needed: false, found: found.into(), enable: None }
     }
 
     /// A feature that partly works.
-    pub fn limited(name: &'static str, found: impl Into<String>) -> Self {
+    pub(crate) fn limited(name: &'static str, found: impl Into<String>) -> Self {
         Self { state: Health::Limited, ..Self::ok(name, found) }
     }
 
     /// A feature that does not work.
-    pub fn missing(name: &'static str, found: impl Into<String>) -> Self {
+    pub(crate) fn missing(name: &'static str, found: impl Into<String>) -> Self {
         Self { state: Health::Missing, ..Self::ok(name, found) }
     }
 
     /// Adds the command that would enable the feature.
-    pub fn enabled_by(self, command: impl Into<String>) -> Self {
+    pub(crate) fn enabled_by(self, command: impl Into<String>) -> Self {
         Self { enable: Some(command.into()), ..self }
     }
 
     /// Marks the feature as one that runs on real processes need.
-    pub fn as_needed(self) -> Self {
+    pub(crate) fn as_needed(self) -> Self {
         Self { needed: true, ..self }
     }
 
     /// Whether the result prevents runs on real processes.
-    pub fn prevents_runs(&self) -> bool {
+    pub(crate) fn prevents_runs(&self) -> bool {
         self.needed && self.state == Health::Missing
     }
 }
 
 /// All checks that need no node: those of the system, and those of the results folder.
-pub fn examine(probe: &Probe, results: &Path) -> Vec<Diagnosis> {
+pub(crate) fn examine(probe: &Probe, results: &Path) -> Vec<Diagnosis> {
     let mut checks = vec![network::loopback(), network::sockets(), limits::open_files()];
     checks.extend(storage::results(results));
     checks.extend([kernel::namespaces(probe), kernel::guardian(probe), kernel::network_namespaces(probe)]);
@@ -100,7 +100,7 @@ pub fn examine(probe: &Probe, results: &Path) -> Vec<Diagnosis> {
 }
 
 /// The checks from a trial with a real node.
-pub fn of_start_check(start_check: &StartCheck) -> Vec<Diagnosis> {
+pub(crate) fn of_start_check(start_check: &StartCheck) -> Vec<Diagnosis> {
     const SHOW_STDERR: &str = "temblor run retransmit --nodes 3 --nemesis none --log-stderr";
     let node = match &start_check.answered {
         Ok(after) => Diagnosis::ok("node", format!("started, and answered init after {}", ms(*after))),

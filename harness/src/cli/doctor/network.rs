@@ -14,7 +14,7 @@ const SECOND_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 77, 1, 2);
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Whether local connections work.
-pub fn loopback() -> Diagnosis {
+pub(crate) fn loopback() -> Diagnosis {
     let check = match (send_one_byte(MAIN_ADDRESS), send_one_byte(SECOND_ADDRESS)) {
         (Ok(()), Ok(())) => {
             Diagnosis::ok("loopback", format!("{MAIN_ADDRESS} and {SECOND_ADDRESS} accept connections"))
@@ -40,7 +40,7 @@ fn send_one_byte(address: Ipv4Addr) -> io::Result<()> {
 }
 
 /// Whether the system shows which process listens where.
-pub fn sockets() -> Diagnosis {
+pub(crate) fn sockets() -> Diagnosis {
     let listener = TcpListener::bind((MAIN_ADDRESS, 0)).and_then(|listener| Ok((listener.local_addr()?, listener)));
     let Ok((SocketAddr::V4(address), _listener)) = listener else {
         return Diagnosis::missing("sockets", "failed to open a listening socket for this check")

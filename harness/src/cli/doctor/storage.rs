@@ -19,7 +19,7 @@ const FREE_ENOUGH: u64 = 1 << 30;
 const SYNCS: usize = 5;
 
 /// The checks of the results folder.
-pub fn results(folder: &Path) -> Vec<Diagnosis> {
+pub(super) fn results(folder: &Path) -> Vec<Diagnosis> {
     let existing_folder = existing(folder);
     let shown = folder.display();
     let scratch = match tempfile::Builder::new().prefix(".temblor-doctor-").tempdir_in(&existing_folder) {

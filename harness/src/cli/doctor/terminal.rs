@@ -5,7 +5,7 @@ use crate::host::terminal::is_watched;
 use crate::report::diagram::text::{Charset, Colours};
 
 /// How `explain` will draw here.
-pub fn terminal() -> Diagnosis {
+pub(super) fn terminal() -> Diagnosis {
     diagnose(|name| std::env::var(name).ok(), is_watched())
 }
 

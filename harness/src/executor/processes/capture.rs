@@ -50,7 +50,7 @@ pub(crate) struct Captured {
 }
 
 impl Capture {
-    pub fn new(wanted: Wanted) -> Self {
+    pub(crate) fn new(wanted: Wanted) -> Self {
         Self { wanted, first_copy: None, captured: None }
     }
 

@@ -32,7 +32,7 @@ use crate::testbed::machines::control::{self, Channel, Request};
 use crate::testbed::machines::seen_inside;
 
 /// The longest line of output. The longest correct one is a payment service's ledger: 60 bytes per charge.
-pub const LINE_MAX: usize = 64 << 20;
+pub(crate) const LINE_MAX: usize = 64 << 20;
 /// The part of a node's log to keep on disk; the rest is only counted.
 const LOG_MAX: u64 = 16 << 20;
 /// The longest piece of a log's line to show, in bytes.
@@ -42,7 +42,7 @@ const LINGER: Duration = Duration::from_millis(500);
 
 /// The node to start, and the paths of its files.
 #[derive(Clone, Debug)]
-pub struct NodePaths {
+pub(super) struct NodePaths {
     /// The node's position.
     pub node: usize,
     /// The node's data directory.
@@ -60,7 +60,7 @@ impl NodePaths {
 
 /// A running node process.
 #[derive(Debug)]
-pub struct NodeProcess {
+pub(super) struct NodeProcess {
     /// The process, which is also the leader of its process group.
     pub pid: Pid,
     /// The process's stdout.
@@ -74,7 +74,7 @@ pub struct NodeProcess {
 impl NodeProcess {
     /// Starts the node's program or, given a `sandbox`, its machine. Call this within a `LocalSet` on the thread that
     /// receives `events`.
-    pub fn start(
+    pub(super) fn start(
         launch: &Launch,
         paths: &NodePaths,
         sandbox: Option<Sandbox<'_>>,
@@ -115,7 +115,7 @@ impl NodeProcess {
 
     /// Queues a request for the machine; `false` if that failed.
     #[must_use]
-    pub fn request(&self, request: &Request) -> bool {
+    pub(super) fn request(&self, request: &Request) -> bool {
         self.control.as_ref().is_some_and(|control| control.send(control::line(request)))
     }
 }

@@ -21,19 +21,19 @@ pub(super) struct Clocks {
 
 impl Clocks {
     /// Creates a clock for each node if they `are_needed`, and otherwise none.
-    pub fn open(plan: &Plan, are_needed: bool) -> io::Result<Self> {
+    pub(super) fn open(plan: &Plan, are_needed: bool) -> io::Result<Self> {
         let count = if are_needed { plan.nodes.len() } else { 0 };
         let clocks = (0..count).map(|_| WallClock::new()).collect::<io::Result<_>>()?;
         Ok(Self { clocks, faults: BTreeMap::new(), disturbed_nodes: BTreeSet::new() })
     }
 
     /// The clock of a node, if this run controls clocks.
-    pub fn of(&self, node: usize) -> Option<&WallClock> {
+    pub(super) fn of(&self, node: usize) -> Option<&WallClock> {
         self.clocks.get(node)
     }
 
     /// Begins a clock fault. Other kinds of faults are ignored.
-    pub fn begin(&mut self, fault: u32, node: usize, kind: &Kind) {
+    pub(super) fn begin(&mut self, fault: u32, node: usize, kind: &Kind) {
         let skew = match *kind {
             Kind::ClockJump { offset_us, .. } => Skew { offset_us, ..Skew::default() },
             Kind::ClockDrift { rate_ppm, .. } => Skew { rate_ppm, ..Skew::default() },
@@ -47,7 +47,7 @@ impl Clocks {
     /// Ends a clock fault, and returns the event with its evidence; `None` if this is not an active clock fault.
     ///
     /// The fault only counts as a hit if the node has read its clock meanwhile.
-    pub fn end(&mut self, fault: u32, node: usize) -> Option<Input> {
+    pub(super) fn end(&mut self, fault: u32, node: usize) -> Option<Input> {
         let applied = self.faults.remove(&fault)?;
         let (evidence, has_hit) = match applied.and_then(|()| self.clocks[node].end(fault)) {
             Ok(effect) => {
@@ -64,7 +64,7 @@ impl Clocks {
     }
 
     /// The names of the nodes whose logs may have wrong times, for `run.json`.
-    pub fn disturbed_nodes(&self, plan: &Plan) -> Vec<String> {
+    pub(crate) fn disturbed_nodes(&self, plan: &Plan) -> Vec<String> {
         self.disturbed_nodes.iter().map(|node| plan.nodes[*node].clone()).collect()
     }
 }

@@ -19,7 +19,7 @@ const MINIMUM: u64 = 32;
 ///
 /// # Errors
 /// The hard limit is too low. The message has both numbers, and nothing has been opened yet.
-pub fn provide(nodes: usize, runs: usize) -> Result<()> {
+pub(crate) fn provide(nodes: usize, runs: usize) -> Result<()> {
     let needed = needed(nodes as u64) * runs as u64;
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).context("failed to read the open file limit")?;
     if needed > hard {
@@ -48,7 +48,7 @@ pub(super) fn raise_open_file_limit() -> Result<()> {
 ///
 /// # Errors
 /// The hard limit is too low.
-pub fn provide_least() -> Result<()> {
+pub(crate) fn provide_least() -> Result<()> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).context("failed to read the open file limit")?;
     if hard < MINIMUM {
         bail!("the open file limit is {hard}, but temblor needs {MINIMUM}; root can raise it: ulimit -n {MINIMUM}");
@@ -65,7 +65,7 @@ fn nodes_within(limit: u64) -> usize {
 }
 
 /// The number of descriptors for a run with this many nodes.
-pub fn needed(nodes: u64) -> u64 {
+pub(crate) fn needed(nodes: u64) -> u64 {
     PER_LINK * nodes * nodes.saturating_sub(1) + PER_NODE * nodes + PER_RUN
 }
 

@@ -32,7 +32,7 @@ pub(super) struct Disks {
 impl Disks {
     /// Creates the disks that the plan asks for. `is_scripted` means that a script may request further faults. Call
     /// this within a `LocalSet`.
-    pub fn open(plan: &Plan, is_scripted: bool, events: &mpsc::Sender<ControllerEvent>) -> io::Result<Self> {
+    pub(super) fn open(plan: &Plan, is_scripted: bool, events: &mpsc::Sender<ControllerEvent>) -> io::Result<Self> {
         let Some(disk) = plan.surroundings.disk else {
             return Ok(Self { all: Vec::new(), waiting_faults: BTreeMap::new() });
         };
@@ -66,7 +66,7 @@ impl Disks {
     }
 
     /// Creates the disk of a single node, without faults, and with syncs that take no time.
-    pub fn single(plan: &Plan) -> io::Result<Self> {
+    pub(super) fn single(plan: &Plan) -> io::Result<Self> {
         let disk = plan.surroundings.disk.unwrap_or_default();
         let settings = DiskSettings {
             profile: disk.profile,
@@ -79,17 +79,17 @@ impl Disks {
     }
 
     /// The disk of a node, if this run serves disks.
-    pub fn of(&self, node: usize) -> Option<&ServedDisk> {
+    pub(super) fn of(&self, node: usize) -> Option<&ServedDisk> {
         self.all.get(node)
     }
 
     /// Makes everything that the nodes have written durable.
-    pub fn write_back(&self) {
+    pub(crate) fn write_back(&self) {
         self.all.iter().for_each(ServedDisk::write_back);
     }
 
     /// Registers that a fault waits for a call of `node`, and returns the node's disk; `None` without served disks.
-    pub fn register_wait(&mut self, fault: u32, node: usize) -> Option<&ServedDisk> {
+    pub(crate) fn register_wait(&mut self, fault: u32, node: usize) -> Option<&ServedDisk> {
         let disk = self.all.get(node)?;
         self.waiting_faults.insert(fault, node);
         Some(disk)
@@ -97,7 +97,7 @@ impl Disks {
 
     /// Fails the blocked calls of a node that has just got SIGKILL, so that it can die. All its descendants are killed
     /// first, because none may live to see a call fail.
-    pub fn release(&self, node: usize, pid: Pid) {
+    pub(crate) fn release(&self, node: usize, pid: Pid) {
         let Some(release) = self.of(node).map(ServedDisk::release) else { return };
         let family = Family::of(pid);
         tokio::task::spawn_local(async move {
@@ -109,7 +109,7 @@ impl Disks {
     }
 
     /// The peak memory of each disk, for `run.json`.
-    pub fn facts(&self, plan: &Plan) -> BTreeMap<String, DiskFacts> {
+    pub(crate) fn facts(&self, plan: &Plan) -> BTreeMap<String, DiskFacts> {
         let disks = plan.nodes.iter().zip(&self.all);
         disks.map(|(name, disk)| (name.clone(), DiskFacts { peak_bytes: disk.peak_memory() })).collect()
     }

@@ -66,7 +66,7 @@ pub(super) struct LoggingDaemon<'a> {
 }
 
 impl LogCollector {
-    pub fn new(events: Option<EventLogs>) -> Self {
+    pub(super) fn new(events: Option<EventLogs>) -> Self {
         Self { events, ..Self::default() }
     }
 
@@ -86,7 +86,7 @@ impl LogCollector {
     }
 
     /// The events so far, with the reasons why some lines were not used.
-    pub fn copy_events(&self) -> Option<EventLogs> {
+    pub(crate) fn copy_events(&self) -> Option<EventLogs> {
         let mut events = self.events.clone()?;
         for (key, why) in &self.skip_reasons {
             events.skip(*key, why.clone());
@@ -95,7 +95,7 @@ impl LogCollector {
     }
 
     /// Adds the events to the finished history. Returns its number of ops, if that has changed.
-    pub fn merge(mut self, setup: &super::Setup<'_>) -> io::Result<Option<usize>> {
+    pub(super) fn merge(mut self, setup: &super::Setup<'_>) -> io::Result<Option<usize>> {
         let nodes = setup.folder.file("nodes");
         let Some(mut events) = self.events else {
             return self.quotes.save(&nodes, self.quote_by_op.into_iter()).map(|()| None);

@@ -8,7 +8,7 @@ use crate::run::inputs::Signalled;
 
 /// An event for the controller.
 #[derive(Debug)]
-pub enum ControllerEvent {
+pub(super) enum ControllerEvent {
     /// A node wrote complete lines, each with its LF.
     Output {
         /// The node's position.
@@ -91,7 +91,7 @@ pub enum ControllerEvent {
 
 impl ControllerEvent {
     /// The node whose incarnation has caused the event.
-    pub fn node(&self) -> Option<usize> {
+    pub(super) fn node(&self) -> Option<usize> {
         match self {
             Self::Output { node, .. }
             | Self::Torn { node, .. }

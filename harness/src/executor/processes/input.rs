@@ -22,7 +22,7 @@ const BATCH_MAX: usize = 256;
 
 /// A line for a node.
 #[derive(Debug)]
-pub struct Line {
+pub(super) struct Line {
     bytes: Vec<u8>,
     /// The client and the `msg_id`, if the line is a request.
     request: Option<(u32, u64)>,
@@ -30,7 +30,7 @@ pub struct Line {
 
 /// The writing end of a pipe.
 #[derive(Debug)]
-pub struct InputPipe {
+pub(super) struct InputPipe {
     /// The pipe; `None` once it is closed.
     pipe: RefCell<Option<Rc<pipe::Sender>>>,
     /// The lines that wait for the writer task.
@@ -64,7 +64,7 @@ impl From<Vec<u8>> for Line {
 
 impl InputPipe {
     /// Starts the task that writes. Call this within a `LocalSet`.
-    pub fn open(pipe: OwnedFd) -> io::Result<Self> {
+    pub(super) fn open(pipe: OwnedFd) -> io::Result<Self> {
         let pipe = Rc::new(pipe::Sender::from_owned_fd(pipe)?);
         let progress = Rc::default();
         let (queue, lines) = mpsc::channel(QUEUE_MAX);
@@ -73,31 +73,31 @@ impl InputPipe {
     }
 
     /// A sender for other tasks.
-    pub fn sender(&self) -> mpsc::Sender<Line> {
+    pub(crate) fn sender(&self) -> mpsc::Sender<Line> {
         self.queue.clone()
     }
 
     /// Queues a line; `false` if that failed, so the line is never sent.
     #[must_use]
-    pub fn send(&self, bytes: Vec<u8>) -> bool {
+    pub(super) fn send(&self, bytes: Vec<u8>) -> bool {
         self.queue.try_send(bytes.into()).is_ok()
     }
 
     /// Queues a client's request, like [`Self::send`].
     #[must_use]
-    pub fn send_request(&self, client: u32, msg_id: u64, bytes: Vec<u8>) -> bool {
+    pub(crate) fn send_request(&self, client: u32, msg_id: u64, bytes: Vec<u8>) -> bool {
         self.progress.borrow_mut().requests.insert(client, Request { msg_id, offset: None });
         self.queue.try_send(Line { bytes, request: Some((client, msg_id)) }).is_ok()
     }
 
     /// Ends the node's input.
-    pub fn close(&self) {
+    pub(super) fn close(&self) {
         self.writer.abort();
         self.pipe.take();
     }
 
     /// The client and `msg_id` of each request of which no byte was read, or ever will be.
-    pub fn unread_requests(&self) -> Vec<(u32, u64)> {
+    pub(crate) fn unread_requests(&self) -> Vec<(u32, u64)> {
         let pipe = self.pipe.borrow();
         // As long as any process has the pipe open, it may still read the rest.
         let Some(pipe) = pipe.as_deref().filter(|pipe| has_no_reader(pipe)) else { return Vec::new() };

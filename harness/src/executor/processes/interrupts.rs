@@ -52,7 +52,7 @@ impl Default for Interrupts {
 
 impl Interrupts {
     /// Never interrupted; the caller decides when to stop.
-    pub fn none() -> Self {
+    pub(crate) fn none() -> Self {
         Self::default()
     }
 
@@ -82,7 +82,7 @@ impl Interrupts {
     ///
     /// # Errors
     /// As for `listen`.
-    pub fn listen_urgently() -> io::Result<Self> {
+    pub(crate) fn listen_urgently() -> io::Result<Self> {
         Ok(Self { is_urgent: true, ..Self::listen()? })
     }
 

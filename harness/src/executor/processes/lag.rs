@@ -29,7 +29,7 @@ pub(super) struct LagMeasurement {
 
 impl LagMeasurement {
     /// Starts the timer. Call this within a `LocalSet`.
-    pub fn new(clock: RunClock) -> Self {
+    pub(super) fn new(clock: RunClock) -> Self {
         Self { timer: LagMonitor::start(clock), waits: Waits::default(), cpu_pressure_ns: 0 }
     }
 

@@ -14,7 +14,7 @@ const INTERVAL: Duration = Duration::from_millis(5);
 
 /// The largest delay seen since the last reset.
 #[derive(Clone, Debug)]
-pub struct LagMonitor {
+pub(super) struct LagMonitor {
     clock: RunClock,
     worst_ns: Rc<Cell<u64>>,
     /// When the timer is next due, in ns.
@@ -23,19 +23,19 @@ pub struct LagMonitor {
 
 impl LagMonitor {
     /// Starts the timer on the current `LocalSet`, until the lag monitor and all its clones are dropped.
-    pub fn start(clock: RunClock) -> Self {
+    pub(super) fn start(clock: RunClock) -> Self {
         let lag_monitor = Self { clock, worst_ns: Rc::default(), due_ns: Rc::new(Cell::new(u64::MAX)) };
         tokio::task::spawn_local(measure(clock, Rc::downgrade(&lag_monitor.worst_ns), Rc::clone(&lag_monitor.due_ns)));
         lag_monitor
     }
 
     /// Resets the delays.
-    pub fn reset(&self) {
+    pub(super) fn reset(&self) {
         self.worst_ns.set(0);
     }
 
     /// The largest delay since the last reset, in ns. A timer that is overdue right now counts too.
-    pub fn worst_ns(&self) -> u64 {
+    pub(crate) fn worst_ns(&self) -> u64 {
         self.worst_ns.get().max(self.clock.now_ns().saturating_sub(self.due_ns.get()))
     }
 }

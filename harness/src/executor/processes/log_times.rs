@@ -12,7 +12,7 @@ use crate::store::logs::{TIMES, TIMES_MS, names};
 
 /// Polls the logs in this folder until the task is dropped. For each log that has grown, a line with the run's time in
 /// ms, the log's length and its name is appended to the file [`TIMES`].
-pub async fn record(folder: PathBuf, clock: RunClock) {
+pub(super) async fn record(folder: PathBuf, clock: RunClock) {
     let mut lengths: BTreeMap<String, u64> = BTreeMap::new();
     loop {
         tokio::time::sleep(Duration::from_millis(TIMES_MS)).await;

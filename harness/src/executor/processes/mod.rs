@@ -55,7 +55,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use anyhow::{Context, Result, anyhow};
-use serde_json::{Value, json};
+use serde_json::Value;
 use temblor_checkers::header::Header;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::setting::Setting;
@@ -90,19 +90,19 @@ use socket::Socket;
 use suite::Suite;
 use traps::Traps;
 
-pub use crate::host::containment::status_text;
-pub use crate::systems::launch::Launch;
+pub(crate) use crate::host::containment::status_text;
+pub(crate) use crate::systems::launch::Launch;
 pub(crate) use capture::{Capture, Captured, Wanted};
 pub(crate) use continuation::{Continuation, Past, Recorded};
-pub use descriptors::{needed as needed_descriptors, provide as provide_descriptors, provide_least};
+pub(crate) use descriptors::{needed as needed_descriptors, provide as provide_descriptors, provide_least};
 pub use interrupts::Interrupts;
 pub(crate) use interrupts::Stopper;
 pub(crate) use launcher::{SuiteServers, Survey, survey, survey_suite};
-pub use processor::Waits;
+pub(crate) use processor::Waits;
 pub(crate) use shortcut::{ReplyCache, Shortcut};
 pub(crate) use socket::control_folder;
 pub(crate) use solo::{FailureKind, Recovery, RecoveryFailure, Solo};
-pub use start_check::{StartCheck, check_start};
+pub(crate) use start_check::{StartCheck, check_start};
 
 /// The most events that may wait for the event loop; the pipe slows down a node that writes faster.
 const EVENTS_MAX: usize = 64;
@@ -128,39 +128,26 @@ pub struct Setup<'a> {
 }
 
 /// How a run ended. The verdict is not here, because it depends on the history alone.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct RunEnd {
     /// Whether the run ended before the system had had its time to settle.
-    pub aborted: bool,
-    /// Notes for the user: entries that never started, nodes that were not ready.
-    pub notes: Vec<String>,
-    /// The details that differ from run to run (pids, ports, frame counts, lag), for `run.json`.
-    pub facts: Value,
-    /// Why writing the history or the trace failed, if it did.
-    pub failure: Option<anyhow::Error>,
-}
-
-/// The end of a run with typed facts. [`RunEnd`] is its public form.
-#[derive(Debug, Default)]
-pub(crate) struct Ending {
     pub is_aborted: bool,
+    /// Notes for the user: entries that never started, nodes that were not ready.
     pub notes: Vec<String>,
     /// The entry of `notes` which reports that most requests failed. The verdict may refute it.
     pub error_note: Option<String>,
-    pub facts: RunFacts,
+    /// The details that differ from run to run (pids, ports, frame counts, lag), for `run.json`.
+    pub(crate) facts: RunFacts,
     /// The behaviours that a real system has shown, which guide a search. They are too large for `run.json`.
-    pub observed: Option<Observed>,
+    pub(crate) observed: Option<Observed>,
     /// Why writing the history or the trace failed, if it did.
     pub failure: Option<anyhow::Error>,
 }
 
-impl From<Ending> for RunEnd {
-    fn from(Ending { is_aborted, notes, facts, observed, failure, error_note: _ }: Ending) -> Self {
-        let mut facts = json!(facts);
-        if let Some(observed) = observed {
-            facts["observed"] = json!(observed);
-        }
-        Self { aborted: is_aborted, notes, facts, failure }
+impl RunEnd {
+    /// The counters of the network, as in `run.json`.
+    pub fn network(&self) -> serde_json::Value {
+        serde_json::json!(self.facts.network)
     }
 }
 
@@ -225,7 +212,7 @@ struct ProcessExecutor<'a> {
 /// # Errors
 /// The run could not be begun.
 pub async fn run(setup: &Setup<'_>) -> Result<RunEnd> {
-    run_in(setup, None, None, None).await.map(RunEnd::from)
+    run_in(setup, None, None, None).await
 }
 
 /// Runs a plan like [`run`], with three optional extras.
@@ -237,7 +224,7 @@ pub(crate) async fn run_in(
     setting: Option<Setting>,
     continuation: Option<&mut Continuation<'_>>,
     capture: Option<&mut Capture>,
-) -> Result<Ending> {
+) -> Result<RunEnd> {
     // Raise the limit on open files, if one run with these nodes needs that.
     provide_descriptors(setup.plan.nodes.len(), 1)?;
     let Setup { plan, launch, .. } = *setup;
@@ -339,7 +326,7 @@ fn conductor<'a>(setup: &Setup<'a>, tests: &[Test], file: Option<Box<dyn Write>>
 
 impl ProcessExecutor<'_> {
     /// Takes the run from its first node start to its teardown.
-    async fn run(mut self, continuation: Option<&mut Continuation<'_>>) -> Result<Ending> {
+    async fn run(mut self, continuation: Option<&mut Continuation<'_>>) -> Result<RunEnd> {
         // Links on which a fault may hit a single remote call must go through a proxy from the start.
         self.divert_links()?;
         if let Some(continuation) = &continuation {

@@ -27,7 +27,7 @@ const PORT: u16 = 10_777;
 
 /// The network. Copies are handles of the same network.
 #[derive(Clone)]
-pub enum Network {
+pub(super) enum Network {
     /// Proxies on loopback.
     Frames(Proxy),
     /// A router between machines.
@@ -35,7 +35,7 @@ pub enum Network {
 }
 
 /// Opens the network, so that faults can affect a link from its first byte on.
-pub fn open(setup: &Setup<'_>, clock: RunClock) -> Result<Network> {
+pub(super) fn open(setup: &Setup<'_>, clock: RunClock) -> Result<Network> {
     let path = setup.folder.file("messages.jsonl");
     let trace = create(&path).with_context(|| format!("failed to write {}", path.display()))?;
     let nodes = setup.plan.nodes.clone();
@@ -74,7 +74,7 @@ fn usage_error(refusal: machines::Refusal) -> anyhow::Error {
 
 impl Network {
     /// The address where a node must listen for its peers.
-    pub fn listen(&self, node: usize) -> SocketAddr {
+    pub(super) fn listen(&self, node: usize) -> SocketAddr {
         match self {
             Network::Frames(_) => SocketAddr::from(([127, 0, 0, 1], 0)),
             Network::Packets(_) => SocketAddr::from((address(node), PORT)),
@@ -82,7 +82,7 @@ impl Network {
     }
 
     /// The address where `from` reaches `to`.
-    pub fn address(&self, from: usize, to: usize) -> SocketAddr {
+    pub(super) fn address(&self, from: usize, to: usize) -> SocketAddr {
         match self {
             Network::Frames(proxy) => proxy.address(from, to),
             Network::Packets(_) => self.listen(to),
@@ -90,7 +90,7 @@ impl Network {
     }
 
     /// Listens on behalf of a node that makes no connections itself.
-    pub fn listener(&self, node: usize) -> io::Result<TcpListener> {
+    pub(crate) fn listener(&self, node: usize) -> io::Result<TcpListener> {
         let listen = self.listen(node);
         match self {
             Network::Frames(_) => TcpListener::bind(listen),
@@ -99,7 +99,7 @@ impl Network {
     }
 
     /// A socket that connects to peers in place of a node.
-    pub fn socket(&self, node: usize) -> io::Result<TcpSocket> {
+    pub(super) fn socket(&self, node: usize) -> io::Result<TcpSocket> {
         match self {
             Network::Frames(_) => TcpSocket::new_v4(),
             Network::Packets(network) => network.within(node, TcpSocket::new_v4),
@@ -107,28 +107,28 @@ impl Network {
     }
 
     /// Gives the proxies the address where a node listens. Machines have fixed addresses.
-    pub fn target(&self, node: usize, listen: SocketAddr) {
+    pub(super) fn target(&self, node: usize, listen: SocketAddr) {
         if let Network::Frames(proxy) = self {
             proxy.target(node, listen);
         }
     }
 
     /// Handles the end of a node's processes. The kernel of a machine informs its peers itself.
-    pub fn down(&self, node: usize) {
+    pub(crate) fn down(&self, node: usize) {
         if let Network::Frames(proxy) = self {
             proxy.down(node);
         }
     }
 
     /// Cuts a node's power, just before its processes end, so that nothing leaves it any more.
-    pub fn unplug(&self, node: usize) {
+    pub(super) fn unplug(&self, node: usize) {
         if let Network::Packets(network) = self {
             network.unplug(node);
         }
     }
 
     /// Limits the link fault `id` to these ports, before it begins. Only machines have ports of their own.
-    pub fn limit(&self, id: u32, ports: &[u16]) {
+    pub(super) fn limit(&self, id: u32, ports: &[u16]) {
         if let Network::Packets(network) = self
             && !ports.is_empty()
         {
@@ -137,7 +137,7 @@ impl Network {
     }
 
     /// Begins the link fault `id`.
-    pub fn apply(&self, id: u32, kind: &Kind, links: &[(usize, usize)]) {
+    pub(super) fn apply(&self, id: u32, kind: &Kind, links: &[(usize, usize)]) {
         match self {
             Network::Frames(proxy) => proxy.apply(id, kind, links),
             Network::Packets(network) => network.apply(id, kind, links),
@@ -145,7 +145,7 @@ impl Network {
     }
 
     /// Heals the fault `id`. Returns its hits on each link.
-    pub fn heal(&self, id: u32) -> FaultImpacts {
+    pub(crate) fn heal(&self, id: u32) -> FaultImpacts {
         match self {
             Network::Frames(proxy) => proxy.heal_fault(id),
             Network::Packets(network) => network.heal_fault(id),
@@ -153,7 +153,7 @@ impl Network {
     }
 
     /// Resets every open connection on these links for the fault `id`.
-    pub fn reset(&self, id: u32, links: &[(usize, usize)]) -> FaultImpacts {
+    pub(super) fn reset(&self, id: u32, links: &[(usize, usize)]) -> FaultImpacts {
         match self {
             Network::Frames(proxy) => proxy.reset(id, links),
             Network::Packets(network) => network.reset_for(id, links),
@@ -161,7 +161,7 @@ impl Network {
     }
 
     /// Calls `call` when this frame has been read.
-    pub fn watch(&self, frame: Awaited<'_>, call: impl FnOnce() + 'static) {
+    pub(crate) fn watch(&self, frame: Awaited<'_>, call: impl FnOnce() + 'static) {
         match self {
             Network::Frames(proxy) => proxy.watch(frame, call),
             Network::Packets(network) => {
@@ -179,7 +179,7 @@ impl Network {
     }
 
     /// What went over the network, for `run.json`.
-    pub fn facts(&self) -> NetworkFacts {
+    pub(crate) fn facts(&self) -> NetworkFacts {
         let counters = match self {
             Network::Frames(proxy) => proxy.facts(),
             Network::Packets(network) => network.facts(),
@@ -188,7 +188,7 @@ impl Network {
     }
 
     /// A note on the packets that temblor itself lost, if any.
-    pub fn overrun_note(&self) -> Option<String> {
+    pub(crate) fn overrun_note(&self) -> Option<String> {
         let Network::Packets(network) = self else { return None };
         let lost = network.losses().overrun;
         if lost == 0 {
@@ -199,7 +199,7 @@ impl Network {
     }
 
     /// Why writing the trace failed, if it did.
-    pub fn trace_failure(&self) -> Option<String> {
+    pub(crate) fn trace_failure(&self) -> Option<String> {
         match self {
             Network::Frames(proxy) => proxy.trace_failure(),
             Network::Packets(network) => network.finish(),
@@ -207,7 +207,7 @@ impl Network {
     }
 
     /// Ends all connections and writes the rest of the trace.
-    pub fn shutdown(&self) {
+    pub(super) fn shutdown(&self) {
         if let Network::Frames(proxy) = self {
             proxy.shutdown();
         }

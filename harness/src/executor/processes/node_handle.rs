@@ -15,7 +15,7 @@ use crate::testbed::machines::control::{Request, Response};
 
 /// One node.
 #[derive(Debug, Default)]
-pub struct NodeHandle {
+pub(super) struct NodeHandle {
     /// The node's process; `None` while the node is down.
     pub process: Option<NodeProcess>,
     /// The pid of the latest process, as seen from outside temblor's PID namespace.
@@ -62,7 +62,7 @@ pub struct NodeHandle {
 
 impl NodeHandle {
     /// Resets the handle for a new incarnation. `pid` is valid outside temblor's PID namespace.
-    pub fn begin(&mut self, process: NodeProcess, pid: i32, begun_ns: u64) {
+    pub(super) fn begin(&mut self, process: NodeProcess, pid: i32, begun_ns: u64) {
         *self = Self {
             process: Some(process),
             pid: Some(pid),
@@ -73,7 +73,7 @@ impl NodeHandle {
     }
 
     /// Adds a daemon to `cleanly_exited` if this response of the machine reports its clean exit.
-    pub fn note_finished(&mut self, response: &Response) {
+    pub(crate) fn note_finished(&mut self, response: &Response) {
         if let Response::Ended { daemon, status, .. } = response
             && ProcessStatus::parse(status).is_success()
         {
@@ -82,17 +82,17 @@ impl NodeHandle {
     }
 
     /// Records that a signal has found so many threads busy. A shutdown may send several.
-    pub fn note_busy_threads(&mut self, count: u64) {
+    pub(crate) fn note_busy_threads(&mut self, count: u64) {
         self.busy_threads = self.busy_threads.max(Some(count));
     }
 
     /// Queues a request for the node's machine; `false` if the node is down or takes no requests.
-    pub fn request(&self, request: &Request) -> bool {
+    pub(super) fn request(&self, request: &Request) -> bool {
         self.process.as_ref().is_some_and(|process| process.request(request))
     }
 
     /// Queues a line for the node; `false` if that failed, so the line is never sent.
-    pub fn send(&self, line: Vec<u8>) -> bool {
+    pub(super) fn send(&self, line: Vec<u8>) -> bool {
         self.process.as_ref().is_some_and(|process| process.input.send(line))
     }
 }

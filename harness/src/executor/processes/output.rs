@@ -15,7 +15,7 @@ use crate::host::containment::waiting;
 
 /// The reading end of a node's stdout.
 #[derive(Debug)]
-pub struct OutputPipe {
+pub(super) struct OutputPipe {
     pipe: Receiver,
     /// The number of bytes read so far.
     bytes_read: Cell<u64>,
@@ -25,7 +25,7 @@ pub struct OutputPipe {
 
 /// Measures the output of a node that the kernel reports as stopped.
 #[derive(Debug)]
-pub struct PausedNode {
+pub(super) struct PausedNode {
     output: Rc<OutputPipe>,
     /// The node's output before it stopped, in bytes.
     written_before: u64,
@@ -33,19 +33,19 @@ pub struct PausedNode {
 
 impl PausedNode {
     /// Begins to measure, for a node that has just stopped.
-    pub fn begin(output: Rc<OutputPipe>) -> Self {
+    pub(super) fn begin(output: Rc<OutputPipe>) -> Self {
         Self { written_before: output.written(), output }
     }
 
     /// The node's output since it stopped, in bytes.
-    pub fn bytes_written(&self) -> u64 {
+    pub(crate) fn bytes_written(&self) -> u64 {
         self.output.written().saturating_sub(self.written_before)
     }
 }
 
 impl OutputPipe {
     /// Takes over a child's stdout.
-    pub fn of(stdout: ChildStdout) -> io::Result<Self> {
+    pub(super) fn of(stdout: ChildStdout) -> io::Result<Self> {
         Ok(Self {
             pipe: Receiver::from_owned_fd(stdout.into_owned_fd()?)?,
             bytes_read: Cell::new(0),
@@ -54,7 +54,7 @@ impl OutputPipe {
     }
 
     /// Waits for output and appends it. Returns 0 at the end.
-    pub async fn read(&self, to: &mut Vec<u8>) -> usize {
+    pub(super) async fn read(&self, to: &mut Vec<u8>) -> usize {
         loop {
             if self.pipe.readable().await.is_err() {
                 return 0;
@@ -71,7 +71,7 @@ impl OutputPipe {
     }
 
     /// All output so far in bytes, including what still waits in the pipe.
-    pub fn written(&self) -> u64 {
+    pub(super) fn written(&self) -> u64 {
         self.bytes_read.get() + waiting(self.pipe.as_fd())
     }
 }

@@ -18,7 +18,7 @@ const THREADS_MAX: usize = 256;
 
 /// A snapshot of how long the nodes' threads had run and waited for a processor.
 #[derive(Clone, Debug)]
-pub struct Waits {
+pub(crate) struct Waits {
     /// The processes that nodes were started as.
     nodes: Vec<Pid>,
     /// The times at the snapshot, by thread id in /proc.
@@ -50,7 +50,7 @@ impl Times {
 impl Waits {
     /// The current waiting times of these processes and their descendants. If the system does not report one, it counts
     /// as zero.
-    pub fn of(nodes: impl IntoIterator<Item = Pid>) -> Self {
+    pub(crate) fn of(nodes: impl IntoIterator<Item = Pid>) -> Self {
         let nodes: Vec<Pid> = nodes.into_iter().collect();
         let before = processes(&nodes).flat_map(threads).collect();
         Self { nodes, before, begun: Instant::now() }
@@ -58,7 +58,7 @@ impl Waits {
 
     /// The longest that any process of the nodes has waited since the snapshot, in ns. That includes new processes,
     /// because many nodes start their daemon later.
-    pub fn longest_since_ns(&self) -> u64 {
+    pub(crate) fn longest_since_ns(&self) -> u64 {
         let span = self.begun.elapsed();
         processes(&self.nodes).map(|process| self.since(process).held_up_ns(span)).max().unwrap_or(0)
     }
@@ -121,7 +121,7 @@ fn processes(nodes: &[Pid]) -> impl Iterator<Item = i32> {
 }
 
 /// The total time in which some task on the host was waiting for a processor, in ns; 0 if the kernel does not count it.
-pub fn cpu_pressure_ns() -> u64 {
+pub(crate) fn cpu_pressure_ns() -> u64 {
     let text = fs::read_to_string("/proc/pressure/cpu").unwrap_or_default();
     let total_us = text.lines().next().and_then(|some| some.rsplit_once("total=")?.1.parse::<u64>().ok());
     total_us.unwrap_or(0) * 1_000

@@ -30,7 +30,7 @@ use crate::testbed::machines::{
 pub(super) const WORKLOAD: &str = "TEMBLOR_WORKLOAD";
 
 /// Everything that one start of a machine needs.
-pub struct Sandbox<'a> {
+pub(super) struct Sandbox<'a> {
     /// The machine's network namespace.
     network: Namespace,
     /// The path of the spec file.
@@ -168,23 +168,23 @@ impl<'a> Sandbox<'a> {
     }
 
     /// Gives the machine a wall clock of its own, if there is one.
-    pub fn with_clock(self, clock: Option<&'a WallClock>) -> Self {
+    pub(crate) fn with_clock(self, clock: Option<&'a WallClock>) -> Self {
         Self { clock, ..self }
     }
 
     /// Gives the machine the boot id that it has after this many power failures.
-    pub fn after_power_failures(self, power_failures: u64) -> Self {
+    pub(crate) fn after_power_failures(self, power_failures: u64) -> Self {
         Self { seed: mix(self.seed, &[power_failures]), ..self }
     }
 
     /// Leaves out the served disk, for a machine that mounts its disks later.
-    pub fn without_disk(self) -> Self {
+    pub(crate) fn without_disk(self) -> Self {
         Self { disk: None, ..self }
     }
 
     /// Replaces the adapter with a program that only waits, to test the daemons' recovery without a client. The
     /// arguments stay, since a machine sees the folders that they name.
-    pub fn leave_out_adapter(&self) -> io::Result<()> {
+    pub(crate) fn leave_out_adapter(&self) -> io::Result<()> {
         let mut machine_spec = MachineSpec::read(&self.machine_spec).map_err(io::Error::other)?;
         machine_spec
             .adapter
@@ -194,7 +194,7 @@ impl<'a> Sandbox<'a> {
     }
 
     /// The command that starts the machine.
-    pub fn command(self) -> io::Result<Command> {
+    pub(super) fn command(self) -> io::Result<Command> {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("machine").arg(self.machine_spec).env(HOSTS_VARIABLE, self.hosts);
         command.env(BOOT_VARIABLE, boot_id_of(self.seed));

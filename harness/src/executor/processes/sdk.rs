@@ -35,20 +35,20 @@ struct Cursor {
 }
 
 impl SdkFiles {
-    pub fn new(setup: &Setup<'_>) -> Self {
+    pub(super) fn new(setup: &Setup<'_>) -> Self {
         let is_enabled = setup.launch.real.as_ref().is_some_and(|real| real.description.antithesis.is_some());
         let logs = setup.folder.file("nodes");
         let node_folders = is_enabled.then(|| setup.plan.nodes.iter().map(|name| sdk_folder(&logs, name)).collect());
         Self { node_folders, cursors: BTreeMap::new() }
     }
 
-    pub fn is_enabled(&self) -> bool {
+    pub(crate) fn is_enabled(&self) -> bool {
         self.node_folders.is_some()
     }
 
     /// Removes the files of the finished test execution `id`, since a run may have thousands. Returns whether one of
     /// the files ends in the middle of a line.
-    pub fn remove_execution(&mut self, node: usize, id: u32) -> bool {
+    pub(crate) fn remove_execution(&mut self, node: usize, id: u32) -> bool {
         let mut is_torn = false;
         // A test's folder is named `TEST@ID@START`, and each execution starts only once.
         let tag = format!("@{id}@1");

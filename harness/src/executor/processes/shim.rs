@@ -27,7 +27,7 @@ const REDIAL: Duration = Duration::from_millis(20);
 
 /// The connections of one node process.
 #[derive(Debug)]
-pub struct Shim {
+pub(super) struct Shim {
     /// The address for the node's peers.
     pub listen: SocketAddr,
     /// The queue for each peer; `None` for the node itself.
@@ -42,7 +42,7 @@ impl Shim {
     ///
     /// # Errors
     /// No port is left to listen on.
-    pub fn open(network: &Network, node: usize, nodes: usize, inbox: mpsc::Sender<Line>) -> io::Result<Self> {
+    pub(super) fn open(network: &Network, node: usize, nodes: usize, inbox: mpsc::Sender<Line>) -> io::Result<Self> {
         let listener = network.listener(node)?;
         listener.set_nonblocking(true)?;
         let listen = listener.local_addr()?;
@@ -58,7 +58,7 @@ impl Shim {
     }
 
     /// Sends a frame to a peer, with its LF. It may be lost, as on any link.
-    pub fn send(&self, peer: usize, frame: &[u8]) {
+    pub(super) fn send(&self, peer: usize, frame: &[u8]) {
         if let Some(Some(queue)) = self.queues.get(peer) {
             // A full queue loses the frame; links may lose frames anyway.
             let _ = queue.try_send(frame.to_vec());

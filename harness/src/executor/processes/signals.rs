@@ -26,7 +26,7 @@ const RELAYS: &[&str] =
 
 /// The expected state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ExpectedState {
+pub(super) enum ExpectedState {
     /// All threads of the process have stopped.
     Stopped,
     /// The process runs again.
@@ -35,7 +35,7 @@ pub enum ExpectedState {
 
 /// Sends a signal to a node's process, which leads a process group, and to all its descendants. Call this in a
 /// `LocalSet`.
-pub fn send(pid: Pid, signal: Signal) -> nix::Result<()> {
+pub(super) fn send(pid: Pid, signal: Signal) -> nix::Result<()> {
     // This fails once the process has been reaped: its pid may then belong to anybody, and `kill_leftovers` ends its
     // descendants.
     waitid(Id::Pid(pid), WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT)?;
@@ -61,7 +61,7 @@ pub fn send(pid: Pid, signal: Signal) -> nix::Result<()> {
 
 /// Waits until the kernel reports the change of a process and of all its descendants; `false` if it does not within two
 /// seconds, or the process has ended.
-pub async fn await_state(pid: Pid, change: ExpectedState) -> bool {
+pub(crate) async fn await_state(pid: Pid, change: ExpectedState) -> bool {
     let family = Family::of(pid);
     // `Halt` remembers between polls which members have stopped.
     let mut halt = family.map(|family| Halt::new(family, pid));
@@ -91,13 +91,13 @@ pub async fn await_state(pid: Pid, change: ExpectedState) -> bool {
 }
 
 /// The name of a process of this node that only relays to a service somewhere else, if there is one.
-pub fn relay_program(pid: Pid) -> Option<&'static str> {
+pub(crate) fn relay_program(pid: Pid) -> Option<&'static str> {
     let programs = Family::of(pid)?.programs();
     RELAYS.iter().copied().find(|relay| programs.iter().any(|program| program == relay))
 }
 
 /// Kills the processes that a node has left behind, until none remains; `false` if some survive.
-pub async fn kill_leftovers(family: Family) -> bool {
+pub(crate) async fn kill_leftovers(family: Family) -> bool {
     for _ in 0..POLLS_MAX {
         let had_members = family.end();
         if !had_members {

@@ -41,7 +41,7 @@ pub(crate) fn control_folder(logs: &Path) -> io::Result<PathBuf> {
 
 impl Socket {
     /// Creates the socket in a subfolder of `logs`, and starts to accept connections. Call this within a `LocalSet`.
-    pub fn open(logs: &Path, events: mpsc::Sender<ControllerEvent>) -> io::Result<Self> {
+    pub(super) fn open(logs: &Path, events: mpsc::Sender<ControllerEvent>) -> io::Result<Self> {
         let mut socket = Self { folder: control_folder(logs)?, waiting: BTreeMap::new(), _tasks: JoinSet::new() };
         let path = socket.folder.join(SOCKET);
         let listener = by_short_path(&path, |path| UnixListener::bind(path))?;

@@ -109,20 +109,24 @@ struct RecoveryMonitor {
 }
 
 impl Recovery {
-    pub fn is_endless(&self) -> bool {
+    pub(crate) fn is_endless(&self) -> bool {
         self.failure.as_ref().is_some_and(|failure| failure.kind == FailureKind::Endless)
     }
 }
 
 impl RecoveryFailure {
-    pub fn new(kind: FailureKind, text: impl Into<String>) -> Self {
+    pub(crate) fn new(kind: FailureKind, text: impl Into<String>) -> Self {
         Self { kind, text: text.into() }
     }
 }
 
 impl<'a> Solo<'a> {
     /// Creates the network and the disks, without starting the node. Call this within a `LocalSet`.
-    pub fn open(setup: &'a Setup<'a>, captured: &'a Captured, should_continue: &'a dyn Fn() -> bool) -> Result<Self> {
+    pub(crate) fn open(
+        setup: &'a Setup<'a>,
+        captured: &'a Captured,
+        should_continue: &'a dyn Fn() -> bool,
+    ) -> Result<Self> {
         let has_suite = setup.launch.real.as_ref().is_some_and(|real| real.description.has_suite());
         anyhow::ensure!(!has_suite, "only the suite can start its servers");
         let (sender, events) = mpsc::channel(EVENTS_MAX);
@@ -138,7 +142,7 @@ impl<'a> Solo<'a> {
 
     /// Starts the node on these files after so many losses of power, and kills it once it has been idle for the time
     /// `idle_time`. Returns what it did, and the files that it left.
-    pub async fn recover(
+    pub(crate) async fn recover(
         &mut self,
         files: &DiskState,
         power_failures: u64,

@@ -25,7 +25,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The results of a start check; each `Err` describes the problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StartCheck {
+pub(crate) struct StartCheck {
     /// The time from the start of the process until its reply to `init`.
     pub answered: Result<Duration, String>,
     /// The time until the kernel reported that the process had stopped after SIGSTOP, and continued after SIGCONT.
@@ -33,7 +33,7 @@ pub struct StartCheck {
 }
 
 /// Starts and ends a node, whose files go to `folder`. Call this in a `LocalSet`.
-pub async fn check_start(launch: &Launch, folder: &Path) -> StartCheck {
+pub(crate) async fn check_start(launch: &Launch, folder: &Path) -> StartCheck {
     let begun = Instant::now();
     let (sender, mut events) = mpsc::channel(super::EVENTS_MAX);
     let stderr = folder.join(format!("{NODE}.stderr"));

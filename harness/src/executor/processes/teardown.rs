@@ -13,14 +13,14 @@ use anyhow::{Result, anyhow};
 use super::event_logs::LogCollector;
 use super::event_logs::notes::notes_on_logs;
 use super::events::ControllerEvent;
-use super::{Continuation, END_TIMEOUT_NS, Ending, ProcessExecutor, Setup, layers};
+use super::{Continuation, END_TIMEOUT_NS, ProcessExecutor, RunEnd, Setup, layers};
 use crate::run::recorder::Recorder;
 use crate::store::late_replies;
 use crate::store::record::facts::{NodeFacts, RunFacts};
 
 impl ProcessExecutor<'_> {
     /// Ends all processes, saves their files and completes the history.
-    pub(super) async fn tear_down(mut self, continuation: Option<&mut Continuation<'_>>) -> Result<Ending> {
+    pub(super) async fn tear_down(mut self, continuation: Option<&mut Continuation<'_>>) -> Result<RunEnd> {
         let mut facts = self.facts();
         // The behaviours that a real system has shown guide the search for further plans.
         let observed = self.setup.launch.real.is_some().then(|| self.conductor.observed());
@@ -95,7 +95,7 @@ impl ProcessExecutor<'_> {
             (None, Ok(_)) => trace_failure.map(|error| write_failure(self.setup, "messages.jsonl", &error)),
         };
         let notes = [report.notes, notes].concat();
-        Ok(Ending { is_aborted: report.aborted, notes, error_note, facts, observed, failure })
+        Ok(RunEnd { is_aborted: report.aborted, notes, error_note, facts, observed, failure })
     }
 
     /// Kills all nodes, waits for their exits, and closes the network.

@@ -18,7 +18,7 @@ use super::signals;
 use super::writes::Watch;
 
 /// The faults that kill their node at its next write, by fault id.
-pub struct Traps {
+pub(super) struct Traps {
     network: Network,
     by_fault: BTreeMap<u32, Trap>,
 }
@@ -42,13 +42,13 @@ enum State {
 
 impl Traps {
     /// Creates an empty set of traps for the nodes on this network.
-    pub fn new(network: Network) -> Self {
+    pub(super) fn new(network: Network) -> Self {
         Self { network, by_fault: BTreeMap::new() }
     }
 
     /// Sets a trap that fires if `watch` sees a write within `wait`. Otherwise the fault's kill is left to the caller,
     /// at the end of that time.
-    pub fn set(
+    pub(super) fn set(
         &mut self,
         fault: u32,
         node: usize,
@@ -75,17 +75,17 @@ impl Traps {
     }
 
     /// Whether a trap has killed this node.
-    pub fn have_killed(&self, node: usize) -> bool {
+    pub(crate) fn have_killed(&self, node: usize) -> bool {
         self.by_fault.values().any(|trap| trap.node == node && trap.state.get() == State::Fired)
     }
 
     /// Removes the trap of a fault. Returns whether it killed the node.
-    pub fn disarm(&mut self, fault: u32) -> bool {
+    pub(crate) fn disarm(&mut self, fault: u32) -> bool {
         self.by_fault.remove(&fault).is_some_and(|trap| trap.state.replace(State::Disarmed) == State::Fired)
     }
 
     /// Removes all traps of a node. Returns the faults whose traps killed it.
-    pub fn disarm_all(&mut self, node: usize) -> Vec<u32> {
+    pub(crate) fn disarm_all(&mut self, node: usize) -> Vec<u32> {
         let traps = self.by_fault.iter().filter(|(_, trap)| trap.node == node);
         let mut faults: Vec<u32> = traps.map(|(fault, _)| *fault).collect();
         faults.retain(|fault| self.disarm(*fault));

@@ -14,14 +14,14 @@ use crate::host::inotify;
 use crate::testbed::disk::directory::entries;
 
 /// The inotify descriptor of a watched directory. tokio's pipe type can wait for any readable descriptor.
-pub struct Watch(Receiver);
+pub(super) struct Watch(Receiver);
 
 impl Watch {
     /// Begins to watch a directory and its subfolders for later writes.
     ///
     /// # Errors
     /// The directory is not there, or the user watches too many (`fs.inotify.max_user_instances`).
-    pub fn begin(directory: &Path, write: Write) -> io::Result<Self> {
+    pub(super) fn begin(directory: &Path, write: Write) -> io::Result<Self> {
         let flags = match write {
             Write::Any => AddWatchFlags::IN_MODIFY,
             Write::NewFile => AddWatchFlags::IN_CREATE | AddWatchFlags::IN_MOVED_TO,
@@ -39,7 +39,7 @@ impl Watch {
     ///
     /// # Errors
     /// The descriptor can't be polled.
-    pub async fn await_write(&self) -> io::Result<()> {
+    pub(crate) async fn await_write(&self) -> io::Result<()> {
         self.0.readable().await
     }
 }

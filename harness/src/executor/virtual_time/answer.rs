@@ -8,7 +8,7 @@ use crate::run::node_output::{self, NodeOutput};
 use crate::run::services;
 
 /// The meaning of a line.
-pub enum AnswerLine<'a> {
+pub(super) enum AnswerLine<'a> {
     /// The answer ends here.
     Idle {
         /// The number of the input.
@@ -37,7 +37,7 @@ pub enum AnswerLine<'a> {
 
 /// A node's reply to `init`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum InitReply {
+pub(super) enum InitReply {
     /// The node accepts the virtual clock.
     Virtual {
         /// The kinds of events that the node will report.
@@ -52,7 +52,7 @@ pub enum InitReply {
 }
 
 /// Parses one line of a node; `names` has all nodes.
-pub fn read<'a>(line: &'a [u8], names: &[String]) -> AnswerLine<'a> {
+pub(super) fn read<'a>(line: &'a [u8], names: &[String]) -> AnswerLine<'a> {
     let line = line.trim_ascii();
     let invalid = |why: String| AnswerLine::NodeOutput(node_output::nonsense(line, why));
     if let Some((dest, key, body)) = parse_canonical_frame(line)

@@ -106,7 +106,7 @@ pub struct Reaction<B> {
 
 impl<B> Reaction<B> {
     /// A reaction without outputs or a wake-up.
-    pub fn silence(end: Option<NodeExit>) -> Self {
+    pub(crate) fn silence(end: Option<NodeExit>) -> Self {
         Self { said: Vec::new(), wake: None, end }
     }
 }

@@ -58,7 +58,7 @@ pub struct Lockstep {
 }
 
 /// The body of a frame, as unparsed JSON.
-pub type RawBody = Rc<[u8]>;
+pub(super) type RawBody = Rc<[u8]>;
 
 impl Lockstep {
     /// The nodes of this plan, whose logs and data go to `folder`; none has started yet.
@@ -72,7 +72,7 @@ impl Lockstep {
 
     /// Sets the time that each node gets to answer `init`.
     #[must_use]
-    pub fn with_init_timeout(self, init_timeout: Duration) -> Self {
+    pub(crate) fn with_init_timeout(self, init_timeout: Duration) -> Self {
         Self { init_timeout, ..self }
     }
 

@@ -24,7 +24,7 @@ use temblor_checkers::header::Header;
 use temblor_workloads::plan::Plan;
 
 use super::create;
-use super::processes::{Ending, Interrupts, RunEnd, Setup};
+use super::processes::{Interrupts, RunEnd, Setup};
 use crate::host::exit::{UsageError, usage};
 use crate::run::conductor::{Conductor, Report, Task};
 use crate::run::coverage::behaviours::Sequences;
@@ -34,10 +34,10 @@ use crate::store::record::facts::RunFacts;
 use crate::testbed::proxy::trace::Trace;
 use world::World;
 
-pub use cluster::{Cluster, Emitted, NodeExit, NodeInput, PeerFrame, Reaction};
+pub use cluster::Cluster;
 pub use lockstep::Lockstep;
-pub use network::LATENCY_MAX_NS;
-pub use simulated::{Build, Simulated};
+pub(crate) use network::LATENCY_MAX_NS;
+pub use simulated::Simulated;
 
 /// How many bytes of the history may wait in memory before they are written.
 const PIECE: usize = 16 << 10;
@@ -49,7 +49,7 @@ const CLOCKLESS: &str = "the node did not accept the virtual clock that init off
     The virtual clock). To run it in real time instead, use --executor processes";
 
 /// Whether a run could not begin because its nodes have no virtual clock.
-pub fn is_clockless(error: &anyhow::Error) -> bool {
+pub(crate) fn is_clockless(error: &anyhow::Error) -> bool {
     error.downcast_ref::<UsageError>().is_some_and(|UsageError(why)| why == CLOCKLESS)
 }
 
@@ -91,12 +91,7 @@ pub struct RunIo<'a> {
 ///
 /// # Errors
 /// The files can't be created, or the nodes decline the virtual clock.
-pub fn carry_out<C: Cluster>(setup: &Setup<'_>, cluster: C) -> Result<RunEnd> {
-    run_in(setup, cluster).map(RunEnd::from)
-}
-
-/// Like [`carry_out`], with typed facts.
-pub(crate) fn run_in<C: Cluster>(setup: &Setup<'_>, cluster: C) -> Result<Ending> {
+pub(crate) fn run_in<C: Cluster>(setup: &Setup<'_>, cluster: C) -> Result<RunEnd> {
     let history = setup.folder.file("history.jsonl");
     let messages = setup.folder.file("messages.jsonl");
     let trace = create(&messages).with_context(|| format!("failed to write {}", messages.display()))?;
@@ -113,7 +108,7 @@ pub(crate) fn run_in<C: Cluster>(setup: &Setup<'_>, cluster: C) -> Result<Ending
         served,
         ..facts
     };
-    Ok(Ending { is_aborted: aborted, notes, facts, failure, ..Ending::default() })
+    Ok(RunEnd { is_aborted: aborted, notes, facts, failure, ..RunEnd::default() })
 }
 
 /// Runs a plan on a cluster. `bound_ms` is the system's time to settle.

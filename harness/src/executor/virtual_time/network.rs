@@ -27,7 +27,7 @@ const LATENCY_MIN_NS: u64 = 50_000;
 /// The number of doublings from the shortest latency to the longest.
 const LATENCY_OCTAVES: u64 = 6;
 /// The longest latency without a fault, in ns.
-pub const LATENCY_MAX_NS: u64 = LATENCY_MIN_NS << LATENCY_OCTAVES;
+pub(crate) const LATENCY_MAX_NS: u64 = LATENCY_MIN_NS << LATENCY_OCTAVES;
 /// The interval between the delayed frames that a healed link releases, in ns.
 const RELEASE_GAP_NS: u64 = 1_000;
 /// The latency of a frame whose planned time of arrival has passed, in ns.
@@ -37,7 +37,7 @@ const LATENCY_SALT: u64 = 0x4C41_5445_4E43_5921;
 
 /// A future arrival.
 #[derive(Debug)]
-pub struct ScheduledArrival<B> {
+pub(super) struct ScheduledArrival<B> {
     /// When the frame arrives, in ns.
     pub at_ns: u64,
     /// The order among arrivals at the same time.
@@ -50,7 +50,7 @@ pub struct ScheduledArrival<B> {
 
 /// What has happened to a frame so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FrameProgress {
+pub(super) struct FrameProgress {
     /// When the frame was sent.
     sent_ns: u64,
     /// Whether the frame has passed, or what a fault has done to it.
@@ -63,7 +63,7 @@ pub struct FrameProgress {
 
 /// All links. `B` is the type of a frame's body.
 #[derive(Debug)]
-pub struct VirtualNetwork<B> {
+pub(super) struct VirtualNetwork<B> {
     seed: u64,
     nodes: usize,
     links: Vec<Link<B>>,
@@ -106,14 +106,14 @@ struct HeldFrame<B> {
 
 impl<B: Clone> VirtualNetwork<B> {
     /// Links between all pairs of these nodes; `trace` gets a line for every frame.
-    pub fn new(seed: u64, names: &[String], trace: Option<Trace>, text: fn(&B) -> &[u8]) -> Self {
+    pub(super) fn new(seed: u64, names: &[String], trace: Option<Trace>, text: fn(&B) -> &[u8]) -> Self {
         let pairs = names.iter().flat_map(|from| names.iter().map(move |to| (from, to)));
         let links = pairs.map(|(from, to)| Link::new(ends(from, to))).collect();
         Self { seed, nodes: names.len(), links, frames_sent: 0, bytes_sent: 0, trace, text }
     }
 
     /// Sends a frame. Returns the future arrivals: none, one, or two.
-    pub fn send(&mut self, now_ns: u64, frame: PeerFrame<B>) -> [Option<ScheduledArrival<B>>; 2] {
+    pub(super) fn send(&mut self, now_ns: u64, frame: PeerFrame<B>) -> [Option<ScheduledArrival<B>>; 2] {
         self.frames_sent += 1;
         self.bytes_sent += frame.bytes as u64;
 
@@ -170,7 +170,7 @@ impl<B: Clone> VirtualNetwork<B> {
 
     /// Traces the arrival of a frame. Returns whether it is delivered: not if its receiver is down, or its connection
     /// was reset.
-    pub fn arrived(&self, now_ns: u64, frame: &PeerFrame<B>, progress: FrameProgress, is_up: bool) -> bool {
+    pub(crate) fn arrived(&self, now_ns: u64, frame: &PeerFrame<B>, progress: FrameProgress, is_up: bool) -> bool {
         let link = &self.links[self.link_index((frame.from, frame.to))];
         if progress.resets != link.resets {
             self.trace_frame(
@@ -187,7 +187,7 @@ impl<B: Clone> VirtualNetwork<B> {
     }
 
     /// Resets the connection of this link for a fault. The frames that are in flight or held there are lost.
-    pub fn reset(&mut self, link: (usize, usize), id: u32) {
+    pub(super) fn reset(&mut self, link: (usize, usize), id: u32) {
         let index = self.link_index(link);
         let link = &mut self.links[index];
         link.resets += 1;
@@ -202,19 +202,24 @@ impl<B: Clone> VirtualNetwork<B> {
     }
 
     /// Begins a fault on this link.
-    pub fn apply(&mut self, link: (usize, usize), fault: ActiveFault) {
+    pub(super) fn apply(&mut self, link: (usize, usize), fault: ActiveFault) {
         let index = self.link_index(link);
         self.links[index].policy.add(fault);
     }
 
     /// Counts one closed connection among the effects of fault `id` on this link.
-    pub fn close(&mut self, link: (usize, usize), id: u32) {
+    pub(super) fn close(&mut self, link: (usize, usize), id: u32) {
         let index = self.link_index(link);
         self.links[index].policy.close(id, 1);
     }
 
     /// Heals a fault on this link. Returns its effects, and the held frames that leave now.
-    pub fn heal(&mut self, link: (usize, usize), id: u32, now_ns: u64) -> (FaultEffects, Vec<ScheduledArrival<B>>) {
+    pub(crate) fn heal(
+        &mut self,
+        link: (usize, usize),
+        id: u32,
+        now_ns: u64,
+    ) -> (FaultEffects, Vec<ScheduledArrival<B>>) {
         let seed = self.seed;
         let index = self.link_index(link);
         let link = &mut self.links[index];
@@ -247,12 +252,12 @@ impl<B: Clone> VirtualNetwork<B> {
     }
 
     /// Whether this link has no faults; then no frame may arrive later than the longest latency.
-    pub fn is_clear(&self, link: (usize, usize)) -> bool {
+    pub(crate) fn is_clear(&self, link: (usize, usize)) -> bool {
         self.links[self.link_index(link)].policy.is_clear()
     }
 
     /// Releases the delayed frames on this link. The returned function gives the new arrival time of each, in order.
-    pub fn release_delayed<'a>(&'a mut self, link: (usize, usize), now_ns: u64) -> impl FnMut() -> u64 + 'a {
+    pub(crate) fn release_delayed<'a>(&'a mut self, link: (usize, usize), now_ns: u64) -> impl FnMut() -> u64 + 'a {
         let index = self.link_index(link);
         let link = &mut self.links[index];
         link.last_arrival_ns = link.last_arrival_ns.min(now_ns.saturating_add(LATENCY_MAX_NS));
@@ -263,7 +268,7 @@ impl<B: Clone> VirtualNetwork<B> {
     }
 
     /// Ends the trace. Returns why writing failed, if it did.
-    pub fn close_trace(&self) -> Option<String> {
+    pub(crate) fn close_trace(&self) -> Option<String> {
         let trace = self.trace.as_ref()?;
         trace.flush();
         trace.failure()

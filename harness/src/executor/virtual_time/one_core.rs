@@ -14,14 +14,14 @@ use nix::unistd::Pid;
 
 /// Keeps the calling thread and its children on one core; several threads share the cores.
 #[derive(Debug)]
-pub struct OneCore {
+pub(super) struct OneCore {
     /// The cores that the thread could use before, if it is now pinned to one.
     before: Option<CpuSet>,
 }
 
 impl OneCore {
     /// Stays on one core from now on. If the system does not allow that, runs are only slower.
-    pub fn take() -> Self {
+    pub(super) fn take() -> Self {
         static NEXT_CORE: AtomicUsize = AtomicUsize::new(0);
         let this_thread = Pid::from_raw(0);
         let Ok(before) = sched_getaffinity(this_thread) else { return Self { before: None } };
@@ -46,7 +46,7 @@ impl Drop for OneCore {
 }
 
 /// Starts a process without randomised addresses, if the system allows it.
-pub fn spawn(command: &mut Command) -> io::Result<Child> {
+pub(super) fn spawn(command: &mut Command) -> io::Result<Child> {
     let before = personality::get();
     if let Ok(before) = before {
         // The flag only applies to this thread, and the child inherits it.

@@ -27,7 +27,7 @@ use crate::run::node_output::excerpt;
 /// The longest real time until `idle`; after that, the node hangs.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The default time limit for `init`, which includes the program's start.
-pub const INIT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const INIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the limit is extended for a node without a processor.
 const EXTENSIONS_MAX: u32 = 5;
 /// How long a node may take to exit after its output has ended.
@@ -39,7 +39,7 @@ const CHUNK: usize = 16 << 10;
 
 /// A running process, its input and its output.
 #[derive(Debug)]
-pub struct LockstepProcess {
+pub(super) struct LockstepProcess {
     child: Child,
     /// The child and all its descendants.
     family: Family,
@@ -75,7 +75,7 @@ impl LockstepProcess {
     ///
     /// # Errors
     /// The program can't be started.
-    pub fn spawn(mut command: Command, init_timeout: Duration) -> io::Result<Self> {
+    pub(super) fn spawn(mut command: Command, init_timeout: Duration) -> io::Result<Self> {
         let family = Family::found(&mut command);
         // This turns off address randomization, if the host allows that.
         let mut child = one_core::spawn(&mut command)?;
@@ -105,7 +105,7 @@ impl LockstepProcess {
     ///
     /// # Errors
     /// The contract is broken. The process has ended then; its earlier output is in [`LockstepProcess::answer`].
-    pub fn ask(&mut self, write: impl FnOnce(&mut Vec<u8>, u64)) -> Result<(), NodeExit> {
+    pub(super) fn ask(&mut self, write: impl FnOnce(&mut Vec<u8>, u64)) -> Result<(), NodeExit> {
         self.inputs += 1;
         self.line.clear();
         write(&mut self.line, self.inputs);
@@ -117,17 +117,17 @@ impl LockstepProcess {
     }
 
     /// All lines of the last answer.
-    pub fn answer(&self) -> &[u8] {
+    pub(super) fn answer(&self) -> &[u8] {
         &self.answer
     }
 
     /// The kinds of events that the process will report, according to its reply to `init`.
-    pub fn observe(&self) -> &[String] {
+    pub(super) fn observe(&self) -> &[String] {
         &self.observe
     }
 
     /// The last input, with its LF.
-    pub fn line(&self) -> &[u8] {
+    pub(super) fn line(&self) -> &[u8] {
         &self.line
     }
 

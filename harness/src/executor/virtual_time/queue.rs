@@ -8,7 +8,7 @@ use std::collections::BinaryHeap;
 
 /// Events by their times.
 #[derive(Debug)]
-pub struct EventQueue<E> {
+pub(super) struct EventQueue<E> {
     entries: BinaryHeap<Entry<E>>,
     pushed_count: u64,
 }
@@ -31,13 +31,13 @@ impl<E> Default for EventQueue<E> {
 
 impl<E> EventQueue<E> {
     /// Adds an event; `tie_break` decides the order of events at the same time.
-    pub fn push(&mut self, at_ns: u64, tie_break: u64, event: E) {
+    pub(super) fn push(&mut self, at_ns: u64, tie_break: u64, event: E) {
         self.pushed_count += 1;
         self.entries.push(Entry { at_ns, tie_break, sequence: self.pushed_count, event: Box::new(event) });
     }
 
     /// Removes the `wanted` events, in their order.
-    pub fn remove_matching(&mut self, wanted: impl Fn(u64, &E) -> bool) -> Vec<(u64, E)> {
+    pub(crate) fn remove_matching(&mut self, wanted: impl Fn(u64, &E) -> bool) -> Vec<(u64, E)> {
         let (taken, left): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.entries).into_iter().partition(|entry| wanted(entry.at_ns, &entry.event));
         self.entries = left.into();
@@ -47,12 +47,12 @@ impl<E> EventQueue<E> {
     }
 
     /// The time of the next event.
-    pub fn next_ns(&self) -> Option<u64> {
+    pub(super) fn next_ns(&self) -> Option<u64> {
         self.entries.peek().map(|entry| entry.at_ns)
     }
 
     /// The next event.
-    pub fn pop(&mut self) -> Option<E> {
+    pub(super) fn pop(&mut self) -> Option<E> {
         self.entries.pop().map(|entry| *entry.event)
     }
 }

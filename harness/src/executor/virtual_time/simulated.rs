@@ -29,7 +29,7 @@ use crate::testbed::disk::faults;
 const ENVELOPE: usize = 38;
 
 /// Builds the layers of a node, from top to bottom.
-pub type Build = Box<dyn Fn() -> Vec<Box<dyn Layer>>>;
+pub(crate) type Build = Box<dyn Fn() -> Vec<Box<dyn Layer>>>;
 
 /// Nodes as stacks of layers.
 pub struct Simulated {
@@ -259,9 +259,9 @@ mod tests {
     use temblor_node::id::NodeId;
     use temblor_node::layer::{Context, Layer, To};
     use temblor_node::packet::Packet;
+    use temblor_workloads::workloads::Asked;
 
     use super::{Cluster, Incarnation, NodeExit, NodeInput, OutgoingRequest, Simulated};
-    use crate::run::client_op::Asked;
 
     /// Keeps the last message in its file.
     #[derive(Debug)]

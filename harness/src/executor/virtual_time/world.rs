@@ -9,12 +9,12 @@ use std::collections::{BTreeMap, VecDeque};
 use serde_json::Value;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::reboot::Write;
+use temblor_workloads::workloads::Asked;
 
 use super::cluster::{Cluster, NodeInput, PeerFrame, Reaction};
 use super::network::{FrameProgress, VirtualNetwork};
 use super::queue::EventQueue;
 use crate::executor::inflict;
-use crate::run::client_op::Asked;
 use crate::run::commands::{Command, OutgoingRequest};
 use crate::run::conductor::Conductor;
 use crate::run::coverage::behaviours::Sequences;
@@ -27,7 +27,7 @@ use crate::testbed::machines::control::CommandId;
 use crate::testbed::proxy::trace::Trace;
 
 /// One run.
-pub struct World<'a, C: Cluster> {
+pub(super) struct World<'a, C: Cluster> {
     /// The conductor.
     pub conductor: Conductor<'a>,
     /// The links between the nodes.
@@ -142,7 +142,7 @@ impl<B> Default for NodeHandle<B> {
 
 impl<'a, C: Cluster> World<'a, C> {
     /// A world without running nodes.
-    pub fn new(conductor: Conductor<'a>, plan: &'a Plan, trace: Option<Trace>, cluster: C) -> Self {
+    pub(super) fn new(conductor: Conductor<'a>, plan: &'a Plan, trace: Option<Trace>, cluster: C) -> Self {
         Self {
             conductor,
             network: VirtualNetwork::new(plan.seed, &plan.nodes, trace, C::text),
@@ -163,14 +163,14 @@ impl<'a, C: Cluster> World<'a, C> {
     }
 
     /// Starts all nodes.
-    pub fn begin(&mut self) {
+    pub(super) fn begin(&mut self) {
         self.conductor.apply(self.now_ns, Input::Begin);
         self.execute_commands();
     }
 
     /// Continues with the next event. At the same time, the plan's entries come first, then the network, then the end
     /// of a phase.
-    pub fn step(&mut self) {
+    pub(crate) fn step(&mut self) {
         let due_ns = self.conductor.next_ns().unwrap_or(u64::MAX);
         let arrival_ns = self.queue.next_ns().unwrap_or(u64::MAX).min(self.services.next_ns());
         let phase_check_ns = self.conductor.look_ns();
@@ -190,7 +190,7 @@ impl<'a, C: Cluster> World<'a, C> {
     }
 
     /// Interrupts the run, as Ctrl-C does.
-    pub fn interrupt(&mut self, reason: &str) {
+    pub(crate) fn interrupt(&mut self, reason: &str) {
         self.conductor.apply(self.now_ns, Input::Interrupt(reason.to_owned()));
         self.execute_commands();
     }

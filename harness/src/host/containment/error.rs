@@ -5,11 +5,11 @@ use std::io;
 
 /// Why one kind of containment does not work here, as a fragment that fits "failed to contain the run: ...".
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unavailable(pub String);
+pub(super) struct Unavailable(pub String);
 
 impl Unavailable {
     /// A failed step, with its error.
-    pub fn because(step: &str, error: impl Into<io::Error>) -> Self {
+    pub(crate) fn because(step: &str, error: impl Into<io::Error>) -> Self {
         Self(format!("{step}: {}", error.into()))
     }
 }

@@ -14,14 +14,14 @@ use super::{orphans, process};
 
 /// Makes the outer process a subreaper until it is dropped, in case the guardian is killed.
 #[derive(Debug)]
-pub struct BackupReaper {
+pub(super) struct BackupReaper {
     existing_children: Vec<Pid>,
     was_subreaper: bool,
 }
 
 impl BackupReaper {
     /// Makes this process the backup. Its current children belong to others, and will be spared.
-    pub fn new() -> Result<Self, Unavailable> {
+    pub(super) fn new() -> Result<Self, Unavailable> {
         let existing_children =
             orphans::children().map_err(|error| Unavailable::because("failed to read /proc", error))?;
         let failed = |error| Unavailable::because("failed to become a subreaper", error);
@@ -31,7 +31,7 @@ impl BackupReaper {
     }
 
     /// Ends the processes of a killed guardian, which are now children of this process.
-    pub fn take_over(self) {
+    pub(crate) fn take_over(self) {
         orphans::sweep(&self.existing_children);
     }
 }
@@ -44,13 +44,13 @@ impl Drop for BackupReaper {
 }
 
 /// Forks the guardian. Returns its pid, or `None` in the guardian itself.
-pub fn fork() -> Result<Option<Pid>, Unavailable> {
+pub(super) fn fork() -> Result<Option<Pid>, Unavailable> {
     check_proc()?;
     process::fork().map_err(|error| Unavailable::because("failed to fork", error))
 }
 
 /// Makes this process a guardian.
-pub fn set_up() -> Result<(), Unavailable> {
+pub(super) fn set_up() -> Result<(), Unavailable> {
     let failed = |error| Unavailable::because("failed to become a guardian", error);
     prctl::set_name(c"temblor-guard").map_err(failed)?;
     // A new session: signals to the outer's process group, including SIGKILL, do not reach it.

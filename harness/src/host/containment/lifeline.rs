@@ -17,15 +17,15 @@ const READY: u8 = b'+';
 
 /// The outer's end.
 #[derive(Debug)]
-pub struct OuterEnd(UnixStream);
+pub(super) struct OuterEnd(UnixStream);
 
 /// The reaper's end.
 #[derive(Debug)]
-pub struct ReaperEnd(UnixStream);
+pub(super) struct ReaperEnd(UnixStream);
 
 /// A message to the reaper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LifelineEvent {
+pub(super) enum LifelineEvent {
     /// No message has arrived.
     Nothing,
     /// A signal for the controller.
@@ -35,7 +35,7 @@ pub enum LifelineEvent {
 }
 
 /// Creates a lifeline.
-pub fn pair() -> io::Result<(OuterEnd, ReaperEnd)> {
+pub(crate) fn pair() -> io::Result<(OuterEnd, ReaperEnd)> {
     let (outer, reaper) = UnixStream::pair()?;
     reaper.set_nonblocking(true)?;
     Ok((OuterEnd(outer), ReaperEnd(reaper)))
@@ -43,7 +43,7 @@ pub fn pair() -> io::Result<(OuterEnd, ReaperEnd)> {
 
 impl OuterEnd {
     /// Waits until the reaper is ready.
-    pub fn await_ready(&mut self) -> Result<(), Unavailable> {
+    pub(crate) fn await_ready(&mut self) -> Result<(), Unavailable> {
         let mut first = [0];
         match self.0.read(&mut first) {
             Ok(1) if first[0] == READY => Ok(()),
@@ -59,7 +59,7 @@ impl OuterEnd {
     }
 
     /// Makes the reaper send a signal to the controller. A dead reaper needs none.
-    pub fn pass_on(&mut self, signal: Signal) {
+    pub(crate) fn pass_on(&mut self, signal: Signal) {
         let _ = self.0.write_all(&[signal as u8]);
     }
 }
@@ -67,17 +67,17 @@ impl OuterEnd {
 impl ReaperEnd {
     /// Reports that the controller is about to start; `false` if the outer is dead.
     #[must_use]
-    pub fn ready(&mut self) -> bool {
+    pub(super) fn ready(&mut self) -> bool {
         self.0.write_all(&[READY]).is_ok()
     }
 
     /// Reports why this reaper can't work. If the outer is dead, this does not matter.
-    pub fn refuse(&mut self, reason: &Unavailable) {
+    pub(super) fn refuse(&mut self, reason: &Unavailable) {
         let _ = self.0.write_all(reason.0.as_bytes());
     }
 
     /// The next message, without waiting.
-    pub fn try_receive(&mut self) -> LifelineEvent {
+    pub(crate) fn try_receive(&mut self) -> LifelineEvent {
         let mut byte = [0];
         match self.0.read(&mut byte) {
             Ok(1..) => Signal::try_from(i32::from(byte[0])).map_or(LifelineEvent::Nothing, LifelineEvent::Signal),

@@ -62,11 +62,12 @@ pub(crate) use namespace::has_own_mounts;
 pub use pids::outer_pid;
 pub(crate) use pids::{ProcEntry, outer_proc};
 pub use probe::{Probe, probe};
+pub use process::end_with_parent;
 pub(crate) use process::{ANY, Wait, begin_session, end_as, fork, ignore_sigpipe, is_ignored, open_pid, pass_on, reap};
-pub use process::{begin_in_network, end_with_parent, status_text, waiting};
+pub(crate) use process::{begin_in_network, status_text, waiting};
 #[cfg_attr(not(target_arch = "x86_64"), allow(unused_imports, reason = "only clocks read a limit"))]
 pub(crate) use process::{set_soft_limit, soft_limit};
-pub use remedy::remedy;
+pub(crate) use remedy::remedy;
 pub(crate) use remedy::restriction;
 pub(crate) use stopped::StoppedProcesses;
 

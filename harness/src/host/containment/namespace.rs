@@ -23,20 +23,20 @@ use super::{pids, process};
 /// The user who owns the namespace. The ids are read beforehand, because the kernel hides them inside until the maps
 /// are written.
 #[derive(Clone, Copy, Debug)]
-pub struct Owner {
+pub(super) struct Owner {
     uid: Uid,
     gid: Gid,
 }
 
 impl Owner {
     /// The user of this process.
-    pub fn current() -> Self {
+    pub(super) fn current() -> Self {
         Self { uid: geteuid(), gid: getegid() }
     }
 }
 
 /// Forks process 1 of a new namespace. Returns its pid, or `None` in that process itself.
-pub fn fork(owner: Owner) -> Result<Option<Pid>, Unavailable> {
+pub(super) fn fork(owner: Owner) -> Result<Option<Pid>, Unavailable> {
     let mut namespaces = CloneFlags::CLONE_NEWPID | CloneFlags::CLONE_NEWNS;
     if !owner.uid.is_root() {
         namespaces |= CloneFlags::CLONE_NEWUSER;
@@ -45,7 +45,7 @@ pub fn fork(owner: Owner) -> Result<Option<Pid>, Unavailable> {
 }
 
 /// Sets up the namespace. Its process 1 calls this.
-pub fn set_up(owner: Owner) -> Result<(), Unavailable> {
+pub(super) fn set_up(owner: Owner) -> Result<(), Unavailable> {
     let failed = |error| Unavailable::because("failed to set up the new namespace", error);
     // If the outer died before this, the lifeline is closed, which the next read notices.
     prctl::set_pdeathsig(Signal::SIGKILL).map_err(failed)?;
@@ -71,7 +71,7 @@ pub(crate) fn has_own_mounts() -> bool {
 ///
 /// # Errors
 /// The kernel refuses the namespace, or grants no rights in it.
-pub fn try_network(owner: Owner) -> Result<(), Unavailable> {
+pub(crate) fn try_network(owner: Owner) -> Result<(), Unavailable> {
     let failed = |error: Errno| Unavailable::because("failed to create a user and a network namespace", error);
     let Some(pid) = process::fork_into(CloneFlags::CLONE_NEWUSER | CloneFlags::CLONE_NEWNET).map_err(failed)? else {
         // Some systems allow the namespace but no rights in it; then writing the maps fails.

@@ -17,7 +17,7 @@ use crate::host::proc_stat::ProcStat;
 use crate::host::terminal::note;
 
 /// Kills all children except `spared`, until none is left that can be killed.
-pub fn sweep(spared: &[Pid]) {
+pub(super) fn sweep(spared: &[Pid]) {
     let mut spared = spared.to_vec();
     loop {
         match children() {
@@ -29,7 +29,7 @@ pub fn sweep(spared: &[Pid]) {
 }
 
 /// The children of this process, zombies included.
-pub fn children() -> io::Result<Vec<Pid>> {
+pub(crate) fn children() -> io::Result<Vec<Pid>> {
     // Usually there are none, and searching /proc takes milliseconds.
     if waitid(Id::All, WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT) == Err(Errno::ECHILD) {
         return Ok(Vec::new());

@@ -21,7 +21,7 @@ use super::{Controller, FAILED, note};
 
 /// The two kinds of reaper.
 #[derive(Clone, Copy, Debug)]
-pub enum ReaperKind {
+pub(super) enum ReaperKind {
     /// Process 1 of a PID namespace.
     Namespace(Owner),
     /// A child subreaper.
@@ -30,7 +30,7 @@ pub enum ReaperKind {
 
 impl ReaperKind {
     /// A namespace for the user of this process.
-    pub fn namespace() -> Self {
+    pub(super) fn namespace() -> Self {
         Self::Namespace(Owner::current())
     }
 
@@ -66,7 +66,7 @@ impl ReaperKind {
 
 /// Runs the controller under a reaper. Returns its exit code. If this containment is impossible, the controller was not
 /// called.
-pub fn run(kind: ReaperKind, controller: Controller<'_>) -> Result<u8, Unavailable> {
+pub(super) fn run(kind: ReaperKind, controller: Controller<'_>) -> Result<u8, Unavailable> {
     let signals = SignalGuard::begin().map_err(|error| Unavailable::because("failed to block signals", error))?;
     let (mut outer_end, reaper_end) =
         lifeline::pair().map_err(|error| Unavailable::because("failed to create a socket pair", error))?;
@@ -94,7 +94,7 @@ pub fn run(kind: ReaperKind, controller: Controller<'_>) -> Result<u8, Unavailab
 
 /// The exit code for the end of a process, as in shells: 128 + n for signal n. Also prints the signal on stderr,
 /// because the process could not.
-pub fn exit_code(status: ExitStatus) -> u8 {
+pub(super) fn exit_code(status: ExitStatus) -> u8 {
     if let Some(signal) = status.signal() {
         note(&format!("error: the run was killed by signal {signal}"));
     }

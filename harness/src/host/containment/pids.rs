@@ -31,7 +31,7 @@ pub(crate) fn outer_proc() -> String {
 
 /// A process in /proc.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ProcEntry {
+pub(crate) struct ProcEntry {
     /// The pid in this process's namespace.
     pub pid: Pid,
     /// The name of its folder in /proc, which may belong to an outer namespace.
@@ -40,7 +40,7 @@ pub struct ProcEntry {
 
 /// The state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProcessState {
+pub(crate) enum ProcessState {
     /// A thread runs or waits for an event.
     Running,
     /// A thread is in the kernel, and signals only reach it afterwards: it waits for a disk, or for a child that has
@@ -53,7 +53,7 @@ pub enum ProcessState {
 }
 
 /// All processes that have a pid in this namespace, by rising pid; none without /proc.
-pub fn visible() -> Vec<ProcEntry> {
+pub(crate) fn visible() -> Vec<ProcEntry> {
     static DEPTH: OnceLock<usize> = OnceLock::new();
     // The number of namespaces between that of /proc and ours.
     let depth = *DEPTH.get_or_init(|| pids_in_namespaces("self").len().saturating_sub(1));
@@ -71,17 +71,17 @@ pub fn visible() -> Vec<ProcEntry> {
 
 impl ProcEntry {
     /// The inode of the process's PID namespace.
-    pub fn pid_namespace(&self) -> Option<u64> {
+    pub(crate) fn pid_namespace(&self) -> Option<u64> {
         namespace(self.folder, "pid")
     }
 
     /// The inode of the PID namespace of the process's children, if that differs from its own.
-    pub fn child_pid_namespace(&self) -> Option<u64> {
+    pub(crate) fn child_pid_namespace(&self) -> Option<u64> {
         nested(self.pid_namespace(), namespace(self.folder, "pid_for_children"))
     }
 
     /// Reads the state of the process from its threads.
-    pub fn state(&self) -> ProcessState {
+    pub(crate) fn state(&self) -> ProcessState {
         let threads = fs::read_dir(format!("/proc/{}/task", self.folder)).into_iter().flatten().flatten();
         let mut state = ProcessState::Dead;
         for thread in threads {
@@ -118,7 +118,7 @@ fn pids_in_namespaces(folder: &str) -> Vec<i32> {
 }
 
 /// Keeps the current /proc accessible before another one is mounted over it.
-pub fn keep_outer_view() {
+pub(crate) fn keep_outer_view() {
     if let Ok(directory) = File::open("/proc") {
         OUTER_PROC.get_or_init(|| directory);
     }

@@ -25,7 +25,7 @@ use super::FAILED;
 
 /// Whether to wait for a process that has not ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wait {
+pub(crate) enum Wait {
     /// Wait until one ends.
     Block,
     /// Return at once.
@@ -33,7 +33,7 @@ pub enum Wait {
 }
 
 /// Every child of this process, for [`reap`].
-pub const ANY: Pid = Pid::from_raw(-1);
+pub(crate) const ANY: Pid = Pid::from_raw(-1);
 
 /// Ties a new process to the calling thread: when the thread ends, the process gets SIGKILL. So call this and start the
 /// process on a thread that lives as long as the controller. This is the last line of defence, in case outer and
@@ -47,7 +47,7 @@ pub fn end_with_parent(command: &mut Command) {
 }
 
 /// Starts a new process in this network namespace.
-pub fn begin_in_network(command: &mut Command, namespace: OwnedFd) {
+pub(crate) fn begin_in_network(command: &mut Command, namespace: OwnedFd) {
     let enter = move || Ok(setns(&namespace, CloneFlags::CLONE_NEWNET)?);
     // SAFETY: the closure only makes the system call setns, and allocates nothing.
     unsafe { command.pre_exec(enter) };
@@ -90,7 +90,7 @@ pub(crate) fn soft_limit(pid: Pid, resource: Resource) -> Option<u64> {
 /// Prevents a new process and its descendants from sending signals to others: a node must not stop or end the
 /// controller or other nodes. This needs Landlock of Linux 6.12, and root or a user namespace; without them it has no
 /// effect.
-pub fn confine_signals(command: &mut Command) {
+pub(crate) fn confine_signals(command: &mut Command) {
     static RULESET: OnceLock<Option<OwnedFd>> = OnceLock::new();
     let Some(ruleset) = RULESET.get_or_init(|| signal_ruleset().ok()) else { return };
     let ruleset = ruleset.as_fd();
@@ -104,7 +104,7 @@ pub fn confine_signals(command: &mut Command) {
 }
 
 /// If memory runs out, makes the kernel end this new process, or one of its descendants, before any other.
-pub fn offer_to_oom_killer(command: &mut Command) {
+pub(crate) fn offer_to_oom_killer(command: &mut Command) {
     let offer = || {
         // Without /proc, the kernel chooses as usual.
         let file = open(c"/proc/self/oom_score_adj", OFlag::O_WRONLY | OFlag::O_CLOEXEC, Mode::empty());
@@ -116,7 +116,7 @@ pub fn offer_to_oom_killer(command: &mut Command) {
 }
 
 /// Prevents this process from sending signals to anybody but its descendants.
-pub fn confine_own_signals() -> nix::Result<()> {
+pub(crate) fn confine_own_signals() -> nix::Result<()> {
     restrict(signal_ruleset()?.as_fd())
 }
 
@@ -139,7 +139,7 @@ fn signal_ruleset() -> nix::Result<OwnedFd> {
 }
 
 /// The number of bytes waiting in a pipe.
-pub fn waiting(pipe: BorrowedFd<'_>) -> u64 {
+pub(crate) fn waiting(pipe: BorrowedFd<'_>) -> u64 {
     let mut bytes: libc::c_int = 0;
     // SAFETY: the request only fills in `bytes`, which is valid for writes.
     let result = unsafe { libc::ioctl(pipe.as_raw_fd(), libc::FIONREAD, &raw mut bytes) };
@@ -147,20 +147,20 @@ pub fn waiting(pipe: BorrowedFd<'_>) -> u64 {
 }
 
 /// Ties this process to its parent; ESRCH if `parent` has died already.
-pub fn die_with(parent: Pid) -> nix::Result<()> {
+pub(crate) fn die_with(parent: Pid) -> nix::Result<()> {
     prctl::set_pdeathsig(Signal::SIGKILL)?;
     // A parent that died before the call above sends no signal.
     if getppid() == parent { Ok(()) } else { Err(Errno::ESRCH) }
 }
 
 /// Calls `f`; a panic, whose message has been printed, is exit code 5.
-pub fn catch_panic(f: impl FnOnce() -> u8) -> u8 {
+pub(crate) fn catch_panic(f: impl FnOnce() -> u8) -> u8 {
     // Nothing reads the state that `f` may have left behind, because the process ends.
     catch_unwind(AssertUnwindSafe(f)).unwrap_or(FAILED)
 }
 
 /// Forks. Returns the child's pid, or `None` in the child. The caller must ensure that there is no other thread.
-pub fn fork() -> nix::Result<Option<Pid>> {
+pub(crate) fn fork() -> nix::Result<Option<Pid>> {
     // SAFETY: there is one thread only (`contain` asserts it), so the child finds no lock held by a thread it lacks.
     match unsafe { nix::unistd::fork() }? {
         ForkResult::Parent { child } => Ok(Some(child)),
@@ -171,7 +171,7 @@ pub fn fork() -> nix::Result<Option<Pid>> {
 /// Forks into new namespaces. Returns the child's pid, or `None` in the child.
 ///
 /// Unlike unshare(2), this does not move the current process, so a refusal costs nothing.
-pub fn fork_into(namespaces: CloneFlags) -> nix::Result<Option<Pid>> {
+pub(crate) fn fork_into(namespaces: CloneFlags) -> nix::Result<Option<Pid>> {
     let flags = u64::try_from(namespaces.bits()).expect("namespace flags are positive");
     // struct clone_args in its first version: flags, pidfd, child_tid, parent_tid, exit_signal, stack, stack_size, tls.
     let arguments: [u64; 8] = [flags, 0, 0, 0, libc::SIGCHLD as u64, 0, 0, 0];
@@ -185,7 +185,7 @@ pub fn fork_into(namespaces: CloneFlags) -> nix::Result<Option<Pid>> {
 }
 
 /// Reaps a child: `which`, or [`ANY`]. `None` if there is no such child, or it is still running.
-pub fn reap(which: Pid, wait: Wait) -> Option<(Pid, ExitStatus)> {
+pub(crate) fn reap(which: Pid, wait: Wait) -> Option<(Pid, ExitStatus)> {
     let options = if wait == Wait::Poll { libc::WNOHANG } else { 0 };
     let mut status = 0;
     loop {
@@ -201,7 +201,7 @@ pub fn reap(which: Pid, wait: Wait) -> Option<(Pid, ExitStatus)> {
 }
 
 /// The exit status of a process as a history records it: `code 101` or `signal 9`.
-pub fn status_text(status: ExitStatus) -> String {
+pub(crate) fn status_text(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("code {code}"),
         (None, Some(signal)) => format!("signal {signal}"),
@@ -220,7 +220,7 @@ pub(crate) fn end_as(status: ExitStatus) -> ! {
 }
 
 /// Whether this process was started with the signal ignored, as nohup(1) does.
-pub fn is_ignored(signal: Signal) -> bool {
+pub(crate) fn is_ignored(signal: Signal) -> bool {
     // SAFETY: all zeroes is a valid value of this plain C struct.
     let mut action: libc::sigaction = unsafe { std::mem::zeroed() };
     // SAFETY: with no new action the call only fills in `action`, which is valid for writes.
@@ -230,20 +230,20 @@ pub fn is_ignored(signal: Signal) -> bool {
 
 /// Restores the default handling of SIGCHLD. If it was inherited as ignored, the kernel would discard the exit codes of
 /// children.
-pub fn reset_sigchld() -> nix::Result<()> {
+pub(crate) fn reset_sigchld() -> nix::Result<()> {
     // SAFETY: the default disposition runs no code of ours.
     unsafe { signal(Signal::SIGCHLD, SigHandler::SigDfl) }.map(drop)
 }
 
 /// Ignores SIGPIPE, so that a write to a pipe without a reader fails instead of killing this process. The standard
 /// library does the same right before `main`.
-pub fn ignore_sigpipe() -> nix::Result<()> {
+pub(crate) fn ignore_sigpipe() -> nix::Result<()> {
     // SAFETY: ignoring a signal runs no code of ours.
     unsafe { signal(Signal::SIGPIPE, SigHandler::SigIgn) }.map(drop)
 }
 
 /// Opens a pidfd for a process.
-pub fn open_pid(pid: Pid) -> nix::Result<OwnedFd> {
+pub(crate) fn open_pid(pid: Pid) -> nix::Result<OwnedFd> {
     // SAFETY: the call takes two integers and no pointer.
     let fd = Errno::result(unsafe { libc::syscall(libc::SYS_pidfd_open, pid.as_raw(), 0) })?;
     let fd = i32::try_from(fd).expect("descriptors fit in an i32");

@@ -27,7 +27,7 @@ const STOPS_MAX: u32 = 100;
 
 /// Runs the controller as a child. Returns its exit code, or that of a SIGKILL if the outer died first. The caller then
 /// ends all remaining processes.
-pub fn supervise(mut lifeline: ReaperEnd, signals: &SignalGuard, controller: Controller<'_>) -> nix::Result<u8> {
+pub(crate) fn supervise(mut lifeline: ReaperEnd, signals: &SignalGuard, controller: Controller<'_>) -> nix::Result<u8> {
     // A reaper ignores signals; the outer sends those for the controller over the lifeline.
     SigSet::all().thread_block()?;
     let child_exits =
@@ -65,7 +65,7 @@ pub fn supervise(mut lifeline: ReaperEnd, signals: &SignalGuard, controller: Con
 
 /// Continues a child that something has stopped. Returns whether it was stopped. A stopped controller would never end,
 /// and there is no good reason to stop it: Ctrl-Z only reaches the outer.
-pub fn continue_if_stopped(child: Pid) -> bool {
+pub(crate) fn continue_if_stopped(child: Pid) -> bool {
     let stopped = waitid(Id::Pid(child), WaitPidFlag::WSTOPPED | WaitPidFlag::WNOHANG);
     matches!(stopped, Ok(WaitStatus::Stopped(..))) && kill(child, Signal::SIGCONT).is_ok()
 }

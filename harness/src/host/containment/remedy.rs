@@ -18,7 +18,7 @@ const FOR_USERS: &str = "docker run --security-opt seccomp=unconfined --security
 const CAPABILITIES: [(&str, u32); 4] = [("SYS_ADMIN", 21), ("NET_ADMIN", 12), ("NET_RAW", 13), ("SETFCAP", 31)];
 
 /// The command that allows namespaces, if the system shows what forbids them.
-pub fn remedy() -> Option<&'static str> {
+pub(crate) fn remedy() -> Option<&'static str> {
     let is = |path: &str, value: &str| fs::read_to_string(path).is_ok_and(|text| text.trim() == value);
     // A container sees its host's limits for ordinary users, but they are not what stops root.
     let is_root = geteuid().is_root();

@@ -10,14 +10,14 @@ const TERMINATION_SIGNALS: [Signal; 4] = [Signal::SIGINT, Signal::SIGTERM, Signa
 
 /// Blocks signals as long as this lives.
 #[derive(Debug)]
-pub struct SignalGuard {
+pub(super) struct SignalGuard {
     blocked: SigSet,
     previous_mask: SigSet,
 }
 
 impl SignalGuard {
     /// Begins to block the termination signals and SIGCHLD.
-    pub fn begin() -> nix::Result<Self> {
+    pub(super) fn begin() -> nix::Result<Self> {
         process::reset_sigchld()?;
         let mut blocked = SigSet::from(Signal::SIGCHLD);
         // A blocked signal is kept even if it is ignored, so ignored signals must not be blocked.
@@ -31,12 +31,12 @@ impl SignalGuard {
     }
 
     /// Waits for the next signal.
-    pub fn next(&self) -> nix::Result<Signal> {
+    pub(super) fn next(&self) -> nix::Result<Signal> {
         self.blocked.wait()
     }
 
     /// Unblocks the signals, for a process that must react to them itself.
-    pub fn release(&self) -> nix::Result<()> {
+    pub(crate) fn release(&self) -> nix::Result<()> {
         self.previous_mask.thread_set_mask()
     }
 }

@@ -62,7 +62,7 @@ pub(crate) struct StoppedProcesses {
 
 impl StoppedProcesses {
     /// Stops these processes.
-    pub fn of(processes: &[ProcEntry]) -> Self {
+    pub(crate) fn of(processes: &[ProcEntry]) -> Self {
         // In /proc, the state R is running, S sleeping, D waiting for a disk, T stopped, and Z or X dead.
         let mut busy = BTreeSet::new();
         let mut stopped = Vec::new();
@@ -89,7 +89,7 @@ impl StoppedProcesses {
     }
 
     /// Resumes the processes, children first.
-    pub fn end(self) {
+    pub(crate) fn end(self) {
         for pid in self.stopped.into_iter().rev() {
             // A process that has died since needs no signal.
             let _ = kill(pid, Signal::SIGCONT);

@@ -12,7 +12,7 @@ use crate::host::sort::StableSort;
 
 /// An operation with the columns in which its bar begins and ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Placed<'a> {
+pub(crate) struct Placed<'a> {
     /// The operation.
     pub bar: &'a Bar,
     /// The column of its request.
@@ -22,7 +22,7 @@ pub struct Placed<'a> {
 }
 
 /// Assigns columns to the operations. Returns them in the order of their requests, and the number of columns.
-pub fn place(bars: &[Bar]) -> (Vec<Placed<'_>>, usize) {
+pub(crate) fn place(bars: &[Bar]) -> (Vec<Placed<'_>>, usize) {
     let times: BTreeSet<u64> = bars.iter().flat_map(|bar| [Some(bar.begin_ns), bar.end_ns]).flatten().collect();
     let times: Vec<u64> = times.into_iter().collect();
     let column = |at_ns: u64| times.partition_point(|time| *time < at_ns);

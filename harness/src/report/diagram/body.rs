@@ -27,18 +27,18 @@ fn values(body: &str) -> impl Iterator<Item = (&str, &str)> {
 }
 
 /// The `type` field of a body, such as `replicate`.
-pub fn kind(body: &str) -> String {
+pub(super) fn kind(body: &str) -> String {
     clipped(values(body).find(|(field, _)| *field == "type").map_or("message", |(_, kind)| kind), TYPE_MAX)
 }
 
 /// The numbers in a body that may come from clients.
-pub fn data(body: &str) -> impl Iterator<Item = u64> {
+pub(super) fn data(body: &str) -> impl Iterator<Item = u64> {
     let is_counter = |field: &str| field.split(['_', '-']).any(|word| COUNTERS.contains(&word.to_lowercase().as_str()));
     values(body).filter(move |(field, _)| !is_counter(field)).filter_map(|(_, value)| value.parse().ok())
 }
 
 /// A body in short: `replicate seq=4 values=7,8`.
-pub fn summary(body: &str) -> String {
+pub(super) fn summary(body: &str) -> String {
     let mut text = kind(body);
     let mut previous_field = "";
     for (field, value) in values(body).filter(|(field, _)| !["type", "msg_id", "src", "dest"].contains(field)) {

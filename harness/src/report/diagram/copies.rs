@@ -22,14 +22,14 @@ pub(super) struct Copies {
 
 impl Copies {
     /// Records a step of the witness, if it is a `copy` op with a node's state.
-    pub fn record(&mut self, node: Node, Other { f, value }: &Other) {
+    pub(super) fn record(&mut self, node: Node, Other { f, value }: &Other) {
         if f == COPY && value.get("state").is_some() {
             self.by_node.insert(node, value.clone());
         }
     }
 
     /// A column for each node, and a row for each field; those that differ come first. `None` without any copy.
-    pub fn table(&self, nodes: &[String]) -> Option<Table> {
+    pub(super) fn table(&self, nodes: &[String]) -> Option<Table> {
         let part = self.by_node.values().next()?["part"].as_str().unwrap_or_default();
 
         // Builds the row of a field, which `value` picks out of a node's copy.

@@ -12,11 +12,11 @@ use crate::host::text::{counted, time_ms};
 
 /// How far the history's time of an event may be from the trace's, in ns. The history has the time at which temblor
 /// read a node's line; the trace has the time at which a frame passed.
-pub const LAG_NS: u64 = 5_000_000;
+pub(crate) const LAG_NS: u64 = 5_000_000;
 
 /// A frame's way from its sender to its receiver, which the diagram draws as an arrow.
 #[derive(Clone, Debug)]
-pub struct DrawnFrame {
+pub(crate) struct DrawnFrame {
     /// The broadcast message in the frame, if known.
     pub message: Option<u64>,
     /// The sender, as a position in the history's names.
@@ -42,7 +42,7 @@ pub struct DrawnFrame {
 }
 
 /// All frames that matter to the `concerned` nodes, which the violation is about. Their senders may not be drawn.
-pub fn all(history: &HistoryExcerpt, frames: &Frames, concerned: &[usize]) -> Vec<DrawnFrame> {
+pub(super) fn all(history: &HistoryExcerpt, frames: &Frames, concerned: &[usize]) -> Vec<DrawnFrame> {
     let mut drawn = Vec::new();
     for ((message, to), arrived) in &frames.arrived {
         let arrivals = arrivals_to_draw(history, *message, *to, arrived);
@@ -169,7 +169,7 @@ fn annotated(
 }
 
 /// What delayed or dropped a frame; empty if nothing did.
-pub fn why(history: &HistoryExcerpt, frame: &TracedFrame) -> String {
+pub(crate) fn why(history: &HistoryExcerpt, frame: &TracedFrame) -> String {
     match frame.fate.as_str() {
         "passed" => String::new(),
         "down" => format!("lost: {} is down", history.nodes[frame.to]),
@@ -215,20 +215,20 @@ fn by_fault(history: &HistoryExcerpt, id: Option<u64>) -> String {
 }
 
 /// The broadcast of a message: the node and the time, in ns.
-pub fn broadcast(history: &HistoryExcerpt, message: u64) -> Option<(usize, u64)> {
+pub(super) fn broadcast(history: &HistoryExcerpt, message: u64) -> Option<(usize, u64)> {
     let op = history.ops().iter().find(|op| op.what == OpMeaning::Broadcast(message))?;
     Some((op.node?, op.time))
 }
 
 /// The deliveries of a message at a node: their positions in the history's relevant ops, and their times, in ns.
-pub fn deliveries(history: &HistoryExcerpt, message: u64, node: usize) -> impl Iterator<Item = (usize, u64)> {
+pub(super) fn deliveries(history: &HistoryExcerpt, message: u64, node: usize) -> impl Iterator<Item = (usize, u64)> {
     let ops = history.ops().iter().enumerate();
     let at_node = ops.filter(move |(_, op)| op.what == OpMeaning::Deliver(message) && op.node == Some(node));
     at_node.map(|(at, op)| (at, op.time))
 }
 
 /// A number of frames for a note: `4 messages`.
-pub fn frames(count: u64) -> String {
+pub(super) fn frames(count: u64) -> String {
     counted(count, "message", "messages")
 }
 

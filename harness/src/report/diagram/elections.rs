@@ -22,18 +22,18 @@ struct Participation {
 
 /// The elections in a history, collected op by op.
 #[derive(Debug, Default)]
-pub struct Elections {
+pub(super) struct Elections {
     terms: BTreeMap<u64, BTreeMap<usize, Participation>>,
 }
 
 impl Elections {
     /// Records that a node claims to lead.
-    pub fn record_leader(&mut self, node: Node, term: u64) {
+    pub(crate) fn record_leader(&mut self, node: Node, term: u64) {
         self.participation(node, term).leads = true;
     }
 
     /// Records a node's `vote` or `follows` op, and ignores all others.
-    pub fn record(&mut self, node: Node, other: &Other) {
+    pub(super) fn record(&mut self, node: Node, other: &Other) {
         let Some(term) = other.value.get("term").and_then(Value::as_u64) else { return };
         let name = |key: &str| other.value.get(key).and_then(Value::as_str).map(str::to_owned);
         match (other.f.as_str(), name("for"), name("leader")) {
@@ -58,12 +58,12 @@ impl Elections {
     }
 
     /// For whom a node voted first in a term.
-    pub fn vote(&self, node: usize, term: u64) -> Option<&str> {
+    pub(super) fn vote(&self, node: usize, term: u64) -> Option<&str> {
         self.terms.get(&term)?.get(&node)?.votes.first().map(String::as_str)
     }
 
     /// The table of all terms; `None` if nobody was elected.
-    pub fn all(&self, names: &[String]) -> Option<Table> {
+    pub(super) fn all(&self, names: &[String]) -> Option<Table> {
         let participations = || self.terms.values().flat_map(BTreeMap::values);
         if participations().any(|participation| participation.leads)
             && participations().any(|participation| !participation.votes.is_empty())
@@ -75,7 +75,7 @@ impl Elections {
     }
 
     /// The table around these terms; `None` if one of them has no entry.
-    pub fn table(&self, mentioned: &BTreeSet<u64>, names: &[String]) -> Option<Table> {
+    pub(super) fn table(&self, mentioned: &BTreeSet<u64>, names: &[String]) -> Option<Table> {
         let near = |term: &u64| mentioned.iter().any(|mentioned| mentioned.abs_diff(*term) <= 1);
         let mut shown: Vec<u64> = self.terms.keys().copied().filter(near).collect();
         // Named terms stay; of their neighbours, the oldest are dropped first.

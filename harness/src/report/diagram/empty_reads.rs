@@ -11,7 +11,7 @@ const EMPTY_MIN: u64 = 3;
 
 /// Counts the reads that returned nothing after a write had been acknowledged.
 #[derive(Debug, Default)]
-pub struct EmptyReads {
+pub(super) struct EmptyReads {
     /// The registers that clients have written; `None` stands for the whole content of a node.
     acknowledged: BTreeSet<Option<u32>>,
     /// How many reads of those registers returned nothing.
@@ -22,7 +22,7 @@ pub struct EmptyReads {
 
 impl EmptyReads {
     /// Records a client's op.
-    pub fn record(&mut self, op: &Op) {
+    pub(super) fn record(&mut self, op: &Op) {
         if op.kind != Kind::Ok {
             return;
         }
@@ -47,12 +47,12 @@ impl EmptyReads {
     }
 
     /// Whether no read has returned anything so far.
-    pub fn are_all_empty(&self) -> bool {
+    pub(crate) fn are_all_empty(&self) -> bool {
         self.empty_count > 0 && !self.has_nonempty_read
     }
 
     /// The likely cause of a violation, if no read ever returned anything.
-    pub fn cause(&self) -> Option<String> {
+    pub(super) fn cause(&self) -> Option<String> {
         let count = self.empty_count;
         (self.are_all_empty() && count >= EMPTY_MIN).then(|| {
             format!(

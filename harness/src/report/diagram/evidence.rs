@@ -40,7 +40,7 @@ const LEADERS_AFTER: usize = 2;
 
 /// The ops and faults of a history that give a witness its context.
 #[derive(Debug, Default)]
-pub struct HistoryExcerpt {
+pub(crate) struct HistoryExcerpt {
     /// All nodes, by the history's names.
     pub nodes: Vec<String>,
     /// The ops that the diagram may show, in the order of the file.
@@ -61,7 +61,7 @@ pub struct HistoryExcerpt {
 
 /// An op that the diagram may show.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RelevantOp {
+pub(crate) struct RelevantOp {
     /// The op's line, counted from 0.
     pub index: u64,
     /// ns since the run began.
@@ -74,7 +74,7 @@ pub struct RelevantOp {
 
 /// What happened.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum OpMeaning {
+pub(crate) enum OpMeaning {
     /// The node took a message for broadcast.
     Broadcast(u64),
     /// The node delivered a message.
@@ -94,7 +94,7 @@ pub enum OpMeaning {
 }
 
 /// Reads the excerpt of a history for `witness`.
-pub fn read(input: impl Read, witness: &Witness) -> Result<HistoryExcerpt, HistoryError> {
+pub(crate) fn read(input: impl Read, witness: &Witness) -> Result<HistoryExcerpt, HistoryError> {
     let mut reader = Reader::new(input);
     let mut collector = Collector::new(witness);
     while let Some(op) = reader.next()? {
@@ -120,7 +120,7 @@ impl HistoryExcerpt {
 
     /// When the first of these messages was requested or broadcast, in ns; no earlier network traffic carried it.
     /// `None` if this is unknown for one of them.
-    pub fn first(&self, messages: &BTreeSet<u64>) -> Option<u64> {
+    pub(crate) fn first(&self, messages: &BTreeSet<u64>) -> Option<u64> {
         let times: Option<Vec<u64>> = messages.iter().map(|message| self.created_ns(*message)).collect();
         times?.into_iter().min()
     }
@@ -133,7 +133,7 @@ impl HistoryExcerpt {
 
     /// Steps without a visible cause, each as a node and a time: the delivery of a message that no node broadcast, or
     /// an exit. The last network message that arrived there may be the cause.
-    pub fn unexplained(&self, witness: &Witness) -> Vec<(usize, u64)> {
+    pub(crate) fn unexplained(&self, witness: &Witness) -> Vec<(usize, u64)> {
         let was_broadcast = |message: u64| self.ops().iter().any(|op| op.what == OpMeaning::Broadcast(message));
         let steps = self.ops().iter().filter(|op| witness.steps.iter().any(|step| step.index == op.index));
         // The `shape` is the kind of violation; `creation` is the delivery of a message that was never sent.

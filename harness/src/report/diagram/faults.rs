@@ -25,7 +25,7 @@ const FAULTS_MAX: usize = 4096;
 /// One fault, from its beginning to its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(test, derive(Default))]
-pub struct FaultSpan {
+pub(crate) struct FaultSpan {
     /// The kind of fault: `kill`, `partition`, ...
     pub f: String,
     /// The fault's number in the history.
@@ -69,7 +69,7 @@ pub struct FaultSpan {
 
 /// The faults that have been read so far.
 #[derive(Debug, Default)]
-pub struct Faults {
+pub(super) struct Faults {
     timeline: FaultTimeline,
     all: Vec<FaultSpan>,
     kills: Vec<Kill>,
@@ -79,7 +79,7 @@ pub struct Faults {
 
 /// A kill that belongs to a larger fault, such as a crash loop.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Kill {
+pub(crate) struct Kill {
     /// The line of its `invoke`, counted from 0.
     pub index: u64,
     /// The node that was killed.
@@ -90,7 +90,7 @@ pub struct Kill {
 
 impl Faults {
     /// Records what the next op of a history does to the faults.
-    pub fn record(&mut self, op: &Op, names: &Names) {
+    pub(super) fn record(&mut self, op: &Op, names: &Names) {
         let (Process::Nemesis, Event::Other(other)) = (op.process, &op.event) else {
             // A node's exit or start can end a fault too.
             for change in self.timeline.observe(op, names) {
@@ -120,17 +120,17 @@ impl Faults {
     }
 
     /// Whether any fault is in force.
-    pub fn in_force(&self) -> bool {
+    pub(super) fn in_force(&self) -> bool {
         self.all.iter().any(|fault| fault.ended.is_none())
     }
 
     /// All faults in the order in which they began.
-    pub fn all(&self) -> &[FaultSpan] {
+    pub(super) fn all(&self) -> &[FaultSpan] {
         &self.all
     }
 
     /// All faults in the order in which they began, and the kills that belong to larger faults.
-    pub fn into_all(self) -> (Vec<FaultSpan>, Vec<Kill>) {
+    pub(crate) fn into_all(self) -> (Vec<FaultSpan>, Vec<Kill>) {
         (self.all, self.kills)
     }
 
@@ -234,7 +234,7 @@ impl FaultSpan {
     }
 
     /// The fault's name in the notes of a diagram: `partition #3`, `action compact #4`.
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         if self.is_action() {
             format!("action {} #{}", self.action, self.id)
         } else {
@@ -250,7 +250,7 @@ impl FaultSpan {
     }
 
     /// Whether the fault is an operator's command.
-    pub fn is_action(&self) -> bool {
+    pub(crate) fn is_action(&self) -> bool {
         self.f == "action"
     }
 
@@ -260,7 +260,7 @@ impl FaultSpan {
     }
 
     /// The fault's effect on frames, in a word.
-    pub fn did(&self) -> &'static str {
+    pub(crate) fn did(&self) -> &'static str {
         match (self.f.as_str(), self.mode.as_str()) {
             ("partition", "hold") => "held",
             ("delay" | "jitter" | "rate" | "reorder", _) => "delayed",
@@ -272,7 +272,7 @@ impl FaultSpan {
     }
 
     /// Whether the fault stops a node, once or repeatedly.
-    pub fn pauses(&self) -> bool {
+    pub(crate) fn pauses(&self) -> bool {
         matches!(self.f.as_str(), "pause" | "stutter")
     }
 
@@ -283,7 +283,7 @@ impl FaultSpan {
 
     /// The affected links, in words: `n1 | n2, n3` for both directions, `n1 → n3` for one. If there is no such pattern,
     /// links between `drawn` nodes come first.
-    pub fn place(&self, nodes: &[String], drawn: &[usize]) -> String {
+    pub(crate) fn place(&self, nodes: &[String], drawn: &[usize]) -> String {
         let pairs: BTreeSet<(usize, usize)> = self.links.iter().copied().collect();
         let from: BTreeSet<usize> = pairs.iter().map(|(from, _)| *from).collect();
         let to: BTreeSet<usize> = pairs.iter().map(|(_, to)| *to).collect();

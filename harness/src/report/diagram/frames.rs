@@ -27,7 +27,7 @@ const EXIT_LAG_NS: u64 = 50_000_000;
 
 /// What to look for in a trace.
 #[derive(Debug, Default)]
-pub struct Sought {
+pub(crate) struct Sought {
     /// The messages.
     pub messages: BTreeSet<u64>,
     /// Nodes and times, in ns: find the last frame that arrived at the node by then.
@@ -40,7 +40,7 @@ pub struct Sought {
 
 /// One frame.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TracedFrame {
+pub(crate) struct TracedFrame {
     /// The sender, as a position in the history's names.
     pub from: usize,
     /// The receiver.
@@ -63,7 +63,7 @@ pub struct TracedFrame {
 
 /// Frames with the same message, sender and receiver that were lost for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Lost {
+pub(crate) struct Lost {
     /// The first of them.
     pub first: TracedFrame,
     /// How many.
@@ -74,7 +74,7 @@ pub struct Lost {
 
 /// The frames that a search of the trace has found.
 #[derive(Clone, Debug, Default)]
-pub struct Frames {
+pub(crate) struct Frames {
     /// The frames that arrived, by message and receiver, in the order of the trace.
     pub arrived: BTreeMap<(u64, usize), Vec<TracedFrame>>,
     /// The frames that were lost, by message and receiver.
@@ -122,7 +122,7 @@ enum FrameContent {
 }
 
 /// Reads a trace; `nodes` are the names in the history. Skips all lines that are not frames between these nodes.
-pub fn read(input: impl Read, nodes: &[String], sought: &Sought) -> io::Result<Frames> {
+pub(crate) fn read(input: impl Read, nodes: &[String], sought: &Sought) -> io::Result<Frames> {
     let names: BTreeMap<&str, usize> = nodes.iter().enumerate().map(|(at, name)| (name.as_str(), at)).collect();
     let mut frames = Frames { last_before: vec![None; sought.last_before.len()], ..Frames::default() };
     let mut reader = LineReader::new(input, LINE_MAX);
@@ -156,7 +156,7 @@ pub fn read(input: impl Read, nodes: &[String], sought: &Sought) -> io::Result<F
 ///
 /// # Errors
 /// The trace can't be read.
-pub fn each(input: impl Read, nodes: &[String], mut visit: impl FnMut(TracedFrame) -> bool) -> io::Result<()> {
+pub(crate) fn each(input: impl Read, nodes: &[String], mut visit: impl FnMut(TracedFrame) -> bool) -> io::Result<()> {
     let mut reader = LineReader::new(input, LINE_MAX);
     while let Some(line) = reader.next_line()? {
         let Some(frame) = parse_frame(line, |name| nodes.iter().position(|node| node == name)) else { continue };
@@ -172,7 +172,7 @@ pub fn each(input: impl Read, nodes: &[String], mut visit: impl FnMut(TracedFram
 ///
 /// # Errors
 /// The file can't be read.
-pub fn begin(file: &File, from: u64) -> io::Result<u64> {
+pub(crate) fn begin(file: &File, from: u64) -> io::Result<u64> {
     let from = from.saturating_sub(SLACK_NS);
     let mut low = 0;
     let mut high = file.metadata()?.len();
@@ -245,7 +245,7 @@ impl FrameContent {
 
 impl TracedFrame {
     /// The message or value that the frame's key names.
-    pub fn message(&self) -> Option<u64> {
+    pub(crate) fn message(&self) -> Option<u64> {
         match FrameContent::of_key(&self.key)? {
             FrameContent::Message(message) => Some(message),
             FrameContent::Acknowledgement(_) | FrameContent::Consensus => None,

@@ -17,7 +17,7 @@ const BYSTANDERS_MAX: usize = 4;
 
 /// The nodes that get a lane, role by role. `drawn` are further frames that need lanes, and `hit` the victims of blamed
 /// faults.
-pub fn choose(
+pub(super) fn choose(
     witness: &Witness,
     history: &HistoryExcerpt,
     frames: &Frames,
@@ -53,12 +53,12 @@ pub fn choose(
 }
 
 /// Whether only clients can see the violation. Then it helps to know which node led.
-pub fn is_about_requests(witness: &Witness) -> bool {
+pub(crate) fn is_about_requests(witness: &Witness) -> bool {
     !witness.steps.iter().any(|step| matches!(step.actor(), Actor::Node(_)))
 }
 
 /// The nodes that the witness is about; only what reaches them matters.
-pub fn concerned(witness: &Witness, history: &HistoryExcerpt) -> Vec<usize> {
+pub(crate) fn concerned(witness: &Witness, history: &HistoryExcerpt) -> Vec<usize> {
     let mut all: Vec<usize> = step_nodes(witness, history).chain(mentioned_nodes(witness, history)).collect();
     all.sort_unstable();
     all.dedup();

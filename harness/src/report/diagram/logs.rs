@@ -27,13 +27,13 @@ struct Log {
 
 /// The replicated logs of all nodes, collected op by op.
 #[derive(Debug, Default)]
-pub struct Logs {
+pub(super) struct Logs {
     by_node: BTreeMap<usize, Log>,
 }
 
 impl Logs {
     /// Records a node's report about its log.
-    pub fn record(&mut self, node: Node, other: &Other) {
+    pub(super) fn record(&mut self, node: Node, other: &Other) {
         let number = |key: &str| other.value.get(key).and_then(Value::as_u64);
         let f = other.f.as_str();
         let index = number("index");
@@ -60,7 +60,7 @@ impl Logs {
     }
 
     /// The entries around these indices, and around the first difference between two logs; `None` if no node has a log.
-    pub fn table(&self, mentioned: &BTreeSet<u64>, names: &Names) -> Option<Table> {
+    pub(super) fn table(&self, mentioned: &BTreeSet<u64>, names: &Names) -> Option<Table> {
         let indices: BTreeSet<u64> = self.by_node.values().flat_map(|log| log.entries.keys().copied()).collect();
         let first_difference = indices.iter().copied().find(|index| self.differs(*index));
         let important: Vec<u64> = mentioned.iter().copied().chain(first_difference).collect();

@@ -26,13 +26,13 @@ pub(crate) struct MessageIds {
 
 impl MessageIds {
     /// The ids of only those messages that are in a witness.
-    pub fn of(witness: &Witness) -> Self {
+    pub(crate) fn of(witness: &Witness) -> Self {
         Self::new(witness, Names::default())
     }
 
     /// The ids of the messages in a witness, and the names in its history. Empty if the ids would make the witness
     /// ambiguous.
-    pub fn new(witness: &Witness, names: Names) -> Self {
+    pub(crate) fn new(witness: &Witness, names: Names) -> Self {
         let witness_ids = BTreeMap::from_iter(witness.ids().map(|(message, id)| (message, id.to_owned())));
         let ids: BTreeSet<&str> = witness_ids.values().map(String::as_str).collect();
         let is_confusing = |node: &str| NUMBER.is_match(node) || ids.contains(node);
@@ -44,12 +44,12 @@ impl MessageIds {
         Self { witness_ids, names }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.witness_ids.is_empty()
     }
 
     /// The name to show for a message: its id, quoted if necessary, or else `m14`.
-    pub fn name(&self, message: u64) -> String {
+    pub(crate) fn name(&self, message: u64) -> String {
         match self.names.message(message).or(self.witness_ids.get(&message).map(String::as_str)) {
             Some(id) if id.is_empty() || id.contains(' ') => format!("\"{}\"", harmless(id)),
             Some(id) => harmless(id).to_string(),
@@ -58,7 +58,7 @@ impl MessageIds {
     }
 
     /// A copy of the witness for display, with ids in place of numbers.
-    pub fn witness(&self, witness: &Witness) -> Witness {
+    pub(crate) fn witness(&self, witness: &Witness) -> Witness {
         let mut shown = witness.clone();
         if let Some(first) = witness.messages.first()
             && !self.is_empty()

@@ -9,7 +9,7 @@
 //! In the terminal, time runs down. There are few lanes, so each row has room for words. Rows are events, not lengths
 //! of time; if much time passes between two of them, the diagram says how much.
 
-pub mod bars;
+pub(crate) mod bars;
 mod body;
 pub(crate) mod calls;
 mod cause;
@@ -21,10 +21,10 @@ pub(crate) mod diagnosis;
 mod drawn_frame;
 mod elections;
 mod empty_reads;
-pub mod evidence;
+pub(crate) mod evidence;
 mod faults;
-pub mod figure;
-pub mod frames;
+pub(crate) mod figure;
+pub(crate) mod frames;
 mod lanes;
 mod logs;
 mod machine_faults;
@@ -35,9 +35,9 @@ pub(crate) mod positions;
 mod probes;
 pub(crate) mod row_kind;
 pub(crate) mod served;
-pub mod story;
-pub mod text;
-pub mod traffic;
+pub(crate) mod story;
+pub(crate) mod text;
+pub(crate) mod traffic;
 
 use std::collections::BTreeSet;
 
@@ -111,7 +111,7 @@ pub(crate) enum Times {
 
 impl Times {
     /// `812.034 ms`, or a dash if the time was not measured.
-    pub fn show(self, ns: u64) -> String {
+    pub(crate) fn show(self, ns: u64) -> String {
         match self {
             Self::Measured => crate::host::text::time_ms(ns),
             Self::OrderOnly => "-".to_owned(),
@@ -358,7 +358,7 @@ impl Diagram {
     }
 
     /// The length of the gap before a row, in ns, if it is long compared to the whole diagram.
-    pub fn gap_before(&self, row: usize) -> Option<u64> {
+    pub(crate) fn gap_before(&self, row: usize) -> Option<u64> {
         if self.times == Times::OrderOnly {
             return None;
         }
@@ -371,7 +371,7 @@ impl Diagram {
 }
 
 /// The messages in a witness.
-pub fn messages_of(witness: &Witness) -> BTreeSet<u64> {
+pub(crate) fn messages_of(witness: &Witness) -> BTreeSet<u64> {
     witness.messages.iter().copied().collect()
 }
 

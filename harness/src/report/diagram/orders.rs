@@ -22,7 +22,7 @@ const ITEMS_MAX: usize = 32;
 
 /// The excerpt of one node's order of broadcasts or deliveries, collected op by op.
 #[derive(Debug)]
-pub struct Track {
+pub(crate) struct Track {
     /// The node, as a position in the history's names.
     pub node: usize,
     /// Whether these are its broadcasts or its deliveries.
@@ -55,7 +55,7 @@ pub(super) struct TrackCollector {
 }
 
 impl TrackCollector {
-    pub fn new(witness: &Witness) -> Self {
+    pub(super) fn new(witness: &Witness) -> Self {
         let mut orders = Vec::new();
         for step in &witness.steps {
             let of = match step.action {
@@ -80,7 +80,7 @@ impl TrackCollector {
     }
 
     /// Adds a message to one of a node's orders, if that is tracked. `position` is the one that the node reported.
-    pub fn add(&mut self, node: Node, of: OrderOf, message: u64, position: Option<NonZeroU32>, names: &Names) {
+    pub(super) fn add(&mut self, node: Node, of: OrderOf, message: u64, position: Option<NonZeroU32>, names: &Names) {
         if self.group.as_ref().is_some_and(|group| group.messages.binary_search(&message).is_err()) {
             return;
         }
@@ -99,7 +99,7 @@ impl TrackCollector {
     }
 
     /// Records a message that is sent by another node than the one whose order matters.
-    pub fn record_sender(&mut self, op: &Op, names: &Names) {
+    pub(crate) fn record_sender(&mut self, op: &Op, names: &Names) {
         let (node, message) = match (op.process, &op.event) {
             (Process::Node(node), Event::Broadcast(message)) => (node, *message),
             (_, Event::Request { node, message }) => (*node, *message),
@@ -114,7 +114,7 @@ impl TrackCollector {
 
     /// Empties a node's excerpts if it joins the cluster before one of its steps in the witness. What they hold was
     /// done by an earlier node of the same name.
-    pub fn reset_on_join(&mut self, op: &Op, Other { f, value }: &Other, names: &Names) {
+    pub(crate) fn reset_on_join(&mut self, op: &Op, Other { f, value }: &Other, names: &Names) {
         if f != "join" || op.kind != Kind::Invoke {
             return;
         }
@@ -130,12 +130,12 @@ impl TrackCollector {
     }
 
     /// Whether any track still lacks the neighbours that follow a message of the witness.
-    pub fn wants_more(&self) -> bool {
+    pub(crate) fn wants_more(&self) -> bool {
         self.tracks.iter().any(Track::wants_more)
     }
 
     /// The tracks that are worth showing: those that have a message of the witness.
-    pub fn finish(mut self) -> Vec<Track> {
+    pub(super) fn finish(mut self) -> Vec<Track> {
         self.tracks.retain(|track| track.items.iter().any(|item| item.named));
         self.tracks
     }
@@ -143,7 +143,7 @@ impl TrackCollector {
 
 impl Track {
     /// An empty excerpt.
-    pub fn new(node: usize, of: OrderOf) -> Self {
+    pub(crate) fn new(node: usize, of: OrderOf) -> Self {
         Self {
             node,
             of,
@@ -155,12 +155,12 @@ impl Track {
     }
 
     /// Whether neighbours of a message of the witness are still to come.
-    pub fn wants_more(&self) -> bool {
+    pub(crate) fn wants_more(&self) -> bool {
         self.neighbours_due > 0
     }
 
     /// Records the next message in this order, at its own position if it has one.
-    pub fn take(&mut self, message: u64, position: Option<NonZeroU32>, named: &BTreeSet<u64>) {
+    pub(crate) fn take(&mut self, message: u64, position: Option<NonZeroU32>, named: &BTreeSet<u64>) {
         let position = position.map_or(self.last_position + 1, |position| position.get().into());
         let item = Item { position, message, named: named.contains(&message) };
 

@@ -30,7 +30,7 @@ struct LedgerRecord {
 
 /// The requests and the ledger of the payment workload, collected op by op.
 #[derive(Debug, Default)]
-pub struct Payments {
+pub(super) struct Payments {
     charges: BTreeMap<u64, ChargeRequest>,
     /// By card and amount.
     records: BTreeMap<(String, u64), Vec<LedgerRecord>>,
@@ -38,7 +38,7 @@ pub struct Payments {
 
 impl Payments {
     /// Records a client's op, if it is the request for a charge or its reply.
-    pub fn record_request(&mut self, kind: Kind, other: &Other) {
+    pub(crate) fn record_request(&mut self, kind: Kind, other: &Other) {
         let text = |key: &str| other.value.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
         let number = |key: &str| other.value.get(key).and_then(Value::as_u64);
         let (true, Some(charge)) = (other.f == "charge", number("charge")) else { return };
@@ -60,7 +60,7 @@ impl Payments {
     }
 
     /// Records a node's op, if it reports an entry of the ledger.
-    pub fn record_ledger_entry(&mut self, node: Node, other: &Other) {
+    pub(crate) fn record_ledger_entry(&mut self, node: Node, other: &Other) {
         let text = |key: &str| other.value.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
         let number = |key: &str| other.value.get(key).and_then(Value::as_u64).unwrap_or_default();
         if other.f == "charged" && self.records.len() < CHARGES_MAX {
@@ -70,7 +70,7 @@ impl Payments {
     }
 
     /// The title of a node's lane. In the payment workload, the first node is the service, and the others are shops.
-    pub fn lane_title(&self, node: usize, name: &str) -> String {
+    pub(crate) fn lane_title(&self, node: usize, name: &str) -> String {
         match (self.charges.is_empty(), node) {
             (true, _) => name.to_owned(),
             (_, 0) => format!("{name} service"),
@@ -79,12 +79,12 @@ impl Payments {
     }
 
     /// The table of all charges; `None` if there are none.
-    pub fn all(&self) -> Option<Table> {
+    pub(super) fn all(&self) -> Option<Table> {
         self.table(&self.charges.keys().copied().collect())
     }
 
     /// The table of the charges with these numbers; `None` if there are none.
-    pub fn table(&self, mentioned: &BTreeSet<u64>) -> Option<Table> {
+    pub(super) fn table(&self, mentioned: &BTreeSet<u64>) -> Option<Table> {
         let row = |number: &u64| {
             let charge = self.charges.get(number)?;
             let records = self.records.get(&(charge.card.clone(), charge.amount));

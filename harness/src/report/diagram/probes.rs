@@ -8,7 +8,7 @@ use temblor_checkers::op::{Event, Kind, Message, Op, Other, Process};
 
 /// The probes of a history that is being read.
 #[derive(Default)]
-pub struct Probes {
+pub(super) struct Probes {
     /// Whether the heal has completed.
     is_healed: bool,
     /// The numbers of the messages and card payments that probes asked for.
@@ -21,7 +21,7 @@ pub struct Probes {
 
 impl Probes {
     /// Records an op, and returns whether it belongs to a probe.
-    pub fn observe(&mut self, op: &Op) -> bool {
+    pub(super) fn observe(&mut self, op: &Op) -> bool {
         match (&op.process, &op.event) {
             (Process::Nemesis, Event::Other(other)) => {
                 self.is_healed |= other.f == "heal" && op.kind == Kind::Ok;
@@ -40,7 +40,7 @@ impl Probes {
     }
 
     /// Whether a probe asked for the message or the charge with this number.
-    pub fn asked_for(&self, number: Message) -> bool {
+    pub(crate) fn asked_for(&self, number: Message) -> bool {
         self.numbers.contains(&number)
     }
 

@@ -21,7 +21,7 @@ const MESSAGES_MAX: usize = 4_096;
 ///
 /// # Errors
 /// The history can't be read.
-pub fn read(input: impl Read) -> Result<Option<Witness>, HistoryError> {
+pub(crate) fn read(input: impl Read) -> Result<Option<Witness>, HistoryError> {
     let mut reader = Reader::new(input);
     let mut highlights = Highlights::default();
     while let Some(op) = reader.next()? {

@@ -42,7 +42,7 @@ pub(super) const UNTOUCHED: &str = "no link fault touched a message of these nod
 
 /// The traffic of the nodes in a witness.
 #[derive(Debug, Default)]
-pub struct Traffic {
+pub(crate) struct Traffic {
     /// The lowest and the highest number of a step that is not a fault, from 1.
     step_numbers: (usize, usize),
     /// The number of the latest step. The steps of a cycle are in the order of its argument, not of time.
@@ -121,7 +121,7 @@ struct HitPriority {
 impl Traffic {
     /// The traffic of a witness before any frame was read; `None` if the witness has fewer than two steps besides
     /// faults.
-    pub fn of(witness: &Witness, history: &HistoryExcerpt) -> Option<Self> {
+    pub(crate) fn of(witness: &Witness, history: &HistoryExcerpt) -> Option<Self> {
         let numbered = witness.steps.iter().zip(1..);
         let steps: Vec<(&Step, usize)> = numbered.filter(|(step, _)| !is_fault(step)).collect();
         let &(earliest, earliest_number) = steps.iter().min_by_key(|(step, _)| step.time)?;
@@ -174,7 +174,7 @@ impl Traffic {
     }
 
     /// The earliest time that matters, in ns.
-    pub fn begin_ns(&self) -> u64 {
+    pub(crate) fn begin_ns(&self) -> u64 {
         self.first_ns.saturating_sub(FLOW_INTERVAL_NS)
     }
 
@@ -183,7 +183,12 @@ impl Traffic {
     ///
     /// # Errors
     /// The trace can't be read.
-    pub fn read(mut self, trace: impl Read, witness: &Witness, history: &HistoryExcerpt) -> io::Result<Option<Self>> {
+    pub(crate) fn read(
+        mut self,
+        trace: impl Read,
+        witness: &Witness,
+        history: &HistoryExcerpt,
+    ) -> io::Result<Option<Self>> {
         // Only the frames of backends and of the nodes that the witness is about are counted.
         let concerned = [lanes::concerned(witness, history), self.backends.clone()].concat();
 
@@ -349,7 +354,7 @@ impl Traffic {
 
     /// The frames that the diagram draws as arrows: those with a value of the witness and, if they show no cause, the
     /// first that each likely fault hit.
-    pub fn drawn_frames(&self, history: &HistoryExcerpt) -> Vec<DrawnFrame> {
+    pub(crate) fn drawn_frames(&self, history: &HistoryExcerpt) -> Vec<DrawnFrame> {
         let mut frames = Vec::from_iter(self.value_frames().into_iter().map(|(_, frame)| frame));
         if !self.has_disturbed_value_frame() {
             frames.extend(self.first_hits().into_iter().map(|(_, frame)| frame));

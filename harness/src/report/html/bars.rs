@@ -18,7 +18,7 @@ const BAR_WIDTH_MIN: f64 = 6.0;
 
 /// A table with a row for each operation: the client, the operation, its beginning and its end; empty if there are
 /// none. `number` is the violation's position on the page.
-pub fn bars(bars: &[Bar], times: Times, number: usize) -> Html {
+pub(crate) fn bars(bars: &[Bar], times: Times, number: usize) -> Html {
     let (placed, columns) = place(bars);
     let width = (columns as f64 + 0.5) * COLUMN_WIDTH;
     let height = placed.len() as f64 * ROW_HEIGHT;

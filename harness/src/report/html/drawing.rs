@@ -30,7 +30,7 @@ const LABEL_AT: f64 = 0.4;
 
 /// The whole drawing. `number` distinguishes the names of its patterns from those of other drawings on the page, and
 /// `about` describes it for screen readers.
-pub fn drawing(diagram: &Diagram, number: usize, about: &str) -> Html {
+pub(crate) fn drawing(diagram: &Diagram, number: usize, about: &str) -> Html {
     // The layout maps columns to x and lanes to y, in pixels. The lanes begin at `LANES_TOP`, and each is `LANE_HEIGHT`
     // high.
     let layout = Layout::of(diagram);
@@ -293,7 +293,7 @@ fn css_class(kind: MarkKind) -> &'static str {
 }
 
 /// The meaning of a mark.
-pub fn meaning(kind: MarkKind) -> &'static str {
+pub(super) fn meaning(kind: MarkKind) -> &'static str {
     match kind {
         MarkKind::Broadcast => "broadcast",
         MarkKind::Delivery => "delivery",
@@ -308,7 +308,7 @@ pub fn meaning(kind: MarkKind) -> &'static str {
 }
 
 /// The legend of a diagram.
-pub fn legend(diagram: &Diagram) -> Html {
+pub(super) fn legend(diagram: &Diagram) -> Html {
     let kinds: BTreeSet<MarkKind> =
         diagram.rows.iter().flat_map(|row| row.marks.iter().map(|mark| mark.kind)).collect();
     let outcomes: BTreeSet<Fate> = diagram.arrows.iter().map(|arrow| arrow.fate).collect();

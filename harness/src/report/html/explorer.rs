@@ -14,7 +14,7 @@ use sha2::{Digest, Sha256};
 use super::trace::Packed;
 
 /// The parts of the script, in their order in the page.
-pub const SCRIPT: &str = concat!(
+pub(super) const SCRIPT: &str = concat!(
     include_str!("explorer/trace.js"),
     include_str!("explorer/axis.js"),
     include_str!("explorer/cone.js"),
@@ -24,7 +24,7 @@ pub const SCRIPT: &str = concat!(
 );
 
 /// The page's permissions: its own style and this one script. It never loads anything.
-pub fn policy() -> String {
+pub(crate) fn policy() -> String {
     let hash = STANDARD.encode(Sha256::digest(SCRIPT));
     format!(
         "default-src 'none'; style-src 'unsafe-inline'; script-src 'sha256-{hash}'; base-uri 'none'; form-action 'self'"
@@ -32,7 +32,7 @@ pub fn policy() -> String {
 }
 
 /// The policy of a page without a script.
-pub fn no_script() -> &'static str {
+pub(crate) fn no_script() -> &'static str {
     "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'self'"
 }
 
@@ -51,7 +51,7 @@ const KEYS: &[(&str, &str)] = &[
 ];
 
 /// The viewer's place in the page; its script shows it.
-pub fn explorer(packed: &Packed) -> Html {
+pub(super) fn explorer(packed: &Packed) -> Html {
     let (ops, frames) = packed.about.lines;
     let every = packed.about.every;
     html! {

@@ -17,7 +17,7 @@ const EXPLAIN_PURPOSE: &str = "shows this report in the terminal";
 
 /// The facts of one run.
 #[derive(Debug, Default)]
-pub struct Facts {
+pub(crate) struct Facts {
     /// Titles and values, in their order in the page.
     pub rows: Vec<(&'static str, String)>,
     /// The commands to repeat the run, each with its purpose.
@@ -58,7 +58,7 @@ impl Invocation {
 impl Facts {
     /// Reads the facts from the files in a run folder, as far as they exist. A run without a violation needs no
     /// shrinking.
-    pub fn of(folder: &Path, violated: bool) -> Self {
+    pub(crate) fn of(folder: &Path, violated: bool) -> Self {
         Self::with(folder, violated, &Invocation::of(folder))
     }
 

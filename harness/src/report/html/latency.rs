@@ -30,7 +30,7 @@ const LEFT: f64 = 70.0;
 
 /// The latencies and faults of a run over time.
 #[derive(Debug, Default)]
-pub struct LatencySeries {
+pub(crate) struct LatencySeries {
     /// The end of the run, ns.
     length_ns: u64,
     /// The time and latency of each reply, in ns.
@@ -53,7 +53,7 @@ enum Scale {
 ///
 /// # Errors
 /// A line is no op.
-pub fn read(input: impl Read) -> Result<LatencySeries, HistoryError> {
+pub(crate) fn read(input: impl Read) -> Result<LatencySeries, HistoryError> {
     let mut reader = Reader::new(input);
     let mut latency = LatencySeries { sampling_interval: 1, ..LatencySeries::default() };
     let mut invoked_ns = HashMap::<u64, u64>::new();
@@ -110,7 +110,7 @@ impl LatencySeries {
     }
 
     /// Both charts; empty if there were hardly any replies.
-    pub fn charts(&self) -> Html {
+    pub(crate) fn charts(&self) -> Html {
         if self.replies.len() < REPLIES_MIN || self.length_ns == 0 {
             return html! {};
         }

@@ -9,9 +9,9 @@ use crate::report::diagram::row_kind::RowKind;
 use crate::report::diagram::{Diagram, Mark, MarkKind, Span, SpanKind};
 
 /// The top of the lanes, below the numbers of the steps.
-pub const LANES_TOP: f64 = 40.0;
+pub(crate) const LANES_TOP: f64 = 40.0;
 /// The height of a lane.
-pub const LANE_HEIGHT: f64 = 68.0;
+pub(crate) const LANE_HEIGHT: f64 = 68.0;
 /// The approximate width of a character.
 const CHARACTER_WIDTH: f64 = 7.4;
 /// The smallest width of a column.
@@ -19,7 +19,7 @@ const COLUMN_MIN: f64 = 72.0;
 /// The width of a gap in time.
 const GAP_WIDTH: f64 = 46.0;
 /// The longest name of a node that is not cut, in characters.
-pub const NAME_MAX: usize = 16;
+pub(crate) const NAME_MAX: usize = 16;
 /// The longest label in the middle of its column, in characters. A longer one begins at its mark.
 pub(super) const SHORT_LABEL_MAX: usize = 12;
 /// The longest label of a link fault, in characters.
@@ -28,7 +28,7 @@ const FAULT_MAX: usize = 90;
 const LABEL_MAX: usize = 36;
 
 /// The positions in one drawing.
-pub struct Layout {
+pub(super) struct Layout {
     /// The width of the whole drawing.
     pub width: f64,
     /// Where the lanes begin, to the right of their names.
@@ -42,7 +42,7 @@ pub struct Layout {
 
 impl Layout {
     /// Computes the layout of a diagram.
-    pub fn of(diagram: &Diagram) -> Self {
+    pub(super) fn of(diagram: &Diagram) -> Self {
         // The lanes begin to the right of the longest name.
         let names = diagram.lanes.iter().chain(&diagram.roles);
         let name_widths = names.map(|name| text_width(&clipped(&harmless(name), NAME_MAX)));
@@ -70,63 +70,63 @@ impl Layout {
     }
 
     /// The height of the whole drawing.
-    pub fn height(&self) -> f64 {
+    pub(crate) fn height(&self) -> f64 {
         let lines = self.labels.iter().map(|(_, line)| line + 1).max().unwrap_or(0);
         self.bottom() + 30.0 + 15.0 * f64::from(u32::try_from(lines).unwrap_or(0))
     }
 
     /// The lower edge of the lanes.
-    pub fn bottom(&self) -> f64 {
+    pub(crate) fn bottom(&self) -> f64 {
         LANES_TOP + LANE_HEIGHT * f64::from(u32::try_from(self.lanes).unwrap_or(0))
     }
 
     /// Where lanes begin.
-    pub fn begin(&self) -> f64 {
+    pub(super) fn begin(&self) -> f64 {
         self.begin
     }
 
     /// Where lanes end.
-    pub fn end(&self) -> f64 {
+    pub(super) fn end(&self) -> f64 {
         self.columns.last().map_or(self.begin, |column| column.1) + 14.0
     }
 
     /// The position of a row's marks.
-    pub fn x(&self, row: usize) -> f64 {
+    pub(super) fn x(&self, row: usize) -> f64 {
         self.columns[row].0 + COLUMN_MIN / 2.0
     }
 
     /// The left edge of a row.
-    pub fn left(&self, row: usize) -> f64 {
+    pub(crate) fn left(&self, row: usize) -> f64 {
         self.columns[row].0
     }
 
     /// The right edge of a row's marks.
-    pub fn right(&self, row: usize) -> f64 {
+    pub(crate) fn right(&self, row: usize) -> f64 {
         self.columns[row].0 + COLUMN_MIN
     }
 
     /// The middle of the gap before a row.
-    pub fn gap_x(&self, row: usize) -> f64 {
+    pub(crate) fn gap_x(&self, row: usize) -> f64 {
         self.columns[row].0 - GAP_WIDTH / 2.0
     }
 
     /// The middle of a lane.
-    pub fn y(&self, lane: usize) -> f64 {
+    pub(super) fn y(&self, lane: usize) -> f64 {
         LANES_TOP + LANE_HEIGHT * (f64::from(u32::try_from(lane).unwrap_or(0)) + 0.5)
     }
 
     /// A position on a lane: lane and row.
-    pub fn point(&self, (lane, row): (usize, usize)) -> (f64, f64) {
+    pub(crate) fn point(&self, (lane, row): (usize, usize)) -> (f64, f64) {
         (self.x(row), self.y(lane))
     }
 
     /// The beginning and end of a span.
-    pub fn span(&self, span: &Span) -> (f64, f64) {
+    pub(crate) fn span(&self, span: &Span) -> (f64, f64) {
         (self.x(span.from), span.to.map_or(self.end(), |row| self.x(row)))
     }
 
     /// The line of a fault's label, from 0, so that labels never overlap.
-    pub fn label_line(&self, span: &Span) -> f64 {
+    pub(crate) fn label_line(&self, span: &Span) -> f64 {
         let line = self.labels.iter().find(|(other, _)| other == span).map_or(0, |(_, line)| *line);
         f64::from(u32::try_from(line).unwrap_or(0))
     }
@@ -153,7 +153,7 @@ fn text_width(text: &str) -> f64 {
 }
 
 /// The label of a mark. That of a client's op says what it did, without the names of the client and the node.
-pub fn label(mark: &Mark, kind: &RowKind, lanes: &[String]) -> String {
+pub(super) fn label(mark: &Mark, kind: &RowKind, lanes: &[String]) -> String {
     let action = match kind {
         RowKind::Event { name } | RowKind::Action { name, .. } if mark.kind == MarkKind::Other => return name.clone(),
         RowKind::Client { what, server } if mark.kind == MarkKind::Client && mark.label.is_empty() => {
@@ -177,7 +177,7 @@ pub fn label(mark: &Mark, kind: &RowKind, lanes: &[String]) -> String {
 }
 
 /// The label of a link fault.
-pub fn fault_name(note: &str) -> String {
+pub(crate) fn fault_name(note: &str) -> String {
     clipped(&harmless(note), FAULT_MAX)
 }
 

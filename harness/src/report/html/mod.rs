@@ -15,17 +15,18 @@ mod bars;
 mod drawing;
 mod explorer;
 mod facts;
-pub mod latency;
+pub(crate) mod latency;
 mod layout;
 mod page;
 mod panels;
-pub mod run;
-pub mod trace;
+pub(crate) mod run;
+pub(crate) mod trace;
 
-pub use explorer::{no_script, policy};
-pub use facts::Facts;
+pub(crate) use explorer::{no_script, policy};
+pub(crate) use facts::Facts;
 pub(crate) use facts::Invocation;
-pub use page::{DrawnViolation, Page, property_words, word};
+pub use page::DrawnViolation;
+pub(crate) use page::{Page, property_words, word};
 
 use maud::{DOCTYPE, Html, html};
 
@@ -37,7 +38,7 @@ const STYLE: &str = include_str!("style.css");
 const SAFE_TEXT_MAX: usize = 400;
 
 /// Makes a text from outside safe to show.
-pub fn safe_text(text: &str) -> String {
+pub(crate) fn safe_text(text: &str) -> String {
     let start: String = text.chars().take(SAFE_TEXT_MAX + 1).collect();
     clipped(&harmless(&start), SAFE_TEXT_MAX)
 }
@@ -48,12 +49,12 @@ fn sentence(folded: &str) -> String {
 }
 
 /// A closing line without its first word, which the page shows above it.
-pub fn closing(line: &str) -> String {
+pub(crate) fn closing(line: &str) -> String {
     sentence(line.split_once(": ").map_or(line, |(_, rest)| rest))
 }
 
 /// A page without scripts.
-pub fn document(title: &str, body: &Html) -> String {
+pub(crate) fn document(title: &str, body: &Html) -> String {
     let markup = html! {
         (DOCTYPE)
         html lang="en" {

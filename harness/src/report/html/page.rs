@@ -37,7 +37,7 @@ pub struct DrawnViolation<'a> {
 
 /// The content of the page.
 #[derive(Debug)]
-pub struct Page<'a> {
+pub(crate) struct Page<'a> {
     /// The verdict.
     pub verdict: &'a Verdict,
     /// The violations to show in full, in their order.
@@ -62,7 +62,7 @@ pub struct Page<'a> {
 
 impl Page<'_> {
     /// The page as HTML.
-    pub fn html(&self) -> String {
+    pub(crate) fn html(&self) -> String {
         let (_, word, _) = self.word();
         let markup = html! {
             (DOCTYPE)
@@ -238,7 +238,7 @@ fn nodes_section(nodes: &Table) -> Html {
 }
 
 /// The class of an outcome in the style sheet, its word, and the path of its symbol.
-pub fn word(outcome: &str) -> (&'static str, &'static str, &'static str) {
+pub(crate) fn word(outcome: &str) -> (&'static str, &'static str, &'static str) {
     match outcome {
         "clean" => ("clean", "All guarantees held", "M4 13L10 19L20 6"),
         "violation" => ("violation", "Violation", "M5 5L19 19M19 5L5 19"),
@@ -311,7 +311,7 @@ impl DrawnViolation<'_> {
 }
 
 /// The result of a property: its class in the style sheet, and words.
-pub fn property_words(property: &PropertyVerdict) -> (&'static str, String) {
+pub(crate) fn property_words(property: &PropertyVerdict) -> (&'static str, String) {
     match (&property.judgement, &property.standing) {
         (Judgement::Invalid, Standing::Promised) => {
             ("wrong", format!("violated, {}", counted(property.violations, "time", "times")))

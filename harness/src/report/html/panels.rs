@@ -15,7 +15,7 @@ use crate::report::diagram::row_kind::RowKind;
 use crate::report::diagram::{Arrangement, Diagram, Holders, Item, NodeOrder, OrderOf, Row, Table};
 
 /// The numbered steps with their reasons, and between them, without numbers, the other events of the drawing.
-pub fn steps(witness: &Witness, diagram: &Diagram) -> Html {
+pub(super) fn steps(witness: &Witness, diagram: &Diagram) -> Html {
     let context_rows = diagram.rows.iter().enumerate().filter(|(_, row)| row.step.is_none() && !row.note.is_empty());
     let mut context_rows = context_rows.peekable();
 
@@ -99,7 +99,7 @@ fn is_wrong(diagram: &Diagram, step: usize) -> bool {
 }
 
 /// The orders in which nodes broadcast and delivered; empty if the violation is not about an order.
-pub fn orders(diagram: &Diagram) -> Html {
+pub(super) fn orders(diagram: &Diagram) -> Html {
     let deliveries: Vec<&NodeOrder> = diagram.orders.iter().filter(|order| order.of == OrderOf::Deliveries).collect();
     let by_position = diagram.arrangement == Arrangement::Positions && deliveries.len() > 1;
     let lines: Vec<&NodeOrder> =
@@ -167,7 +167,7 @@ fn positions(orders: &[&NodeOrder], ids: &MessageIds) -> Html {
 }
 
 /// Which nodes have each message, and which don't.
-pub fn holders(diagram: &Diagram) -> Html {
+pub(super) fn holders(diagram: &Diagram) -> Html {
     html! { @for holders in &diagram.holders { (holders_of(holders, &diagram.ids)) } }
 }
 
@@ -197,12 +197,12 @@ fn holders_of(holders: &Holders, ids: &MessageIds) -> Html {
 }
 
 /// The diagram's further tables, such as election terms or logs, and its hint on how to get a better one.
-pub fn tables(diagram: &Diagram) -> Html {
+pub(super) fn tables(diagram: &Diagram) -> Html {
     html! { @for table in &diagram.tables { (self::table(table)) } @if let Some(advice) = &diagram.advice { p { (advice) } } }
 }
 
 /// Any table, with a column of notes if a row has one.
-pub fn table(table: &Table) -> Html {
+pub(super) fn table(table: &Table) -> Html {
     let has_notes = table.rows.iter().any(|row| !row.remark.is_empty());
     html! {
         table tabindex="0" {

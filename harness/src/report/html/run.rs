@@ -17,7 +17,7 @@ use crate::report::{reading, roster, summary};
 use crate::store::history::{History, unpacked};
 
 /// The name of the page in a run folder.
-pub const REPORT: &str = "report.html";
+pub(crate) const REPORT: &str = "report.html";
 
 /// This many violations are shown in full.
 const IN_FULL_MAX: usize = 8;
@@ -29,7 +29,7 @@ const LARGE_RUN_BYTES: u64 = 128 << 20;
 ///
 /// # Errors
 /// The run's history can't be read.
-pub fn page(folder: &Path) -> Result<String> {
+pub(crate) fn page(folder: &Path) -> Result<String> {
     let history = History::open(folder)?;
     let verdict = history.judge(&Options::default())?;
     page_for(&history, &verdict, folder, &Invocation::of(folder))
@@ -39,7 +39,7 @@ pub fn page(folder: &Path) -> Result<String> {
 ///
 /// # Errors
 /// The history can't be read, the page can't be written.
-pub fn write(history: &History, verdict: &Verdict, folder: &Path, path: &Path) -> Result<()> {
+pub(crate) fn write(history: &History, verdict: &Verdict, folder: &Path, path: &Path) -> Result<()> {
     write_for(history, verdict, (folder, &Invocation::of(folder)), path)
 }
 

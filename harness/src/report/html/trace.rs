@@ -48,7 +48,7 @@ const ATTEMPTS_WITH_CONTEXT: u32 = 4;
 
 /// The page's information about the whole trace.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct TraceInfo {
+pub(crate) struct TraceInfo {
     /// The names of the nodes, in the order of their lanes.
     pub nodes: Vec<String>,
     /// The violations on the page.
@@ -61,7 +61,7 @@ pub struct TraceInfo {
 
 /// A violation, for the viewer.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct ViewerViolation {
+pub(crate) struct ViewerViolation {
     /// The property.
     pub property: String,
     /// The sentence.
@@ -72,7 +72,7 @@ pub struct ViewerViolation {
 
 /// A compressed trace.
 #[derive(Clone, Debug, Default)]
-pub struct Packed {
+pub(crate) struct Packed {
     /// gzip, in base64.
     pub text: String,
     /// The page's information about the trace.
@@ -80,7 +80,7 @@ pub struct Packed {
 }
 
 /// A source that can be read repeatedly from its beginning, on any thread.
-pub type Again<'a> = &'a (dyn Fn() -> io::Result<Option<Box<dyn Read + 'a>>> + Sync);
+pub(crate) type Again<'a> = &'a (dyn Fn() -> io::Result<Option<Box<dyn Read + 'a>>> + Sync);
 
 /// The separator after the lines of each file.
 const END: &[u8] = b"=\n";
@@ -93,7 +93,7 @@ const GZIP_LEVEL_SAMPLED: u32 = 3;
 ///
 /// # Errors
 /// The history or the messages can't be read.
-pub fn pack(history: Again<'_>, messages: Again<'_>, bytes: u64, mut about: TraceInfo) -> io::Result<Packed> {
+pub(crate) fn pack(history: Again<'_>, messages: Again<'_>, bytes: u64, mut about: TraceInfo) -> io::Result<Packed> {
     about.every = if bytes > RAW_MAX { bytes.div_ceil(RAW_MAX_SAMPLED) } else { 1 };
     // The size after compression can't be predicted, so try ever sparser samples until one fits.
     for attempt in 0.. {

@@ -35,7 +35,7 @@ struct ComparedRun {
 ///
 /// # Errors
 /// A history can't be read.
-pub fn page(root: &Path, a: &Path, b: &Path) -> Result<String> {
+pub(super) fn page(root: &Path, a: &Path, b: &Path) -> Result<String> {
     let a = ComparedRun::read(root, a)?;
     let b = ComparedRun::read(root, b)?;
     let body = html! {

@@ -39,12 +39,12 @@ struct Run {
 }
 
 /// Whether a folder is a run folder.
-pub fn is_run(folder: &Path) -> bool {
+pub(crate) fn is_run(folder: &Path) -> bool {
     folder.join("plan.json").is_file() && history_of(folder).is_file()
 }
 
 /// The page for a query.
-pub fn page(root: &Path, query: &Query) -> String {
+pub(crate) fn page(root: &Path, query: &Query) -> String {
     let mut runs = Vec::new();
     let mut campaigns = Vec::new();
     walk(root, root, 0, &mut runs, &mut campaigns);

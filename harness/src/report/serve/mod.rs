@@ -37,7 +37,7 @@ const HTML: &str = "text/html; charset=utf-8";
 const TEXT: &str = "text/plain; charset=utf-8";
 
 /// A server with its port.
-pub struct Site {
+pub(crate) struct Site {
     listener: TcpListener,
     pages: Pages,
 }
@@ -73,7 +73,7 @@ impl Site {
     ///
     /// # Errors
     /// There is no such folder, or the port is taken.
-    pub fn open(root: &Path, port: u16) -> Result<Self> {
+    pub(crate) fn open(root: &Path, port: u16) -> Result<Self> {
         let root = root.canonicalize().with_context(|| format!("failed to open {}", root.display()))?;
         let listener = TcpListener::bind(("127.0.0.1", port))
             .map_err(|error| anyhow!("failed to listen on 127.0.0.1:{port}: {error}; --port 0 picks a free port"))?;
@@ -83,12 +83,12 @@ impl Site {
     }
 
     /// The server's URL.
-    pub fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         format!("http://127.0.0.1:{}/", self.pages.port)
     }
 
     /// Serves requests, several at a time. It returns only if the system has no resources for another connection.
-    pub fn answer_all(&self) {
+    pub(crate) fn answer_all(&self) {
         let pages = self.pages.clone();
         let Err(_exhausted) =
             connections::serve(&self.listener, move |request| pages.reply(request).unwrap_or_else(refused));

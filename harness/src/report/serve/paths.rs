@@ -9,39 +9,39 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'
 
 /// The pairs of a query.
 #[derive(Clone, Debug, Default)]
-pub struct Query {
+pub(crate) struct Query {
     pairs: Vec<(String, String)>,
 }
 
 impl Query {
     /// Parses `a=b&c=d`; skips values that are not UTF-8 or have a NUL.
-    pub fn parse(text: &str) -> Self {
+    pub(crate) fn parse(text: &str) -> Self {
         let mut pairs = Vec::from_iter(form_urlencoded::parse(text.as_bytes()).into_owned());
         pairs.retain(|(_, value)| !value.contains(['\0', char::REPLACEMENT_CHARACTER]));
         Self { pairs }
     }
 
     /// The value of a key, if it exists and is not empty.
-    pub fn get(&self, key: &str) -> Option<&str> {
+    pub(crate) fn get(&self, key: &str) -> Option<&str> {
         let found = self.pairs.iter().find(|(name, _)| name == key);
         found.map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
     }
 }
 
 /// Decodes escapes such as `%41`; `None` if the result is not UTF-8 or has a NUL.
-pub fn decoded(text: &str) -> Option<String> {
+pub(crate) fn decoded(text: &str) -> Option<String> {
     let plain = percent_decode_str(text).decode_utf8().ok()?;
     if plain.contains('\0') { None } else { Some(plain.into_owned()) }
 }
 
 /// Encodes a text for the query or path of a link.
-pub fn encoded(text: &str) -> String {
+pub(crate) fn encoded(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 /// The file for a path, if it exists and is below the root after all links are resolved. The root itself must have no
 /// links.
-pub fn below(root: &Path, path: &str) -> Option<PathBuf> {
+pub(crate) fn below(root: &Path, path: &str) -> Option<PathBuf> {
     let relative = Path::new(path);
     if !relative.components().all(|part| matches!(part, Component::Normal(_))) {
         return None;
@@ -52,7 +52,7 @@ pub fn below(root: &Path, path: &str) -> Option<PathBuf> {
 
 /// Whether a run or a campaign writes this file. Files in nodes' data directories are not shown, because a page there
 /// could act in this server's name.
-pub fn is_shown(path: &Path) -> bool {
+pub(crate) fn is_shown(path: &Path) -> bool {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let of_nodes = path.iter().rev().skip(1).position(|part| part == "nodes");
     match of_nodes {

@@ -3,9 +3,9 @@
 use serde_json::json;
 use temblor_checkers::header::Header;
 use temblor_workloads::plan::Plan;
+use temblor_workloads::workloads::Asked;
 
 use super::{Conductor, Task};
-use crate::run::client_op::Asked;
 use crate::run::commands::{Command, OutgoingRequest};
 use crate::run::inputs::Input;
 use crate::run::lateness::Lateness;

@@ -1,9 +1,9 @@
 //! Routes what comes due: the entries of the schedule, and the parts' own deadlines.
 
 use temblor_workloads::plan::OPERATIONS_DONE;
+use temblor_workloads::workloads::Asked;
 
 use super::Conductor;
-use crate::run::client_op::Asked;
 use crate::run::nemesis::Nemesis;
 use crate::run::nodes::state::{ClusterNode, Stage};
 use crate::run::phases::Phase;

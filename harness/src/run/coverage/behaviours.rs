@@ -145,14 +145,22 @@ pub(in crate::run) struct Coverage {
 
 impl Coverage {
     /// Records the template of a log line, unless it is too short to tell anything.
-    pub fn record_line(&mut self, node: usize, line: &str, template: &str, run: &Run<'_>, nodes: &Nodes) {
+    pub(crate) fn record_line(&mut self, node: usize, line: &str, template: &str, run: &Run<'_>, nodes: &Nodes) {
         if template.chars().filter(|c| c.is_alphabetic()).count() >= LETTERS_MIN && !is_stack_frame(line) {
             self.record_behaviour(node, Behaviour::Logs(template).to_string(), 1, run, nodes);
         }
     }
 
     /// Records the pattern of `times` disk calls on a file.
-    pub fn record_disk_calls(&mut self, node: usize, call: Call, path: &str, times: u64, run: &Run<'_>, nodes: &Nodes) {
+    pub(crate) fn record_disk_calls(
+        &mut self,
+        node: usize,
+        call: Call,
+        path: &str,
+        times: u64,
+        run: &Run<'_>,
+        nodes: &Nodes,
+    ) {
         // A behaviour is useful only if a plan can name it.
         let behaviour = Behaviour::Calls(call, &file_pattern(path)).to_string();
         if Behaviour::parse(&behaviour).is_some() {
@@ -161,7 +169,7 @@ impl Coverage {
     }
 
     /// Records whether a real system has served a request of the current scene.
-    pub fn record_service(&mut self, pending: Pending, end: RequestEnd, run: &Run<'_>, nodes: &Nodes) {
+    pub(crate) fn record_service(&mut self, pending: Pending, end: RequestEnd, run: &Run<'_>, nodes: &Nodes) {
         if pending.msg_id > run.phases.scenes.last_request_before_scene {
             // The node counts under its name in the plan.
             let key = (run.phases.scenes.begun, nodes.swapped_with(pending.node));
@@ -171,7 +179,14 @@ impl Coverage {
 
     /// Records that a node has sent or received packets in this interval. Returns whether they begin a burst, as they
     /// do after a silence.
-    pub fn record_packets(&mut self, node: usize, first_ns: u64, last_ns: u64, run: &Run<'_>, nodes: &Nodes) -> bool {
+    pub(crate) fn record_packets(
+        &mut self,
+        node: usize,
+        first_ns: u64,
+        last_ns: u64,
+        run: &Run<'_>,
+        nodes: &Nodes,
+    ) -> bool {
         let latest_ns = self.last_packet_ns.entry(node).or_default();
         let begins_burst = first_ns > *latest_ns + SILENCE_NS;
         *latest_ns = last_ns.max(*latest_ns);
@@ -184,7 +199,7 @@ impl Coverage {
     }
 
     /// Records which node leads the first role of a real system as this fault begins.
-    pub fn note_leader_at(&mut self, fault: u32, run: &Run<'_>, nodes: &Nodes) {
+    pub(crate) fn note_leader_at(&mut self, fault: u32, run: &Run<'_>, nodes: &Nodes) {
         if run.task.is_real
             && let Some(leader) = nodes.leader_of(0)
         {
@@ -193,7 +208,7 @@ impl Coverage {
     }
 
     /// Records a step.
-    pub fn record_step(&mut self, node: usize, event: &str, times: u64, run: &Run<'_>, nodes: &Nodes) {
+    pub(crate) fn record_step(&mut self, node: usize, event: &str, times: u64, run: &Run<'_>, nodes: &Nodes) {
         // Log lines get the lowest limit and named events (`None`) the highest, so that a verbose log can't crowd out
         // the other steps.
         let limit = match Behaviour::parse(event) {
@@ -284,7 +299,7 @@ impl Coverage {
     }
 
     /// What the coverage and the recorder know of the run. The other fields have their defaults.
-    pub fn collected(&self, run: &Run<'_>, out: &Outputs) -> Observed {
+    pub(crate) fn collected(&self, run: &Run<'_>, out: &Outputs) -> Observed {
         // A search injects faults into the first start only if it knows how long that takes. The time is withheld if
         // tests or a set-up event have to come before any fault. It is unknown if the plan began without waiting for
         // the nodes to be ready (`from_first_start`), or never began.
@@ -344,7 +359,7 @@ pub(crate) struct Sequences {
 
 impl Sequences {
     /// Records an event of this kind at a node, and counts the sequence that it completes.
-    pub fn record_event(&mut self, now_ns: u64, node: usize, kind: &str) {
+    pub(crate) fn record_event(&mut self, now_ns: u64, node: usize, kind: &str) {
         let Some(index) = self.intern(kind) else { return };
         self.recent.resize(self.recent.len().max(node + 1), 0);
         let sequence = (self.recent[node] << 8 | (index as u32 + 1)) & 0xff_ffff;
@@ -370,7 +385,7 @@ impl Sequences {
 
     /// Records a message. `key` is the sender's name for it, such as `vote/17`, which is of the kind `vote`. An unnamed
     /// message has a hash as its key, and the `type` in its body as its kind.
-    pub fn received(&mut self, now_ns: u64, node: usize, key: &str, body: &[u8]) {
+    pub(crate) fn received(&mut self, now_ns: u64, node: usize, key: &str, body: &[u8]) {
         if !crate::testbed::proxy::frames::is_hash(key.as_bytes()) {
             let kind = key.split('/').next().unwrap_or(key).trim_end_matches(|c: char| c.is_ascii_digit());
             return self.record_event(now_ns, node, kind);
@@ -383,7 +398,7 @@ impl Sequences {
     }
 
     /// All sequences as behaviours, with their times counted from `main_phase_ns`, when the plan began.
-    pub fn observed(&self, main_phase_ns: u64) -> Observed {
+    pub(crate) fn observed(&self, main_phase_ns: u64) -> Observed {
         let mut sightings = Vec::with_capacity(self.occurrences.len());
         for (sequence, (at_ns, times)) in &self.occurrences {
             let kinds =

@@ -72,7 +72,7 @@ impl RemoteCalls {
 
     /// The kinds of call in these scenes. Their occurrences are counted as by a fault that begins with the first of
     /// them.
-    pub fn steps(&self, scenes: &impl RangeBounds<usize>) -> Vec<Step> {
+    pub(crate) fn steps(&self, scenes: &impl RangeBounds<usize>) -> Vec<Step> {
         let calls = Vec::from_iter(self.0.values().filter(|call| scenes.contains(&call.circumstances.scene)));
         let patterns = patterns(&calls);
         let mut numbering = Numbering::new(&patterns);
@@ -201,7 +201,7 @@ impl RecordedCall {
 
 impl Coverage {
     /// Stores a call, with the current scene, the roles of its ends, and the running tests.
-    pub fn record_call(&mut self, call: SeenCall, tests: Vec<String>, run: &Run<'_>, out: &mut Outputs) {
+    pub(crate) fn record_call(&mut self, call: SeenCall, tests: Vec<String>, run: &Run<'_>, out: &mut Outputs) {
         let role = |node| run.layout.role(node).name.clone();
         let circumstances =
             CallContext { scene: run.phases.scenes.begun, roles: (role(call.route.from), role(call.route.to)), tests };
@@ -214,7 +214,7 @@ impl Coverage {
 impl Run<'_> {
     /// The links on which calls are intercepted: `all`, or those between the roles that a call fault of the plan names.
     /// Whole roles count, because their nodes can swap names during the run.
-    pub fn links_with_calls(&self, all: bool) -> Places {
+    pub(crate) fn links_with_calls(&self, all: bool) -> Places {
         let plan = self.task.plan;
         let layout = &self.layout;
         let mut role_pairs = Vec::new();

@@ -28,7 +28,7 @@ struct Hit {
 
 impl Hits {
     /// How many faults and crashes have hit each role. It is empty for a system with a single role.
-    pub fn by_role(&self, header: &Header) -> RoleFaults {
+    pub(crate) fn by_role(&self, header: &Header) -> RoleFaults {
         if header.roles.len() < 2 {
             return RoleFaults::default();
         }
@@ -48,7 +48,7 @@ impl Hits {
     }
 
     /// Records any op of a fault.
-    pub fn note(&mut self, kind: Type, op: &FaultOp, evidence: &Value) {
+    pub(crate) fn note(&mut self, kind: Type, op: &FaultOp, evidence: &Value) {
         // A power failure that finds nothing unsynced has still crashed its nodes.
         let has_killed = evidence::read::<CrashEvidence>(evidence).kills > Some(0);
         let had_effect = has_killed || kind == Type::Ok && op.kind().is_fault();

@@ -38,7 +38,7 @@ struct Attempts {
 
 impl Reached {
     /// Counts an action that has ended.
-    pub fn count_action(&mut self, name: &str, outcome: Result<(), String>) {
+    pub(crate) fn count_action(&mut self, name: &str, outcome: Result<(), String>) {
         let attempts = self.actions.entry(name.to_owned()).or_default();
         match outcome {
             Ok(()) => attempts.succeeded += 1,
@@ -50,14 +50,14 @@ impl Reached {
     }
 
     /// Counts a named event.
-    pub fn count_event(&mut self, name: &str) {
+    pub(crate) fn count_event(&mut self, name: &str) {
         if self.events.len() < EVENTS_MAX || self.events.contains_key(name) {
             *self.events.entry(name.to_owned()).or_default() += 1;
         }
     }
 
     /// The restarts, actions and events for `run.json`. What the system declares is listed even if it never happened.
-    pub fn facts(&self, description: Option<&Description>) -> ReachedFacts {
+    pub(crate) fn facts(&self, description: Option<&Description>) -> ReachedFacts {
         let declared_actions = description.map(Description::actions).unwrap_or_default();
         let declared_events = description.map(Description::event_names).unwrap_or_default();
         let succeeded = |name: &String| self.actions.get(name).map_or(0, |attempts| attempts.succeeded);
@@ -71,7 +71,7 @@ impl Reached {
 
     /// Notes about the actions that never succeeded. Another fault can make any attempt fail, so a single one says
     /// little.
-    pub fn notes(&self, requested: &[String]) -> impl Iterator<Item = String> {
+    pub(crate) fn notes(&self, requested: &[String]) -> impl Iterator<Item = String> {
         let is_requested =
             |name: &str| requested.iter().any(|wanted| [name, "action", "admin"].contains(&wanted.as_str()));
         let never_succeeds = move |(name, attempts): &(&String, &Attempts)| {

@@ -35,7 +35,7 @@ pub(super) struct Action {
 
 impl Action {
     /// Starts the command on the fault's node, and sets its time limit.
-    pub fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
+    pub(super) fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
         let Kind::Action { name, peer, .. } = &fault.fault else { unreachable!("it is an action") };
         let node = cx.running_target(fault)?;
         let peer = choose_peer(node, peer.as_deref(), cx);
@@ -57,7 +57,7 @@ impl Action {
     }
 
     /// Kills the command, unless its description gives it more time.
-    pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         if let Some(described_deadline_ns) = self.described_deadline_ns
             && cx.now_ns < described_deadline_ns
             && !cx.run.phases.is_plan_abandoned()
@@ -72,7 +72,7 @@ impl Action {
     }
 
     /// Handles the end of the command.
-    pub fn on_result(&mut self, outcome: &Outcome, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_result(&mut self, outcome: &Outcome, cx: &mut Context<'_>) -> FaultStatus {
         let (status, output) = match outcome {
             Outcome::Ran { status, output } => (status, output),
             Outcome::Refused(reason) => return self.give_up(reason, cx),
@@ -91,7 +91,7 @@ impl Action {
         self.op.conclude(Effect::observed_if(has_succeeded), evidence, cx)
     }
 
-    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
         if exit.node == self.node { self.give_up("its node exited", cx) } else { FaultStatus::Running }
     }
 

@@ -16,7 +16,7 @@ const RESUME_WAIT_NS: u64 = 200_000_000;
 
 impl Nemesis {
     /// Whether the fault at this position in the plan begins now. If it has to wait, it comes due again.
-    pub fn admit(&mut self, at: usize, cx: &mut Context<'_>) -> bool {
+    pub(crate) fn admit(&mut self, at: usize, cx: &mut Context<'_>) -> bool {
         let fault = &cx.run.task.plan.faults[at];
         let is_cancelled = cx.run.phases.scenes.faults.healed.contains(&fault.id);
 
@@ -33,7 +33,7 @@ impl Nemesis {
     }
 
     /// Whether a script's fault need not wait for an earlier change, or for the command before it.
-    pub fn is_next_in_line(&mut self, fault: &Fault, cx: &mut Context<'_>) -> bool {
+    pub(crate) fn is_next_in_line(&mut self, fault: &Fault, cx: &mut Context<'_>) -> bool {
         !changes_members_or_version(&fault.fault) || !self.has_to_wait(fault, cx)
     }
 

@@ -51,7 +51,7 @@ enum Wait {
 
 impl Nemesis {
     /// Begins the write or the action for which the proxy holds a reply.
-    pub fn on_call_held(&mut self, id: u32, caller: usize, cx: &mut Context<'_>) {
+    pub(crate) fn on_call_held(&mut self, id: u32, caller: usize, cx: &mut Context<'_>) {
         let Some(RunningFault::Call(fault)) = self.running.get_mut(id) else { return };
         fault.wait = match &fault.call.hold {
             Some(Hold::Write) => Some(request_write(caller, cx)),
@@ -66,7 +66,7 @@ impl Nemesis {
     }
 
     /// Handles a write that the proxy has seen on another connection.
-    pub fn on_concurrent_write(&mut self, id: u32, cx: &mut Context<'_>) {
+    pub(crate) fn on_concurrent_write(&mut self, id: u32, cx: &mut Context<'_>) {
         if let Some(RunningFault::Call(fault)) = self.running.get_mut(id)
             && let Some(Wait::Write { node: None, .. }) = fault.wait
         {
@@ -75,7 +75,7 @@ impl Nemesis {
     }
 
     /// Handles the proxy's result: the call that it hit, or why there was none.
-    pub fn on_call_ended(&mut self, id: u32, result: Result<CallHit, &str>, cx: &mut Context<'_>) {
+    pub(crate) fn on_call_ended(&mut self, id: u32, result: Result<CallHit, &str>, cx: &mut Context<'_>) {
         self.running.update(id, cx, &mut |fault, _, cx| {
             let RunningFault::Call(fault) = fault else { return FaultStatus::Running };
             match result.clone() {
@@ -94,7 +94,7 @@ impl Nemesis {
 }
 
 impl CallFault {
-    pub fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
+    pub(super) fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
         let call = fault.fault.remote_call().expect("it is the fault of a call").clone();
         let (op, links) = links::invoke(fault, cx)?;
 
@@ -103,13 +103,13 @@ impl CallFault {
         Ok(Self { id: fault.id, op, call, wait: None, held_for: None })
     }
 
-    pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         cx.outbox.push(Command::Call(self.id, CallOrder::Heal));
         FaultStatus::Running
     }
 
     /// Releases the reply if its wait is over.
-    pub fn on_timer(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_timer(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
         match self.wait {
             Some(Wait::Write { since, .. }) if cx.last_write > since => self.release(Some(self.wait_description()), cx),
             Some(Wait::Write { until_ns, .. }) if cx.now_ns >= until_ns => self.release(None, cx),

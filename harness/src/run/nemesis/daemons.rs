@@ -48,7 +48,7 @@ enum State {
 impl Nemesis {
     /// Excuses the exit of a node while one of its daemons is killed: the others need not outlive it. Returns that
     /// fault.
-    pub fn blame_killed_daemon(&self, node: usize, cx: &mut Context<'_>) -> Option<u32> {
+    pub(crate) fn blame_killed_daemon(&self, node: usize, cx: &mut Context<'_>) -> Option<u32> {
         let mut faults = self.running.daemon_faults(node);
         let kill = faults.find(|fault| fault.undo == DaemonOrder::Start && fault.state != State::Restarted)?;
         ops::record_impairment(kill.id, node, cx);
@@ -56,7 +56,7 @@ impl Nemesis {
     }
 
     /// Whether another daemon of this node has been killed, and the node is not ready again yet.
-    pub fn has_killed_other_daemon(&self, node: usize, daemon: &str) -> bool {
+    pub(crate) fn has_killed_other_daemon(&self, node: usize, daemon: &str) -> bool {
         self.running.daemon_faults(node).any(|fault| fault.undo == DaemonOrder::Start && fault.daemon != daemon)
     }
 
@@ -66,7 +66,7 @@ impl Nemesis {
     }
 
     /// Ends the faults whose daemons have had their time to get ready. Returns a description of the first one.
-    pub fn give_up_daemons(&mut self, cx: &mut Context<'_>) -> Option<String> {
+    pub(crate) fn give_up_daemons(&mut self, cx: &mut Context<'_>) -> Option<String> {
         let mut first = None;
         for node in 0..cx.nodes.len() {
             let restarted = self.running.daemon_faults(node).filter(|fault| fault.state == State::Restarted);
@@ -80,7 +80,7 @@ impl Nemesis {
 }
 
 impl DaemonFault {
-    pub fn begin(fault: &Fault, others: &mut RunningFaults, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
+    pub(super) fn begin(fault: &Fault, others: &mut RunningFaults, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
         let daemon = fault.process().expect("it is a fault of one process");
         let node = cx.running_target(fault)?;
 
@@ -119,16 +119,16 @@ impl DaemonFault {
         })
     }
 
-    pub fn node(&self) -> usize {
+    pub(super) fn node(&self) -> usize {
         self.node
     }
 
     /// Whether the daemon is hit, and stays so.
-    pub fn is_in_force(&self) -> bool {
+    pub(crate) fn is_in_force(&self) -> bool {
         self.state != State::Signalled && !self.is_healed
     }
 
-    pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         match self.state {
             // Run the readiness check, or repeat one that has failed. Both the retry timer and the final heal lead
             // here.
@@ -141,7 +141,7 @@ impl DaemonFault {
     }
 
     /// Handles the result of the latest order: the signal, its opposite, or a check of readiness.
-    pub fn on_daemon_result(&mut self, outcome: &Outcome, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_daemon_result(&mut self, outcome: &Outcome, cx: &mut Context<'_>) -> FaultStatus {
         match (self.state, outcome) {
             (State::Signalled, Outcome::Done(status)) => {
                 self.state = State::Hit { since_ns: cx.now_ns };
@@ -165,7 +165,7 @@ impl DaemonFault {
         }
     }
 
-    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
         if exit.node != self.node {
             return FaultStatus::Running;
         }

@@ -12,7 +12,7 @@ use crate::run::outcome::Outcome;
 
 impl Nemesis {
     /// Handles an event of the fault with this id.
-    pub fn on_event(&mut self, id: u32, event: &Input, cx: &mut Context<'_>) {
+    pub(crate) fn on_event(&mut self, id: u32, event: &Input, cx: &mut Context<'_>) {
         // Update the node first: damage to its files, or a failed disk call, counts even if the fault has just ended.
         match event {
             Input::FilesDamaged { node, synced, .. } => cx.nodes[*node].synced.clone_from(synced),
@@ -23,7 +23,7 @@ impl Nemesis {
     }
 
     /// Handles the outcome of what an operator did for the fault with this id.
-    pub fn on_outcome(&mut self, id: u32, outcome: &Outcome, cx: &mut Context<'_>) {
+    pub(crate) fn on_outcome(&mut self, id: u32, outcome: &Outcome, cx: &mut Context<'_>) {
         self.running.update(id, cx, &mut |fault, others, cx| on_outcome(fault, outcome, others, cx));
     }
 }

@@ -35,7 +35,7 @@ enum ExitOrder {
 
 impl Nemesis {
     /// Ends the restart, the kill, the pause and the actions of a node that has exited.
-    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) {
+    pub(crate) fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) {
         let end = if exit.killed_by.is_some() { RestartEnd::Killed } else { RestartEnd::Exited };
         self.end_restart(exit.node, end, cx);
 
@@ -51,7 +51,7 @@ impl Nemesis {
     }
 
     /// Lets the other faults handle an exit, and restarts the node if one of them has caused it.
-    pub fn after_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) {
+    pub(crate) fn after_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) {
         self.rollout.on_node_exit(exit.node, cx);
         self.end_shutdown_of(exit.node, cx);
         self.pass_exit_to(ExitOrder::Daemons, exit, cx);

@@ -48,7 +48,7 @@ enum State {
 }
 
 impl Flap {
-    pub fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
+    pub(super) fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
         let (op, links) = links::invoke(fault, cx)?;
         let mut flap = Self {
             id: fault.id,
@@ -66,7 +66,7 @@ impl Flap {
         Ok(flap)
     }
 
-    pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         self.is_healed = true;
         match self.state {
             State::Cut => self.restore(cx),
@@ -76,7 +76,7 @@ impl Flap {
         FaultStatus::Running
     }
 
-    pub fn on_timer(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_timer(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         if !self.is_healed {
             self.toggle(cx);
         }
@@ -84,7 +84,7 @@ impl Flap {
     }
 
     /// Handles the executor's count of what one cut has blocked.
-    pub fn on_hits_counted(&mut self, impacts: &[FaultImpact], cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_hits_counted(&mut self, impacts: &[FaultImpact], cx: &mut Context<'_>) -> FaultStatus {
         for impact in impacts.iter().filter(|impact| impact.frames > 0) {
             *self.blocked.entry((impact.from, impact.to)).or_default() += impact.frames;
         }

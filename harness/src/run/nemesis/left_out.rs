@@ -12,7 +12,7 @@ use super::{Nemesis, fault_ids};
 
 impl Nemesis {
     /// Cuts all links of the faulty nodes.
-    pub fn cut_off_faulty(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn cut_off_faulty(&mut self, cx: &mut Context<'_>) {
         let plan = cx.run.task.plan;
         let pairs = plan.nodes.iter().flat_map(|from| plan.nodes.iter().map(move |to| (from.clone(), to.clone())));
         let cut = pairs.filter(|(from, to)| from != to && (plan.faulty.contains(from) || plan.faulty.contains(to)));
@@ -24,7 +24,7 @@ impl Nemesis {
     }
 
     /// Reconnects the faulty nodes, and restarts those that a fault has kept down.
-    pub fn bring_back_faulty(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn bring_back_faulty(&mut self, cx: &mut Context<'_>) {
         // The partition's op gets no completion, which would count as the effect of a requested fault.
         if let Some(partition) = self.left_out_partition.take() {
             partition.restore_links(cx);

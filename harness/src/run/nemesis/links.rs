@@ -50,7 +50,7 @@ enum LinkEffect {
 }
 
 impl LinkFault {
-    pub fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
+    pub(super) fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
         let (op, links) = invoke(fault, cx)?;
         let effect = LinkEffect::of(&fault.fault);
         let aim = fault.on.clone().map(Box::new);
@@ -63,21 +63,21 @@ impl LinkFault {
     }
 
     /// Whether the fault stays in force until it is healed.
-    pub fn lasts(&self) -> bool {
+    pub(crate) fn lasts(&self) -> bool {
         self.effect != LinkEffect::Resets
     }
 
-    pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         self.restore_links(cx);
         FaultStatus::Running
     }
 
-    pub fn restore_links(&self, cx: &mut Context<'_>) {
+    pub(crate) fn restore_links(&self, cx: &mut Context<'_>) {
         cx.outbox.push(Command::HealLinks { fault: self.id, links: self.links.clone() });
     }
 
     /// Handles the executor's count of the effects on each link.
-    pub fn on_hits_counted(&mut self, impacts: &[FaultImpact], cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_hits_counted(&mut self, impacts: &[FaultImpact], cx: &mut Context<'_>) -> FaultStatus {
         let frames = per_link(impacts, |impact| (impact.frames > 0).then_some(impact.frames), cx);
         let closed = per_link(impacts, |impact| (impact.connections > 0).then_some(impact.connections), cx);
         // A real node may take longer to connect again than a cut lasts, and then sends nothing that it could block.

@@ -61,7 +61,7 @@ enum State {
 
 impl Nemesis {
     /// Counts calls to the disk of a node, for the stalls that wait for them.
-    pub fn count_disk_calls(&mut self, node: usize, call: Call, path: &str, times: u64) {
+    pub(crate) fn count_disk_calls(&mut self, node: usize, call: Call, path: &str, times: u64) {
         for fault in self.running.iter_mut() {
             if let RunningFault::Machine(fault) = fault
                 && let Scope::OneStall { at, calls } = &mut fault.scope
@@ -115,7 +115,7 @@ impl Nemesis {
     }
 
     /// Names the nodes that may be serving from memory what their disks have refused.
-    pub fn note_untested_durability(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn note_untested_durability(&mut self, cx: &mut Context<'_>) {
         for node in 0..cx.nodes.len() {
             if cx.nodes[node].is_up()
                 && let Some(fault) = cx.nodes[node].write_failed_by.and_then(|id| cx.fault_by_id(id))
@@ -131,7 +131,7 @@ impl Nemesis {
 }
 
 impl MachineFault {
-    pub fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
+    pub(super) fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
         let node = cx.target(fault)?;
         let scope = match &fault.fault {
             Kind::StallAtIo { at, .. } => Scope::OneStall { at: at.clone(), calls: 0 },
@@ -152,7 +152,7 @@ impl MachineFault {
     }
 
     /// Whether the fault is for a single call, and has not done its work yet.
-    pub fn is_armed(&self) -> bool {
+    pub(crate) fn is_armed(&self) -> bool {
         match &self.scope {
             Scope::OneStall { at, calls } => *calls < u64::from(at.nth),
             Scope::OneError => true,
@@ -161,11 +161,11 @@ impl MachineFault {
     }
 
     /// Whether the fault is for a single call, which has failed.
-    pub fn has_failed_its_call(&self) -> bool {
+    pub(crate) fn has_failed_its_call(&self) -> bool {
         matches!(self.scope, Scope::OneError) && self.state != State::Applied
     }
 
-    pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         // A read error lasts until a starting node has met it, since some programs take long before they read their
         // files.
         let node = &cx.nodes[self.node];
@@ -181,7 +181,7 @@ impl MachineFault {
     }
 
     /// Handles the first call that the fault has made fail.
-    pub fn on_failed_call(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_failed_call(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         if self.state == State::Applied {
             self.state = State::Failed;
         }
@@ -194,7 +194,7 @@ impl MachineFault {
     }
 
     /// Handles the end of the fault, with the evidence of the disk or the clock.
-    pub fn on_restored(&mut self, effect: Effect, evidence: &Value, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_restored(&mut self, effect: Effect, evidence: &Value, cx: &mut Context<'_>) -> FaultStatus {
         let status = self.op.conclude(effect, evidence, cx);
         cx.nodes[self.node].recover(RecoveryStep::FaultEnded(self.id.into()), cx.run.task.header);
         if self.state == State::Applied || !cx.allows_restarts() {
@@ -218,7 +218,7 @@ impl MachineFault {
         }
     }
 
-    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
         let node = &cx.nodes[self.node];
         let may_stop = self.state == State::Failed && node.impaired_by.is_some() && !node.must_survive_disk_error();
         if exit.node == self.node && exit.is_unforced(cx) && may_stop {

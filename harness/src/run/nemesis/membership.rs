@@ -76,7 +76,7 @@ pub(super) struct Attempt {
 }
 
 impl MembershipChange {
-    pub fn begin(fault: &Fault, others: &RunningFaults, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
+    pub(super) fn begin(fault: &Fault, others: &RunningFaults, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
         let (node, steps) = match &fault.fault {
             Kind::Join { node } => (position(cx.run.task.plan, node), JOIN.to_vec()),
             Kind::Replace { node } => (cx.resolve(node, fault)?, [REPLACE_LOST, JOIN].concat()),
@@ -96,24 +96,24 @@ impl MembershipChange {
     }
 
     /// Whether the change does more than keep its node out.
-    pub fn is_under_way(&self) -> bool {
+    pub(crate) fn is_under_way(&self) -> bool {
         self.is_healed || self.steps.front() != Some(&Step::StayOut)
     }
 
     /// Lets a node that has left join again.
-    pub fn heal(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn heal(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
         self.is_healed = true;
         // The final heal clears the schedule, so `advance` must set a new timer.
         self.next_poll_ns = 0;
         self.advance(others, cx)
     }
 
-    pub fn on_timer(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_timer(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
         if self.next_poll_ns <= cx.now_ns { self.advance(others, cx) } else { FaultStatus::Running }
     }
 
     /// Handles the end of a command. Its success ends the step.
-    pub fn on_command_result(
+    pub(crate) fn on_command_result(
         &mut self,
         outcome: &Outcome,
         others: &RunningFaults,
@@ -133,7 +133,7 @@ impl MembershipChange {
     }
 
     /// Handles the end of an erasure. After an error the change never ends: a node with old files is not a new member.
-    pub fn on_erased(&mut self, files: &[Value], others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_erased(&mut self, files: &[Value], others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
         let error = files.iter().find_map(|file| file["error"].as_str());
         self.failure = error.map(|error| format!("an error while erasing: {error}"));
         if self.failure.is_some() {
@@ -147,7 +147,7 @@ impl MembershipChange {
 
     /// Handles the exit of the node that changes, or of the member that runs a command. The next timer goes on from
     /// there.
-    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
         self.attempt.take_if(|attempt| attempt.member == exit.node);
         if exit.node != self.node {
             return FaultStatus::Running;
@@ -163,7 +163,7 @@ impl MembershipChange {
     }
 
     /// Takes steps until one has to wait, or none is left.
-    pub fn advance(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn advance(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
         while let Some(&step) = self.steps.front()
             && self.try_step(step, others, cx)
         {
@@ -186,12 +186,12 @@ impl MembershipChange {
 }
 
 impl Attempt {
-    pub fn new(member: usize, since_ns: u64) -> Self {
+    pub(super) fn new(member: usize, since_ns: u64) -> Self {
         Self { member, since_ns, is_cancelled: false }
     }
 
     /// Returns `true` once, when the command has outlasted its limit. A paused machine only responds when it continues.
-    pub fn expire(&mut self, now_ns: u64, limit_ns: u64) -> bool {
+    pub(crate) fn expire(&mut self, now_ns: u64, limit_ns: u64) -> bool {
         let has_expired = !self.is_cancelled && now_ns - self.since_ns > limit_ns;
         self.is_cancelled |= has_expired;
         has_expired

@@ -86,7 +86,7 @@ pub(super) struct NotApplied(pub String);
 
 impl Nemesis {
     /// Begins a fault, or records in the history that it is impossible.
-    pub fn inject(&mut self, fault: &Fault, cx: &mut Context<'_>) {
+    pub(super) fn inject(&mut self, fault: &Fault, cx: &mut Context<'_>) {
         let result = if cx.are_faults_paused {
             Err(NotApplied("a test has asked for a pause of the faults".to_owned()))
         } else {
@@ -105,7 +105,7 @@ impl Nemesis {
     }
 
     /// Begins a fault, or returns why that is impossible without recording it.
-    pub fn try_to_inject(&mut self, fault: &Fault, cx: &mut Context<'_>) -> Result<(), NotApplied> {
+    pub(crate) fn try_to_inject(&mut self, fault: &Fault, cx: &mut Context<'_>) -> Result<(), NotApplied> {
         if fault.fault.changes_version() {
             self.rollout.change_version(fault, &mut self.running, cx)?;
         } else {
@@ -153,24 +153,24 @@ impl Nemesis {
     }
 
     /// The position in the plan of the next version change that the main phase had no time for.
-    pub fn next_late_change(&mut self, cx: &mut Context<'_>) -> Option<usize> {
+    pub(crate) fn next_late_change(&mut self, cx: &mut Context<'_>) -> Option<usize> {
         self.rollout.next_late_change(&self.running, cx)
     }
 
     /// Asks the fault with this id to end. Most faults first have to wait for the executor.
-    pub fn heal(&mut self, id: u32, cx: &mut Context<'_>) {
+    pub(crate) fn heal(&mut self, id: u32, cx: &mut Context<'_>) {
         self.running.update(id, cx, &mut RunningFault::heal);
     }
 
     /// Schedules the end of every running fault.
-    pub fn heal_all(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn heal_all(&mut self, cx: &mut Context<'_>) {
         for id in self.running.ids() {
             cx.schedule_in(0, ScheduleEntry::HealFault(id));
         }
     }
 
     /// Handles a timer that the fault with this id has set.
-    pub fn on_timer(&mut self, id: u32, cx: &mut Context<'_>) {
+    pub(crate) fn on_timer(&mut self, id: u32, cx: &mut Context<'_>) {
         match self.running.get(id) {
             Some(RunningFault::MembershipChange(change)) if change.is_hopeless(cx) => self.give_up_changes(cx),
             _ => self.running.update(id, cx, &mut RunningFault::on_timer),
@@ -178,7 +178,7 @@ impl Nemesis {
     }
 
     /// Adds a note on which faults were impossible, of the plan and of the `repeated` ones that extended it.
-    pub fn note_skipped_faults(&mut self, repeated: usize, cx: &mut Context<'_>) {
+    pub(crate) fn note_skipped_faults(&mut self, repeated: usize, cx: &mut Context<'_>) {
         if self.skipped.is_empty() {
             return;
         }

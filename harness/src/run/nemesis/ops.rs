@@ -33,13 +33,13 @@ pub(super) enum Effect {
 }
 
 impl OpenOp {
-    pub fn invoke(op: FaultOp, cx: &mut Context<'_>) -> Self {
+    pub(crate) fn invoke(op: FaultOp, cx: &mut Context<'_>) -> Self {
         record(Type::Invoke, &op, (), cx);
         Self { fields: Box::new(op), is_complete: false }
     }
 
     /// Records the completion.
-    pub fn complete(&mut self, effect: Effect, evidence: impl Serialize, cx: &mut Context<'_>) {
+    pub(crate) fn complete(&mut self, effect: Effect, evidence: impl Serialize, cx: &mut Context<'_>) {
         assert!(!self.is_complete, "an op completes once: {:?}", self.fields);
         self.is_complete = true;
 
@@ -52,21 +52,21 @@ impl OpenOp {
     }
 
     /// Records the completion, and ends the fault. The conductor is told that the system may lose data as it recovers.
-    pub fn conclude(&mut self, effect: Effect, evidence: impl Serialize, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn conclude(&mut self, effect: Effect, evidence: impl Serialize, cx: &mut Context<'_>) -> FaultStatus {
         self.complete(effect, evidence, cx);
         cx.notify(Notice::Disruption);
         FaultStatus::Ended
     }
 
     /// Records that the fault was not applied.
-    pub fn fail(self, reason: &str, cx: &mut Context<'_>) {
+    pub(crate) fn fail(self, reason: &str, cx: &mut Context<'_>) {
         cx.recorder.fault(Type::Fail, &self.fields, Value::Null, Some(reason));
     }
 }
 
 impl Effect {
     /// `Observed` if the evidence shows an effect.
-    pub fn observed_if(is_seen: bool) -> Self {
+    pub(crate) fn observed_if(is_seen: bool) -> Self {
         if is_seen { Self::Observed } else { Self::Unseen }
     }
 }

@@ -47,17 +47,17 @@ enum State {
 }
 
 impl Pause {
-    pub fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
+    pub(super) fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
         let node = stop_target(fault, cx)?;
         let op = OpenOp::invoke(ops::at_node(fault, cx.name(node)), cx);
         Ok(Self { id: fault.id, op, node, state: State::Stopping, is_healed: false, has_exited: false })
     }
 
-    pub fn has_stopped(&self) -> bool {
+    pub(crate) fn has_stopped(&self) -> bool {
         !matches!(self.state, State::Stopping)
     }
 
-    pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         if !self.is_healed && matches!(self.state, State::Stopped { .. }) {
             cx.outbox.push(Command::InspectPause { fault: self.id });
         }
@@ -66,7 +66,7 @@ impl Pause {
     }
 
     /// Handles the result of SIGSTOP.
-    pub fn on_stopped(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_stopped(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> FaultStatus {
         let State::Stopping = self.state else { return FaultStatus::Running };
         let evidence = PauseEvidence { after_us: Some(signal.after_ns / 1_000), ..PauseEvidence::default() };
 
@@ -86,7 +86,7 @@ impl Pause {
     }
 
     /// Handles the amount of output since the node was stopped, and lets the node continue if it is still there.
-    pub fn on_inspected(&mut self, bytes_written: u64, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_inspected(&mut self, bytes_written: u64, cx: &mut Context<'_>) -> FaultStatus {
         if let State::Stopped { evidence: Some(evidence), .. } = &self.state {
             // A stopped process can't write, so any output means that the service runs elsewhere.
             let effect = match bytes_written {
@@ -106,7 +106,7 @@ impl Pause {
     }
 
     /// Handles the result of SIGCONT.
-    pub fn on_continued(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_continued(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> FaultStatus {
         let State::Continuing { since_ns, resume } = &mut self.state else { return FaultStatus::Running };
         let evidence = PauseEvidence { stopped_us: Some(cx.us_since(*since_ns)), ..PauseEvidence::default() };
         resume.complete(Effect::observed_if(signal.seen), evidence, cx);
@@ -118,7 +118,7 @@ impl Pause {
         FaultStatus::Ended
     }
 
-    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
         if exit.node == self.node && !self.has_exited {
             self.has_exited = true;
             cx.nodes[self.node].paused_by = None;

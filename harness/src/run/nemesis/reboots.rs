@@ -95,7 +95,7 @@ struct RebootEvidence {
 }
 
 impl Reboot {
-    pub fn begin(fault: &Fault, others: &RunningFaults, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
+    pub(super) fn begin(fault: &Fault, others: &RunningFaults, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
         let victim = match (fault.fault.victim(), &fault.fault) {
             (None, _) => None,
             // A machine has power even while its node is down.
@@ -106,7 +106,7 @@ impl Reboot {
     }
 
     /// Begins a fault whose single node is known, if it has one.
-    pub fn begin_with_victim(
+    pub(crate) fn begin_with_victim(
         victim: Option<usize>,
         fault: &Fault,
         others: &RunningFaults,
@@ -169,20 +169,20 @@ impl Reboot {
     }
 
     /// The restart of a node that has stopped because of the fault with this id.
-    pub fn restarting(id: u32, node: usize, cx: &Context<'_>) -> Self {
+    pub(crate) fn restarting(id: u32, node: usize, cx: &Context<'_>) -> Self {
         let kind = Kind::Kill { node: cx.name(node).to_owned() };
         Self { is_healed: true, down: BTreeSet::from([node]), ..Self::new(id, kind) }
     }
 
     /// The kill and the restart of a running node, after the fault with this id.
-    pub fn killing_and_restarting(id: u32, node: usize, cx: &Context<'_>) -> Self {
+    pub(crate) fn killing_and_restarting(id: u32, node: usize, cx: &Context<'_>) -> Self {
         let name = cx.name(node).to_owned();
         let steps = VecDeque::from([RebootStep::Kill(name.clone())]);
         Self { is_healed: true, steps, ..Self::new(id, Kind::Kill { node: name }) }
     }
 
     /// Lets this reboot take the place of a fault that has ended.
-    pub fn into_follow_up(self) -> FaultStatus {
+    pub(crate) fn into_follow_up(self) -> FaultStatus {
         FaultStatus::FollowedBy(Box::new(RunningFault::Reboot(self)))
     }
 
@@ -209,35 +209,35 @@ impl Reboot {
     }
 
     /// Whether the fault is still going to kill or start a node, without being healed.
-    pub fn is_under_way(&self) -> bool {
+    pub(crate) fn is_under_way(&self) -> bool {
         !self.kind.leaves_down() || matches!(self.wait, Some(Wait::Shutdown { .. })) || !self.dying.is_empty()
     }
 
     /// Whether the nodes stay down, or the fault waits for its call.
-    pub fn is_in_force(&self) -> bool {
+    pub(crate) fn is_in_force(&self) -> bool {
         if self.is_armed() { self.kind.needs_disk() } else { !self.is_under_way() }
     }
 
     /// Whether the fault's op has completed.
-    pub fn is_op_complete(&self) -> bool {
+    pub(crate) fn is_op_complete(&self) -> bool {
         self.op.is_none()
     }
 
-    pub fn is_healed(&self) -> bool {
+    pub(crate) fn is_healed(&self) -> bool {
         self.is_healed
     }
 
-    pub fn changes_version(&self) -> bool {
+    pub(crate) fn changes_version(&self) -> bool {
         self.kind.changes_version()
     }
 
     /// The nodes that the fault has hit, and not started again.
-    pub fn victims(&self) -> impl Iterator<Item = usize> {
+    pub(super) fn victims(&self) -> impl Iterator<Item = usize> {
         self.dying.iter().chain(&self.down).copied()
     }
 
     /// Skips the remaining steps, and restarts the nodes that are still down.
-    pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         self.is_healed = true;
         match self.wait {
             // If the node has just written, the executor is killing it already.
@@ -253,7 +253,7 @@ impl Reboot {
     }
 
     /// Does all that is possible now.
-    pub fn advance(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn advance(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         let are_steps_done = self.take_steps(cx) && self.dying.is_empty();
         if are_steps_done && self.kind.leaves_down() {
             self.complete(cx);

@@ -54,7 +54,7 @@ pub(super) type Handler<'a> = dyn FnMut(&mut RunningFault, &RunningFaults, &mut 
 
 impl RunningFaults {
     /// Adds a fault that has just begun, and lets it take its first steps.
-    pub fn add(&mut self, id: u32, fault: RunningFault, cx: &mut Context<'_>) {
+    pub(super) fn add(&mut self, id: u32, fault: RunningFault, cx: &mut Context<'_>) {
         self.0.insert(id, Box::new(fault));
         self.update(id, cx, &mut |fault, others, cx| match fault {
             RunningFault::Reboot(reboot) => reboot.advance(cx),
@@ -66,7 +66,7 @@ impl RunningFaults {
 
     /// Passes an event to the fault with this id. Timers and results can outlive their fault, so an unknown id is
     /// ignored.
-    pub fn update(&mut self, id: u32, cx: &mut Context<'_>, handle: &mut Handler<'_>) {
+    pub(crate) fn update(&mut self, id: u32, cx: &mut Context<'_>, handle: &mut Handler<'_>) {
         let Some(mut fault) = self.0.remove(&id) else { return };
         match handle(&mut fault, self, cx) {
             FaultStatus::Running => {
@@ -81,7 +81,7 @@ impl RunningFaults {
     }
 
     /// Passes an event to the faults that `is_meant` selects, in the order of their ids.
-    pub fn update_each(
+    pub(crate) fn update_each(
         &mut self,
         is_meant: impl Fn(&RunningFault) -> bool,
         cx: &mut Context<'_>,
@@ -93,38 +93,38 @@ impl RunningFaults {
     }
 
     /// Passes an event to all faults, in the order of their ids.
-    pub fn update_all(&mut self, cx: &mut Context<'_>, handle: &mut Handler<'_>) {
+    pub(crate) fn update_all(&mut self, cx: &mut Context<'_>, handle: &mut Handler<'_>) {
         self.update_each(|_| true, cx, handle);
     }
 
-    pub fn get(&self, id: u32) -> Option<&RunningFault> {
+    pub(super) fn get(&self, id: u32) -> Option<&RunningFault> {
         self.0.get(&id).map(Box::as_ref)
     }
 
-    pub fn get_mut(&mut self, id: u32) -> Option<&mut RunningFault> {
+    pub(super) fn get_mut(&mut self, id: u32) -> Option<&mut RunningFault> {
         self.0.get_mut(&id).map(Box::as_mut)
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub fn ids(&self) -> impl Iterator<Item = u32> {
+    pub(super) fn ids(&self) -> impl Iterator<Item = u32> {
         self.0.keys().copied()
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &RunningFault> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &RunningFault> {
         self.0.values().map(Box::as_ref)
     }
 
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut RunningFault> {
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut RunningFault> {
         self.0.values_mut().map(Box::as_mut)
     }
 }
 
 impl RunningFault {
     /// Asks the fault to end. This can happen more than once: when its time is over, and at the heal.
-    pub fn heal(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn heal(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
         match self {
             Self::Pause(pause) => pause.heal(cx),
             Self::Stutter(stutter) => stutter.heal(cx),
@@ -141,7 +141,7 @@ impl RunningFault {
     }
 
     /// Handles a timer that the fault has set.
-    pub fn on_timer(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_timer(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
         match self {
             Self::Stutter(stutter) => stutter.on_timer(cx),
             Self::Flap(flap) => flap.on_timer(cx),
@@ -158,7 +158,7 @@ impl RunningFault {
     }
 
     /// Whether the fault acts now, or is ready to. One that ends by itself never is, so scripts wait for its end.
-    pub fn is_in_force(&self) -> bool {
+    pub(crate) fn is_in_force(&self) -> bool {
         match self {
             Self::Pause(pause) => pause.has_stopped(),
             Self::Links(links) => links.lasts(),
@@ -170,7 +170,7 @@ impl RunningFault {
     }
 
     /// Whether the fault does nothing until a call or a write comes.
-    pub fn is_armed(&self) -> bool {
+    pub(crate) fn is_armed(&self) -> bool {
         match self {
             Self::Reboot(reboot) => reboot.is_armed(),
             Self::Machine(machine_fault) => machine_fault.is_armed(),

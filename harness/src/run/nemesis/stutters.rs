@@ -51,7 +51,7 @@ enum State {
 }
 
 impl Stutter {
-    pub fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
+    pub(super) fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
         let Kind::Stutter { stopped_us, running_us, .. } = fault.fault else { unreachable!("it is a stutter") };
         let node = stop_target(fault, cx)?;
 
@@ -71,7 +71,7 @@ impl Stutter {
         })
     }
 
-    pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         self.is_healed = true;
         match self.state {
             State::Running => self.conclude(cx),
@@ -81,7 +81,7 @@ impl Stutter {
         }
     }
 
-    pub fn on_timer(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_timer(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         match self.state {
             State::Running => {
                 self.state = State::Stopping;
@@ -97,7 +97,7 @@ impl Stutter {
     }
 
     /// Handles the result of SIGSTOP.
-    pub fn on_stopped(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_stopped(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> FaultStatus {
         if let Some(program) = signal.relay {
             self.op.fields.reason = Some(uses_relay(program));
         } else if signal.seen {
@@ -109,7 +109,7 @@ impl Stutter {
     }
 
     /// Handles the result of SIGCONT.
-    pub fn on_continued(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_continued(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> FaultStatus {
         // `restless` is the node's output during the stop, in bytes.
         self.bytes_written += signal.restless;
         if signal.seen
@@ -122,7 +122,7 @@ impl Stutter {
         self.stay_for(self.running_us, cx)
     }
 
-    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
         if exit.node == self.node { self.conclude(cx) } else { FaultStatus::Running }
     }
 

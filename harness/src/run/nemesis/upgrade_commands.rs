@@ -49,7 +49,7 @@ pub(super) struct UpgradeCommand {
 
 impl Nemesis {
     /// Begins an attempt or ends one, if it is time for that.
-    pub fn on_upgrade_timer(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn on_upgrade_timer(&mut self, cx: &mut Context<'_>) {
         let stop_reason = self.rollout.stop_reason(cx);
         let Some(command) = &mut self.rollout.command else { return };
         if cx.run.phases.is_plan_abandoned() || stop_reason.is_some() {
@@ -78,26 +78,26 @@ impl Nemesis {
     }
 
     /// Handles the end of an attempt.
-    pub fn on_upgrade_result(&mut self, outcome: &Outcome, cx: &mut Context<'_>) {
+    pub(crate) fn on_upgrade_result(&mut self, outcome: &Outcome, cx: &mut Context<'_>) {
         self.rollout.on_command_result(outcome, cx);
     }
 
     /// Ends the command, since the heal is over.
-    pub fn give_up_upgrade_command(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn give_up_upgrade_command(&mut self, cx: &mut Context<'_>) {
         self.rollout.fail_command("before the final reads", cx);
     }
 }
 
 impl Rollout {
     /// Begins the command that has to come before this change, if there is one. Returns whether it did.
-    pub fn prepare_for(&mut self, fault: &Fault, cx: &mut Context<'_>) -> bool {
+    pub(crate) fn prepare_for(&mut self, fault: &Fault, cx: &mut Context<'_>) -> bool {
         let Ok(node) = self.next_node(fault, cx) else { return false };
         let [before, _] = command_keys(fault);
         self.prepared.replace(before) != Some(before) && self.begin_command(before, node, cx)
     }
 
     /// Begins the last command, if this fault has changed the last node. The command waits for that node.
-    pub fn finish_after(&mut self, fault: &Fault, node: usize, cx: &mut Context<'_>) {
+    pub(crate) fn finish_after(&mut self, fault: &Fault, node: usize, cx: &mut Context<'_>) {
         let all = cx.run.task.plan.faults.iter().chain(cx.scripts.accepted_faults());
         let changes = Vec::from_iter(all.filter(|other| other.fault.changes_version()));
         let named_nodes = changes.iter().filter_map(|change| cx.target(change).ok());
@@ -118,7 +118,7 @@ impl Rollout {
     }
 
     /// Tries again if the machine of an attempt has ended.
-    pub fn on_node_exit(&mut self, node: usize, cx: &mut Context<'_>) {
+    pub(crate) fn on_node_exit(&mut self, node: usize, cx: &mut Context<'_>) {
         if self.attempt().is_some_and(|attempt| attempt.member == node) {
             self.on_command_result(&Outcome::Refused("its machine has ended".to_owned()), cx);
         }

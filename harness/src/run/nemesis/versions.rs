@@ -36,7 +36,7 @@ pub(super) struct Rollout {
 impl Nemesis {
     /// Keeps the changes that still wait when the main phase ends. A run must not pass with half an upgrade because
     /// restarts are slow.
-    pub fn keep_version_changes(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn keep_version_changes(&mut self, cx: &mut Context<'_>) {
         let faults = &cx.run.task.plan.faults;
         self.rollout.late_changes = cx.schedule.take_faults(|at| faults[at].fault.changes_version());
 
@@ -46,12 +46,12 @@ impl Nemesis {
         }
     }
 
-    pub fn has_late_version_changes(&self) -> bool {
+    pub(crate) fn has_late_version_changes(&self) -> bool {
         !self.rollout.late_changes.is_empty()
     }
 
     /// Adds a note if a plan with upgrades, and without a downgrade, has left nodes with the old version.
-    pub fn note_versions(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn note_versions(&mut self, cx: &mut Context<'_>) {
         let faults = &cx.run.task.plan.faults;
         let planned_upgrades = faults.iter().filter(|fault| is_upgrade(fault)).count();
         let has_downgrade = faults.iter().any(|fault| matches!(fault.fault, Kind::Downgrade { .. }));
@@ -71,7 +71,7 @@ impl Nemesis {
 
 impl Rollout {
     /// Begins an upgrade or a downgrade. Whatever starts the node next starts the other version.
-    pub fn change_version(
+    pub(crate) fn change_version(
         &mut self,
         fault: &Fault,
         running: &mut RunningFaults,
@@ -88,7 +88,7 @@ impl Rollout {
     }
 
     /// Whether a change has to wait: an operator goes on when the last node is back, and stops only a node that runs.
-    pub fn is_blocked(&self, fault: &Fault, running: &RunningFaults, cx: &Context<'_>) -> bool {
+    pub(crate) fn is_blocked(&self, fault: &Fault, running: &RunningFaults, cx: &Context<'_>) -> bool {
         if self.command.is_some() || running.reboots().any(Reboot::changes_version) {
             return true;
         }
@@ -97,7 +97,7 @@ impl Rollout {
     }
 
     /// The position in the plan of a late change that can begin now, when all faults are over.
-    pub fn next_late_change(&mut self, running: &RunningFaults, cx: &mut Context<'_>) -> Option<usize> {
+    pub(crate) fn next_late_change(&mut self, running: &RunningFaults, cx: &mut Context<'_>) -> Option<usize> {
         let at = self.late_changes.pop_first()?;
         let fault = &cx.run.task.plan.faults[at];
 
@@ -113,7 +113,7 @@ impl Rollout {
     }
 
     /// Why an operator would stop the rollout now, if so.
-    pub fn stop_reason(&self, cx: &Context<'_>) -> Option<String> {
+    pub(crate) fn stop_reason(&self, cx: &Context<'_>) -> Option<String> {
         if self.failure.is_some() {
             return self.failure.clone();
         }
@@ -123,7 +123,7 @@ impl Rollout {
     }
 
     /// The node of a change, or else the next member of its role that has the other version.
-    pub fn next_node(&self, fault: &Fault, cx: &Context<'_>) -> Result<usize, NotApplied> {
+    pub(crate) fn next_node(&self, fault: &Fault, cx: &Context<'_>) -> Result<usize, NotApplied> {
         if cx.run.layout.refuses_downgrades && !is_upgrade(fault) {
             return Err(NotApplied("only a patch release can go back".to_owned()));
         }

@@ -29,18 +29,18 @@ pub(super) struct WriteCheck {
 
 impl Nemesis {
     /// Ends the checks that have waited in vain for other nodes to come back.
-    pub fn give_up_write_checks(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn give_up_write_checks(&mut self, cx: &mut Context<'_>) {
         self.running
             .update_each(|fault| matches!(fault, RunningFault::WriteCheck(_)), cx, &mut |_, _, _| FaultStatus::Ended);
     }
 }
 
 impl WriteCheck {
-    pub fn new(id: u32, node: usize, cx: &Context<'_>) -> Self {
+    pub(super) fn new(id: u32, node: usize, cx: &Context<'_>) -> Self {
         Self { id, node, last_request_before: cx.clients.latest_msg_id() }
     }
 
-    pub fn start_timer(&self, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn start_timer(&self, cx: &mut Context<'_>) -> FaultStatus {
         // No requests come during the heal, so there is nothing to wait for.
         let length_ns = if cx.run.phases.has_heal_begun { 0 } else { WAIT_NS };
         cx.schedule_in(length_ns, ScheduleEntry::HealFault(self.id));
@@ -48,7 +48,7 @@ impl WriteCheck {
     }
 
     /// Decides the check once its timer is due: ends it, waits longer, or restarts the node.
-    pub fn heal(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn heal(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
         let state = &cx.nodes[self.node];
         let takes_writes =
             state.last_served_write > self.last_request_before && state.last_failed_write <= self.last_request_before;
@@ -78,7 +78,7 @@ impl WriteCheck {
         Reboot::killing_and_restarting(self.id, self.node, cx).into_follow_up()
     }
 
-    pub fn on_node_exit(&self, exit: &NodeExit<'_>) -> FaultStatus {
+    pub(crate) fn on_node_exit(&self, exit: &NodeExit<'_>) -> FaultStatus {
         if exit.node == self.node { FaultStatus::Ended } else { FaultStatus::Running }
     }
 

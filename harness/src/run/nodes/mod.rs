@@ -44,7 +44,7 @@ pub(crate) struct Nodes {
 
 impl Nodes {
     /// So many nodes with these roles, of which none has started.
-    pub fn new(count: usize, layout: &Layout) -> Self {
+    pub(crate) fn new(count: usize, layout: &Layout) -> Self {
         let state_of = |node| ClusterNode { has_adapter: layout.role(node).serves, ..ClusterNode::default() };
         Self {
             states: (0..count).map(state_of).collect(),
@@ -57,7 +57,7 @@ impl Nodes {
         }
     }
 
-    pub fn members(&self) -> &MemberView {
+    pub(crate) fn members(&self) -> &MemberView {
         &self.members
     }
 }

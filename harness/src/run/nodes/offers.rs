@@ -21,18 +21,18 @@ pub(in crate::run) struct Offers {
 
 impl Offers {
     /// Records the kinds of events that a node has offered in its reply to `init`.
-    pub fn add(&mut self, node: usize, reports: Vec<String>) {
+    pub(crate) fn add(&mut self, node: usize, reports: Vec<String>) {
         *self.offers_deliveries_by_node.entry(node).or_default() |= reports.iter().any(|report| report == "deliver");
         self.offered.extend(reports);
     }
 
     /// Whether a node has offered to report deliveries; `None` if it has never been ready.
-    pub fn offers_deliveries(&self, node: usize) -> Option<bool> {
+    pub(crate) fn offers_deliveries(&self, node: usize) -> Option<bool> {
         self.offers_deliveries_by_node.get(&node).copied()
     }
 
     /// Records that a node has reported an event. Broadcasts are not tracked.
-    pub fn record_report(&mut self, indication: &Indication) {
+    pub(crate) fn record_report(&mut self, indication: &Indication) {
         let f = match indication {
             Indication::Broadcast(_) => return,
             Indication::Deliver(..) => "deliver",
@@ -43,7 +43,7 @@ impl Offers {
     }
 
     /// The kinds of events that a promise needs, and that nodes have offered but never reported.
-    pub fn unreported(&self, header: &Header) -> BTreeSet<&'static str> {
+    pub(crate) fn unreported(&self, header: &Header) -> BTreeSet<&'static str> {
         let needed = header.promises.keys().filter_map(|name| find(name)?.report());
         needed.filter(|f| self.offered.contains(*f) && !self.reported.contains(*f)).collect()
     }

@@ -75,7 +75,7 @@ pub(in crate::run) enum DaemonWatch {
 
 impl DaemonState {
     /// Records that the daemon starts with its node.
-    pub fn begin(&mut self, now_ns: u64) {
+    pub(crate) fn begin(&mut self, now_ns: u64) {
         self.started_ns = now_ns;
         self.is_down = false;
         self.crash = None;

@@ -16,7 +16,7 @@ use crate::store::logged_errors::LoggedError;
 
 /// One node of the cluster.
 #[derive(Debug, Default)]
-pub struct ClusterNode {
+pub(crate) struct ClusterNode {
     /// The number of the node's incarnation, from 1; 0 before the first.
     pub incarnation: u32,
     /// The state of this incarnation.
@@ -119,7 +119,7 @@ pub struct ClusterNode {
 
 /// The state of a node's incarnation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Stage {
+pub(crate) enum Stage {
     /// The node is down.
     #[default]
     Down,
@@ -131,7 +131,7 @@ pub enum Stage {
 
 /// Whether a node is a member of the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum MemberState {
+pub(crate) enum MemberState {
     /// The node is a member.
     #[default]
     Member,
@@ -145,7 +145,7 @@ pub enum MemberState {
 
 impl ClusterNode {
     /// Begins an incarnation, which is not blamed for the open requests of an earlier one.
-    pub fn begin(&mut self, now_ns: u64) {
+    pub(crate) fn begin(&mut self, now_ns: u64) {
         self.incarnation += 1;
         self.stage = Stage::Starting;
         self.started_ns = now_ns;
@@ -170,7 +170,7 @@ impl ClusterNode {
     }
 
     /// The command that starts the current incarnation of the node at this position.
-    pub fn start_command(&self, node: usize, plan: &Plan) -> Command {
+    pub(crate) fn start_command(&self, node: usize, plan: &Plan) -> Command {
         let seed = mix(plan.seed, &[node as u64, u64::from(self.incarnation)]);
         Command::Start { node, incarnation: Incarnation { number: self.incarnation, seed } }
     }
@@ -187,24 +187,24 @@ impl ClusterNode {
     }
 
     /// Records a report of how many bytes of a file are durable, if it is well-formed.
-    pub fn record_sync(&mut self, report: &Value) {
+    pub(crate) fn record_sync(&mut self, report: &Value) {
         if let Some((file, bytes)) = report["file"].as_str().zip(report["bytes"].as_u64()) {
             self.synced.insert(file.to_owned(), bytes);
         }
     }
 
     /// Whether this incarnation began after an error of the disk from which the system claims to recover.
-    pub fn must_survive_disk_error(&self) -> bool {
+    pub(crate) fn must_survive_disk_error(&self) -> bool {
         self.disk_restored_ns.is_some_and(|disk_restored_ns| self.started_ns >= disk_restored_ns)
     }
 
     /// Whether the node's answer to `init` is missing.
-    pub fn awaits_init_reply(&self) -> bool {
+    pub(crate) fn awaits_init_reply(&self) -> bool {
         self.stage == Stage::Starting && self.refusal.is_none()
     }
 
     /// Whether the node is running, and no fault is about to end it.
-    pub fn is_up(&self) -> bool {
+    pub(crate) fn is_up(&self) -> bool {
         self.stage != Stage::Down && self.killed_by.is_none()
     }
 }

@@ -52,7 +52,7 @@ pub(in crate::run) struct DrainResult {
 }
 
 impl Drain {
-    pub fn begin(now_ns: u64, is_extra_time: bool) -> Self {
+    pub(crate) fn begin(now_ns: u64, is_extra_time: bool) -> Self {
         Self {
             begun_ns: now_ns,
             is_extra_time,
@@ -65,7 +65,7 @@ impl Drain {
     }
 
     /// Gives the system more time after an unexpected message, a write of the recovery check, or progress of the polls.
-    pub fn extend(&mut self, run: &Run<'_>, recovery: &mut Recovery, obligations: &mut Obligations) {
+    pub(crate) fn extend(&mut self, run: &Run<'_>, recovery: &mut Recovery, obligations: &mut Obligations) {
         // The other nodes get their whole time for a message that nobody had to expect.
         if obligations.take_unexpected_delivery() {
             recovery.settle_restart_ns = run.now_ns;
@@ -86,7 +86,7 @@ impl Drain {
     }
 
     /// The time that counts against the bound so far. `are_all_answered` means that no request is open.
-    pub fn elapsed_ns(&self, are_all_answered: bool, run: &Run<'_>) -> u64 {
+    pub(crate) fn elapsed_ns(&self, are_all_answered: bool, run: &Run<'_>) -> u64 {
         // Nothing shows when a daemon that was restarted without its node is ready. It gets a node's start-up time,
         // until `daemons_ready_ns`, before the bound counts.
         let elapsed_ns = run.now_ns.saturating_sub(self.begun_ns.max(run.phases.daemons_ready_ns));

@@ -12,11 +12,11 @@
 use std::collections::BTreeSet;
 
 use temblor_workloads::plan::{Ask, SceneCheck};
+use temblor_workloads::workloads::Asked;
 
 use super::final_writes::FinalWrites;
 use super::recovery::Recovery;
 use super::replicas::scenes::CheckState;
-use crate::run::client_op::Asked;
 use crate::run::nodes::Nodes;
 use crate::run::outputs::Outputs;
 use crate::run::requests::clients::Pending;
@@ -52,13 +52,13 @@ pub(in crate::run) struct EpisodeKeys {
 
 impl EpisodeKeys {
     /// Forgets the reads up to the request with this number, because the system may have lost data since.
-    pub fn forget_reads(&mut self, latest: u64) {
+    pub(crate) fn forget_reads(&mut self, latest: u64) {
         self.last_request_before_disruption = latest;
         self.served_reads.clear();
     }
 
     /// Records a request that succeeded.
-    pub fn note_served(&mut self, pending: Pending) {
+    pub(crate) fn note_served(&mut self, pending: Pending) {
         if let Asked::Read(key) = pending.asked
             && pending.msg_id > self.last_request_before_disruption
         {
@@ -72,7 +72,7 @@ impl EpisodeKeys {
     }
 
     /// Begins the check, if an episode with registers ends before the next scene. Returns whether it did.
-    pub fn begin_check(&mut self, run: &Run<'_>, requests: &Requests) -> bool {
+    pub(crate) fn begin_check(&mut self, run: &Run<'_>, requests: &Requests) -> bool {
         // The number of scenes that have begun is also the index of the next one.
         let begun = run.phases.scenes.begun;
         let ends_episode = begun > 0 && run.task.plan.scenes[begun].check == Some(SceneCheck::Recovered);
@@ -92,7 +92,7 @@ impl EpisodeKeys {
     }
 
     /// Sends the reads or writes that are due. The check fails if some key can't be read or written.
-    pub fn advance_check(
+    pub(crate) fn advance_check(
         &mut self,
         recovery: &Recovery,
         final_writes: &mut FinalWrites,

@@ -49,12 +49,12 @@ pub(in crate::run) struct Extension {
 
 impl Extension {
     /// Whether the main phase has been extended, for either reason.
-    pub fn has_begun(&self) -> bool {
+    pub(crate) fn has_begun(&self) -> bool {
         self.repeat_deadline_ns.is_some() || self.next_cover_ns.is_some()
     }
 
     /// Whether this run may repeat faults to cover a long test.
-    pub fn may_cover_long_test(&self, run: &Run<'_>, nemesis: &Nemesis, scripts: &Scripts) -> bool {
+    pub(crate) fn may_cover_long_test(&self, run: &Run<'_>, nemesis: &Nemesis, scripts: &Scripts) -> bool {
         // Covering applies to plans with scenes, whose only load is the user's tests that run during the faults.
         let has_load_tests = run.tracks_test_traffic();
         let applies = has_load_tests && run.has_only_tests() && !run.task.plan.scenes.is_empty();
@@ -71,7 +71,7 @@ impl Extension {
 
     /// The position in the plan of the next fault that covers a long test; `None` if the test or the supply of faults
     /// has ended.
-    pub fn next_covering_fault(&self, run: &Run<'_>, user_tests: &UserTests) -> Option<usize> {
+    pub(crate) fn next_covering_fault(&self, run: &Run<'_>, user_tests: &UserTests) -> Option<usize> {
         let faults = &run.task.plan.faults;
         let count = self.cover_count;
         let repeatable = Vec::from_iter((0..faults.len()).filter(|at| is_repeatable(&faults[*at])));
@@ -82,13 +82,13 @@ impl Extension {
     }
 
     /// Starts the random pause before the next covering fault again, because the system is not ready.
-    pub fn restart_cover_pause(&mut self, run: &Run<'_>) {
+    pub(crate) fn restart_cover_pause(&mut self, run: &Run<'_>) {
         let pause_ns = mix(run.task.plan.seed, &[self.cover_count as u64]) % PAUSE_MAX_NS;
         self.next_cover_ns = Some(run.now_ns + pause_ns);
     }
 
     /// Counts a covering fault if its pause is over, while the system is ready. Returns whether it did.
-    pub fn take_cover_turn(&mut self, run: &Run<'_>) -> bool {
+    pub(crate) fn take_cover_turn(&mut self, run: &Run<'_>) -> bool {
         let Some(due_ns) = self.next_cover_ns else {
             self.restart_cover_pause(run);
             return false;
@@ -103,7 +103,7 @@ impl Extension {
         true
     }
 
-    pub fn note_covering_faults(&self, out: &mut Outputs) {
+    pub(crate) fn note_covering_faults(&self, out: &mut Outputs) {
         if self.cover_count > 0 {
             let faults = counted(self.cover_count, "more fault", "more faults");
             out.notes.push(format!("the run was extended by {faults}, because a test outlasted the plan"));
@@ -111,7 +111,7 @@ impl Extension {
     }
 
     /// Finds a requested fault name that has had no effect, and the index of a planned fault to repeat for it.
-    pub fn find_ineffective_fault(
+    pub(crate) fn find_ineffective_fault(
         &self,
         run: &Run<'_>,
         nemesis: &Nemesis,
@@ -137,14 +137,14 @@ impl Extension {
     }
 
     /// Counts a repetition for this requested name. Returns how long it lasts, in us.
-    pub fn count_repetition(&mut self, name: &str, overtime_us: u64) -> u64 {
+    pub(crate) fn count_repetition(&mut self, name: &str, overtime_us: u64) -> u64 {
         let tries = self.repetitions.entry(name.to_owned()).or_default();
         let for_us = ((overtime_us / FIRST_DURATION_DIVISOR) << *tries).max(DURATION_MIN_US);
         *tries += 1;
         for_us
     }
 
-    pub fn note_repetitions(&self, run: &Run<'_>, out: &mut Outputs) {
+    pub(crate) fn note_repetitions(&self, run: &Run<'_>, out: &mut Outputs) {
         let count = run.phases.repeated.len() - self.cover_count;
         if count > 0 {
             let faults = counted(count, "more fault", "more faults");

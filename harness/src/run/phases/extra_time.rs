@@ -46,7 +46,13 @@ struct UnmetObligation {
 
 impl Recovery {
     /// Begins to track the unmet obligations, once, if the system must serve again within its time to settle.
-    pub fn begin_extra_time(&mut self, run: &Run<'_>, nodes: &Nodes, requests: &Requests, obligations: &Obligations) {
+    pub(crate) fn begin_extra_time(
+        &mut self,
+        run: &Run<'_>,
+        nodes: &Nodes,
+        requests: &Requests,
+        obligations: &Obligations,
+    ) {
         if run.must_recover() && self.extra_time.is_none() {
             self.extra_time = Some(ExtraTime {
                 since_ns: run.now_ns,
@@ -59,7 +65,7 @@ impl Recovery {
 
     /// Checks which obligations are still unmet, if the drain is in extra time. `are_all_answered` means that no
     /// request is open.
-    pub fn update_extra_time(
+    pub(crate) fn update_extra_time(
         &mut self,
         are_all_answered: bool,
         run: &Run<'_>,
@@ -88,7 +94,7 @@ impl Recovery {
     }
 
     /// Adds to the value of `drained` how late each obligation was met. The checker sees the unmet ones by itself.
-    pub fn record_extra_time(
+    pub(crate) fn record_extra_time(
         &mut self,
         value: &mut Value,
         run: &Run<'_>,

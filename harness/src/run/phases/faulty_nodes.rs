@@ -41,20 +41,20 @@ enum Absence {
 
 impl FaultyNodes {
     /// Whether the nodes return, unless the remaining checks of the others fail.
-    pub fn is_return_due(&self) -> bool {
+    pub(crate) fn is_return_due(&self) -> bool {
         self.absence == Absence::ReturnDue
     }
 
-    pub fn mark_returned(&mut self) {
+    pub(crate) fn mark_returned(&mut self) {
         self.absence = Absence::Returned;
     }
 
-    pub fn have_returned(&self) -> bool {
+    pub(crate) fn have_returned(&self) -> bool {
         self.absence == Absence::Returned
     }
 
     /// Decides whether the faulty nodes return, now that the others have been read.
-    pub fn decide_return(
+    pub(crate) fn decide_return(
         &mut self,
         drain_result: &DrainResult,
         run: &Run<'_>,
@@ -69,12 +69,12 @@ impl FaultyNodes {
     }
 
     /// Whether a node that has returned is not ready yet.
-    pub fn awaits_returned_node(&self, run: &Run<'_>, nodes: &Nodes) -> bool {
+    pub(crate) fn awaits_returned_node(&self, run: &Run<'_>, nodes: &Nodes) -> bool {
         self.have_returned() && nodes.awaits_restart(run)
     }
 
     /// Adds a note on what became of the faulty nodes, if the system is a real one.
-    pub fn note_faulty_nodes(&self, run: &Run<'_>, out: &mut Outputs) {
+    pub(crate) fn note_faulty_nodes(&self, run: &Run<'_>, out: &mut Outputs) {
         if !run.task.is_real {
             return;
         }

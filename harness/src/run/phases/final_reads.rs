@@ -15,11 +15,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use temblor_checkers::header::Crashes;
-use temblor_workloads::workloads::{FINALS_MAX, Finals};
+use temblor_workloads::workloads::{Asked, FINALS_MAX, Finals};
 
 use super::READ_TIMEOUT_NS;
 use super::recovery::Recovery;
-use crate::run::client_op::Asked;
 use crate::run::commands::Command;
 use crate::run::conductor::Task;
 use crate::run::outputs::Outputs;
@@ -65,34 +64,34 @@ pub(in crate::run) struct FinalReads {
 }
 
 impl FinalReads {
-    pub fn have_begun(&self) -> bool {
+    pub(crate) fn have_begun(&self) -> bool {
         self.begun_ns > 0
     }
 
     /// Records that a node's adapter has read the replicated log again, or cannot.
-    pub fn note_reread(&mut self, node: usize) {
+    pub(crate) fn note_reread(&mut self, node: usize) {
         self.rereading_nodes.remove(&node);
     }
 
     /// Records that a node has refused its final read of all that it has.
-    pub fn note_refusal(&mut self, node: usize) {
+    pub(crate) fn note_refusal(&mut self, node: usize) {
         self.refusing_nodes.insert(node);
     }
 
     /// Until when a series of polls may wait for the one that is sent now, in ns.
-    pub fn next_poll_deadline_ns(&self, now_ns: u64, task: &Task<'_>) -> u64 {
+    pub(crate) fn next_poll_deadline_ns(&self, now_ns: u64, task: &Task<'_>) -> u64 {
         let limit_ns = self.begun_ns + SERIES_MAX * task.settle_ns().max(READ_TIMEOUT_NS);
         (now_ns + READ_TIMEOUT_NS).min(limit_ns)
     }
 
     /// Records a node's answer to any request.
-    pub fn answer(&mut self, node: usize, asked: Asked) {
+    pub(crate) fn answer(&mut self, node: usize, asked: Asked) {
         self.answered_parts.extend(asked.part_read());
         self.responsive_nodes.insert(node);
     }
 
     /// Sends the workload's final requests.
-    pub fn begin(&mut self, recovery: &Recovery, requests: &mut Requests, cx: &mut Context<'_>) {
+    pub(crate) fn begin(&mut self, recovery: &Recovery, requests: &mut Requests, cx: &mut Context<'_>) {
         *self = FinalReads { begun_ns: cx.run.now_ns, ..FinalReads::default() };
         self.reread_logs(cx);
 
@@ -151,7 +150,7 @@ impl FinalReads {
 
     /// Sends the next final requests to the nodes that have answered some of the last ones. Returns whether there were
     /// any.
-    pub fn read_next_finals(&mut self, run: &Run<'_>, schedule: &mut Schedule) -> bool {
+    pub(crate) fn read_next_finals(&mut self, run: &Run<'_>, schedule: &mut Schedule) -> bool {
         let responsive_nodes = std::mem::take(&mut self.responsive_nodes);
         self.waiting.retain(|node, waiting| responsive_nodes.contains(node) && !waiting.is_empty());
 
@@ -166,7 +165,7 @@ impl FinalReads {
     }
 
     /// Repeats the refused final reads, or begins the pause before that. Returns whether it did either.
-    pub fn repeat_refused_reads(&mut self, run: &Run<'_>, schedule: &mut Schedule) -> bool {
+    pub(crate) fn repeat_refused_reads(&mut self, run: &Run<'_>, schedule: &mut Schedule) -> bool {
         let Finals::Content(asked) = run.workload.finals else { return false };
         if self.repeat_ns.take().is_some() {
             for node in std::mem::take(&mut self.refusing_nodes) {
@@ -185,7 +184,7 @@ impl FinalReads {
     }
 
     /// The first final request that no node has answered, in words.
-    pub fn unanswered_final(&self, run: &Run<'_>) -> Option<String> {
+    pub(crate) fn unanswered_final(&self, run: &Run<'_>) -> Option<String> {
         let (_, asked) = self.request_by_part.iter().find(|(part, _)| !self.answered_parts.contains(part))?;
         Some(format!("`{}` {}", asked.f(), asked.value_in(run.task.plan)))
     }
@@ -193,19 +192,19 @@ impl FinalReads {
 
 /// The times of the reads during the drain, with exponential backoff.
 #[derive(Debug)]
-pub struct ReadSchedule {
+pub(crate) struct ReadSchedule {
     next_ns: u64,
     pause_ns: u64,
 }
 
 impl ReadSchedule {
     /// Creates the schedule for a drain that begins now.
-    pub fn begin(now_ns: u64) -> Self {
+    pub(crate) fn begin(now_ns: u64) -> Self {
         Self { next_ns: now_ns + FIRST_NS, pause_ns: FIRST_NS }
     }
 
     /// Whether a read is due; the next one then follows after twice the pause.
-    pub fn is_due(&mut self, now_ns: u64) -> bool {
+    pub(crate) fn is_due(&mut self, now_ns: u64) -> bool {
         let due = now_ns >= self.next_ns;
         if due {
             self.pause_ns *= 2;

@@ -66,7 +66,7 @@ struct KeyAttempts {
 impl FinalWrites {
     /// Begins the final writes, if the system has keys, must recover, and has served since the heal. Returns whether it
     /// did.
-    pub fn begin(
+    pub(crate) fn begin(
         &mut self,
         run: &Run<'_>,
         nodes: &Nodes,
@@ -133,7 +133,7 @@ impl FinalWrites {
     }
 
     /// Sends the requests that are due, be they polls of logs or writes. Returns whether the phase is over.
-    pub fn poll(&mut self, recovery: &Recovery, requests: &mut Requests, cx: &mut Context<'_>) -> bool {
+    pub(crate) fn poll(&mut self, recovery: &Recovery, requests: &mut Requests, cx: &mut Context<'_>) -> bool {
         // If nothing more can be sent, wait for the open requests.
         if self.has_given_up || !(0..cx.nodes.len()).any(|node| cx.nodes.takes_requests(node)) {
             return requests.are_all_answered();
@@ -171,13 +171,18 @@ impl FinalWrites {
     }
 
     /// Whether the polls, or the writes after them, are all done.
-    pub fn are_idle(&self, requests: &Requests) -> bool {
+    pub(crate) fn are_idle(&self, requests: &Requests) -> bool {
         let FinalWrites { waiting, in_progress, .. } = self;
         waiting.is_empty() && in_progress.is_empty() && requests.are_all_answered()
     }
 
     /// Records the completion of a request, if it is one of the final writes or their polls.
-    pub fn record_outcome(&mut self, Pending { node, msg_id, .. }: Pending, completed: Completed, run: &Run<'_>) {
+    pub(crate) fn record_outcome(
+        &mut self,
+        Pending { node, msg_id, .. }: Pending,
+        completed: Completed,
+        run: &Run<'_>,
+    ) {
         let lease_ns = run.lease_ns();
         let Some(at) = self.in_progress.iter().position(|attempts| attempts.request == Some(msg_id)) else {
             return;

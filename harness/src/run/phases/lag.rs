@@ -33,16 +33,16 @@ pub(in crate::run) struct LagSamples {
 }
 
 impl LagSamples {
-    pub fn add_delay(&mut self, delay_ns: u64) {
+    pub(crate) fn add_delay(&mut self, delay_ns: u64) {
         self.delay_ns = self.delay_ns.max(Some(delay_ns));
     }
 
-    pub fn delay_us(&self) -> Option<u64> {
+    pub(crate) fn delay_us(&self) -> Option<u64> {
         self.delay_ns.map(|ns| ns / 1_000)
     }
 
     /// Begins the periodic sampling, if the run needs it.
-    pub fn begin(&mut self, run: &Run<'_>, out: &mut Outputs) {
+    pub(crate) fn begin(&mut self, run: &Run<'_>, out: &mut Outputs) {
         self.reported_ns = run.now_ns;
         self.next_ns = sample_interval_ns(run).map(|span_ns| run.now_ns + span_ns);
         if self.next_ns.is_some() {
@@ -51,7 +51,7 @@ impl LagSamples {
     }
 
     /// Requests a sample if one is due, and the last one at the heal.
-    pub fn sample(&mut self, run: &Run<'_>, out: &mut Outputs) {
+    pub(crate) fn sample(&mut self, run: &Run<'_>, out: &mut Outputs) {
         if self.next_ns.is_some_and(|next_ns| next_ns <= run.now_ns || run.phases.has_heal_begun) {
             self.next_ns = if run.phases.has_heal_begun {
                 None
@@ -65,7 +65,7 @@ impl LagSamples {
     }
 
     /// Requests an extra sample for a test that has exceeded this time limit after the heal.
-    pub fn sample_for_overdue_test(&mut self, limit_ns: u64, out: &mut Outputs) {
+    pub(crate) fn sample_for_overdue_test(&mut self, limit_ns: u64, out: &mut Outputs) {
         if !self.is_awaited {
             self.is_awaited = true;
             self.test_limit_ns = Some(limit_ns);
@@ -75,7 +75,7 @@ impl LagSamples {
     }
 
     /// Records a lag report as a sample, if one is awaited. Returns false if the report is for the current phase.
-    pub fn record(&mut self, lag: Lateness, run: &Run<'_>, out: &mut Outputs) -> bool {
+    pub(crate) fn record(&mut self, lag: Lateness, run: &Run<'_>, out: &mut Outputs) -> bool {
         if !self.is_awaited {
             return false;
         }

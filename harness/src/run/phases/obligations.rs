@@ -19,7 +19,7 @@ use super::sets::{NodeSet, RangeSet};
 
 /// Open obligations of one run.
 #[derive(Debug, Default)]
-pub struct Obligations {
+pub(crate) struct Obligations {
     /// The correct nodes, which owe every message.
     correct: NodeSet,
     /// The nodes that owe no messages, but may be the leader that the run waits for.
@@ -84,7 +84,7 @@ struct OpenMessage {
 
 impl Obligations {
     /// Creates the obligations of this many nodes, all of them correct.
-    pub fn new(nodes: usize) -> Self {
+    pub(crate) fn new(nodes: usize) -> Self {
         let mut correct = NodeSet::default();
         for node in 0..nodes {
             correct.insert(node);
@@ -94,7 +94,7 @@ impl Obligations {
 
     /// Enables the obligations for the properties that the history's header promises or requires.
     #[must_use]
-    pub fn promised_by(self, header: &Header) -> Self {
+    pub(crate) fn promised_by(self, header: &Header) -> Self {
         let requires = |property: &str| header.require.iter().flatten().any(|name| name == property);
         let promises = |property: &str| header.promises.contains_key(property) || requires(property);
         let decision = promises("termination").then(Decision::default);
@@ -112,7 +112,7 @@ impl Obligations {
     }
 
     /// Records that `node` broadcast `message`.
-    pub fn broadcast(&mut self, node: usize, message: u64) {
+    pub(crate) fn broadcast(&mut self, node: usize, message: u64) {
         if let Some(decision) = &mut self.decision {
             decision.proposed_by.insert(node);
         }
@@ -155,7 +155,7 @@ impl Obligations {
     }
 
     /// Records that `node` acknowledged `message`.
-    pub fn acknowledged(&mut self, node: usize, message: u64) {
+    pub(crate) fn acknowledged(&mut self, node: usize, message: u64) {
         if let Some(decision) = &mut self.decision {
             decision.proposed_by.insert(node);
         }
@@ -167,7 +167,7 @@ impl Obligations {
     }
 
     /// Makes every node owe all delivered messages again, because a restarted node may have lost what it once had.
-    pub fn reopen(&mut self) {
+    pub(crate) fn reopen(&mut self) {
         for open in self.open.values_mut() {
             open.is_owed |= !std::mem::take(&mut open.delivered).is_empty();
         }
@@ -176,7 +176,7 @@ impl Obligations {
     }
 
     /// Records that `node` delivered `message`.
-    pub fn delivered(&mut self, node: usize, message: u64) {
+    pub(crate) fn delivered(&mut self, node: usize, message: u64) {
         if let Some(decision) = &mut self.decision {
             decision.decided.insert(node);
         }
@@ -216,20 +216,20 @@ impl Obligations {
     }
 
     /// Records the position of a delivered message.
-    pub fn record_position(&mut self, message: u64, position: u64) {
+    pub(crate) fn record_position(&mut self, message: u64, position: u64) {
         self.has_positions = true;
         if let Some(open) = self.open.get_mut(&message) {
             open.position = Some(position);
         }
     }
 
-    pub fn has_positions(&self) -> bool {
+    pub(crate) fn has_positions(&self) -> bool {
         self.has_positions
     }
 
     /// Records that a node has installed a snapshot up to this position in the total order, which delivers the messages
     /// in it. Returns whether any was new to the node.
-    pub fn installed_through(&mut self, node: usize, through: u64) -> bool {
+    pub(crate) fn installed_through(&mut self, node: usize, through: u64) -> bool {
         let included = self.open.iter().filter(|(_, open)| open.position.is_some_and(|position| position <= through));
         let newly_delivered =
             Vec::from_iter(included.filter(|(_, open)| !open.delivered.contains(node)).map(|(message, _)| *message));
@@ -241,7 +241,7 @@ impl Obligations {
     }
 
     /// Records that `node` has the state at an index. Returns whether that is its highest so far.
-    pub fn reached_index(&mut self, node: usize, index: u64) -> bool {
+    pub(crate) fn reached_index(&mut self, node: usize, index: u64) -> bool {
         let is_ahead = self.indexes.get(&node) < Some(&index);
         if is_ahead {
             self.indexes.insert(node, index);
@@ -251,7 +251,7 @@ impl Obligations {
 
     /// Makes every node owe this log index. The entry's message is then no longer owed by itself, because a snapshot
     /// may skip its delivery.
-    pub fn owe_index(&mut self, index: u64, message: Option<u64>) {
+    pub(crate) fn owe_index(&mut self, index: u64, message: Option<u64>) {
         self.owed_index = self.owed_index.max(Some(index));
         if let Some(message) = message {
             self.close(message);
@@ -259,7 +259,7 @@ impl Obligations {
     }
 
     /// Exempts a node that has crashed, has left or serves no clients. It owes nothing more, and no longer leads.
-    pub fn exempt(&mut self, node: usize) {
+    pub(crate) fn exempt(&mut self, node: usize) {
         self.correct.remove(node);
         self.leader_candidates.remove(node);
         self.exited(node);
@@ -294,7 +294,7 @@ impl Obligations {
     }
 
     /// Records that `node` begins anew, with an empty disk: it owes all that the others have.
-    pub fn record_join(&mut self, node: usize) {
+    pub(crate) fn record_join(&mut self, node: usize) {
         self.indexes.remove(&node);
 
         // Closed messages are reopened, unless reaching the log index stands for them.
@@ -315,7 +315,7 @@ impl Obligations {
 
     /// The number of open obligations: one for each missing delivery, for a promised leader that is missing, and for
     /// each node whose counter, decision or log index is behind.
-    pub fn unmet(&self) -> usize {
+    pub(crate) fn unmet(&self) -> usize {
         let deliveries: usize = self.open.values().map(|open| open.missing_deliveries(&self.correct)).sum();
         deliveries
             + usize::from(self.lacks_leader())
@@ -325,7 +325,7 @@ impl Obligations {
     }
 
     /// Whether no obligation is left.
-    pub fn are_met(&self) -> bool {
+    pub(crate) fn are_met(&self) -> bool {
         let is_settled = !self.lacks_leader()
             && self.lagging_counters() == 0
             && self.undecided_nodes() == 0

@@ -45,7 +45,7 @@ enum ReadyCheck {
 
 impl Readiness {
     /// Starts the `ready` commands that are due. Returns whether all have succeeded since the last reset.
-    pub fn are_all_ready(&mut self, run: &Run<'_>, nodes: &Nodes, out: &mut Outputs) -> bool {
+    pub(crate) fn are_all_ready(&mut self, run: &Run<'_>, nodes: &Nodes, out: &mut Outputs) -> bool {
         let checked_nodes = Vec::from_iter(
             (0..nodes.len()).filter(|node| run.layout.role(*node).has_ready && nodes.is_reachable_member(*node)),
         );
@@ -64,7 +64,7 @@ impl Readiness {
 
     /// Asks the nodes without an adapter whether they are ready again, since no request would show that one hangs.
     /// Returns those that have not passed the check yet.
-    pub fn poll_ready_commands(
+    pub(crate) fn poll_ready_commands(
         &mut self,
         run: &Run<'_>,
         nodes: &Nodes,
@@ -83,7 +83,7 @@ impl Readiness {
 
     /// Whether a drain that is otherwise over must go on for a `ready` command. After `timeout_ns`, records the nodes
     /// that are still not ready.
-    pub fn awaits_readiness(
+    pub(crate) fn awaits_readiness(
         &mut self,
         timeout_ns: u64,
         run: &Run<'_>,
@@ -110,7 +110,7 @@ impl Readiness {
     }
 
     /// Discards the results of all checks, and cancels the running commands.
-    pub fn reset(&mut self, out: &mut Outputs) {
+    pub(crate) fn reset(&mut self, out: &mut Outputs) {
         for (node, check) in std::mem::take(&mut self.checks) {
             if let ReadyCheck::Running(id) = check {
                 out.order_machine_command(CommandId::Readiness(id), node, Admin::Cancel);
@@ -119,7 +119,7 @@ impl Readiness {
     }
 
     /// Handles the outcome of a command, unless the checks have been reset since it began.
-    pub fn handle_outcome(&mut self, id: u32, outcome: &Outcome, run: &Run<'_>) {
+    pub(crate) fn handle_outcome(&mut self, id: u32, outcome: &Outcome, run: &Run<'_>) {
         let Some((node, check)) = self.checks.iter_mut().find(|(_, check)| **check == ReadyCheck::Running(id)) else {
             return;
         };

@@ -68,7 +68,7 @@ pub(in crate::run) enum Heal {
 
 impl Recovery {
     /// Records a request that succeeded.
-    pub fn record_success(&mut self, now_ns: u64, pending: Pending) {
+    pub(crate) fn record_success(&mut self, now_ns: u64, pending: Pending) {
         if pending.msg_id <= self.last_request_before_heal {
             return;
         }
@@ -103,7 +103,7 @@ impl Recovery {
     }
 
     /// Decides what a system that must recover owes, at the beginning of the drain.
-    pub fn begin(
+    pub(crate) fn begin(
         &mut self,
         heal: Heal,
         run: &Run<'_>,
@@ -139,7 +139,7 @@ impl Recovery {
     }
 
     /// Whether the system has served all that it owes, and every restarted node is ready.
-    pub fn has_recovered(&self, run: &Run<'_>, nodes: &Nodes, requests: &Requests) -> bool {
+    pub(crate) fn has_recovered(&self, run: &Run<'_>, nodes: &Nodes, requests: &Requests) -> bool {
         !self.owes_write
             && !self.owes_read(nodes)
             && !nodes.awaits_restart(run)
@@ -156,7 +156,7 @@ impl Recovery {
     }
 
     /// Asks again for what is owed, if it is time. The drain began `waited_ns` ago.
-    pub fn retry_owed_requests(&mut self, waited_ns: u64, requests: &mut Requests, cx: &mut Context<'_>) {
+    pub(crate) fn retry_owed_requests(&mut self, waited_ns: u64, requests: &mut Requests, cx: &mut Context<'_>) {
         if cx.run.now_ns < self.next_ns || self.has_recovered(cx.run, cx.nodes, requests) {
             return;
         }
@@ -207,7 +207,7 @@ impl Recovery {
     }
 
     /// Whether the drain may send reads and probes of its own.
-    pub fn may_send_in_drain(&self, run: &Run<'_>) -> bool {
+    pub(crate) fn may_send_in_drain(&self, run: &Run<'_>) -> bool {
         match run.task.plan.settle_us {
             // Polling whole logs is of use only if it can end the drain early.
             None => !matches!(run.workload.finals, Finals::Series(_)) || run.tracks_log_polls(),

@@ -81,7 +81,7 @@ pub(in crate::run) struct Replicas {
 }
 
 impl Replicas {
-    pub fn has_agreed(&self) -> bool {
+    pub(crate) fn has_agreed(&self) -> bool {
         self.comparison.obstacle().is_none()
     }
 
@@ -92,7 +92,7 @@ impl Replicas {
     }
 
     /// Whether the comparison before the final writes leaves the verdict to the last one.
-    pub fn may_postpone_verdict(&self, run: &Run<'_>) -> bool {
+    pub(crate) fn may_postpone_verdict(&self, run: &Run<'_>) -> bool {
         let Replicas { comparison, is_before_final_writes, .. } = self;
 
         // A final test may repair a stuck node, so with such tests only divergence counts now: different states at the
@@ -102,12 +102,12 @@ impl Replicas {
         *is_before_final_writes && !is_violated
     }
 
-    pub fn is_comparing_before_heal(&self) -> bool {
+    pub(crate) fn is_comparing_before_heal(&self) -> bool {
         self.occasion == Occasion::Faults && self.round.is_some()
     }
 
     /// Resets the state for a new comparison. Its first round is due at once.
-    pub fn begin_comparison(&mut self, occasion: Occasion, run: &Run<'_>, out: &mut Outputs) {
+    pub(crate) fn begin_comparison(&mut self, occasion: Occasion, run: &Run<'_>, out: &mut Outputs) {
         self.comparison = Comparison::default();
         self.occasion = occasion;
         self.begun_ns = run.now_ns;
@@ -123,7 +123,7 @@ impl Replicas {
     }
 
     /// Begins a round if one is due, and ends it if it is over. Returns whether it has ended.
-    pub fn poll_round(&mut self, run: &Run<'_>, nodes: &Nodes, out: &mut Outputs) -> bool {
+    pub(crate) fn poll_round(&mut self, run: &Run<'_>, nodes: &Nodes, out: &mut Outputs) -> bool {
         if self.round.is_none() && run.now_ns >= self.next_round_ns {
             self.begin_round(run, nodes, out);
         }
@@ -132,7 +132,7 @@ impl Replicas {
 
     /// Ends the round before the heal if it is over, and begins a second one if needed. Returns whether the heal may
     /// begin.
-    pub fn poll_before_heal(&mut self, run: &Run<'_>, nodes: &Nodes, out: &mut Outputs) -> bool {
+    pub(crate) fn poll_before_heal(&mut self, run: &Run<'_>, nodes: &Nodes, out: &mut Outputs) -> bool {
         if !self.end_round(run, nodes, out) {
             return false;
         }
@@ -145,7 +145,7 @@ impl Replicas {
     }
 
     /// Records the end of the first or the final comparison. `late_us` is the host's lag, if that excuses a difference.
-    pub fn record_comparison_end(&self, late_us: Option<u64>, out: &mut Outputs) {
+    pub(crate) fn record_comparison_end(&self, late_us: Option<u64>, out: &mut Outputs) {
         let end = ComparisonEnd { when: self.occasion, late_us };
         if late_us.is_some() {
             out.recorder.blame.get_or_insert(Blame::Host);
@@ -158,7 +158,7 @@ impl Replicas {
     }
 
     /// Shows the user once why the start takes long.
-    pub fn show_slow_start(&mut self, run: &Run<'_>, out: &mut Outputs) {
+    pub(crate) fn show_slow_start(&mut self, run: &Run<'_>, out: &mut Outputs) {
         if self.occasion != Occasion::Start
             || self.is_slow_start_shown
             || run.now_ns - self.begun_ns < SHOW_FAILURE_AFTER_NS
@@ -172,7 +172,7 @@ impl Replicas {
     }
 
     /// Starts the command on each node that can be asked for its copy.
-    pub fn begin_round(&mut self, run: &Run<'_>, nodes: &Nodes, out: &mut Outputs) {
+    pub(crate) fn begin_round(&mut self, run: &Run<'_>, nodes: &Nodes, out: &mut Outputs) {
         let round = RoundEnd { when: self.occasion, within_us: run.layout.replicas.within_us, ..RoundEnd::default() };
 
         let longest_ns = if round.when == Occasion::Faults { BEFORE_HEAL_NS } else { u64::MAX };
@@ -189,7 +189,14 @@ impl Replicas {
     }
 
     /// Handles the outcome of a command, unless its time is over.
-    pub fn handle_outcome(&mut self, id: u32, outcome: &Outcome, run: &Run<'_>, nodes: &Nodes, out: &mut Outputs) {
+    pub(crate) fn handle_outcome(
+        &mut self,
+        id: u32,
+        outcome: &Outcome,
+        run: &Run<'_>,
+        nodes: &Nodes,
+        out: &mut Outputs,
+    ) {
         let Some((node, _)) = self.running_commands.remove(&id) else { return };
         let answer = match (outcome.failure(), outcome) {
             (None, Outcome::Ran { output, .. }) => parse_answer(node, output, run, nodes),
@@ -287,7 +294,7 @@ impl Replicas {
     }
 
     /// Whether a comparison at the end is still of use. A test that failed before any fault points to a broken set-up.
-    pub fn compares_at_end(&self, run: &Run<'_>, user_tests: &UserTests) -> bool {
+    pub(crate) fn compares_at_end(&self, run: &Run<'_>, user_tests: &UserTests) -> bool {
         run.compares_replicas()
             && !self.is_finished
             && !run.phases.is_interrupted

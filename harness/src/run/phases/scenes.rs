@@ -106,14 +106,14 @@ pub(in crate::run) enum PendingCheck {
 
 impl SceneWait {
     /// Continues the wait for a check that is under way.
-    pub fn for_check(self, check: PendingCheck, now_ns: u64) -> Self {
+    pub(crate) fn for_check(self, check: PendingCheck, now_ns: u64) -> Self {
         Self { check: Some(check), poll_ns: now_ns + POLL_NS, ..self }
     }
 }
 
 impl Scenes {
     /// Ends the wait if the system works, or has had its time.
-    pub fn poll_wait(&mut self, wait: &mut SceneWait, cx: &mut Context<'_>) -> WaitStep {
+    pub(crate) fn poll_wait(&mut self, wait: &mut SceneWait, cx: &mut Context<'_>) -> WaitStep {
         let plan = cx.run.task.plan;
 
         if let Some(until) = &plan.scenes[cx.run.phases.scenes.begun].until {
@@ -195,7 +195,7 @@ impl Scenes {
     }
 
     /// Adds a note about the scenes that did not begin with a working system.
-    pub fn note_forced_scenes(&self, run: &Run<'_>, out: &mut Outputs) {
+    pub(crate) fn note_forced_scenes(&self, run: &Run<'_>, out: &mut Outputs) {
         let forced = self.forced_count;
         if forced > 0 {
             out.notes.push(format!(

@@ -9,7 +9,7 @@ pub(super) struct NodeSet {
 }
 
 impl NodeSet {
-    pub fn insert(&mut self, node: usize) {
+    pub(super) fn insert(&mut self, node: usize) {
         let word = node / 64;
         if self.words.len() <= word {
             self.words.resize(word + 1, 0);
@@ -17,15 +17,15 @@ impl NodeSet {
         self.words[word] |= 1 << (node % 64);
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = usize> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = usize> {
         (0..64 * self.words.len()).filter(|node| self.contains(*node))
     }
 
-    pub fn contains(&self, node: usize) -> bool {
+    pub(super) fn contains(&self, node: usize) -> bool {
         self.word(node / 64) >> (node % 64) & 1 == 1
     }
 
-    pub fn remove(&mut self, node: usize) {
+    pub(super) fn remove(&mut self, node: usize) {
         if let Some(word) = self.words.get_mut(node / 64) {
             *word &= !(1 << (node % 64));
         }
@@ -35,19 +35,19 @@ impl NodeSet {
         self.words.get(at).copied().unwrap_or(0)
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.words.iter().all(|word| *word == 0)
     }
 
-    pub fn intersects(&self, other: &NodeSet) -> bool {
+    pub(crate) fn intersects(&self, other: &NodeSet) -> bool {
         self.words.iter().enumerate().any(|(at, word)| word & other.word(at) != 0)
     }
 
-    pub fn is_superset(&self, other: &NodeSet) -> bool {
+    pub(super) fn is_superset(&self, other: &NodeSet) -> bool {
         other.count_not_in(self) == 0
     }
 
-    pub fn count_not_in(&self, other: &NodeSet) -> usize {
+    pub(crate) fn count_not_in(&self, other: &NodeSet) -> usize {
         self.words.iter().enumerate().map(|(at, word)| (word & !other.word(at)).count_ones() as usize).sum()
     }
 }
@@ -60,11 +60,11 @@ pub(super) struct RangeSet {
 }
 
 impl RangeSet {
-    pub fn contains(&self, number: u64) -> bool {
+    pub(super) fn contains(&self, number: u64) -> bool {
         self.ranges.range(..=number).next_back().is_some_and(|(_, end)| number <= *end)
     }
 
-    pub fn insert(&mut self, number: u64) {
+    pub(super) fn insert(&mut self, number: u64) {
         if self.contains(number) {
             return;
         }
@@ -77,7 +77,7 @@ impl RangeSet {
     }
 
     /// The numbers in ascending order.
-    pub fn into_numbers(self) -> impl Iterator<Item = u64> {
+    pub(crate) fn into_numbers(self) -> impl Iterator<Item = u64> {
         self.ranges.into_iter().flat_map(|(first, last)| first..=last)
     }
 }

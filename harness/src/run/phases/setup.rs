@@ -80,7 +80,12 @@ impl Startup {
     }
 
     /// Takes the nodes whose turn to start has come.
-    pub fn take_due_nodes(&mut self, run: &Run<'_>, nodes: &Nodes, command_timers: &mut CommandTimers) -> Vec<usize> {
+    pub(crate) fn take_due_nodes(
+        &mut self,
+        run: &Run<'_>,
+        nodes: &Nodes,
+        command_timers: &mut CommandTimers,
+    ) -> Vec<usize> {
         self.queue_due_roles(run, nodes);
         let due = Vec::from_iter(self.queued_nodes.iter().copied().filter(|node| may_start_now(*node, run, nodes)));
         for &node in &due {
@@ -97,24 +102,24 @@ impl Startup {
     }
 
     /// The earliest deadline of a pending step or, without one, the time by which the nodes must be ready.
-    pub fn deadline_ns(&self, run: &Run<'_>) -> u64 {
+    pub(crate) fn deadline_ns(&self, run: &Run<'_>) -> u64 {
         let ready_ns = run.task.init_timeout_us.saturating_mul(1_000);
         let deadlines = self.pending_steps.iter().map(|(step, pending)| step_deadline_ns(*step, pending, run));
         deadlines.min().unwrap_or(self.last_progress_ns.saturating_add(ready_ns))
     }
 
     /// Whether every member is ready, and every step has succeeded.
-    pub fn has_started(&self, run: &Run<'_>, nodes: &Nodes) -> bool {
+    pub(crate) fn has_started(&self, run: &Run<'_>, nodes: &Nodes) -> bool {
         (0..run.layout.roles.len()).all(|role| self.is_set_up(role, run, nodes))
     }
 
     /// Whether a step is being tried.
-    pub fn is_setting_up(&self) -> bool {
+    pub(crate) fn is_setting_up(&self) -> bool {
         !self.pending_steps.is_empty()
     }
 
     /// Handles the outcome of an attempt at a step: marks the step as done, or schedules a retry.
-    pub fn handle_step_outcome(
+    pub(crate) fn handle_step_outcome(
         &mut self,
         step: usize,
         outcome: &Outcome,
@@ -149,7 +154,7 @@ impl Startup {
     }
 
     /// Retries the pending steps of a node whose machine has exited.
-    pub fn retry_steps_of(
+    pub(crate) fn retry_steps_of(
         &mut self,
         node: usize,
         run: &Run<'_>,
@@ -172,7 +177,7 @@ impl Startup {
     /// Returns the node of the pending step with the earliest deadline, and a description of its failure. If an attempt
     /// has failed, a note points the user to its log. `limits_granted` is 1, or 2 if a busy host has earned the step
     /// its time limit a second time.
-    pub fn describe_failed_step(
+    pub(crate) fn describe_failed_step(
         &self,
         limits_granted: u64,
         run: &Run<'_>,
@@ -238,14 +243,14 @@ impl Startup {
     }
 
     /// Attempts the steps that are due.
-    pub fn try_next_steps(&mut self, run: &Run<'_>, nodes: &Nodes, out: &mut Outputs) {
+    pub(crate) fn try_next_steps(&mut self, run: &Run<'_>, nodes: &Nodes, out: &mut Outputs) {
         for role in self.started_roles.clone() {
             self.try_next_step(role, run, nodes, out);
         }
     }
 
     /// Restarts the time limits of all nodes and steps that are still awaited.
-    pub fn restart_limits(&mut self, run: &Run<'_>) {
+    pub(crate) fn restart_limits(&mut self, run: &Run<'_>) {
         self.last_progress_ns = run.now_ns;
         for pending in self.pending_steps.values_mut() {
             pending.begun_ns = run.now_ns;
@@ -254,7 +259,7 @@ impl Startup {
 
     /// Records that the start is still open after the heal. Unless a restarted node is to blame, the run proves
     /// nothing.
-    pub fn give_up_first_start(&self, run: &Run<'_>, out: &mut Outputs) {
+    pub(crate) fn give_up_first_start(&self, run: &Run<'_>, out: &mut Outputs) {
         if run.phases.is_in_first_start() {
             // Name the pending set-up step, if any. It has had its time limit once.
             let step =

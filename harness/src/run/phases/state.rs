@@ -80,7 +80,7 @@ pub(in crate::run) struct FaultProgress {
 }
 
 impl Phases {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             // A placeholder until the run starts its nodes.
             current: Phase::Over,
@@ -104,29 +104,29 @@ impl Phases {
 
     /// Whether the run still waits for its nodes to start. Each `LagAfter*` phase awaits a measurement of how busy
     /// the host was, which may extend the phase before it.
-    pub fn is_starting(&self) -> bool {
+    pub(crate) fn is_starting(&self) -> bool {
         matches!(self.current, Phase::Starting(_) | Phase::LagAfterStart)
     }
 
     /// Whether the plan began before the cluster was up, and nodes or set-up steps are still awaited.
-    pub fn is_in_first_start(&self) -> bool {
+    pub(crate) fn is_in_first_start(&self) -> bool {
         self.first_start == FirstStart::Open
     }
 
     /// Whether the plan was interrupted or cut short, so that the run must end without waiting for commands.
-    pub fn is_plan_abandoned(&self) -> bool {
+    pub(crate) fn is_plan_abandoned(&self) -> bool {
         self.is_interrupted || self.scenes.is_cut_short
     }
 
     /// Lets a heal that is under way wait for a command until this time, in ns.
-    pub fn prolong_heal(&mut self, end_ns: u64) {
+    pub(crate) fn prolong_heal(&mut self, end_ns: u64) {
         if let Phase::Healing { until_ns, .. } = &mut self.current {
             *until_ns = end_ns.saturating_add(HEAL_TIMEOUT_NS).max(*until_ns);
         }
     }
 
     /// Whether the heal is not complete yet.
-    pub fn is_before_drain(&self) -> bool {
+    pub(crate) fn is_before_drain(&self) -> bool {
         !self.has_heal_begun || matches!(self.current, Phase::Healing { .. } | Phase::LagAfterHeal { .. })
     }
 }

@@ -5,6 +5,7 @@ use std::assert_matches;
 use serde_json::{Value, json};
 use temblor_checkers::copies::Occasion;
 use temblor_workloads::plan::{Ask, Operation, Plan, When};
+use temblor_workloads::workloads::Asked;
 
 use super::drain::DrainResult;
 use super::episode_keys::EpisodeKeys;
@@ -19,7 +20,6 @@ use super::replicas::Replicas;
 use super::replicas::scenes::CheckState;
 use super::scenes::{self, SceneWait, Scenes, WaitStep, next_scene};
 use super::setup::Startup;
-use crate::run::client_op::Asked;
 use crate::run::commands::{Command, OutgoingRequest};
 use crate::run::connections::Connections;
 use crate::run::fixture::{Fixture, MS, ran};

@@ -44,12 +44,12 @@ fn charged(count: u64, lacking: u64) -> Vec<u8> {
     let mut recorder = Recorder::begin(None, 0, &header()).expect("it is in memory");
     for number in 1..=count {
         let request = ClientOp { client: 1, node: "n1", asked: Asked::Charge(number) };
-        recorder.client(Type::Invoke, request, None);
-        recorder.client(Type::Ok, request, None);
+        recorder.client_op(&Plan::default(), Type::Invoke, request, None);
+        recorder.client_op(&Plan::default(), Type::Ok, request, None);
     }
     let charges = (1..=count).filter(|number| *number != lacking).map(|number| Asked::Charge(number).value());
     let request = ClientOp { client: 2, node: "n1", asked: Asked::Ledger };
-    recorder.client(Type::Invoke, request, None);
+    recorder.client_op(&Plan::default(), Type::Invoke, request, None);
     recorder.returned(request, "ledger", &charges.collect());
     recorder.nemesis(Type::Ok, "drained", &serde_json::json!({}));
     recorder.finish().expect("it is in memory")
@@ -70,7 +70,7 @@ fn a_long_reply_to_a_watcher_is_judged_whole() {
     let mut recorder = Recorder::begin(None, 0, &header()).expect("it is in memory");
     let mut ask = |asked, name, result: Value| {
         let request = ClientOp { client: 1, node: "n1", asked };
-        recorder.client(Type::Invoke, request, None);
+        recorder.client_op(&Plan::default(), Type::Invoke, request, None);
         recorder.returned(request, name, &result);
     };
     (1..=30_000).for_each(|value| ask(Asked::Put { key: value % 8, value }, "revision", value.into()));
@@ -92,9 +92,9 @@ fn what_a_node_answers_or_a_fault_did_is_read_however_long_or_deep_it_is() {
     let long = Value::String("x".repeat(2 * LINE_MAX));
     for value in [&deep, &long] {
         let request = ClientOp { client: 1, node: "n1", asked: Asked::Generate(1) };
-        recorder.client(Type::Invoke, request, None);
+        recorder.client_op(&Plan::default(), Type::Invoke, request, None);
         recorder.returned(request, "id", value);
-        recorder.client(Type::Info, request, Some(("code 13", long.as_str().unwrap_or_default())));
+        recorder.client_op(&Plan::default(), Type::Info, request, Some(("code 13", long.as_str().unwrap_or_default())));
         recorder.node("n1", "own-idea", &serde_json::json!({ "what": value }));
     }
     let links: Vec<Value> = (0..200_000).map(|hits| serde_json::json!(["n1", "n2", hits])).collect();

@@ -31,7 +31,7 @@ pub(in crate::run) struct ClosedLoop {
 
 impl Requests {
     /// Sends operations while a client is free; by default there is one. Returns whether the last one has just ended.
-    pub fn send_next_in_loop(&mut self, cx: &mut Context<'_>) -> bool {
+    pub(crate) fn send_next_in_loop(&mut self, cx: &mut Context<'_>) -> bool {
         let plan = cx.run.task.plan;
         while self.closed_loop.operations_sent < plan.operations.len()
             && self.clients.has_room(plan.clients_max.or(Some(1)))
@@ -53,7 +53,7 @@ impl Requests {
     }
 
     /// When the main phase ends at the latest, in ns; `None` if it ends now.
-    pub fn loop_deadline_ns(&self, run: &Run<'_>, nodes: &Nodes, nemesis: &Nemesis) -> Option<u64> {
+    pub(crate) fn loop_deadline_ns(&self, run: &Run<'_>, nodes: &Nodes, nemesis: &Nemesis) -> Option<u64> {
         let plan = run.task.plan;
 
         // The main phase ends now if the plan is done, or if a node is down and no fault will restart it.
@@ -79,7 +79,7 @@ impl Requests {
     }
 
     /// Counts a fault that begins.
-    pub fn count_fault_in_closed_loop(&mut self, kind: &Kind, run: &Run<'_>) {
+    pub(crate) fn count_fault_in_closed_loop(&mut self, kind: &Kind, run: &Run<'_>) {
         self.closed_loop.faults_begun += 1;
 
         // In a plan without operations, a plain crash starts the time in which later faults may wait for their calls.
@@ -90,7 +90,7 @@ impl Requests {
 
     /// The progress of the loop, with which this node's disk labels its crash points. The conductor has had so many
     /// `inputs`.
-    pub fn loop_progress(
+    pub(crate) fn loop_progress(
         &self,
         node: usize,
         inputs: usize,

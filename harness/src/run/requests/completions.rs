@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use temblor_checkers::faults::RecoveryStep;
+use temblor_workloads::workloads::Asked;
 use temblor_workloads::workloads::clients::Outcome;
 use temblor_workloads::workloads::request::{Effect, Record};
 
@@ -14,7 +15,6 @@ use super::{
     large_values, late,
 };
 use crate::host::text::seconds;
-use crate::run::client_op::Asked;
 use crate::run::envelope::is_definite;
 use crate::run::node_output::{Answer, Reply};
 use crate::run::nodes::Nodes;
@@ -34,7 +34,7 @@ const ERROR_CHARS_MAX: usize = 200;
 
 impl Requests {
     /// Handles a reply to a client. A duplicate is ignored.
-    pub fn handle_reply(&mut self, node: usize, answer: Answer, cx: &mut Context<'_>) {
+    pub(crate) fn handle_reply(&mut self, node: usize, answer: Answer, cx: &mut Context<'_>) {
         let Answer { client, in_reply_to, reply } = answer;
         // `Told` is a reply with a type and a body, which may name the node that served it. `of` recognizes errors.
         let (server, reply) = match reply {
@@ -85,7 +85,7 @@ impl Requests {
     }
 
     /// Ends every open request to `node` (or to all nodes) as `info`, because its outcome is unknown.
-    pub fn abandon(&mut self, node: Option<usize>, error: (&str, &str), cx: &mut Context<'_>) {
+    pub(crate) fn abandon(&mut self, node: Option<usize>, error: (&str, &str), cx: &mut Context<'_>) {
         for (client, pending) in self.clients.unanswered(node) {
             self.complete(client, pending, Type::Info, Some(error), cx);
             self.after_request(client, pending, Outcome::Unknown, cx);
@@ -93,7 +93,7 @@ impl Requests {
     }
 
     /// Ends the open requests that a node had not read when it exited.
-    pub fn fail_unread(&mut self, node: usize, cx: &mut Context<'_>) {
+    pub(crate) fn fail_unread(&mut self, node: usize, cx: &mut Context<'_>) {
         for (client, msg_id) in std::mem::take(&mut cx.nodes[node].unread_requests) {
             let clients = &self.clients;
             let pending = clients.run_id_of_reply(client, msg_id).and_then(|msg_id| clients.open(client, msg_id));
@@ -105,7 +105,7 @@ impl Requests {
 
     /// Ends a request that never left, and so had no effect. If clients are limited, one then backs off for
     /// `BACKOFF_NS`.
-    pub fn fail_unsent(&mut self, client: u32, why: &str, cx: &mut Context<'_>) {
+    pub(crate) fn fail_unsent(&mut self, client: u32, why: &str, cx: &mut Context<'_>) {
         if let Some(pending) = self.clients.open_of(client) {
             self.complete(client, pending, Type::Fail, Some(("unsent", why)), cx);
             self.after_request(client, pending, Outcome::Unsent, cx);
@@ -117,7 +117,7 @@ impl Requests {
     }
 
     /// Lets another client step in if this request is still open.
-    pub fn mark_overdue(&mut self, client: u32, msg_id: u64, end_progress: EndProgress, run: &Run<'_>) {
+    pub(crate) fn mark_overdue(&mut self, client: u32, msg_id: u64, end_progress: EndProgress, run: &Run<'_>) {
         if let Some(pending) = self.clients.open(client, msg_id) {
             self.clients.mark_overdue(client, msg_id);
             self.track_outage(pending, end_progress, run);
@@ -125,7 +125,7 @@ impl Requests {
     }
 
     /// Handles the time-out of a request.
-    pub fn handle_timeout(&mut self, client: u32, msg_id: u64, cx: &mut Context<'_>) {
+    pub(crate) fn handle_timeout(&mut self, client: u32, msg_id: u64, cx: &mut Context<'_>) {
         let Some(pending) = self.clients.open(client, msg_id) else { return };
 
         // Remember the request, to match a late reply and to find nodes that stay silent. `is_missed` is false if the
@@ -215,7 +215,7 @@ impl Requests {
             cx.notices.push(Notice::Succeeded(pending));
         }
         let request = recorder::ClientOp { client, node: cx.run.name(pending.node), asked: pending.asked };
-        cx.out.recorder.client_op_in_plan(cx.run.task.plan, kind, request, error);
+        cx.out.recorder.client_op(cx.run.task.plan, kind, request, error);
     }
 
     /// Counts a request that ended, by its name and by its node.
@@ -260,7 +260,7 @@ impl Requests {
     }
 
     /// Adds notes to the report: about unsupported requests and, if most requests failed, the most frequent error.
-    pub fn note_errors(&mut self, run: &Run<'_>, out: &mut Outputs) {
+    pub(crate) fn note_errors(&mut self, run: &Run<'_>, out: &mut Outputs) {
         // An election serves no clients.
         if run.task.plan.algorithm == "election" {
             return;

@@ -8,12 +8,12 @@
 use std::collections::BTreeSet;
 
 use temblor_workloads::plan::Ask;
+use temblor_workloads::workloads::Asked;
 use temblor_workloads::workloads::request::Effect;
 use temblor_workloads::workloads::{Evidence, Finals, RequestEnd, Route, Workload};
 
 use super::clients::Pending;
 use super::{Context, EndProgress, NO_SUCH_KEY, NOT_SUPPORTED, Notice, Requests, UNAVAILABLE};
-use crate::run::client_op::Asked;
 use crate::run::conductor::Task;
 use crate::run::nodes::Nodes;
 use crate::run::nodes::state::Stage;
@@ -23,7 +23,7 @@ use crate::run::state::Run;
 
 impl Requests {
     /// Records that the system may lose data now, so that keys have to be read before they are overwritten.
-    pub fn note_disruption(&mut self, end_progress: EndProgress, run: &Run<'_>) {
+    pub(crate) fn note_disruption(&mut self, end_progress: EndProgress, run: &Run<'_>) {
         if let Some(evidence) = self.evidence_until_drain(end_progress, run) {
             evidence.disrupted();
         }
@@ -110,7 +110,7 @@ impl Requests {
     }
 
     /// Reads the keys that the workload's own final requests leave out.
-    pub fn read_remaining_evidence(&self, run: &Run<'_>, nodes: &Nodes, schedule: &mut Schedule) {
+    pub(crate) fn read_remaining_evidence(&self, run: &Run<'_>, nodes: &Nodes, schedule: &mut Schedule) {
         if matches!(run.workload.finals, Finals::Keys(_)) {
             return;
         }
@@ -120,17 +120,17 @@ impl Requests {
     }
 
     /// The reads that have to succeed before their keys may be overwritten.
-    pub fn missing_evidence_reads(&self) -> BTreeSet<Asked> {
+    pub(crate) fn missing_evidence_reads(&self) -> BTreeSet<Asked> {
         self.evidence.as_ref().map(Evidence::missing_reads).unwrap_or_default()
     }
 
     /// The keys and substitutes that were written after the request with this number.
-    pub fn keys_written_since(&self, request: u64) -> BTreeSet<u64> {
+    pub(crate) fn keys_written_since(&self, request: u64) -> BTreeSet<u64> {
         self.evidence.iter().flat_map(|evidence| evidence.written_since(request)).collect()
     }
 
     /// The keys and substitutes whose last acknowledged write was a delete.
-    pub fn deleted_keys(&self) -> BTreeSet<u64> {
+    pub(crate) fn deleted_keys(&self) -> BTreeSet<u64> {
         self.evidence.iter().flat_map(Evidence::deleted).collect()
     }
 
@@ -140,7 +140,7 @@ impl Requests {
     }
 
     /// Whether the loss of an acknowledged write could have gone unnoticed, because nobody read it after a fault.
-    pub fn has_unread_writes(&self, run: &Run<'_>) -> bool {
+    pub(crate) fn has_unread_writes(&self, run: &Run<'_>) -> bool {
         // A workload that ends with full reads misses nothing if no property is checked on them.
         let promises_nothing = matches!(run.workload.finals, Finals::Content(_)) && !run.checks_full_reads();
         !promises_nothing && self.evidence.as_ref().is_some_and(|evidence| !evidence.is_complete())

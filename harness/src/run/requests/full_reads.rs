@@ -1,10 +1,9 @@
 //! Reads all data of the nodes, in the form that the workload's [`Finals`] chooses. The drain and the final reads use
 //! that.
 
-use temblor_workloads::workloads::Finals;
+use temblor_workloads::workloads::{Asked, Finals};
 
 use super::{Context, EndProgress, Requests};
-use crate::run::client_op::Asked;
 use crate::run::nodes::Nodes;
 use crate::run::schedule::Schedule;
 use crate::run::state::Run;
@@ -15,7 +14,7 @@ const KEYS_READ_ON_ALL_NODES: usize = 16;
 impl Requests {
     /// Reads all data of each node: by one request if a checked property needs that, or by a series of polls for each
     /// log.
-    pub fn send_full_reads(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn send_full_reads(&mut self, cx: &mut Context<'_>) {
         match cx.run.workload.finals {
             Finals::Content(asked) if cx.run.checks_full_reads() => {
                 for node in 0..cx.nodes.len() {
@@ -28,7 +27,7 @@ impl Requests {
     }
 
     /// Reads each key once more, the latest ones on every node, because a fault may have destroyed earlier writes.
-    pub fn read_keys(&self, read: fn(u64) -> Asked, run: &Run<'_>, nodes: &Nodes, schedule: &mut Schedule) {
+    pub(crate) fn read_keys(&self, read: fn(u64) -> Asked, run: &Run<'_>, nodes: &Nodes, schedule: &mut Schedule) {
         // Besides the plan's keys, read that of the probes after the heal, and the substitutes: the keys that were
         // written in place of held-back ones.
         let probed = run.is_probed_at_heal().then(|| self.probed_key(run));

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use temblor_workloads::chance::mix;
 use temblor_workloads::plan::{Ask, Plan};
 use temblor_workloads::workloads;
+use temblor_workloads::workloads::Asked;
 
-use crate::run::client_op::Asked;
 use crate::run::envelope::Body;
 use crate::run::node_output::{self, Indication, NodeOutput};
 

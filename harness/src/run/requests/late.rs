@@ -7,11 +7,11 @@
 //! `handle_reply` calls `handle_late_reply`, which records the reply and adds the write to the `obligations`.
 
 use serde_json::{Value, json};
+use temblor_workloads::workloads::Asked;
 
 use super::clients::Pending;
 use super::replies::result_in;
 use super::{Context, EndProgress, Notice, large_values};
-use crate::run::client_op::Asked;
 use crate::run::node_output::Reply;
 use crate::run::phases::Phase;
 use crate::run::state::Run;

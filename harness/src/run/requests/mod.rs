@@ -157,7 +157,7 @@ struct Completions {
 }
 
 impl Requests {
-    pub fn new(run: &Run<'_>) -> Self {
+    pub(super) fn new(run: &Run<'_>) -> Self {
         let Run { task, workload, .. } = run;
         let mut workload_clients = (workload.clients)(task.plan);
         let mut judged = task.header.promises.keys().chain(task.header.require.iter().flatten());
@@ -180,35 +180,35 @@ impl Requests {
     }
 
     /// Whether no request is open, except for those of watchers.
-    pub fn are_all_answered(&self) -> bool {
+    pub(crate) fn are_all_answered(&self) -> bool {
         self.clients.open_except_watchers().next().is_none()
     }
 
-    pub fn waiting(&self) -> &Waiting {
+    pub(crate) fn waiting(&self) -> &Waiting {
         &self.waiting
     }
 
     /// Lets the operation at this position of the plan wait for a free client.
-    pub fn enqueue(&mut self, now_ns: u64, node: usize, operation: usize) {
+    pub(crate) fn enqueue(&mut self, now_ns: u64, node: usize, operation: usize) {
         self.waiting.push(now_ns, node, operation);
     }
 
-    pub fn clear_queue(&mut self) {
+    pub(crate) fn clear_queue(&mut self) {
         self.waiting.clear();
     }
 
     /// Ends the pause of a client whose node was down.
-    pub fn end_backoff(&mut self) {
+    pub(crate) fn end_backoff(&mut self) {
         self.clients.end_backoff();
     }
 
     /// Whether the role at this position takes no broadcasts.
-    pub fn is_subscriber_role(&self, role: usize) -> bool {
+    pub(crate) fn is_subscriber_role(&self, role: usize) -> bool {
         self.subscribing_roles.contains(&role)
     }
 
     /// The types of request that a node has refused as not supported.
-    pub fn unsupported_types(&self) -> Vec<&'static str> {
+    pub(crate) fn unsupported_types(&self) -> Vec<&'static str> {
         self.completions.iter().filter(|(_, counts)| counts.unsupported > 0).map(|(name, _)| *name).collect()
     }
 }

@@ -24,7 +24,7 @@ pub(in crate::run) struct Probes {
 }
 
 impl Probes {
-    pub fn new(plan: &Plan, workload: &Workload) -> Self {
+    pub(crate) fn new(plan: &Plan, workload: &Workload) -> Self {
         let numbers = plan.operations.iter().map(|operation| operation.number);
         // A rule reacts to a delivery by broadcasting a further message, whose number is `rule.broadcast`.
         let highest_value = numbers.chain(plan.rules.iter().map(|rule| rule.broadcast)).max().unwrap_or(0);
@@ -33,25 +33,25 @@ impl Probes {
     }
 
     /// Makes probes write or broadcast only values above this one.
-    pub fn count_from(&mut self, value: u64) {
+    pub(crate) fn count_from(&mut self, value: u64) {
         self.highest_value = self.highest_value.max(value);
     }
 }
 
 impl Requests {
     /// Sends a node one more request that changes something, and that is not in the plan.
-    pub fn send_probe(&mut self, node: usize, cx: &mut Context<'_>) {
+    pub(crate) fn send_probe(&mut self, node: usize, cx: &mut Context<'_>) {
         self.send_probe_for_key(node, self.probed_key(cx.run), cx);
     }
 
     /// Sends a node a probe for the first key of the plan, so that it can conflict with an open request.
-    pub fn send_conflicting_write(&mut self, node: usize, cx: &mut Context<'_>) {
+    pub(crate) fn send_conflicting_write(&mut self, node: usize, cx: &mut Context<'_>) {
         self.send_probe_for_key(node, self.probes.keys.first().copied().unwrap_or(0), cx);
         self.probes.rounds += 1;
     }
 
     /// Sends a probe to each of these nodes that is ready.
-    pub fn probe_ready_nodes(&mut self, targets: BTreeSet<usize>, cx: &mut Context<'_>) {
+    pub(crate) fn probe_ready_nodes(&mut self, targets: BTreeSet<usize>, cx: &mut Context<'_>) {
         for node in targets {
             if cx.nodes[node].stage == Stage::Ready {
                 self.send_probe(node, cx);
@@ -61,7 +61,7 @@ impl Requests {
     }
 
     /// Sends a probe to each ready node that has no open request, so that a fault has something to hit.
-    pub fn probe_unoccupied_nodes(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn probe_unoccupied_nodes(&mut self, cx: &mut Context<'_>) {
         for node in 0..cx.nodes.len() {
             // Requests are numbered, so "since 0" means any.
             if !self.is_busy_since(node, 0) && cx.nodes[node].stage == Stage::Ready {
@@ -72,7 +72,7 @@ impl Requests {
     }
 
     /// Probes each node that has no open request after request number `since`.
-    pub fn probe_nodes_idle_since(&mut self, since: u64, cx: &mut Context<'_>) {
+    pub(crate) fn probe_nodes_idle_since(&mut self, since: u64, cx: &mut Context<'_>) {
         for node in 0..cx.nodes.len() {
             if !self.is_busy_since(node, since) {
                 self.send_probe(node, cx);
@@ -120,12 +120,12 @@ impl Requests {
 
     /// An upper bound on the values written so far. Probes count on from the plan's highest value, and
     /// each of their rounds uses one value per node.
-    pub fn highest_used_value(&self, nodes: &Nodes) -> u64 {
+    pub(crate) fn highest_used_value(&self, nodes: &Nodes) -> u64 {
         self.probes.highest_value + 1 + (self.probes.rounds + 1) * nodes.len() as u64
     }
 
     /// The keys that clients used before the heal, including the substitutes for keys that were held back from writes.
-    pub fn used_keys(&self, run: &Run<'_>) -> BTreeSet<u64> {
+    pub(crate) fn used_keys(&self, run: &Run<'_>) -> BTreeSet<u64> {
         self.planned_keys(run).into_iter().chain(self.substitute_keys()).collect()
     }
 

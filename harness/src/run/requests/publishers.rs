@@ -16,7 +16,7 @@ use crate::run::state::Run;
 /// Whether a node reports or logs its deliveries.
 impl Requests {
     /// The nodes with adapters that owe no deliveries.
-    pub fn publishers(&self, run: &Run<'_>, nodes: &Nodes) -> Vec<usize> {
+    pub(crate) fn publishers(&self, run: &Run<'_>, nodes: &Nodes) -> Vec<usize> {
         let has_receiver = (0..nodes.len()).any(|node| shows_deliveries(node, run, nodes));
         if !run.task.is_real || run.workload.asks != Ask::Broadcast || !has_receiver {
             return Vec::new();
@@ -35,7 +35,7 @@ impl Requests {
     }
 
     /// Stops waiting for deliveries at publishers, unless their reads have to return the messages.
-    pub fn excuse_publishers(&self, run: &Run<'_>, nodes: &Nodes, obligations: &mut Obligations) {
+    pub(crate) fn excuse_publishers(&self, run: &Run<'_>, nodes: &Nodes, obligations: &mut Obligations) {
         if run.checks_full_reads() {
             return;
         }

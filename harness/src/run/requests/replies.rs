@@ -36,9 +36,9 @@ pub(in crate::run) fn server<'a>(body: &Value, nodes: &'a [String]) -> Option<&'
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use temblor_workloads::workloads::Asked;
 
     use super::{result_in, server};
-    use crate::run::client_op::Asked;
 
     #[test]
     fn only_a_node_of_the_plan_can_have_served() {

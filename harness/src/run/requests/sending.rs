@@ -1,10 +1,9 @@
 //! Sends requests: picks a client and a node, records the `invoke`, and schedules the time-out.
 
 use temblor_workloads::plan::Operation;
-use temblor_workloads::workloads::clients::Turn;
+use temblor_workloads::workloads::{Asked, clients::Turn};
 
 use super::{Context, Requests, TIMEOUT_NS};
-use crate::run::client_op::Asked;
 use crate::run::commands::{Command, OutgoingRequest};
 use crate::run::nodes::Nodes;
 use crate::run::recorder;
@@ -14,13 +13,13 @@ use crate::run::state::Run;
 
 impl Requests {
     /// Sends a request to `node` from any client.
-    pub fn send_request(&mut self, node: usize, asked: Asked, cx: &mut Context<'_>) {
+    pub(crate) fn send_request(&mut self, node: usize, asked: Asked, cx: &mut Context<'_>) {
         let client = self.take_client(node, cx.run);
         self.send_request_as(client, node, asked, cx);
     }
 
     /// Sends a read to a node, unless the node takes no requests now.
-    pub fn send_read(&mut self, node: usize, asked: Asked, cx: &mut Context<'_>) {
+    pub(crate) fn send_read(&mut self, node: usize, asked: Asked, cx: &mut Context<'_>) {
         if cx.nodes.takes_requests(node) {
             self.send_request(node, asked, cx);
         }
@@ -70,14 +69,14 @@ impl Requests {
     }
 
     /// Sends the first poll of a log. The workload marks the client, and continues from each reply.
-    pub fn send_first_poll(&mut self, node: usize, asked: Asked, cx: &mut Context<'_>) {
+    pub(crate) fn send_first_poll(&mut self, node: usize, asked: Asked, cx: &mut Context<'_>) {
         let client = self.take_client(node, cx.run);
         self.workload_clients.begin_series(client);
         self.send_request_as(client, node, asked, cx);
     }
 
     /// Sends the workload's kind of write, without protecting the key's old value.
-    pub fn send_write(&mut self, node: usize, key: u64, value: u64, cx: &mut Context<'_>) {
+    pub(crate) fn send_write(&mut self, node: usize, key: u64, value: u64, cx: &mut Context<'_>) {
         let client = self.take_client(node, cx.run);
         let turn = Turn::probe(client, node, cx.run.workload.asks, value, key);
         let asked = self.workload_clients.request(cx.run.task.plan, turn);
@@ -90,7 +89,7 @@ impl Requests {
         let timeout_ns = cx.run.timeout_ns(asked);
         let pending = self.clients.open_request(client, node, asked);
         let request = recorder::ClientOp { client, node: cx.run.name(node), asked };
-        cx.out.recorder.client_op_in_plan(cx.run.task.plan, Type::Invoke, request, None);
+        cx.out.recorder.client_op(cx.run.task.plan, Type::Invoke, request, None);
         if !cx.nodes[node].is_up() {
             return self.fail_unsent(client, "the node is down", cx);
         }
@@ -110,7 +109,7 @@ impl Requests {
     }
 
     /// The node that gets a request that was meant for this one, if only some roles take it.
-    pub fn node_for_request(&self, node: usize, asked: Asked, run: &Run<'_>, nodes: &Nodes) -> usize {
+    pub(crate) fn node_for_request(&self, node: usize, asked: Asked, run: &Run<'_>, nodes: &Nodes) -> usize {
         if matches!(asked, Asked::Broadcast(_)) {
             return self.sender_for(node, run, nodes);
         }

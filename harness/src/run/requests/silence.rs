@@ -2,17 +2,17 @@
 
 use serde_json::json;
 use temblor_workloads::plan::Plan;
+use temblor_workloads::workloads::Asked;
 
 use super::clients::Pending;
 use super::{Context, EndProgress, Requests, TIMEOUT_NS};
 use crate::host::text::counted;
-use crate::run::client_op::Asked;
 use crate::run::nodes::Nodes;
 use crate::run::state::Run;
 
 impl Requests {
     /// Reports the running nodes that have left requests unanswered beyond the bound, in the history and to the user.
-    pub fn report_silence(&self, cx: &mut Context<'_>) {
+    pub(crate) fn report_silence(&self, cx: &mut Context<'_>) {
         for node in 0..cx.nodes.len() {
             let missed = self.missed_requests(node, cx.end_progress, cx.run, cx.nodes);
             if missed > 0 {
@@ -29,7 +29,7 @@ impl Requests {
     }
 
     /// The nodes with missed requests that neither a backlog nor a disk fault explains.
-    pub fn possibly_silent_nodes(&self, end_progress: EndProgress, run: &Run<'_>, nodes: &Nodes) -> Vec<usize> {
+    pub(crate) fn possibly_silent_nodes(&self, end_progress: EndProgress, run: &Run<'_>, nodes: &Nodes) -> Vec<usize> {
         (0..nodes.len())
             .filter(|node| self.missed_requests(*node, end_progress, run, nodes) > 0 && !has_backlog(*node, run, nodes))
             .filter(|node| nodes[*node].impaired_by.is_none())
@@ -51,14 +51,14 @@ impl Requests {
     }
 
     /// Whether a node has requests that timed out without a reply, or are still open.
-    pub fn owes_replies(&self, node: usize, nodes: &Nodes) -> bool {
+    pub(crate) fn owes_replies(&self, node: usize, nodes: &Nodes) -> bool {
         // Requests are numbered, so "since 0" means any open request.
         !nodes[node].missed_requests.is_empty() || self.clients.has_open_request_since(node, 0)
     }
 
     /// Whether a node has an open request after the one with this number. Renewals of leases don't count: their holders
     /// keep retrying, so at a node that hangs, one is always open.
-    pub fn is_busy_since(&self, node: usize, since: u64) -> bool {
+    pub(crate) fn is_busy_since(&self, node: usize, since: u64) -> bool {
         let mut open =
             self.clients.open_except_watchers().filter(|pending| !matches!(pending.asked, Asked::Renew { .. }));
         open.any(|pending| pending.node == node && pending.msg_id > since)

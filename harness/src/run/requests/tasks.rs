@@ -5,12 +5,12 @@
 //! `wake_task`.
 
 use temblor_workloads::plan::Ask;
+use temblor_workloads::workloads::Asked;
 use temblor_workloads::workloads::clients::{Clients, Completion, Fact, Next, Outcome, RunState, Step};
 
 use super::clients::Pending;
 use super::full_reads::is_settling_read;
 use super::{Completed, Context, Notice, Requests};
-use crate::run::client_op::Asked;
 use crate::run::nodes::Nodes;
 use crate::run::phases::Phase;
 use crate::run::schedule::ScheduleEntry;
@@ -96,7 +96,7 @@ impl Requests {
     }
 
     /// Sends the next request of a client whose pause is over.
-    pub fn resume_client(&mut self, client: u32, cx: &mut Context<'_>) {
+    pub(crate) fn resume_client(&mut self, client: u32, cx: &mut Context<'_>) {
         if cx.run.phases.current.is_after_workload() && !cx.end_progress.compares_before_final_writes {
             return;
         }
@@ -108,14 +108,14 @@ impl Requests {
     }
 
     /// Begins the tasks that follow the heal.
-    pub fn begin_final_tasks(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn begin_final_tasks(&mut self, cx: &mut Context<'_>) {
         for task in self.with_workload_clients(|clients, state| clients.healed(state), cx.run, cx.nodes) {
             self.wake_task(task, cx);
         }
     }
 
     /// Takes the next step of a task.
-    pub fn wake_task(&mut self, task: u64, cx: &mut Context<'_>) {
+    pub(crate) fn wake_task(&mut self, task: u64, cx: &mut Context<'_>) {
         // Tasks pause during the final reads and writes. After those they end, unless faulty nodes will return.
         let step = match &cx.run.phases.current {
             Phase::Reading(..) | Phase::LagAfterReads(_) | Phase::FinalWrites(..) => Step::Pause(CLOSING_NS),
@@ -136,7 +136,7 @@ impl Requests {
     }
 
     /// Whether the tasks have got all that they wait for after the heal.
-    pub fn are_tasks_served(&self, run: &Run<'_>, nodes: &Nodes) -> bool {
+    pub(crate) fn are_tasks_served(&self, run: &Run<'_>, nodes: &Nodes) -> bool {
         let takes_requests = |node| nodes.takes_requests(node);
         let state = RunState::new(run.task.plan, run.phases.has_heal_begun, &takes_requests);
         self.workload_clients.are_served(&state)

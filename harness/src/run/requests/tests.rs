@@ -2,8 +2,9 @@
 
 use std::assert_matches;
 
+use temblor_workloads::workloads::Asked;
+
 use super::{Completed, Notice, Requests};
-use crate::run::client_op::Asked;
 use crate::run::commands::{Command, OutgoingRequest};
 use crate::run::fixture::Fixture;
 use crate::run::node_output::{Answer, Reply};

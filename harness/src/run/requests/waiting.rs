@@ -65,7 +65,7 @@ impl Waiting {
 
 impl Requests {
     /// Gives waiting operations to free clients.
-    pub fn send_queued_operations(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn send_queued_operations(&mut self, cx: &mut Context<'_>) {
         let plan = cx.run.task.plan;
         while let Some((since_ns, at)) = self.next_sendable_operation(cx.run, cx.nodes) {
             let has_waited_too_long =
@@ -110,7 +110,7 @@ impl Requests {
 
     /// Drops the operations that still wait for a client. Returns a note about them, with the nodes that kept the
     /// clients busy.
-    pub fn drop_queued_operations(&mut self, run: &Run<'_>, nodes: &Nodes) -> Option<String> {
+    pub(crate) fn drop_queued_operations(&mut self, run: &Run<'_>, nodes: &Nodes) -> Option<String> {
         let waiting = &mut self.waiting;
         for (_, since_ns, _) in std::mem::take(&mut waiting.queues).into_values().flatten() {
             waiting.count_dropped(since_ns);

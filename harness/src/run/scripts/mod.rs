@@ -135,14 +135,14 @@ pub(super) struct Context<'a> {
 
 impl Scripts {
     /// Scripts that may ask for the faults which this setting allows.
-    pub fn new(plan: &Plan, setting: Setting, has_clocks: bool) -> Self {
+    pub(super) fn new(plan: &Plan, setting: Setting, has_clocks: bool) -> Self {
         let Plan { algorithm, over, nodes, workload, length_us, beyond_model, .. } = plan.clone();
         let plan = Plan { algorithm, over, nodes, workload, length_us, beyond_model, ..Plan::default() };
         Self { validation: Some((setting, plan)), has_clocks, ..Self::default() }
     }
 
     /// Forgets a fault that could not begin.
-    pub fn forget(&mut self, id: u32) {
+    pub(crate) fn forget(&mut self, id: u32) {
         self.faults.remove(&id);
         if let Some((_, plan)) = &mut self.validation {
             plan.faults.retain(|fault| fault.id != id);
@@ -150,20 +150,25 @@ impl Scripts {
     }
 
     /// The faults that scripts got, as a plan has them.
-    pub fn accepted_faults(&self) -> &[Fault] {
+    pub(crate) fn accepted_faults(&self) -> &[Fault] {
         self.validation.as_ref().map_or(&[], |(_, plan)| &plan.faults)
     }
 
-    pub fn has_messages(&self) -> bool {
+    pub(crate) fn has_messages(&self) -> bool {
         !self.messages.is_empty()
     }
 
-    pub fn has_faults(&self) -> bool {
+    pub(crate) fn has_faults(&self) -> bool {
         !self.faults.is_empty()
     }
 
     /// Parses a request, and carries it out as far as the scripts can by themselves.
-    pub fn handle_line(&mut self, connection: u64, line: &[u8], cx: &mut Context<'_>) -> Result<Response, String> {
+    pub(crate) fn handle_line(
+        &mut self,
+        connection: u64,
+        line: &[u8],
+        cx: &mut Context<'_>,
+    ) -> Result<Response, String> {
         let request = serde_json::from_slice(line).map_err(|error| format!("invalid request: {error}"))?;
         self.handle_request(connection, request, cx)
     }
@@ -211,12 +216,12 @@ impl Scripts {
     }
 
     /// Whether a script has asked for a pause of the faults that is not over.
-    pub fn are_faults_paused(&self, run: &Run<'_>) -> bool {
+    pub(crate) fn are_faults_paused(&self, run: &Run<'_>) -> bool {
         run.now_ns < self.quiet_until_ns
     }
 
     /// Whether a fault of the plan or of a script may lead to the restart of a node.
-    pub fn has_restarting_faults(&self, run: &Run<'_>) -> bool {
+    pub(crate) fn has_restarting_faults(&self, run: &Run<'_>) -> bool {
         let mut faults = run.task.plan.faults.iter().chain(self.faults.values().map(|fault| &**fault));
         faults.any(|Fault { fault, .. }| fault.is_crash() || fault.needs_disk() || fault.changes_version())
     }

@@ -91,7 +91,7 @@ struct Process {
 
 impl Recording {
     /// Counts a line with this value against the limit.
-    pub fn count(&mut self, value: &Value) {
+    pub(super) fn count(&mut self, value: &Value) {
         self.bytes += LINE_OVERHEAD + value.to_string().len();
     }
 }
@@ -229,7 +229,7 @@ impl Scripts {
     }
 
     /// Handles the end of a connection. Its open operation may still take effect, and so ends as `info`.
-    pub fn handle_disconnect(&mut self, connection: u64, out: &mut Outputs) {
+    pub(crate) fn handle_disconnect(&mut self, connection: u64, out: &mut Outputs) {
         if let Some(Process { client, open: Some((f, value)) }) =
             self.recording.processes.remove(&ProcessId::Connection(connection))
         {

@@ -48,7 +48,7 @@ pub(super) struct Messages {
 }
 
 impl Messages {
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.are_strings.is_none()
     }
 }

@@ -41,7 +41,7 @@ enum Leg {
 }
 
 impl Calls {
-    pub fn new(plan: &Plan) -> Self {
+    pub(crate) fn new(plan: &Plan) -> Self {
         let surroundings = plan.surroundings;
         let latency = ActiveFault::new(0, &surroundings.latency.fault(surroundings.latency_us, Vec::new()));
         Self {
@@ -54,7 +54,7 @@ impl Calls {
     }
 
     /// Sends a node's request. The heal ends the latency.
-    pub fn call(&mut self, now_ns: u64, mut call: Call, run: &Run<'_>) {
+    pub(crate) fn call(&mut self, now_ns: u64, mut call: Call, run: &Run<'_>) {
         if run.phases.has_heal_begun {
             self.latency = None;
         }
@@ -68,13 +68,13 @@ impl Calls {
     }
 
     /// When the next message arrives, in ns; `u64::MAX` if there is none.
-    pub fn next_ns(&self) -> u64 {
+    pub(crate) fn next_ns(&self) -> u64 {
         self.in_flight.first_key_value().map_or(u64::MAX, |((at_ns, _), _)| *at_ns)
     }
 
     /// Lets the services answer the requests that have arrived by now. Returns the next reply that has reached its
     /// node.
-    pub fn reply(&mut self, now_ns: u64) -> Option<Call> {
+    pub(crate) fn reply(&mut self, now_ns: u64) -> Option<Call> {
         while self.next_ns() <= now_ns {
             let ((at_ns, _), (leg, call)) = self.in_flight.pop_first()?;
             let Leg::Request = leg else { return Some(call) };
@@ -86,7 +86,7 @@ impl Calls {
     }
 
     /// How many requests the services have handled.
-    pub fn served(&self) -> u64 {
+    pub(crate) fn served(&self) -> u64 {
         self.services.requests
     }
 

@@ -49,7 +49,7 @@ pub(in crate::run) struct Assertions {
 impl Assertions {
     /// How often an `always` was evaluated. `None` without assertions, and for a program that checks only with
     /// `unreachable`.
-    pub fn evaluated(&self) -> Option<u64> {
+    pub(crate) fn evaluated(&self) -> Option<u64> {
         (self.kinds.contains("always") || !self.kinds.is_empty() && !self.kinds.contains("unreachable"))
             .then_some(self.evaluated)
     }
@@ -58,7 +58,7 @@ impl Assertions {
 impl UserTests {
     /// Handles a line that a process has written to the SDK's file. Returns the goal for coverage that it meets, if
     /// any.
-    pub fn handle_sdk_line(
+    pub(crate) fn handle_sdk_line(
         &mut self,
         node: usize,
         process: &str,
@@ -150,7 +150,7 @@ impl UserTests {
     }
 
     /// A note if the SDK wrote nothing, or evaluated no `always` assertion.
-    pub fn notes_on_sdk(&self, run: &Run<'_>) -> Option<String> {
+    pub(crate) fn notes_on_sdk(&self, run: &Run<'_>) -> Option<String> {
         match self.assertions {
             Assertions { line_count: 0, .. } if run.phases.main_phase_ns > 0 => Some(
                 "no process wrote to the Antithesis SDK's output file; is the SDK compiled in and enabled?".to_owned(),

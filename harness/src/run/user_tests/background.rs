@@ -63,20 +63,20 @@ struct Running {
 
 impl Background {
     /// When a command has to be started or ended next, in ns.
-    pub fn next_ns(&self, now_ns: u64) -> Option<u64> {
+    pub(crate) fn next_ns(&self, now_ns: u64) -> Option<u64> {
         let limits = self.running.values().filter_map(|running| running.until_ns);
         let pauses = self.next_ns.values().copied().filter(|_| !self.is_stopped);
         limits.chain(pauses).filter(|at_ns| (now_ns + 1..u64::MAX).contains(at_ns)).min()
     }
 
     /// Until when the heal has to wait for background requests that have only just begun, in ns.
-    pub fn awaited_until_ns(&self, now_ns: u64) -> Option<u64> {
+    pub(crate) fn awaited_until_ns(&self, now_ns: u64) -> Option<u64> {
         let Self { begun_ns, is_stopped, .. } = self;
         begun_ns.map(|begun_ns| begun_ns + SPAN_MIN_NS).filter(|until_ns| !is_stopped && *until_ns > now_ns)
     }
 
     /// How often each kind that the run has sent succeeded. Kinds of several tests have their test's name in front.
-    pub fn success_counts(&self, layout: &Layout) -> BTreeMap<String, u64> {
+    pub(crate) fn success_counts(&self, layout: &Layout) -> BTreeMap<String, u64> {
         let mut all = BTreeMap::new();
         for (test, counts) in &self.successes {
             let name = &layout.background[*test].name;
@@ -87,7 +87,7 @@ impl Background {
     }
 
     /// Adds a note for each command of which no request succeeded, because it is probably broken.
-    pub fn note_unsuccessful(&self, layout: &Layout, notes: &mut Vec<String>) {
+    pub(crate) fn note_unsuccessful(&self, layout: &Layout, notes: &mut Vec<String>) {
         let Self { successes, last_lines, .. } = self;
         for (test, _) in successes.iter().filter(|(_, counts)| counts.values().all(|count| *count == 0)) {
             let last = last_lines
@@ -98,7 +98,7 @@ impl Background {
     }
 
     /// Ends the commands that have had their time, and starts those that are due.
-    pub fn advance(&mut self, run: &Run<'_>, nodes: &Nodes, nemesis: &Nemesis, out: &mut Outputs) {
+    pub(crate) fn advance(&mut self, run: &Run<'_>, nodes: &Nodes, nemesis: &Nemesis, out: &mut Outputs) {
         // A machine that has ended sends no outcome.
         self.running.retain(|_, running| {
             let node = &nodes[running.instance.node];
@@ -141,13 +141,13 @@ impl Background {
     }
 
     /// Ends the background requests for good.
-    pub fn stop(&mut self, out: &mut Outputs) {
+    pub(crate) fn stop(&mut self, out: &mut Outputs) {
         self.is_stopped = true;
         self.cancel_background(|_| true, out);
     }
 
     /// Ends the commands that are running. They start again once the replicas have been compared.
-    pub fn interrupt(&mut self, out: &mut Outputs) {
+    pub(crate) fn interrupt(&mut self, out: &mut Outputs) {
         self.cancel_background(|_| true, out);
     }
 
@@ -165,7 +165,7 @@ impl Background {
     }
 
     /// Handles the outcome of a command, and records which of its requests have succeeded.
-    pub fn handle_outcome(&mut self, id: u32, outcome: &Outcome, run: &Run<'_>, out: &mut Outputs) {
+    pub(crate) fn handle_outcome(&mut self, id: u32, outcome: &Outcome, run: &Run<'_>, out: &mut Outputs) {
         let Some(Running { instance, until_ns, .. }) = self.running.remove(&id) else { return };
 
         // The machine has counted the command's `ok` lines, and sends the counts as JSON.

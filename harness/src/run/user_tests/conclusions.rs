@@ -24,7 +24,7 @@ const LINES_SHOWN: usize = 20;
 
 impl UserTests {
     /// Handles the outcome of an execution.
-    pub fn handle_outcome(&mut self, id: u32, outcome: &Outcome, cx: &mut Context<'_>) {
+    pub(crate) fn handle_outcome(&mut self, id: u32, outcome: &Outcome, cx: &mut Context<'_>) {
         let Some(execution) = self.executions.running.get_mut(&id) else { return };
         let (status, output, excuse) = match outcome {
             Outcome::Ran { status: status @ CommandStatus::Flooded, output } => {
@@ -184,7 +184,7 @@ impl UserTests {
     }
 
     /// Records the suite's control, and learns from it how long the suite takes. Call this as the faults begin.
-    pub fn adopt_control(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn adopt_control(&mut self, cx: &mut Context<'_>) {
         let Some(control) = cx.suite.control.clone() else { return };
         cx.suite.record_control(&control, cx.out);
         let test = cx.run.layout.tests.iter().find(|test| test.when == When::During).expect("it has had a control");

@@ -51,7 +51,7 @@ impl Contact {
 
 impl UserTests {
     /// Records an exchange of packets for both of its ends.
-    pub fn record_exchange(&mut self, &Exchange { from, to, first_ns, last_ns }: &Exchange) {
+    pub(crate) fn record_exchange(&mut self, &Exchange { from, to, first_ns, last_ns }: &Exchange) {
         for (node, peer) in [(from, to), (to, from)] {
             self.contact.peers.entry(node).or_default().insert(peer);
             self.record_use(node, first_ns, last_ns);
@@ -88,7 +88,7 @@ impl UserTests {
     }
 
     /// Whether a scene that has waited since this time must wait longer, because load has yet to use the system.
-    pub fn awaits_test_traffic(
+    pub(crate) fn awaits_test_traffic(
         &self,
         since_ns: u64,
         run: &Run<'_>,

@@ -65,12 +65,12 @@ pub(in crate::run) struct TestInstance {
 
 impl Execution {
     /// Whether the execution is load that has met a fault, and so may fail without a violation.
-    pub fn is_load(&self) -> bool {
+    pub(crate) fn is_load(&self) -> bool {
         self.test.when == When::During && !self.test.judges && (self.has_met_fault || self.is_suite)
     }
 
     /// Whether this is a test during the faults that is meant to finish, and is still within its limit.
-    pub fn ends_by_itself(&self, now_ns: u64) -> bool {
+    pub(crate) fn ends_by_itself(&self, now_ns: u64) -> bool {
         self.test.when == When::During && !self.test.until_end && (now_ns - self.begun_ns) / 1_000 < self.test.limit_us
     }
 }

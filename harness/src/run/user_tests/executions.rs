@@ -55,14 +55,14 @@ pub(in crate::run) struct Executions {
 }
 
 impl Executions {
-    pub fn has_disk_or_clock_fault(&self, node: usize) -> bool {
+    pub(crate) fn has_disk_or_clock_fault(&self, node: usize) -> bool {
         self.disk_or_clock_faults.values().any(|disk_or_clock_faults| *disk_or_clock_faults == node)
     }
 }
 
 impl UserTests {
     /// Records the `invoke` of an execution and starts it. Only a script passes a `command`; a test has its own.
-    pub fn start_execution(
+    pub(crate) fn start_execution(
         &mut self,
         test: TestLayout,
         node: usize,
@@ -197,7 +197,7 @@ impl UserTests {
     }
 
     /// Excuses the executions whose machines the next commands hit.
-    pub fn excuse_executions(&mut self, run: &Run<'_>, nemesis: &Nemesis, out: &Outputs) {
+    pub(crate) fn excuse_executions(&mut self, run: &Run<'_>, nemesis: &Nemesis, out: &Outputs) {
         if run.layout.tests.is_empty() {
             return;
         }
@@ -223,7 +223,7 @@ impl UserTests {
     }
 
     /// Ends the executions on a node that has exited, or on all nodes, with `why` as their excuse.
-    pub fn end_executions(&mut self, node: Option<usize>, why: &str, cx: &mut Context<'_>) {
+    pub(crate) fn end_executions(&mut self, node: Option<usize>, why: &str, cx: &mut Context<'_>) {
         let on_node =
             self.executions.running.iter().filter(|(_, execution)| node.is_none_or(|node| node == execution.node));
         for id in Vec::from_iter(on_node.map(|(id, _)| *id)) {
@@ -235,12 +235,12 @@ impl UserTests {
     }
 
     /// The test whose execution has this id.
-    pub fn test_of(&self, id: u32) -> Option<&TestLayout> {
+    pub(crate) fn test_of(&self, id: u32) -> Option<&TestLayout> {
         self.executions.running.get(&id).map(|execution| &execution.test)
     }
 
     /// Adds the result files of the execution whose outcome comes next.
-    pub fn add_files(&mut self, id: u32, junit: Option<Box<Junit>>, has_torn_assertion: bool) {
+    pub(crate) fn add_files(&mut self, id: u32, junit: Option<Box<Junit>>, has_torn_assertion: bool) {
         if let Some(execution) = self.executions.running.get_mut(&id) {
             execution.junit = junit.map(|junit| *junit);
             execution.has_torn_assertion = has_torn_assertion;

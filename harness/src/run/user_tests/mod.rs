@@ -79,56 +79,56 @@ pub(super) enum Notice {
 
 impl UserTests {
     /// Records that tests can reach a server without packets, so a lack of packets shows nothing.
-    pub fn note_bypass(&mut self) {
+    pub(crate) fn note_bypass(&mut self) {
         self.contact.has_bypass = true;
     }
 
-    pub fn note_heal_complete(&mut self, now_ns: u64) {
+    pub(crate) fn note_heal_complete(&mut self, now_ns: u64) {
         self.executions.heal_complete_ns = Some(now_ns);
     }
 
     /// Excuses the running load, for this reason.
-    pub fn excuse_load(&mut self, why: &str) {
+    pub(crate) fn excuse_load(&mut self, why: &str) {
         for execution in self.executions.running.values_mut().filter(|execution| execution.test.when == When::During) {
             execution.excuse = Some(why.to_owned());
         }
     }
 
     /// Starts no more tests during the faults.
-    pub fn stop_load(&mut self) {
+    pub(crate) fn stop_load(&mut self) {
         self.schedule.is_load_stopped = true;
     }
 
     /// Whether a test failed before any fault, which points to a mistake in the setup.
-    pub fn has_failed_before_faults(&self) -> bool {
+    pub(crate) fn has_failed_before_faults(&self) -> bool {
         self.schedule.has_failed_before_faults
     }
 
-    pub fn has_any_passed(&self) -> bool {
+    pub(crate) fn has_any_passed(&self) -> bool {
         !self.schedule.longest_pass_ns.is_empty()
     }
 
     /// Whether a fault of this node's disk or clock is in force.
-    pub fn has_disk_or_clock_fault(&self, node: usize) -> bool {
+    pub(crate) fn has_disk_or_clock_fault(&self, node: usize) -> bool {
         self.executions.has_disk_or_clock_fault(node)
     }
 
-    pub fn heal_begun_ns(&self) -> u64 {
+    pub(crate) fn heal_begun_ns(&self) -> u64 {
         self.schedule.heal_begun_ns
     }
 
     /// The limit of a test that failed by reaching it.
-    pub fn missed_limit_us(&self) -> Option<u64> {
+    pub(crate) fn missed_limit_us(&self) -> Option<u64> {
         self.executions.missed_limit_us
     }
 
     /// The name of the test of each running execution.
-    pub fn running_names(&self) -> Vec<String> {
+    pub(crate) fn running_names(&self) -> Vec<String> {
         self.executions.running.values().map(|execution| execution.test.name.clone()).collect()
     }
 
     /// The number of commands that scripts have running.
-    pub fn script_commands(&self) -> usize {
+    pub(crate) fn script_commands(&self) -> usize {
         self.executions
             .running
             .values()
@@ -137,24 +137,24 @@ impl UserTests {
     }
 
     /// The cases that have passed, by the name of their test.
-    pub fn passed_cases(&self) -> &BTreeMap<String, BTreeSet<String>> {
+    pub(crate) fn passed_cases(&self) -> &BTreeMap<String, BTreeSet<String>> {
         &self.executions.results.passed_cases
     }
 
     /// The messages of the assertions that were evaluated.
-    pub fn checked_assertions(&self) -> &BTreeSet<String> {
+    pub(crate) fn checked_assertions(&self) -> &BTreeSet<String> {
         &self.assertions.checked
     }
 
     /// Adds assertions and failed load to `reached` in `run.json`.
-    pub fn add_reached(&self, reached: &mut ReachedFacts) {
+    pub(crate) fn add_reached(&self, reached: &mut ReachedFacts) {
         reached.assertions.clone_from(&self.assertions.reached);
         reached.always_evaluated = self.assertions.evaluated();
         reached.load_failures.clone_from(&self.executions.results.load);
     }
 
     /// Adds the counts of assertions to the last line of the history.
-    pub fn add_to_drained(&self, value: &mut Value) {
+    pub(crate) fn add_to_drained(&self, value: &mut Value) {
         if self.assertions.unparsed_lines > 0 {
             value["unread_assertions"] = self.assertions.unparsed_lines.into();
         }

@@ -55,7 +55,13 @@ struct Baseline {
 
 impl Results {
     /// Decides the outcome of an execution, and adds the evidence to the value of its op.
-    pub fn decide(&mut self, execution: &Execution, status: CommandStatus, output: &str, value: &mut Value) -> Type {
+    pub(crate) fn decide(
+        &mut self,
+        execution: &Execution,
+        status: CommandStatus,
+        output: &str,
+        value: &mut Value,
+    ) -> Type {
         let test = &execution.test;
         let no_junit = Junit::default();
         let junit = execution.junit.as_ref().unwrap_or(&no_junit);

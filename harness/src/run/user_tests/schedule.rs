@@ -90,7 +90,7 @@ impl UserTests {
     }
 
     /// Queues the tests that come before the faults.
-    pub fn queue_first_tests(&mut self, run: &Run<'_>, nodes: &Nodes, suite: &Suite) {
+    pub(crate) fn queue_first_tests(&mut self, run: &Run<'_>, nodes: &Nodes, suite: &Suite) {
         self.schedule.queue =
             instances(|test| test.when == When::Before || suite.is_control_pending(run), run, nodes).into();
 
@@ -100,7 +100,7 @@ impl UserTests {
 
     /// Whether the tests still wait for the SDK's event that the set-up is complete. The nodes were ready at
     /// `since_ns`.
-    pub fn awaits_setup_event(&mut self, since_ns: u64, run: &Run<'_>, out: &mut Outputs) -> bool {
+    pub(crate) fn awaits_setup_event(&mut self, since_ns: u64, run: &Run<'_>, out: &mut Outputs) -> bool {
         if !run.layout.awaits_setup || self.schedule.is_set_up {
             return false;
         }
@@ -116,7 +116,7 @@ impl UserTests {
     }
 
     /// Begins the next test of the queue, unless one is running. Returns whether any is running or left.
-    pub fn run_next_queued(&mut self, cx: &mut Context<'_>) -> bool {
+    pub(crate) fn run_next_queued(&mut self, cx: &mut Context<'_>) -> bool {
         let is_busy = self
             .executions
             .running
@@ -141,7 +141,7 @@ impl UserTests {
     }
 
     /// Ends the executions that have had their time, and begins those that run during the faults.
-    pub fn advance(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
         self.enforce_time_limits(cx);
         cx.suite.check_for_planned_faults(cx.run, cx.nemesis, cx.scripts);
         if !cx.run.is_in_main_phase() || self.schedule.is_load_stopped || cx.run.phases.is_in_first_start() {
@@ -189,7 +189,7 @@ impl UserTests {
     }
 
     /// Whether the first execution of some load has not yet run for as long as the same test took before the faults.
-    pub fn has_long_load_test(&self, run: &Run<'_>) -> bool {
+    pub(crate) fn has_long_load_test(&self, run: &Run<'_>) -> bool {
         self.executions.running.values().any(|execution| self.is_early_in_first_execution(execution, run))
     }
 
@@ -207,7 +207,7 @@ impl UserTests {
     }
 
     /// Whether every test of the load has ended once. Those that run for ever, or by chance, get a few seconds.
-    pub fn has_run_its_load(&self, run: &Run<'_>) -> bool {
+    pub(crate) fn has_run_its_load(&self, run: &Run<'_>) -> bool {
         let is_time_up = run.now_ns > run.phases.main_phase_ns + ENDLESS_NS;
         let mut load = run.layout.tests.iter().enumerate().filter(|(_, test)| test.when == When::During);
         self.schedule.is_load_stopped
@@ -220,7 +220,7 @@ impl UserTests {
 
     /// A test that a fault has held up beyond its limit. That limit counts from the heal, so the fault must not wait
     /// for the test.
-    pub fn overdue_test(&self, run: &Run<'_>) -> Option<&str> {
+    pub(crate) fn overdue_test(&self, run: &Run<'_>) -> Option<&str> {
         let mut running = self.executions.running.values();
         let overdue = running.find(|execution| {
             let test = &execution.test;
@@ -230,7 +230,7 @@ impl UserTests {
     }
 
     /// Ends the pauses between executions, because a fault begins. A short one could otherwise meet no test.
-    pub fn resume_load(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn resume_load(&mut self, cx: &mut Context<'_>) {
         // A closed-loop plan (operations back to back, as in `temblor explore`) keeps its pauses, so that the fault
         // does not change the timing of the recorded run that the plan repeats.
         if cx.run.layout.tests.is_empty() || cx.run.task.plan.surroundings.closed_loop {
@@ -326,14 +326,14 @@ impl UserTests {
     }
 
     /// Ends the main phase of a script.
-    pub fn end_script(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn end_script(&mut self, cx: &mut Context<'_>) {
         self.schedule.is_load_stopped = true;
         cx.notices.push(Notice::EndMainPhase);
     }
 
     /// At the end of the plan, if tests have requested faults of their own: lets no more tests begin, and returns
     /// whether the main phase has to wait for one that is still due to finish.
-    pub fn awaits_scripted_tests(&mut self, run: &Run<'_>, scripts: &Scripts, suite: &Suite) -> bool {
+    pub(crate) fn awaits_scripted_tests(&mut self, run: &Run<'_>, scripts: &Scripts, suite: &Suite) -> bool {
         let has_requests = scripts.has_faults() || suite.asks_for_faults();
         self.schedule.is_load_stopped |= has_requests;
         let is_running = self.executions.running.values().any(|execution| execution.ends_by_itself(run.now_ns));
@@ -341,7 +341,7 @@ impl UserTests {
     }
 
     /// Ends, at the heal, the tests that must not go on.
-    pub fn stop_at_heal(&mut self, run: &Run<'_>, out: &mut Outputs) {
+    pub(crate) fn stop_at_heal(&mut self, run: &Run<'_>, out: &mut Outputs) {
         self.schedule.heal_begun_ns = run.now_ns;
 
         // An `Eventually` test ends all others, unless a `Finally` test needs them to end by themselves.
@@ -358,7 +358,7 @@ impl UserTests {
     }
 
     /// Whether nothing but the passing of time shows that the system has settled for the tests after the heal.
-    pub fn awaits_settling(&self, run: &Run<'_>) -> bool {
+    pub(crate) fn awaits_settling(&self, run: &Run<'_>) -> bool {
         let has_final = run.has_final_tests() && run.layout.tests.iter().all(|test| test.when != When::Settled);
         // `last_fault_ns` is `None` if no fault was ever in force.
         has_final
@@ -368,7 +368,7 @@ impl UserTests {
     }
 
     /// Replaces the queue with the tests after the heal, preceded by a cleanup if one is needed or unfinished.
-    pub fn queue_final_tests(&mut self, run: &Run<'_>, nodes: &Nodes, out: &mut Outputs) {
+    pub(crate) fn queue_final_tests(&mut self, run: &Run<'_>, nodes: &Nodes, out: &mut Outputs) {
         let needs_cleanup = !self.schedule.queue.is_empty() || self.schedule.needs_cleanup;
         self.schedule.queue.clear();
         if run.phases.is_interrupted || self.schedule.has_failed_before_faults {
@@ -392,7 +392,7 @@ impl UserTests {
 
     /// Whether a test from the main phase is still running. Once the time to settle is over, cancels the tests that may
     /// never finish: endless ones, and those that don't judge and have never passed.
-    pub fn awaits_load(&mut self, run: &Run<'_>, out: &mut Outputs) -> bool {
+    pub(crate) fn awaits_load(&mut self, run: &Run<'_>, out: &mut Outputs) -> bool {
         let is_time_up = run.now_ns >= self.executions.heal_complete_ns.unwrap_or(0) + run.task.settle_ns();
         let running = self.executions.running.iter();
         let endless = running.filter(|(_, execution)| {

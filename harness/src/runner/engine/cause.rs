@@ -74,7 +74,7 @@ pub(crate) struct Signature {
 }
 
 impl Signature {
-    pub fn of(details: &Details) -> Self {
+    pub(crate) fn of(details: &Details) -> Self {
         // The exit code of a test runner may count its failed cases, so it only matters without a message.
         let status = details.status.clone().filter(|status| match ProcessStatus::parse(status) {
             ProcessStatus::Signal(_) => true,
@@ -94,7 +94,7 @@ impl Signature {
     }
 
     /// The error of a failed test: its status and the beginning of its message.
-    pub fn test_error(&self) -> String {
+    pub(crate) fn test_error(&self) -> String {
         let words = self.message.trim_end_matches(['"', '.']).split_whitespace().take(TEST_WORDS);
         Vec::from_iter(self.status.as_deref().into_iter().chain(words)).join(" ")
     }

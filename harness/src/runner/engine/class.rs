@@ -22,13 +22,18 @@ pub(crate) struct Class {
 }
 
 impl Class {
-    pub fn new(outcome: RunOutcome, why: impl Into<String>) -> Self {
+    pub(crate) fn new(outcome: RunOutcome, why: impl Into<String>) -> Self {
         Self { outcome, why: why.into(), declared_by: None }
     }
 
     /// The class of a run of this system, whose violations are sorted by whether they are expected. Without its
     /// `files`, the reason for a missing verdict is less precise.
-    pub fn of(verdict: &Verdict, sorted: &SplitViolations<'_>, files: Option<&RunRecord>, system: &System) -> Self {
+    pub(crate) fn of(
+        verdict: &Verdict,
+        sorted: &SplitViolations<'_>,
+        files: Option<&RunRecord>,
+        system: &System,
+    ) -> Self {
         if sorted.are_all_expected() {
             // The run is still no pass if a test or a checker has left something open (`undecided`).
             return match sorted.undecided {
@@ -43,7 +48,7 @@ impl Class {
     }
 
     /// The class of a run with this outcome and verdict.
-    pub fn of_outcome(outcome: RunOutcome, verdict: &Verdict) -> Self {
+    pub(crate) fn of_outcome(outcome: RunOutcome, verdict: &Verdict) -> Self {
         let why = match outcome {
             RunOutcome::Failed | RunOutcome::Expected => format!("violated {}", names(verdict)),
             RunOutcome::Untested { gap: Gap::Promises | Gap::AllButSurvival, .. } => {
@@ -58,7 +63,7 @@ impl Class {
     }
 
     /// Makes a run hardly tested if it was meant to test these classes of faults, and one had no effect.
-    pub fn under_faults(self, classes: &[&str], verdict: &Verdict) -> Self {
+    pub(crate) fn under_faults(self, classes: &[&str], verdict: &Verdict) -> Self {
         let has_no_effect = |class: &&&str| verdict.counts.hits.get(**class).is_none_or(|hits| *hits == 0);
         match (&self.outcome, classes.iter().find(has_no_effect)) {
             (RunOutcome::Ok | RunOutcome::Untested { .. }, Some(class)) => {
@@ -69,7 +74,7 @@ impl Class {
     }
 
     /// Why the run has no verdict; `None` if it has one, or if temblor failed to execute it.
-    pub fn undecided(&self) -> Option<NoVerdict> {
+    pub(crate) fn undecided(&self) -> Option<NoVerdict> {
         match self.outcome {
             RunOutcome::NoVerdict(doubt) if doubt != Doubt::Harness => {
                 Some(NoVerdict { expected: self.declared_by.clone(), ..NoVerdict::new(doubt, &self.why) })

@@ -20,12 +20,12 @@ pub(crate) struct Effects {
 }
 
 impl Effects {
-    pub fn of(record: &RunRecord) -> Result<Self> {
+    pub(crate) fn of(record: &RunRecord) -> Result<Self> {
         Ok(Self::new(record.events()?, record.facts()))
     }
 
     /// Reads the run in this folder, without judging it.
-    pub fn read(run: &Path) -> Result<Self> {
+    pub(crate) fn read(run: &Path) -> Result<Self> {
         Ok(Self::new(&events::read(&History::open(run)?)?, &RunFile::read(run).into_facts()))
     }
 
@@ -42,13 +42,13 @@ impl Effects {
     }
 
     /// The faults of the run's plan that did not happen.
-    pub fn missed<'p>(&self, plan: &'p Plan) -> Vec<&'p Fault> {
+    pub(crate) fn missed<'p>(&self, plan: &'p Plan) -> Vec<&'p Fault> {
         // A fault that a scene may skip is only there in case it is needed.
         let is_optional = |fault: &Fault| plan.scenes.iter().any(|scene| scene.skips.contains(&fault.id));
         plan.faults.iter().filter(|fault| !self.has(fault) && !is_optional(fault)).collect()
     }
 
-    pub fn has(&self, fault: &Fault) -> bool {
+    pub(crate) fn has(&self, fault: &Fault) -> bool {
         self.faults.contains(&fault.id.into())
     }
 }

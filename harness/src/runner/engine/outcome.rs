@@ -126,12 +126,12 @@ impl RunOutcome {
     }
 
     /// An untested run in which no particular fault was missed.
-    pub fn untested(gap: Gap) -> Self {
+    pub(crate) fn untested(gap: Gap) -> Self {
         Self::Untested { gap, missed: Vec::new() }
     }
 
     /// The outcome of a run with this exit code, which also says whether it was aborted or lost files.
-    pub fn with_exit(verdict: &Verdict, exit: Exit) -> Self {
+    pub(crate) fn with_exit(verdict: &Verdict, exit: Exit) -> Self {
         match (Self::of(verdict), exit) {
             (_, Exit::Failed) => Self::NoVerdict(Doubt::Harness),
             (_, Exit::Inconclusive) if verdict.outcome == Outcome::Clean => Self::NoVerdict(Doubt::Unchecked),
@@ -148,7 +148,7 @@ impl RunOutcome {
     }
 
     /// Whether the system did not start.
-    pub fn never_started(&self) -> bool {
+    pub(crate) fn never_started(&self) -> bool {
         matches!(self, Self::NoVerdict(Doubt::NeverStarted | Doubt::CrashedAtStart))
     }
 }
@@ -160,7 +160,7 @@ impl Gap {
     }
 
     /// Whether the system served its clients, so that only the faults are missing.
-    pub fn lacks_only_faults(self) -> bool {
+    pub(crate) fn lacks_only_faults(self) -> bool {
         self <= Self::AllFaults
     }
 }

@@ -57,12 +57,12 @@ pub(crate) struct Job<'a, T> {
 
 impl<'a, T> Job<'a, T> {
     /// A job with an id that no running one of its source has.
-    pub fn new(id: u64, work: impl FnOnce(&Slot) -> T + Send + 'a) -> Self {
+    pub(crate) fn new(id: u64, work: impl FnOnce(&Slot) -> T + Send + 'a) -> Self {
         Self { id, slots: 1, work: Box::new(work) }
     }
 
     /// Gives the job slots for this many jobs of its own. They start their runs as the host gets room for them.
-    pub fn with_slots(self, slots: usize) -> Self {
+    pub(crate) fn with_slots(self, slots: usize) -> Self {
         Self { slots, ..self }
     }
 }
@@ -115,14 +115,14 @@ pub(crate) struct Settings {
 
 impl Settings {
     /// The settings for at most `width` runs at once, without a deadline.
-    pub fn new(width: usize, executor: Executor) -> Self {
+    pub(crate) fn new(width: usize, executor: Executor) -> Self {
         let run_bytes = (executor == Executor::Processes && width > 1).then_some(RUN_BYTES_MIN);
         Self { pace: Pace::new(width), spares: 0, deadline: None, run_bytes }
     }
 }
 
 impl Pool {
-    pub fn new(Settings { pace, spares, deadline, run_bytes }: Settings) -> Self {
+    pub(crate) fn new(Settings { pace, spares, deadline, run_bytes }: Settings) -> Self {
         let begun = Instant::now();
         let mut meter = run_bytes.map(|_| Meter::new());
         let limits = meter.as_mut().zip(run_bytes).map(|(meter, run_bytes)| first_limits(meter, run_bytes));
@@ -133,21 +133,21 @@ impl Pool {
     }
 
     /// A pool for at most this many runs at once.
-    pub fn of_width(width: usize, executor: Executor) -> Self {
+    pub(crate) fn of_width(width: usize, executor: Executor) -> Self {
         Self::new(Settings::new(width, executor))
     }
 
     /// The number of the pool's slots.
-    pub fn width(&self) -> usize {
+    pub(crate) fn width(&self) -> usize {
         self.state().scheduler.width(self.parent)
     }
 
-    pub fn pace(&self) -> Pace {
+    pub(crate) fn pace(&self) -> Pace {
         *self.state().scheduler.pace()
     }
 
     /// Reports the share of the processors that was busy lately, in percent, and whether most runs are still starting.
-    pub fn report_load(&self, busy: u64, are_starting: bool) {
+    pub(crate) fn report_load(&self, busy: u64, are_starting: bool) {
         self.send(Input::Load { busy, are_starting });
     }
 
@@ -155,7 +155,7 @@ impl Pool {
     ///
     /// # Errors
     /// The host allows no thread at all.
-    pub fn run<'a, S: Source<'a>>(&self, source: &mut S) -> Result<()> {
+    pub(crate) fn run<'a, S: Source<'a>>(&self, source: &mut S) -> Result<()> {
         let (queue, jobs) = mpsc::channel();
         let (results, ended) = mpsc::channel();
         let jobs = Mutex::new(jobs);
@@ -207,7 +207,7 @@ impl Pool {
     ///
     /// # Errors
     /// The host allows no thread at all.
-    pub fn map<I: Send, T: Send>(
+    pub(crate) fn map<I: Send, T: Send>(
         &self,
         items: Vec<I>,
         slots: usize,
@@ -220,7 +220,7 @@ impl Pool {
     }
 
     /// Does a job on the caller's thread, however many there are already. Only its runs may have to wait.
-    pub fn run_here<T>(&self, work: impl FnOnce(&Slot) -> T) -> T {
+    pub(crate) fn run_here<T>(&self, work: impl FnOnce(&Slot) -> T) -> T {
         let slot = self.begin(1);
         let output = catch_unwind(AssertUnwindSafe(|| work(&slot)));
         self.finish(slot.id);

@@ -60,19 +60,19 @@ pub(crate) struct Finished {
 
 impl RunSettings {
     /// These settings for another executor. Virtual time has no machines.
-    pub fn on(&self, executor: Executor) -> Self {
+    pub(crate) fn on(&self, executor: Executor) -> Self {
         let mut settings = Self { executor, ..self.clone() };
         settings.launch.in_machines &= executor == Executor::Processes;
         settings
     }
 
     /// A runner with these settings, for runs that keep their files.
-    pub fn runner(self) -> Result<Runner> {
+    pub(crate) fn runner(self) -> Result<Runner> {
         Ok(Runner { program: info::program(&self.launch.program)?, settings: self })
     }
 
     /// Trials with these settings, for runs in virtual time that keep no files. The nodes' files go to `scratch`.
-    pub fn trials<'a>(&'a self, scratch: &'a Path) -> Result<Trials<'a>> {
+    pub(crate) fn trials<'a>(&'a self, scratch: &'a Path) -> Result<Trials<'a>> {
         let Self { system, launch, foreign: _, executor, init_timeout_us, options } = self;
         let trials = Trials::new(Subject { system, launch }, *executor, scratch)?;
         Ok(trials.with_init_timeout(*init_timeout_us).judged_by(options.clone()))
@@ -81,7 +81,7 @@ impl RunSettings {
 
 impl Runner {
     /// The specification of a run whose folder is created in `results`.
-    pub fn spec<'a>(&'a self, plan: &'a Plan, results: &'a Path) -> RunSpec<'a> {
+    pub(crate) fn spec<'a>(&'a self, plan: &'a Plan, results: &'a Path) -> RunSpec<'a> {
         let RunSettings { system, launch, foreign, executor, init_timeout_us, options } = &self.settings;
         RunSpec {
             system,
@@ -97,17 +97,17 @@ impl Runner {
     }
 
     /// Runs a plan in a new folder in `results`.
-    pub fn run(&self, plan: &Plan, results: &Path, interrupts: &Interrupts) -> Finished {
+    pub(crate) fn run(&self, plan: &Plan, results: &Path, interrupts: &Interrupts) -> Finished {
         self.run_in(plan, open(&self.spec(plan, results)), interrupts)
     }
 
     /// Runs a plan in the folder at this path.
-    pub fn run_at(&self, plan: &Plan, path: &Path, interrupts: &Interrupts) -> Finished {
+    pub(crate) fn run_at(&self, plan: &Plan, path: &Path, interrupts: &Interrupts) -> Finished {
         self.run_in(plan, self.open_at(plan, path), interrupts)
     }
 
     /// Like [`Runner::run_at`], and keeps copies of a node's disk.
-    pub fn capture_at(
+    pub(crate) fn capture_at(
         &self,
         plan: &Plan,
         path: &Path,
@@ -133,7 +133,7 @@ impl Runner {
     }
 
     /// Runs a plan in the folder that was opened for it.
-    pub fn run_in(&self, plan: &Plan, folder: Result<RunFolder>, interrupts: &Interrupts) -> Finished {
+    pub(crate) fn run_in(&self, plan: &Plan, folder: Result<RunFolder>, interrupts: &Interrupts) -> Finished {
         let begun = Instant::now();
         let execution = folder.and_then(|folder| self.execute(plan, folder, interrupts, None));
         let attempt = attempt(&execution, &self.settings.system, plan);

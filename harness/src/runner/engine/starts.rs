@@ -38,11 +38,11 @@ pub(crate) enum StartProblem {
 }
 
 impl Starts {
-    pub fn add(&mut self, outcome: &RunOutcome) {
+    pub(crate) fn add(&mut self, outcome: &RunOutcome) {
         self.add_many(outcome, 1);
     }
 
-    pub fn add_many(&mut self, outcome: &RunOutcome, count: u64) {
+    pub(crate) fn add_many(&mut self, outcome: &RunOutcome, count: u64) {
         self.all = self.all.saturating_add(count);
         if !outcome.never_started() {
             return self.end_streak();
@@ -56,17 +56,17 @@ impl Starts {
     }
 
     /// Notes a successful start that is counted elsewhere.
-    pub fn end_streak(&mut self) {
+    pub(crate) fn end_streak(&mut self) {
         self.in_a_row = 0;
     }
 
     /// Whether more runs would only fail to start too.
-    pub fn is_hopeless(&self) -> bool {
+    pub(crate) fn is_hopeless(&self) -> bool {
         self.has_stopped || self.failed == self.all && self.failed >= FAILURES_BEYOND_CHANCE
     }
 
     /// The gravest problem, if there is one.
-    pub fn problem(&self) -> Option<StartProblem> {
+    pub(crate) fn problem(&self) -> Option<StartProblem> {
         let Self { all, failed, crashed, has_stopped, .. } = *self;
         if failed > 0 && failed == all {
             Some(StartProblem::AllFailed)
@@ -86,7 +86,7 @@ pub(crate) fn is_too_often(mishaps: u64, all: u64) -> bool {
 }
 
 impl StartProblem {
-    pub fn exit(self) -> Exit {
+    pub(crate) fn exit(self) -> Exit {
         match self {
             Self::AllFailed | Self::FailedInARow => Exit::Nothing,
             Self::Crashed(_) | Self::TooMany { .. } => Exit::Inconclusive,

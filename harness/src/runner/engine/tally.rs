@@ -38,10 +38,10 @@ impl Tolerance {
     /// For campaigns and searches. Their plans are short or aimed, and often miss on a correct system.
     pub const SEARCH: Self = Self { accepted_gaps: &[Gap::LeaderUnderFaults], untested_one_in: None, ..Self::RUNS };
     /// For `Check`, which has tried a start again before it counts the run.
-    pub const CHECK: Self = Self { untested_one_in: None, excuses_failed_starts: false, ..Self::RUNS };
+    pub(crate) const CHECK: Self = Self { untested_one_in: None, excuses_failed_starts: false, ..Self::RUNS };
     /// For the states of `explore`. An early state has little to keep, so only the whole exploration has to test
     /// something.
-    pub const EXPLORE: Self = Self { needs_only_recovery: true, ..Self::CHECK };
+    pub(crate) const EXPLORE: Self = Self { needs_only_recovery: true, ..Self::CHECK };
 
     /// What an outcome counts as in a command with this tolerance.
     pub fn apply(self, outcome: RunOutcome) -> RunOutcome {
@@ -104,7 +104,7 @@ pub(crate) enum Objection {
 }
 
 impl Tally {
-    pub fn new(tolerance: Tolerance) -> Self {
+    pub(crate) fn new(tolerance: Tolerance) -> Self {
         Self {
             tolerance,
             runs: 0,
@@ -124,11 +124,11 @@ impl Tally {
         }
     }
 
-    pub fn add(&mut self, outcome: &RunOutcome) {
+    pub(crate) fn add(&mut self, outcome: &RunOutcome) {
         self.add_many(outcome, 1);
     }
 
-    pub fn add_many(&mut self, outcome: &RunOutcome, count: u64) {
+    pub(crate) fn add_many(&mut self, outcome: &RunOutcome, count: u64) {
         self.runs += count;
         if self.tolerance.excuses_failed_starts {
             self.starts.add_many(outcome, count);
@@ -164,7 +164,7 @@ impl Tally {
     }
 
     /// Everything that keeps the runs from being OK, the gravest first.
-    pub fn objections(&self) -> Vec<Objection> {
+    pub(crate) fn objections(&self) -> Vec<Objection> {
         if self.runs == 0 {
             return vec![Objection::NoRun];
         }
@@ -213,13 +213,13 @@ impl Tally {
         all
     }
 
-    pub fn exit(&self) -> Exit {
+    pub(crate) fn exit(&self) -> Exit {
         self.objections().iter().map(Objection::exit).fold(Exit::Clean, Exit::worst)
     }
 }
 
 impl Objection {
-    pub fn exit(&self) -> Exit {
+    pub(crate) fn exit(&self) -> Exit {
         match self {
             Self::Violations(_) => Exit::Violation,
             Self::NotExecuted(_) => Exit::Failed,

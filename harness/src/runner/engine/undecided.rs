@@ -68,7 +68,7 @@ struct Group {
 }
 
 impl NoVerdict {
-    pub fn new(doubt: Doubt, why: &str) -> Self {
+    pub(crate) fn new(doubt: Doubt, why: &str) -> Self {
         Self { doubt, why: why.to_owned(), expected: None, was_host_busy: false }
     }
 
@@ -126,7 +126,7 @@ impl NoVerdict {
     }
 
     /// What distinguishes this reason from others: its words without numbers.
-    pub fn key(&self) -> String {
+    pub(crate) fn key(&self) -> String {
         format!("{:?} {}", self.doubt, template(&self.why))
     }
 }
@@ -178,22 +178,22 @@ impl Group {
 }
 
 impl NoVerdictRuns {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// The number of runs of this kind.
-    pub fn count(&self, doubt: Doubt) -> u64 {
+    pub(crate) fn count(&self, doubt: Doubt) -> u64 {
         self.0.iter().filter(|group| group.reason.doubt == doubt).map(|group| group.count).fold(0, u64::saturating_add)
     }
 
     /// Counts a run, whose files may be in a folder.
-    pub fn add(&mut self, reason: NoVerdict, run: Option<String>) {
+    pub(crate) fn add(&mut self, reason: NoVerdict, run: Option<String>) {
         let on_busy_host = reason.was_host_busy.then_some(1);
         self.add_group(Group { reason, count: 1, on_busy_host, run });
     }
 
-    pub fn add_all(&mut self, others: &Self) {
+    pub(crate) fn add_all(&mut self, others: &Self) {
         others.0.iter().cloned().for_each(|group| self.add_group(group));
     }
 
@@ -217,13 +217,13 @@ impl NoVerdictRuns {
     }
 
     /// Each group in words, with the folder of its run. A relative folder is below `base`.
-    pub fn listed(&self, base: &Path) -> Vec<(String, Option<String>)> {
+    pub(crate) fn listed(&self, base: &Path) -> Vec<(String, Option<String>)> {
         let folder = |run: &String| harmless(&base.join(run).display().to_string()).to_string();
         self.0.iter().map(|group| (group.in_words(), group.run.as_ref().map(folder))).collect()
     }
 
     /// The list for a terminal; empty if there are none.
-    pub fn text(&self, base: &Path) -> String {
+    pub(crate) fn text(&self, base: &Path) -> String {
         list_with_runs(HEADING, self.listed(base))
     }
 }

@@ -44,7 +44,7 @@ pub(crate) struct ReplayCount {
 
 impl<'a> Returns<'a> {
     /// Begins the count for a past run with this record.
-    pub fn new(past: &'a PastRun, record: &RunRecord, system: &'a System) -> Self {
+    pub(crate) fn new(past: &'a PastRun, record: &RunRecord, system: &'a System) -> Self {
         let mut expected = system.expected_failures();
         // A user who replays an expected failure wants to see that one.
         if sort(&expected, &record.verdict, record.path()).are_all_expected() {
@@ -64,7 +64,7 @@ impl<'a> Returns<'a> {
     }
 
     /// Counts a replay.
-    pub fn add(&mut self, replay: &RunRecord) {
+    pub(crate) fn add(&mut self, replay: &RunRecord) {
         self.runs += 1;
         if matches!(replay.verdict().outcome, Outcome::Inconclusive(_) | Outcome::Nothing(_)) {
             self.without_verdict += 1;
@@ -86,7 +86,7 @@ impl<'a> Returns<'a> {
     }
 
     /// Whether an aimed fault missed its step in every replay, so that none could have shown the violation.
-    pub fn is_untested(&self) -> bool {
+    pub(crate) fn is_untested(&self) -> bool {
         self.missed.values().any(|count| *count == self.runs)
     }
 

@@ -57,7 +57,13 @@ const SHORT_FRAMES: usize = 200_000;
 ///
 /// # Errors
 /// The options ask for something outside the system's fault model.
-pub fn draw_for(executor: Executor, system: &System, nodes: Vec<String>, options: &Wishes, seed: u64) -> Result<Plan> {
+pub(crate) fn draw_for(
+    executor: Executor,
+    system: &System,
+    nodes: Vec<String>,
+    options: &Wishes,
+    seed: u64,
+) -> Result<Plan> {
     Ok(draw_as_guided(executor, system, nodes, (options, None), seed)?.0)
 }
 
@@ -310,7 +316,7 @@ fn default_workload(system: &System) -> &'static str {
 
 /// Reads a plan from a file, or a ready-made plan by its name. The plan must be valid and within the system's fault
 /// model, unless the options allow more.
-pub fn read(system: &System, options: &WishArgs, path: &Path) -> Result<Plan> {
+pub(crate) fn read(system: &System, options: &WishArgs, path: &Path) -> Result<Plan> {
     let (text, is_ready_made) = read_plan_text(path)?;
     let invalid = |error: temblor_workloads::text::PlanError| usage(format!("{}, {error}", path.display()));
     let mut plan = Plan::parse(&text).map_err(invalid)?;
@@ -362,7 +368,7 @@ fn retarget_to_real_system(plan: &mut Plan, system: &System) {
 }
 
 /// The workload of a plan; `None` if it can't be read.
-pub fn workload(path: &Path) -> Option<String> {
+pub(crate) fn workload(path: &Path) -> Option<String> {
     Some(Plan::parse(&read_plan_text(path).ok()?.0).ok()?.workload)
 }
 

@@ -2,6 +2,6 @@
 
 pub(crate) mod explore;
 pub(crate) mod feedback;
-pub mod generator;
+pub(crate) mod generator;
 pub(crate) mod screening;
 pub(crate) mod worklist;

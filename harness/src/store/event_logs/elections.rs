@@ -10,7 +10,7 @@ const NOBODY: [&str; 4] = ["null", "nil", "none", "undefined"];
 
 impl LineMatch {
     /// The line's term and group, as the value of an op.
-    pub fn claim(&self) -> Value {
+    pub(crate) fn claim(&self) -> Value {
         let fields = [("term", self.number.map(Value::from)), ("group", self.group.clone().map(Value::from))];
         Map::from_iter(fields.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)))).into()
     }

@@ -55,7 +55,7 @@ pub(crate) struct Flushes {
 
 impl Piece {
     /// Classifies how `lines` lines with this key arrived in the piece.
-    pub fn batch(self, key: PatternKey, lines: usize) -> Batch {
+    pub(crate) fn batch(self, key: PatternKey, lines: usize) -> Batch {
         let Self { bytes, writes, is_last, is_of_stderr, continues_stream } = self;
         // The lines of an election come in groups by nature.
         let is_single = bytes < BUFFER_MIN && (lines == 1 || !key.is_of_messages());
@@ -74,7 +74,7 @@ impl Piece {
 }
 
 impl Flushes {
-    pub fn add(&mut self, batch: Batch) {
+    pub(crate) fn add(&mut self, batch: Batch) {
         match batch {
             Batch::Alone => self.alone += 1,
             Batch::Burst { .. } => self.bursts += 1,
@@ -86,13 +86,13 @@ impl Flushes {
     }
 
     /// Whether the program visibly buffers its lines.
-    pub fn shows_buffering(self) -> bool {
+    pub(crate) fn shows_buffering(self) -> bool {
         let is_only_at_exit = self.has_lines_at_exit && self.alone + self.bursts == 0;
         is_only_at_exit || self.bursts > BURSTS_MAX * self.alone.max(1)
     }
 
     /// When the program writes its lines. `flushed` is what its description says.
-    pub fn flushing(self, flushed: Option<bool>) -> Flushing {
+    pub(crate) fn flushing(self, flushed: Option<bool>) -> Flushing {
         match flushed {
             _ if self.shows_buffering() => Flushing::Buffered,
             Some(true) => Flushing::Declared,
@@ -102,7 +102,7 @@ impl Flushes {
     }
 
     /// Whether a line of the program that is older than the time to settle must be in its log.
-    pub fn is_up_to_date(self, flushed: Option<bool>) -> bool {
+    pub(crate) fn is_up_to_date(self, flushed: Option<bool>) -> bool {
         let has_flushed = self.alone > 0 || self.has_stderr;
         self.flushing(flushed) == Flushing::Declared || flushed != Some(false) && has_flushed
     }

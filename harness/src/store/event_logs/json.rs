@@ -27,7 +27,7 @@ enum FieldPattern {
 
 impl ObjectPattern {
     /// The pattern in a text that is a JSON object, with or without its braces.
-    pub fn new(key: PatternKey, text: &str) -> Option<Self> {
+    pub(super) fn new(key: PatternKey, text: &str) -> Option<Self> {
         static TOKEN: LazyLock<Regex> =
             LazyLock::new(|| Regex::new(r#""(?:[^"\\]|\\.)*"|<[a-z:*]+>"#).expect("it is valid"));
         if !text.starts_with(['{', '"']) {
@@ -53,7 +53,7 @@ impl ObjectPattern {
     }
 
     /// Whether a text has the names of all fields of the pattern, and their plain words.
-    pub fn resembles(&self, text: &str) -> bool {
+    pub(crate) fn resembles(&self, text: &str) -> bool {
         self.fields.iter().all(|(name, pattern)| {
             let has_value = match pattern {
                 FieldPattern::Object(object) => object.resembles(text),
@@ -64,7 +64,7 @@ impl ObjectPattern {
     }
 
     /// Whether a line's fields match, in which case `matched` gets the values of the placeholders.
-    pub fn matches(&self, fields: &Fields<'_>, matched: &mut LineMatch) -> bool {
+    pub(super) fn matches(&self, fields: &Fields<'_>, matched: &mut LineMatch) -> bool {
         self.fields.iter().all(|(name, pattern)| match (fields.get(name), pattern) {
             (None, _) => false,
             (Some(value), FieldPattern::Text(pattern)) => {

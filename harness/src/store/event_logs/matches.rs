@@ -34,7 +34,7 @@ struct PatternMatches {
 }
 
 impl Matches {
-    pub fn new(texts: &[(PatternKey, &str)]) -> Self {
+    pub(crate) fn new(texts: &[(PatternKey, &str)]) -> Self {
         let pattern = |&(key, text): &(PatternKey, &str)| {
             let plain = tags(text).fold(text.to_owned(), |plain, tag| plain.replace(tag, " ")).to_lowercase();
             let words = plain
@@ -55,12 +55,12 @@ impl Matches {
     }
 
     /// Counts a match of the pattern at this position.
-    pub fn count(&mut self, node: usize, pattern: usize) {
+    pub(crate) fn count(&mut self, node: usize, pattern: usize) {
         *self.patterns[pattern].by_node.entry(node).or_default() += 1;
     }
 
     /// Counts a line, with its node if that is known, and compares it with the patterns that have not matched yet.
-    pub fn take_line(&mut self, node: Option<usize>, line: &str) {
+    pub(crate) fn take_line(&mut self, node: Option<usize>, line: &str) {
         if let Some(node) = node {
             *self.lines_by_node.entry(node).or_default() += 1;
         }
@@ -82,17 +82,17 @@ impl Matches {
     }
 
     /// Whether a pattern with this key has matched any line.
-    pub fn has(&self, key: PatternKey) -> bool {
+    pub(crate) fn has(&self, key: PatternKey) -> bool {
         self.patterns.iter().any(|pattern| pattern.key == key && !pattern.by_node.is_empty())
     }
 
     /// Whether a pattern with this key has matched a line of this node.
-    pub fn has_at(&self, node: usize, key: PatternKey) -> bool {
+    pub(crate) fn has_at(&self, node: usize, key: PatternKey) -> bool {
         self.patterns.iter().any(|pattern| pattern.key == key && pattern.by_node.contains_key(&node))
     }
 
     /// `120 lines; matches: leader 2, deliver 40+3`, where `deliver` has two patterns.
-    pub fn of_node(&self, node: usize) -> String {
+    pub(crate) fn of_node(&self, node: usize) -> String {
         let mut each = Vec::new();
         for key in PatternKey::ALL {
             let patterns = self.patterns.iter().filter(|pattern| pattern.key == key);
@@ -108,7 +108,7 @@ impl Matches {
 
     /// A sentence for each pattern that has matched no line, with its key. The patterns for failed sends are left out,
     /// since a run need not have any.
-    pub fn unmatched(&self) -> impl Iterator<Item = (PatternKey, String)> {
+    pub(crate) fn unmatched(&self) -> impl Iterator<Item = (PatternKey, String)> {
         let expected =
             self.patterns.iter().filter(|pattern| !matches!(pattern.key, PatternKey::Refused | PatternKey::Abandoned));
         expected.filter(|pattern| pattern.by_node.is_empty()).map(|pattern| (pattern.key, pattern.hint()))

@@ -214,7 +214,7 @@ struct Interner {
 
 impl Arrival {
     /// Stands for the number of ops once the programs have got their final SIGTERM.
-    pub const AFTER_STOP: u32 = u32::MAX;
+    pub(crate) const AFTER_STOP: u32 = u32::MAX;
 
     /// How many ops the history had when the line was read. This orders lines of different nodes.
     fn history_length(self) -> u32 {
@@ -225,7 +225,7 @@ impl Arrival {
 impl EventLogs {
     /// `is_settled` says that every message has had its time, and that the programs which ran until the end logged
     /// everything.
-    pub fn new(names: &[String], naming: Naming, is_settled: bool) -> Self {
+    pub(crate) fn new(names: &[String], naming: Naming, is_settled: bool) -> Self {
         let (nodes, strings, aliases, summary, subscriptions, stray_lines) = Default::default();
         let mut logs =
             Self { nodes, naming, subscriptions, strings, aliases, count: 0, heal: None, summary, stray_lines };
@@ -246,52 +246,52 @@ impl EventLogs {
     }
 
     /// Whether the limit of events has been reached.
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.summary.truncated
     }
 
     /// Records that a line which matches this key can't be used, so that the properties which rest on the key are
     /// unknown.
-    pub fn skip(&mut self, key: PatternKey, why: String) {
+    pub(crate) fn skip(&mut self, key: PatternKey, why: String) {
         self.summary.skipped.entry(key.name().to_owned()).or_insert(why);
     }
 
     /// Records that a program has not shown that it flushes each line.
-    pub fn note_buffering(&mut self) {
+    pub(crate) fn note_buffering(&mut self) {
         self.summary.may_be_buffered = true;
     }
 
     /// Records which nodes have a pattern for acknowledgements.
-    pub fn expect_acknowledgements(&mut self, names: &[String]) {
+    pub(crate) fn expect_acknowledgements(&mut self, names: &[String]) {
         for node in &mut self.nodes {
             node.logs_acknowledgements = names.contains(&node.name);
         }
     }
 
     /// Records when the programs of a node write their lines.
-    pub fn set_flushing(&mut self, node: usize, flushing: Flushing) {
+    pub(crate) fn set_flushing(&mut self, node: usize, flushing: Flushing) {
         let node = &mut self.nodes[node];
         node.is_flushed = flushing == Flushing::Declared;
         self.summary.flushing.insert(node.name.clone(), flushing);
     }
 
     /// Records how many threads were busy at the kill that is about to end a node's current segment.
-    pub fn set_busy_threads(&mut self, node: usize, busy_threads: Option<u64>) {
+    pub(crate) fn set_busy_threads(&mut self, node: usize, busy_threads: Option<u64>) {
         self.nodes[node].segments.last_mut().expect("a program starts before it is killed").busy_threads = busy_threads;
     }
 
     /// How many events there are.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.count
     }
 
     /// Lets logs call a node by this name, which then no longer means another node.
-    pub fn alias(&mut self, node: usize, name: &str) {
+    pub(crate) fn alias(&mut self, node: usize, name: &str) {
         self.aliases.insert(self.strings.intern(name), node);
     }
 
     /// Records that a node's program starts.
-    pub fn begin(&mut self, node: usize, at: Arrival) {
+    pub(crate) fn begin(&mut self, node: usize, at: Arrival) {
         let ended = Arrival { ops: Arrival::AFTER_STOP, ..at };
         let segment = LogSegment {
             events: Vec::new(),
@@ -305,7 +305,7 @@ impl EventLogs {
     }
 
     /// Records that a node's program has ended, and its log has been read.
-    pub fn end(&mut self, node: usize, at: Arrival, ending: Ending) {
+    pub(crate) fn end(&mut self, node: usize, at: Arrival, ending: Ending) {
         let segment = self.nodes[node].segments.last_mut().expect("a program starts before it ends");
         segment.ended = at;
         segment.ending = match ending {
@@ -320,14 +320,14 @@ impl EventLogs {
     }
 
     /// Records that one daemon of a node may have lost lines here, and that more lines will follow.
-    pub fn cut(&mut self, node: usize, at: Arrival, intact: Intact) {
+    pub(crate) fn cut(&mut self, node: usize, at: Arrival, intact: Intact) {
         self.end(node, at, Ending::Killed);
         self.nodes[node].segments.last_mut().expect("it has just ended").intact = intact;
         self.begin(node, at);
     }
 
     /// Adds the event of a line in one of a node's output streams.
-    pub fn push(&mut self, node: usize, stream: u8, at: Arrival, matched: LineMatch) {
+    pub(crate) fn push(&mut self, node: usize, stream: u8, at: Arrival, matched: LineMatch) {
         self.count += 1;
         if self.count > EVENTS_MAX {
             self.summary.truncated = true;

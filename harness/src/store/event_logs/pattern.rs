@@ -75,7 +75,7 @@ struct MatchAttempt<'a> {
 
 impl Pattern {
     /// Compiles a pattern. `written` is the user's version, and `text` has variables such as `{name}` filled in.
-    pub fn new(key: PatternKey, written: &str, text: &str) -> Self {
+    pub(super) fn new(key: PatternKey, written: &str, text: &str) -> Self {
         let mut tokens = parse(text, key);
         // `<group>` may contain spaces if the pattern begins with plain text, and goes on after it.
         let group = tokens.iter().position(|token| *token == Token::Word("<group>"));
@@ -100,12 +100,12 @@ impl Pattern {
         }
     }
 
-    pub fn has_keyword(&self, line: &str) -> bool {
+    pub(crate) fn has_keyword(&self, line: &str) -> bool {
         self.finder.find(line.as_bytes()).is_some()
     }
 
     /// Looks for the pattern anywhere in a line, and puts its placeholders into `matched`.
-    pub fn find(&self, line: &str, matched: &mut LineMatch) -> bool {
+    pub(super) fn find(&self, line: &str, matched: &mut LineMatch) -> bool {
         let Some(keyword) = self.finder.find(line.as_bytes()) else { return false };
 
         let mut attempt = MatchAttempt::new(self, line, Coverage::Part, matched);
@@ -131,7 +131,7 @@ impl Pattern {
     /// Whether the pattern occurs even in the middle of a word, as when a restarted program appends its first line to
     /// one that a kill cut off. A lone word of up to 6 bytes could occur by chance, and doesn't count. Only the first 4
     /// occurrences of the pattern's first word are tried as starts.
-    pub fn is_appended_in(&self, line: &str) -> bool {
+    pub(crate) fn is_appended_in(&self, line: &str) -> bool {
         let Some(Token::Literal(first)) = self.tokens.first() else { return false };
         let is_distinct = self.tokens.len() > 1 || first.len() > 6;
         is_distinct
@@ -140,7 +140,7 @@ impl Pattern {
 
     /// Matches the whole value of a JSON field. A placeholder that stands alone takes all of it. Only `<entry>`, the
     /// content of an entry in a replicated log, may be empty.
-    pub fn match_whole(&self, value: &str, matched: &mut LineMatch) -> bool {
+    pub(crate) fn match_whole(&self, value: &str, matched: &mut LineMatch) -> bool {
         if let [Token::Word(placeholder) | Token::Phrase(placeholder)] = self.tokens[..]
             && (!value.is_empty() || placeholder == "<entry>")
         {

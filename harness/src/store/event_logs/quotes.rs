@@ -39,7 +39,7 @@ pub(crate) struct Quotes {
 
 impl Quotes {
     /// Keeps a line, and returns its number.
-    pub fn add(&mut self, file: &str, line: u64, text: &str) -> io::Result<u32> {
+    pub(crate) fn add(&mut self, file: &str, line: u64, text: &str) -> io::Result<u32> {
         let spool = match &mut self.spool {
             Some(spool) => spool,
             none => none.insert(BufWriter::with_capacity(1 << 16, tempfile::tempfile()?)),
@@ -57,7 +57,7 @@ impl Quotes {
     }
 
     /// Records which `term` line the line with this number takes its term from.
-    pub fn link_term(&mut self, number: u32, node: usize, matched: &LineMatch) {
+    pub(crate) fn link_term(&mut self, number: u32, node: usize, matched: &LineMatch) {
         if matched.key == PatternKey::Term {
             self.latest_term_lines.insert((node, matched.group.clone()), number);
         } else if matched.has_earlier_term
@@ -69,17 +69,17 @@ impl Quotes {
     }
 
     /// Makes all lines so far readable.
-    pub fn flush(&mut self) -> io::Result<()> {
+    pub(crate) fn flush(&mut self) -> io::Result<()> {
         self.spool.as_mut().map_or(Ok(()), BufWriter::flush)
     }
 
     /// The line with this number, preceded by the one that has its term, if any.
-    pub fn get(&self, number: u32) -> Vec<Quote> {
+    pub(crate) fn get(&self, number: u32) -> Vec<Quote> {
         self.records(number).filter_map(|record| Quote::parse(&record)).collect()
     }
 
     /// Writes a run's file. Each pair has the index of an op, and the number of its line.
-    pub fn save(&mut self, folder: &Path, ops: impl Iterator<Item = (u64, u32)>) -> io::Result<()> {
+    pub(crate) fn save(&mut self, folder: &Path, ops: impl Iterator<Item = (u64, u32)>) -> io::Result<()> {
         if self.offsets.is_empty() {
             return Ok(());
         }

@@ -49,7 +49,7 @@ struct Line<'a> {
 
 impl LineReader {
     /// Compiles patterns. `fill` replaces their variables, such as `{name}`.
-    pub fn new(texts: &[(PatternKey, &str)], fill: impl Fn(&str) -> String) -> Self {
+    pub(crate) fn new(texts: &[(PatternKey, &str)], fill: impl Fn(&str) -> String) -> Self {
         let mut rules = Vec::with_capacity(texts.len());
         for (position, &(key, written)) in texts.iter().enumerate() {
             let text = without_colours(&fill(written)).replace(NO_BREAK_SPACE, " ");
@@ -66,28 +66,28 @@ impl LineReader {
     }
 
     /// Drops the patterns of other keys.
-    pub fn only(mut self, is_wanted: impl Fn(PatternKey) -> bool) -> Self {
+    pub(crate) fn only(mut self, is_wanted: impl Fn(PatternKey) -> bool) -> Self {
         self.rules.retain(|rule| is_wanted(rule.key));
         self
     }
 
     /// Drops the patterns at other positions.
-    pub fn only_at(mut self, is_wanted: impl Fn(usize) -> bool) -> Self {
+    pub(crate) fn only_at(mut self, is_wanted: impl Fn(usize) -> bool) -> Self {
         self.rules.retain(|rule| is_wanted(rule.position));
         self
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.rules.is_empty()
     }
 
     /// Forgets the terms of earlier lines, because the next lines are from after a restart or from another test run.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.terms.clear();
     }
 
     /// The matches in the next line, at most one usable for each key. The line must be [`without_colours`].
-    pub fn read(&mut self, line: &str) -> Vec<LineMatch> {
+    pub(crate) fn read(&mut self, line: &str) -> Vec<LineMatch> {
         if self.rules.is_empty() {
             return Vec::new();
         }
@@ -118,7 +118,7 @@ impl LineReader {
     }
 
     /// The matches in a line, without regard to earlier lines.
-    pub fn matches_in(&self, text: &str) -> Vec<LineMatch> {
+    pub(crate) fn matches_in(&self, text: &str) -> Vec<LineMatch> {
         let line = Line::new(text);
         let strings = line.escaped_strings();
         let embedded_lines: Vec<Line<'_>> = strings.iter().map(|string| Line::new(string)).collect();

@@ -58,7 +58,11 @@ struct Gap {
 
 impl Sender {
     /// Summarizes a node's log. `is_flushed` says that the node logs each send before it makes it.
-    pub fn new(segments: &[LogSegment], Naming { has_numbers, has_broadcasts, .. }: Naming, is_flushed: bool) -> Self {
+    pub(super) fn new(
+        segments: &[LogSegment],
+        Naming { has_numbers, has_broadcasts, .. }: Naming,
+        is_flushed: bool,
+    ) -> Self {
         let mut sender = Self {
             summaries: Vec::new(),
             epochs: Vec::new(),
@@ -133,17 +137,17 @@ impl Sender {
     }
 
     /// Whether the log has any broadcast.
-    pub fn has_broadcast_lines(&self) -> bool {
+    pub(crate) fn has_broadcast_lines(&self) -> bool {
         self.summaries.iter().any(|summary| summary.numbers.is_some())
     }
 
     /// Whether lines are missing in the middle of any segment.
-    pub fn has_gaps(&self) -> bool {
+    pub(crate) fn has_gaps(&self) -> bool {
         self.summaries.iter().any(|summary| !summary.gaps.is_empty())
     }
 
     /// The first segment with a gap that can have the broadcast of this message.
-    pub fn segment_with_gap(&self, epoch: usize, number: u64) -> Option<usize> {
+    pub(crate) fn segment_with_gap(&self, epoch: usize, number: u64) -> Option<usize> {
         let mut segments = self.epochs[epoch].clone();
         if !self.is_rising {
             return segments.find(|at| !self.summaries[*at].gaps.is_empty());
@@ -160,33 +164,33 @@ impl Sender {
     }
 
     /// The epoch that a segment belongs to.
-    pub fn epoch_of(&self, segment: usize) -> usize {
+    pub(crate) fn epoch_of(&self, segment: usize) -> usize {
         self.epochs.partition_point(|epoch| epoch.end <= segment)
     }
 
     /// How many epochs had begun when a line was read.
-    pub fn epochs_begun_by(&self, at: Arrival) -> usize {
+    pub(crate) fn epochs_begun_by(&self, at: Arrival) -> usize {
         1 + self.epochs[1..]
             .partition_point(|epoch| self.summaries[epoch.start].began.history_length() <= at.history_length())
     }
 
     /// The number at which the node starts counting, if its first segment has enough numbers to show a series.
-    pub fn first_number(&self) -> Option<u64> {
+    pub(crate) fn first_number(&self) -> Option<u64> {
         self.summaries.first()?.numbers.filter(|range| range.first != range.last).map(|range| range.first)
     }
 
     /// Whether the numbers rise, and so give the order of messages that the node did not log.
-    pub fn is_rising(&self) -> bool {
+    pub(crate) fn is_rising(&self) -> bool {
         self.is_rising
     }
 
     /// The first segment whose lost last lines can contain the broadcast of this message.
-    pub fn segment_with_lost_end(&self, epoch: usize, number: u64, delivered: Arrival) -> Option<usize> {
+    pub(crate) fn segment_with_lost_end(&self, epoch: usize, number: u64, delivered: Arrival) -> Option<usize> {
         self.segments_with_lost_ends(epoch, number, delivered).next()
     }
 
     /// The segments whose lost last lines can contain the broadcast of a message that was delivered at this time.
-    pub fn segments_with_lost_ends(
+    pub(crate) fn segments_with_lost_ends(
         &self,
         epoch: usize,
         number: u64,
@@ -215,7 +219,7 @@ impl Sender {
     /// checker will find the violation. Returns `None` if it is possible, if the numbers give no order, or if the
     /// system promises no FIFO order. `has_all_deliveries` says that the receiver can't have delivered any number
     /// before.
-    pub fn epochs_if_out_of_order(
+    pub(crate) fn epochs_if_out_of_order(
         &self,
         delivered: &[(u64, Arrival)],
         promised: OrderPromises,

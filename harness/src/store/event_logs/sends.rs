@@ -134,7 +134,7 @@ fn rewrite_attempts(
 
 impl EventLogs {
     /// Records the attempt or the outcome of the probe command that publishes the message `id` on a node.
-    pub fn push_probe(&mut self, node: usize, at: Arrival, (id, group): (&str, Option<&str>), stage: SendStage) {
+    pub(crate) fn push_probe(&mut self, node: usize, at: Arrival, (id, group): (&str, Option<&str>), stage: SendStage) {
         let message_key = self.strings.intern(id).into();
         let group = group.map(|group| self.strings.intern(group));
         let segment = self.nodes[node].segments.last_mut().expect("a probe runs on a node that has started");
@@ -142,7 +142,7 @@ impl EventLogs {
     }
 
     /// The groups that messages were sent to, the latest one first.
-    pub fn recent_groups(&self) -> Vec<&str> {
+    pub(crate) fn recent_groups(&self) -> Vec<&str> {
         let mut latest: HashMap<u32, u64> = HashMap::default();
         for event in self.nodes.iter().flat_map(|node| &node.segments).flat_map(|segment| &segment.events) {
             if let (EventKind::Broadcast { .. }, Some(group)) = (&event.kind, event.group) {

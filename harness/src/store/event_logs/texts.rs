@@ -97,7 +97,7 @@ pub(crate) struct Naming {
 
 impl PatternKey {
     /// The keys of a description.
-    pub const ALL: [Self; 17] = [
+    pub(crate) const ALL: [Self; 17] = [
         Self::Broadcast,
         Self::Deliver,
         Self::Leader,
@@ -117,10 +117,10 @@ impl PatternKey {
         Self::Subscribed,
     ];
     /// The keys that only log files need.
-    pub const OF_FILES: [Self; 2] = [Self::Node, Self::Run];
+    pub(crate) const OF_FILES: [Self; 2] = [Self::Node, Self::Run];
 
     /// The key's name in descriptions and for `--text`.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Run => "run",
             Self::Node => "node",
@@ -145,12 +145,12 @@ impl PatternKey {
     }
 
     /// Whether the key's lines name a message.
-    pub fn is_of_messages(self) -> bool {
+    pub(crate) fn is_of_messages(self) -> bool {
         matches!(self, Self::Broadcast | Self::Deliver) || self.is_outcome()
     }
 
     /// Whether the key's lines say what became of a send.
-    pub fn is_outcome(self) -> bool {
+    pub(crate) fn is_outcome(self) -> bool {
         matches!(self, Self::Acknowledged | Self::Refused | Self::Abandoned)
     }
 
@@ -172,7 +172,7 @@ impl PatternKey {
     }
 
     /// A pattern for log files, in which `<node>` is the node that wrote the line unless it has another meaning.
-    pub fn with_owner(self, text: &str) -> String {
+    pub(crate) fn with_owner(self, text: &str) -> String {
         if self.placeholders().contains(&"<node>") { text.to_owned() } else { text.replacen("<node>", SELF, 1) }
     }
 
@@ -219,7 +219,7 @@ impl PatternKey {
 
 impl Naming {
     /// Checks all patterns of a system. An error has the position of the wrong one.
-    pub fn of(texts: &[(PatternKey, &str)]) -> Result<Self, (usize, String)> {
+    pub(crate) fn of(texts: &[(PatternKey, &str)]) -> Result<Self, (usize, String)> {
         let naming = Self::of_files(texts)?;
         match texts.iter().position(|(key, _)| *key == PatternKey::Deliver) {
             Some(at) if naming.has_one_sender() => Err((at, format!("a `deliver` pattern {NEEDS_NAME}"))),
@@ -228,13 +228,13 @@ impl Naming {
     }
 
     /// Whether deliveries have only a number, so that they must all be from one sender.
-    pub fn has_one_sender(self) -> bool {
+    pub(crate) fn has_one_sender(self) -> bool {
         self.has_numbers && !self.has_senders
     }
 
     /// Checks the patterns for log files. They may leave out the sender, since the files show whether there are
     /// several.
-    pub fn of_files(texts: &[(PatternKey, &str)]) -> Result<Self, (usize, String)> {
+    pub(crate) fn of_files(texts: &[(PatternKey, &str)]) -> Result<Self, (usize, String)> {
         let texts: Vec<(PatternKey, String)> =
             texts.iter().map(|(key, text)| (*key, text.replace(":hex>", ">"))).collect();
         let of_key =

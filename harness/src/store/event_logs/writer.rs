@@ -97,7 +97,7 @@ struct RecordedMessages {
 impl EventLogs {
     /// Adds the events to the history of their run, in one step. `op_quotes` has the quotes of the ops that it already
     /// has. Returns the quote of each op.
-    pub fn merge_into(
+    pub(crate) fn merge_into(
         self,
         path: &Path,
         header: &Header,
@@ -112,7 +112,7 @@ impl EventLogs {
 
     /// The history of a run that is still going on, as it would be if the run ended at this time. It lacks the requests
     /// that are no broadcasts, since those take long to check.
-    pub fn into_preview(self, path: &Path, header: &Header, now_ns: u64) -> io::Result<Vec<u8>> {
+    pub(crate) fn into_preview(self, path: &Path, header: &Header, now_ns: u64) -> io::Result<Vec<u8>> {
         let mut preview = Vec::new();
         let history = RunHistory {
             path,
@@ -208,7 +208,7 @@ impl EventLogs {
 
 impl<'a> Writer<'a> {
     /// Prepares to write these ops. With `has_numbers`, the ids of messages are written as numbers.
-    pub fn new(
+    pub(super) fn new(
         out: &'a mut dyn Write,
         logs: &'a EventLogs,
         ResolvedOps { by_node: queues, messages, groups }: ResolvedOps,
@@ -246,14 +246,14 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes an op that has no log line, at the time of the previous op.
-    pub fn write_op(&mut self, process: &str, kind: &str, f: &str, value: &Value) -> io::Result<()> {
+    pub(crate) fn write_op(&mut self, process: &str, kind: &str, f: &str, value: &Value) -> io::Result<()> {
         self.begin_line(0, 0);
         self.end_line(&format!(r#"{},"type":"{kind}","f":"{f}","value":{value}}}"#, json!(process)))
     }
 
     /// Writes the events that had arrived when the recorded history had the length `recorded_length`. Nodes take turns,
     /// and a delivery waits for its broadcast, so that logs which arrive at once still read like one run.
-    pub fn write_events_until(&mut self, recorded_length: u32, latest_ns: u64) -> io::Result<()> {
+    pub(crate) fn write_events_until(&mut self, recorded_length: u32, latest_ns: u64) -> io::Result<()> {
         let mut previous = None;
         while let Some(node) = self.next_node(recorded_length, latest_ns, previous) {
             previous = Some(node);
@@ -377,7 +377,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Flushes the history. Returns the number of each op's quote.
-    pub fn finish(mut self) -> io::Result<Vec<u32>> {
+    pub(super) fn finish(mut self) -> io::Result<Vec<u32>> {
         self.out.flush().map(|()| self.quotes)
     }
 }

@@ -8,14 +8,14 @@ use std::io::{self, Read, Write};
 use super::moments::{Moment, walk};
 
 /// The columns.
-pub const COLUMNS: [&str; 13] =
+pub(super) const COLUMNS: [&str; 13] =
     ["what", "line", "time_ns", "end_ns", "process", "type", "f", "value", "from", "to", "key", "fate", "fault"];
 
 /// Writes a run as one table.
 ///
 /// # Errors
 /// The run can't be read, or the output not be written.
-pub fn csv(history: impl Read, trace: Option<impl Read>, out: &mut impl Write) -> io::Result<()> {
+pub(crate) fn csv(history: impl Read, trace: Option<impl Read>, out: &mut impl Write) -> io::Result<()> {
     line(out, &COLUMNS.map(str::to_owned))?;
     walk(history, trace, |moment| match row(moment) {
         Some(cells) => line(out, &cells),

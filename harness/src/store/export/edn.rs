@@ -10,13 +10,12 @@
 use std::io::{self, BufRead, BufReader, Read, Write};
 
 use serde_json::Value;
-pub use temblor_checkers::foreign::AsJson;
 
 /// Writes a history as EDN.
 ///
 /// # Errors
 /// A line of the history is no JSON, or the output can't be written.
-pub fn edn(history: impl Read, out: &mut impl Write) -> io::Result<()> {
+pub(crate) fn edn(history: impl Read, out: &mut impl Write) -> io::Result<()> {
     for (number, line) in BufReader::with_capacity(1 << 18, history).split(b'\n').enumerate() {
         let line = line?;
         if line.is_empty() {
@@ -120,7 +119,9 @@ fn bad(what: String) -> io::Error {
 
 #[cfg(test)]
 mod tests {
+
     use proptest::prelude::*;
+    use temblor_checkers::foreign::AsJson;
 
     use super::*;
 

@@ -4,9 +4,9 @@
 //! [`moments`] merges the ops and frames of a run for the formats that show both.
 
 mod csv;
-pub mod edn;
+pub(crate) mod edn;
 mod jepsen;
-pub mod moments;
+pub(crate) mod moments;
 #[cfg(feature = "parquet")]
 mod parquet;
 mod perfetto;
@@ -14,12 +14,12 @@ mod shiviz;
 mod unzip;
 mod zip;
 
-pub use csv::csv;
+pub(crate) use csv::csv;
 pub(crate) use jepsen::jepsen;
 #[cfg(feature = "parquet")]
 pub use parquet::parquet;
-pub use perfetto::perfetto;
-pub use shiviz::shiviz;
-pub use unzip::unzip;
+pub(crate) use perfetto::perfetto;
+pub(crate) use shiviz::shiviz;
+pub(crate) use unzip::unzip;
 pub(crate) use zip::{Additions, zip_with};
-pub use zip::{NAMES, zip};
+pub(crate) use zip::{NAMES, zip};

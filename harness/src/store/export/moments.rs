@@ -19,7 +19,7 @@ use crate::store::trace::{LineReader, TraceLine};
 
 /// An op as it is written in a line of the history.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
-pub struct Op {
+pub(crate) struct Op {
     /// The op's line, from 0.
     pub index: u64,
     /// ns since the run began.
@@ -38,7 +38,7 @@ pub struct Op {
 
 /// A frame as it is written in a line of the trace.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
-pub struct Frame {
+pub(crate) struct Frame {
     /// The frame's line, from 1; the first line is the header.
     #[serde(skip)]
     pub line: u64,
@@ -68,7 +68,7 @@ pub struct Frame {
 
 /// One event in the merged sequence.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Moment {
+pub(crate) enum Moment {
     /// An op.
     Op(Op),
     /// A frame leaves its sender.
@@ -79,7 +79,7 @@ pub enum Moment {
 
 impl Op {
     /// The op's process in words: `n1`, `client 3`.
-    pub fn who(&self) -> String {
+    pub(crate) fn who(&self) -> String {
         match &self.process {
             Value::String(name) => name.clone(),
             Value::Number(client) => format!("client {client}"),
@@ -135,7 +135,7 @@ impl Op {
     }
 
     /// What was done, in words: `deliver 17`.
-    pub fn what(&self) -> String {
+    pub(crate) fn what(&self) -> String {
         let kind = if self.kind == "info" { String::new() } else { format!("{} ", self.kind) };
         match &self.value {
             Value::Null => format!("{kind}{}", self.f),
@@ -163,7 +163,7 @@ impl Frame {
     }
 
     /// The frame in words: `relay/17 to n3, dropped by fault 4`.
-    pub fn what(&self) -> String {
+    pub(crate) fn what(&self) -> String {
         let fate = match (self.fate.as_str(), self.fault) {
             ("passed", _) => String::new(),
             (fate, Some(fault)) => format!(", {fate} by fault {fault}"),
@@ -177,7 +177,7 @@ impl Frame {
 ///
 /// # Errors
 /// A file can't be read, a line of the history is no op, or `each` fails.
-pub fn walk(
+pub(crate) fn walk(
     history: impl Read,
     trace: Option<impl Read>,
     mut each: impl FnMut(Moment) -> io::Result<()>,

@@ -18,7 +18,7 @@ const FAULTS_PID: u64 = 2;
 ///
 /// # Errors
 /// The run can't be read, or the output not be written.
-pub fn perfetto(history: impl Read, trace: Option<impl Read>, out: &mut impl Write) -> io::Result<()> {
+pub(crate) fn perfetto(history: impl Read, trace: Option<impl Read>, out: &mut impl Write) -> io::Result<()> {
     let mut tracks = Tracks {
         out,
         track_ids: BTreeMap::new(),

@@ -20,7 +20,7 @@ type Roles = BTreeMap<String, String>;
 ///
 /// # Errors
 /// The run can't be read, or the output not be written.
-pub fn shiviz(history: impl Read, trace: Option<impl Read>, out: &mut impl Write) -> io::Result<()> {
+pub(crate) fn shiviz(history: impl Read, trace: Option<impl Read>, out: &mut impl Write) -> io::Result<()> {
     let mut clocks: BTreeMap<String, Clock> = BTreeMap::new();
     // The sender's clock for each frame that will arrive, by the frame's line.
     let mut in_flight: BTreeMap<u64, Clock> = BTreeMap::new();

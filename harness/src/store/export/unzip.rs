@@ -43,7 +43,7 @@ struct Unpacker<'a, R> {
 ///
 /// # Errors
 /// The input is not an archive, is damaged, has no history, or would take more room than a run does.
-pub fn unzip(mut archive: impl Read + Seek, folder: &Path) -> io::Result<()> {
+pub(crate) fn unzip(mut archive: impl Read + Seek, folder: &Path) -> io::Result<()> {
     let length = archive.seek(SeekFrom::End(0))?;
     let budget = Cell::new(0);
     let archive = open(Budgeted { archive, budget: &budget })?;

@@ -12,7 +12,7 @@ use crate::store::manifest::{MANIFEST, Manifest, SYSTEM};
 use crate::store::{logs, shrunk};
 
 /// The files of a run in the archive, in addition to the nodes' logs.
-pub const NAMES: [&str; 9] = [
+pub(crate) const NAMES: [&str; 9] = [
     "plan.json",
     "run.json",
     "verdict.json",
@@ -42,7 +42,7 @@ pub(crate) struct Additions {
 ///
 /// # Errors
 /// A file can't be read or is a link that leads out of the folder, or the output can't be written.
-pub fn zip(folder: &Path, out: impl Write + Seek) -> io::Result<()> {
+pub(crate) fn zip(folder: &Path, out: impl Write + Seek) -> io::Result<()> {
     zip_with(folder, &Additions::default(), out).map(drop)
 }
 

@@ -23,14 +23,14 @@ const LOG_MAX: u64 = 1 << 20;
 const RESULTS_MAX: u64 = 16 << 20;
 
 /// A history in temblor's format, and how it was made.
-pub struct Converted {
+pub(super) struct Converted {
     pub file: File,
     pub imported: Imported,
     pub settings: Settings,
 }
 
 /// The history in the folder of a run, or of the last run in a store or in the folder of a test.
-pub fn find(folder: &Path) -> Option<PathBuf> {
+pub(super) fn find(folder: &Path) -> Option<PathBuf> {
     let stores = [folder.to_owned(), folder.join("store")];
     let latest = || stores.iter().find_map(|store| history_in_run(&store.join("latest")));
     // Links do not survive every copy of a store.
@@ -66,7 +66,7 @@ fn is_time(folder: &Path) -> bool {
 }
 
 /// Adds the log and the results of the run that a history belongs to.
-pub fn add_run(settings: &mut Settings, history: &Path) {
+pub(super) fn add_run(settings: &mut Settings, history: &Path) {
     let name = history.file_name().unwrap_or_default().to_string_lossy();
     let Some(run) = history.parent().filter(|_| NAMES.iter().any(|known| name.starts_with(known))) else { return };
     // Without these files the verdict states other assumptions, so it is no error if they can't be read.
@@ -79,7 +79,7 @@ pub fn add_run(settings: &mut Settings, history: &Path) {
 }
 
 /// Converts a history; `None` if it is in temblor's format already.
-pub fn convert(original: &File, settings: &Settings) -> Result<Option<Converted>> {
+pub(super) fn convert(original: &File, settings: &Settings) -> Result<Option<Converted>> {
     let mut out = BufWriter::with_capacity(1 << 18, Spool(None));
     let error = |error: ImportError| if error.is_of_settings { usage(error.what) } else { error.into() };
     let Some(imported) = import(|| unpacked(original), settings, &mut out).map_err(error)? else { return Ok(None) };

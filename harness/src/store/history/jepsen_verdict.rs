@@ -35,7 +35,12 @@ fn alternatives(model: &str) -> &'static [Flags] {
 }
 
 /// The test's own verdict and the flags that give it, in words; `None` if it has none, or the same.
-pub fn if_different(original: &File, converted: &Converted, options: &Options, verdict: &Verdict) -> Option<String> {
+pub(crate) fn if_different(
+    original: &File,
+    converted: &Converted,
+    options: &Options,
+    verdict: &Verdict,
+) -> Option<String> {
     let reading = converted.imported.reading.as_ref()?;
     let (jepsen_outcome, word) =
         if reading.was_valid? { (Outcome::Clean, "valid") } else { (Outcome::Violation, "invalid") };

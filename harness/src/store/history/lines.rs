@@ -6,7 +6,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use temblor_checkers::reader::LINE_MAX;
 
 /// The lines that are not blank. A last line that is a whole object gets its LF.
-pub struct Lines<R> {
+pub(super) struct Lines<R> {
     input: BufReader<R>,
     line: Vec<u8>,
     /// How many bytes of `line` have been read.
@@ -16,12 +16,12 @@ pub struct Lines<R> {
 }
 
 impl<R: Read> Lines<R> {
-    pub fn new(input: R) -> Self {
+    pub(super) fn new(input: R) -> Self {
         Self { input: BufReader::with_capacity(1 << 18, input), line: Vec::new(), consumed: 0, number: 0 }
     }
 
     /// Goes to the next line, and returns its number; `None` at the end.
-    pub fn advance(&mut self) -> io::Result<Option<u64>> {
+    pub(crate) fn advance(&mut self) -> io::Result<Option<u64>> {
         let mut blank_bytes = 0;
         loop {
             self.line.clear();

@@ -24,7 +24,7 @@ pub(crate) fn locate(path: &Path) -> PathBuf {
 }
 
 /// Checks that there is a history at `path`; if not, that is a mistake in the command line.
-pub fn present(path: &Path) -> Result<()> {
+pub(crate) fn present(path: &Path) -> Result<()> {
     let history = locate(path);
     if path == Path::new("-") || is_there(&history)? { Ok(()) } else { Err(absent(path, &history)) }
 }

@@ -56,7 +56,7 @@ pub(crate) struct FaultEvent {
 
 impl FaultEvent {
     /// Whether the op shows that its fault had an effect. A `resume` succeeds also after a pause that stopped nothing.
-    pub fn shows_effect(&self) -> bool {
+    pub(crate) fn shows_effect(&self) -> bool {
         self.kind == Kind::Ok && self.op.kind().is_fault()
     }
 }

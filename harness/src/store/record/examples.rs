@@ -18,7 +18,7 @@ pub(crate) struct Example {
 
 impl Example {
     /// A clean run, or one whose only reason has this `kind`.
-    pub fn of_reason(kind: &str) -> Self {
+    pub(crate) fn of_reason(kind: &str) -> Self {
         let ids = ["ids-unique"];
         let usual = || [pause(), generate("ok", 1..3)].concat();
         match kind {
@@ -54,41 +54,41 @@ impl Example {
     }
 
     /// A test that fails after a fault, with this status and output.
-    pub fn of_failed_test(status: &str, output: &str) -> Self {
+    pub(crate) fn of_failed_test(status: &str, output: &str) -> Self {
         Self::new(&["tests-pass"], &[], [pause(), test("fail", status, output), end(1)])
     }
 
     /// A test that passes once and then fails, in a run without faults.
-    pub fn of_flaky_test(status: &str, output: &str) -> Self {
+    pub(crate) fn of_flaky_test(status: &str, output: &str) -> Self {
         Self::new(&["tests-pass"], &[], [test("ok", "code 0", ""), test("fail", status, output), end(0)])
     }
 
     /// A failed assertion of this kind: `always` or `unreachable`.
-    pub fn of_assertion(kind: &str, message: &str) -> Self {
+    pub(crate) fn of_assertion(kind: &str, message: &str) -> Self {
         let value = json!({ "kind": kind, "condition": false, "message": message, "process": "db" });
         Self::new(&["assertions-hold"], &[], [pause(), vec![(json!("n1"), "info", "assertion", value)], end(1)])
     }
 
     /// A node that exits by itself.
-    pub fn of_exit(status: &str) -> Self {
+    pub(crate) fn of_exit(status: &str) -> Self {
         let exit = (json!("n1"), "info", "exit", json!({ "status": status }));
         Self::new(&["ids-unique"], &[], [pause(), generate("ok", 1..3), vec![exit], end(1)])
     }
 
     /// A node that logs a crash, and then hands out an id for the second time.
-    pub fn of_crash_and_anomaly() -> Self {
+    pub(crate) fn of_crash_and_anomaly() -> Self {
         let value = json!({ "process": "db", "text": "panic", "lines": ["panic: oops"] });
         let crash = vec![(json!("n1"), "info", "forbidden-line", value)];
         Self::new(&["ids-unique"], &[], [pause(), generate("ok", 1..3), crash, generate("ok", 1..2), end(1)])
     }
 
     /// A drained run of three nodes, of which one may be faulty. `ok` is what their acknowledgements mean.
-    pub fn of_three_nodes(promises: &[&str], ok: &str, ops: Vec<Op>) -> Self {
+    pub(crate) fn of_three_nodes(promises: &[&str], ok: &str, ops: Vec<Op>) -> Self {
         Self::of_nodes(&["n1", "n2", "n3"], promises, json!({ "ok": ok }), [ops, drained(json!({}))].concat())
     }
 
     /// A healed run of three nodes that have to recover from a full disk.
-    pub fn of_three_stores(ops: Vec<Op>) -> Self {
+    pub(crate) fn of_three_stores(ops: Vec<Op>) -> Self {
         let header = json!({ "faulty_max": 3, "settle_us": 4_000, "guarantees": { "recovers_from": ["disk-full"] } });
         Self::of_nodes(&["n1", "n2", "n3"], &["recovers"], header, [generate("ok", 1..3), ops, end(1)].concat())
     }

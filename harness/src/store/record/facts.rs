@@ -283,21 +283,21 @@ fn is_zero(count: &u64) -> bool {
 impl RunFile {
     /// Reads the file in a run folder. It is empty if the file is missing or damaged, because reports can do without
     /// it.
-    pub fn read(run: &Path) -> Self {
+    pub(crate) fn read(run: &Path) -> Self {
         Self::read_if_valid(run).unwrap_or_default()
     }
 
     /// Reads the file in a run folder; `None` if it is missing or damaged.
-    pub fn read_if_valid(run: &Path) -> Option<Self> {
+    pub(crate) fn read_if_valid(run: &Path) -> Option<Self> {
         serde_json::from_str(&read_within(run, RUN_FILE).ok()?).ok()
     }
 
-    pub fn write(&self, folder: &RunFolder) -> Result<()> {
+    pub(crate) fn write(&self, folder: &RunFolder) -> Result<()> {
         folder.write(RUN_FILE, (serde_json::to_string_pretty(self)? + "\n").as_bytes())
     }
 
     /// What was measured; all empty if the run did not end.
-    pub fn into_facts(self) -> RunFacts {
+    pub(crate) fn into_facts(self) -> RunFacts {
         self.run.unwrap_or_default()
     }
 }
@@ -314,13 +314,13 @@ pub(crate) struct ReachedLimit {
 
 impl RunFacts {
     /// Lists the excused exits with their errors, from the logs of the run in this folder.
-    pub fn find_errors_of_exits(&mut self, run: &Path) {
+    pub(crate) fn find_errors_of_exits(&mut self, run: &Path) {
         let stops = std::mem::take(&mut self.stops);
         self.reached.iter_mut().for_each(|reached| reached.excused_exits = ExcusedExits::of(&stops, run));
     }
 
     /// The totals of the traffic between nodes; `None` if the run did not count it.
-    pub fn traffic(&self) -> Option<Traffic> {
+    pub(crate) fn traffic(&self) -> Option<Traffic> {
         Some(match &self.network {
             Some(NetworkFacts { totals, lost_by_harness, .. }) => {
                 Traffic { frames: totals.frames_in, bytes: totals.bytes_in, are_packets: lost_by_harness.is_some() }
@@ -331,34 +331,34 @@ impl RunFacts {
 }
 
 impl Program {
-    pub fn hash(&self) -> Option<&str> {
+    pub(crate) fn hash(&self) -> Option<&str> {
         self.0["hash"].as_str()
     }
 
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.0["bytes"].as_u64().unwrap_or(0)
     }
 }
 
 impl SystemIdentity {
     /// The version that the system reported.
-    pub fn version(&self) -> Option<&str> {
+    pub(crate) fn version(&self) -> Option<&str> {
         self.0["version"].as_str()
     }
 
     /// All that was recorded about the system's images, by their names in the description.
-    pub fn images(&self) -> &Value {
+    pub(crate) fn images(&self) -> &Value {
         &self.0["images"]
     }
 
     /// The name and the content hash of each image.
-    pub fn image_hashes(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn image_hashes(&self) -> impl Iterator<Item = (&str, &str)> {
         let images = self.images().as_object().into_iter().flatten();
         images.filter_map(|(name, image)| Some((name.as_str(), image["content"].as_str()?)))
     }
 
     /// The texts whose lines in a daemon's log help to explain a violation.
-    pub fn notable(&self, daemon: &str) -> Vec<&str> {
+    pub(crate) fn notable(&self, daemon: &str) -> Vec<&str> {
         self.0["notable"][daemon].as_array().into_iter().flatten().filter_map(Value::as_str).collect()
     }
 }

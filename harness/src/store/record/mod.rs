@@ -30,36 +30,36 @@ pub(crate) struct RunRecord {
 
 impl RunRecord {
     /// The record of a run that has just ended.
-    pub fn new(folder: RunFolder, verdict: Verdict, facts: RunFacts) -> Self {
+    pub(crate) fn new(folder: RunFolder, verdict: Verdict, facts: RunFacts) -> Self {
         Self { folder, verdict, facts: facts.into(), events: OnceLock::new() }
     }
 
     /// Judges the stored run in this folder.
-    pub fn open(path: &Path, options: &Options) -> Result<Self> {
+    pub(crate) fn open(path: &Path, options: &Options) -> Result<Self> {
         Self::judge(path, &History::open(path)?, options)
     }
 
     /// Like [`RunRecord::open`], for a caller that needs the history too.
-    pub fn judge(path: &Path, history: &History, options: &Options) -> Result<Self> {
+    pub(crate) fn judge(path: &Path, history: &History, options: &Options) -> Result<Self> {
         let verdict = history.judge(options)?;
         Ok(Self { folder: RunFolder::existing(path), verdict, facts: OnceLock::new(), events: OnceLock::new() })
     }
 
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         self.folder.path()
     }
 
-    pub fn verdict(&self) -> &Verdict {
+    pub(crate) fn verdict(&self) -> &Verdict {
         &self.verdict
     }
 
     /// What the executor measured. Empty if the controller was killed before it could write that.
-    pub fn facts(&self) -> &RunFacts {
+    pub(crate) fn facts(&self) -> &RunFacts {
         self.facts.get_or_init(|| RunFile::read(self.path()).into_facts())
     }
 
     /// The faults, starts and exits in the history.
-    pub fn events(&self) -> Result<&[Event]> {
+    pub(crate) fn events(&self) -> Result<&[Event]> {
         if let Some(events) = self.events.get() {
             return Ok(events);
         }

@@ -109,14 +109,14 @@ impl Exception {
     }
 
     /// The exception's type, without the module.
-    pub fn type_name(&self) -> &str {
+    pub(crate) fn type_name(&self) -> &str {
         let path = self.text.split(|c: char| !c.is_alphanumeric() && !"._<>$".contains(c)).next().unwrap_or_default();
         path.rsplit('.').next().unwrap_or(path)
     }
 }
 
 impl<'a> Diagnosis<'a> {
-    pub fn exception(self) -> &'a Exception {
+    pub(crate) fn exception(self) -> &'a Exception {
         match self {
             Self::ProgrammingError { exception, .. } | Self::LostConnection(exception) | Self::Other(exception) => {
                 exception

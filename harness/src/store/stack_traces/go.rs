@@ -41,7 +41,7 @@ struct Stack {
 
 impl GoParser {
     /// Handles the next line of the log: a frame, the message of a panic, or the heading of a goroutine.
-    pub fn read(&mut self, line: Line<'_>) {
+    pub(super) fn read(&mut self, line: Line<'_>) {
         self.message.take_if(|(_, number)| *number + LINES_BETWEEN_MAX < line.number);
         self.last_line.take_if(|last| *last + LINES_BETWEEN_MAX < line.number);
 
@@ -73,7 +73,7 @@ impl GoParser {
     }
 
     /// Removes the stacks that `is_due` accepts, and returns those of panics.
-    pub fn take(&mut self, is_due: &dyn Fn(&Trace) -> bool) -> Vec<Trace> {
+    pub(super) fn take(&mut self, is_due: &dyn Fn(&Trace) -> bool) -> Vec<Trace> {
         if self.stacks.last().is_some_and(|stack| is_due(&stack.trace)) {
             self.last_line = None;
         }

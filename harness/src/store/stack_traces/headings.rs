@@ -40,7 +40,7 @@ struct PendingHeading {
 }
 
 impl Headings {
-    pub fn read(&mut self, line: Line<'_>) {
+    pub(super) fn read(&mut self, line: Line<'_>) {
         if let Some(latest) =
             self.pending.last_mut().filter(|latest| line.number <= latest.trace.first_line + DISTANCE_MAX_IF_DOUBTFUL)
         {
@@ -59,19 +59,19 @@ impl Headings {
     }
 
     /// Records that a line is no part of a traceback.
-    pub fn record_unrelated_line(&mut self, line: Line<'_>) {
+    pub(crate) fn record_unrelated_line(&mut self, line: Line<'_>) {
         if self.pending.last().is_some_and(|latest| latest.trace.first_line < line.number) {
             self.recent().iter_mut().for_each(|pending| pending.unrelated_lines += 1);
         }
     }
 
     /// Records that a line is a part of a traceback.
-    pub fn record_traceback_line(&mut self) {
+    pub(crate) fn record_traceback_line(&mut self) {
         self.recent().iter_mut().for_each(|pending| pending.has_seen_traceback = true);
     }
 
     /// The trace that begins at this line, under the oldest heading that fits. `prefix` is what its lines begin with.
-    pub fn claim(&mut self, runtime: Runtime, line: Line<'_>, prefix: &str) -> Option<Trace> {
+    pub(crate) fn claim(&mut self, runtime: Runtime, line: Line<'_>, prefix: &str) -> Option<Trace> {
         let trace = self.remove_first(|pending| {
             pending.trace.runtime == runtime
                 && pending.awaited.is_none()
@@ -83,17 +83,17 @@ impl Headings {
 
     /// The oldest heading whose traces have this first frame. The frame proves it, wherever in its line the heading
     /// was.
-    pub fn claim_by_frame(&mut self, frame: &str) -> Option<Trace> {
+    pub(crate) fn claim_by_frame(&mut self, frame: &str) -> Option<Trace> {
         self.remove_first(|pending| pending.trace.runtime == Runtime::Python && pending.trace.awaits_frame(frame))
     }
 
     /// The heading in this line, which also has the trace.
-    pub fn claim_in(&mut self, line: Line<'_>) -> Option<Heading> {
+    pub(crate) fn claim_in(&mut self, line: Line<'_>) -> Option<Heading> {
         self.remove_first(|pending| pending.trace.first_line == line.number && pending.is_certain())?.heading
     }
 
     /// Removes the headings that are due. Returns those that mean something without a trace.
-    pub fn take(&mut self, is_due: &dyn Fn(&Trace) -> bool) -> Vec<Trace> {
+    pub(super) fn take(&mut self, is_due: &dyn Fn(&Trace) -> bool) -> Vec<Trace> {
         let due = self.pending.extract_if(.., |pending| is_due(&pending.trace));
         due.filter(|pending| pending.is_certain() && pending.stands_alone).map(PendingHeading::without_trace).collect()
     }

@@ -44,7 +44,7 @@ struct Candidate {
 
 impl JavaParser {
     /// Handles the next line of the log: a frame, a cause, a suppressed exception, or an exception.
-    pub fn read(&mut self, line: Line<'_>, headings: &mut Headings) {
+    pub(super) fn read(&mut self, line: Line<'_>, headings: &mut Headings) {
         self.candidate.take_if(|candidate| candidate.number + LINES_BETWEEN_MAX < line.number);
         self.last_line.take_if(|last| *last + LINES_BETWEEN_MAX < line.number);
 
@@ -69,7 +69,7 @@ impl JavaParser {
     }
 
     /// Removes and returns the traces that `is_due` accepts.
-    pub fn take(&mut self, is_due: &dyn Fn(&Trace) -> bool) -> Vec<Trace> {
+    pub(super) fn take(&mut self, is_due: &dyn Fn(&Trace) -> bool) -> Vec<Trace> {
         if self.traces.last().is_some_and(is_due) {
             self.last_line = None;
         }

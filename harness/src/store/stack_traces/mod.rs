@@ -74,7 +74,7 @@ struct Line<'a> {
 }
 
 impl TraceReader {
-    pub fn read(&mut self, text: &str, now: Instant) {
+    pub(crate) fn read(&mut self, text: &str, now: Instant) {
         self.lines += 1;
         let line = Line { text: text.trim_end(), number: self.lines, read_at: now };
 
@@ -85,14 +85,14 @@ impl TraceReader {
     }
 
     /// Removes the traces that have stopped growing, in the order of the log.
-    pub fn take_finished(&mut self, now: Instant) -> Vec<Trace> {
+    pub(crate) fn take_finished(&mut self, now: Instant) -> Vec<Trace> {
         self.take(&|trace| {
             now.duration_since(trace.last_read) >= if trace.is_incomplete { WAIT_IF_INCOMPLETE } else { WAIT }
         })
     }
 
     /// Removes all traces, because the rest of them can't be waited for.
-    pub fn take_all(&mut self) -> Vec<Trace> {
+    pub(crate) fn take_all(&mut self) -> Vec<Trace> {
         self.take(&|_| true)
     }
 
@@ -170,7 +170,7 @@ impl Trace {
     }
 
     /// What went wrong; `None` if the trace is incomplete or could not be read.
-    pub fn diagnosis(&self) -> Option<Diagnosis<'_>> {
+    pub(crate) fn diagnosis(&self) -> Option<Diagnosis<'_>> {
         if self.is_incomplete {
             return None;
         }
@@ -178,12 +178,12 @@ impl Trace {
     }
 
     /// Whether a part of the trace is missing, or was garbled by other threads.
-    pub fn is_incomplete(&self) -> bool {
+    pub(crate) fn is_incomplete(&self) -> bool {
         self.is_incomplete
     }
 
     /// The line of the exception that was raised last. A group is represented by the member that decides.
-    pub fn exception(&self) -> Option<&str> {
+    pub(crate) fn exception(&self) -> Option<&str> {
         let last = self.chain.first()?;
         match self.diagnosis() {
             Some(diagnosis) if !last.members.is_empty() => Some(&diagnosis.exception().text),

@@ -22,7 +22,7 @@ pub(super) struct PythonParser {
 
 impl PythonParser {
     /// Returns whether the line belongs to a traceback.
-    pub fn read(&mut self, line: Line<'_>, headings: &mut Headings) -> bool {
+    pub(super) fn read(&mut self, line: Line<'_>, headings: &mut Headings) -> bool {
         if line.text.trim().is_empty() {
             return false;
         }
@@ -46,7 +46,7 @@ impl PythonParser {
     }
 
     /// Removes the bursts in which every trace is due.
-    pub fn take(&mut self, is_due: &dyn Fn(&Trace) -> bool) -> Vec<Trace> {
+    pub(super) fn take(&mut self, is_due: &dyn Fn(&Trace) -> bool) -> Vec<Trace> {
         let is_over = |burst: &Vec<Traceback>| burst.iter().all(|traceback| is_due(&traceback.trace));
         let mut bursts = Vec::from_iter(self.earlier.extract_if(.., |burst| is_over(burst)));
         if !self.current.is_empty() && is_over(&self.current) {

@@ -59,7 +59,7 @@ enum GroupPosition {
 
 impl Traceback {
     /// `before` is what stands before the title in its first line.
-    pub fn new(trace: Trace, before: &str) -> Self {
+    pub(super) fn new(trace: Trace, before: &str) -> Self {
         Self {
             trace: Trace { is_incomplete: true, ..trace },
             prefix: prefix_in(before).to_owned(),
@@ -72,16 +72,16 @@ impl Traceback {
     }
 
     /// Whether an exception of its chain was raised while another one was being handled.
-    pub fn has_context(&self) -> bool {
+    pub(crate) fn has_context(&self) -> bool {
         self.trace.chain.iter().any(|exception| exception.is_context)
     }
 
-    pub fn is_in_plain_frames(&self) -> bool {
+    pub(crate) fn is_in_plain_frames(&self) -> bool {
         self.state == State::InFrames && self.group_position == GroupPosition::Plain
     }
 
     /// Consumes the line if it continues this trace.
-    pub fn accept(&mut self, line: Line<'_>) -> bool {
+    pub(super) fn accept(&mut self, line: Line<'_>) -> bool {
         let stripped = prefix::strip(&self.prefix, line.text);
         let is_accepted = match stripped {
             Some(text) => self.accept_text(text),
@@ -194,7 +194,7 @@ impl Traceback {
         false
     }
 
-    pub fn add_exception(&mut self, text: &str) {
+    pub(crate) fn add_exception(&mut self, text: &str) {
         let exception = Exception { place: self.place.take(), ..Exception::new(text) };
         if let Some(chain) = self.chain() {
             chain.insert(0, exception);

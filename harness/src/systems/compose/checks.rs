@@ -39,14 +39,14 @@ pub(super) struct Checks<'a> {
 }
 
 impl Workload {
-    pub fn service(&self) -> Option<&str> {
+    pub(crate) fn service(&self) -> Option<&str> {
         if let Workload::Service(name) = self { Some(name) } else { None }
     }
 }
 
 impl<'a> Checks<'a> {
     /// Chooses a check for each node of `role`. `addresses` replaces fixed IP addresses in commands with placeholders.
-    pub fn new(
+    pub(super) fn new(
         project: &Project,
         role: &'a Role<'a>,
         addresses: &Replacements,
@@ -86,7 +86,7 @@ impl<'a> Checks<'a> {
     }
 
     /// The `ready` line, if all nodes of the role have the same one.
-    pub fn common(&self) -> Option<&str> {
+    pub(crate) fn common(&self) -> Option<&str> {
         are_equal(&self.ready_lines).then(|| &*self.ready_lines[0])
     }
 

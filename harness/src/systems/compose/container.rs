@@ -17,7 +17,7 @@ pub(super) struct Container {
 }
 
 impl Container {
-    pub fn new(
+    pub(super) fn new(
         service: &Service,
         replacements: &Replacements,
         host_files: &mut HostFiles,
@@ -59,7 +59,7 @@ impl Container {
 
     /// Removes the keys that all containers share, and returns them. A process needs an image, so the first container's
     /// image counts as shared.
-    pub fn take_common(containers: &mut [Container]) -> Container {
+    pub(crate) fn take_common(containers: &mut [Container]) -> Container {
         let mut common = containers[0].clone();
         let has_one_entrypoint = containers.iter().all(|other| other.value("entrypoint") == common.value("entrypoint"));
         common.keys.retain(|pair| {
@@ -78,7 +78,7 @@ impl Container {
     }
 
     /// Adapts the keys to a `[[prepare]]` table, which has its command under `all`.
-    pub fn for_preparation(mut self) -> Self {
+    pub(crate) fn for_preparation(mut self) -> Self {
         let command = self.value("command").map_or("[]".to_owned(), str::to_owned);
         self.keys.retain(|(key, _)| key != "command");
         self.keys.insert(1, ("all".to_owned(), command));
@@ -86,7 +86,7 @@ impl Container {
     }
 
     /// Adapts the keys to a set-up step or a test. Those have no disk, so volumes become folders of the container.
-    pub fn for_one_execution(mut self) -> Self {
+    pub(crate) fn for_one_execution(mut self) -> Self {
         for path in std::mem::take(&mut self.storage.data) {
             let path = literal_string(&format!("{path}/.keep"));
             self.storage.files.push(format!("{{ path = {path}, text = \"\" }}"));

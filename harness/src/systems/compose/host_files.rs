@@ -51,7 +51,7 @@ enum Entry {
 }
 
 impl HostFiles {
-    pub fn new(compose_file: &Path, output: &Path) -> io::Result<Self> {
+    pub(crate) fn new(compose_file: &Path, output: &Path) -> io::Result<Self> {
         let base_as_given = normalized(absolute(compose_file)?.parent().unwrap_or(Path::new("/")));
         let output = output.canonicalize().or_else(|_| absolute(output))?;
         Ok(Self { base: base_as_given.canonicalize()?, base_as_given, output, copies: BTreeMap::new() })
@@ -59,18 +59,18 @@ impl HostFiles {
 
     /// Makes a path relative to the Compose file's folder, if it is below that. Any other result is absolute, or begins
     /// with `~`.
-    pub fn located(&self, path: &Path) -> PathBuf {
+    pub(crate) fn located(&self, path: &Path) -> PathBuf {
         let full_path = normalized(&self.base_as_given.join(path));
         let below = full_path.strip_prefix(&self.base_as_given).or_else(|_| full_path.strip_prefix(&self.base));
         below.map_or_else(|_| full_path.clone(), Path::to_owned)
     }
 
     /// Whether a located path is below the folder of the Compose file.
-    pub fn is_inside(path: &Path) -> bool {
+    pub(crate) fn is_inside(path: &Path) -> bool {
         path.is_relative() && !path.starts_with("~")
     }
 
-    pub fn content_at(&self, path: &Path) -> PathContent {
+    pub(crate) fn content_at(&self, path: &Path) -> PathContent {
         let path = self.base.join(path);
         let is_placeholder = |entry: io::Result<fs::DirEntry>| {
             entry.is_ok_and(|entry| [".gitkeep", ".keep", ".gitignore"].iter().any(|name| entry.file_name() == *name))
@@ -82,12 +82,12 @@ impl HostFiles {
         }
     }
 
-    pub fn is_folder(&self, path: &Path) -> bool {
+    pub(crate) fn is_folder(&self, path: &Path) -> bool {
         self.base.join(path).is_dir()
     }
 
     /// The path from the description to the archive or OCI layout that `image` names, if it names one.
-    pub fn image(&self, image: &str) -> Option<PathBuf> {
+    pub(crate) fn image(&self, image: &str) -> Option<PathBuf> {
         let path = self.base.join(image);
         let has_ending = [".tar", ".tar.gz", ".tgz", ".tar.zst"].iter().any(|ending| image.ends_with(ending));
         let is_image = (has_ending && path.is_file()) || path.join("oci-layout").is_file();
@@ -95,12 +95,12 @@ impl HostFiles {
     }
 
     /// Opens the archive or OCI layout that `image` names, if it can be read. A run reports one that can't.
-    pub fn open_image(&self, image: &str) -> Option<Arc<Image>> {
+    pub(crate) fn open_image(&self, image: &str) -> Option<Arc<Image>> {
         self.image(image).and_then(|_| Image::open(&normalized(&self.base.join(image)).to_string_lossy()).ok())
     }
 
     /// The content of a small text file below the folder of the Compose file.
-    pub fn text(&self, path: &Path) -> Option<String> {
+    pub(crate) fn text(&self, path: &Path) -> Option<String> {
         let canonical =
             self.base.join(path).canonicalize().ok().filter(|canonical| canonical.starts_with(&self.base))?;
         canonical.metadata().ok().filter(|file| file.is_file() && file.len() <= TEXT_MAX)?;
@@ -108,7 +108,7 @@ impl HostFiles {
     }
 
     /// Plans the copy of a file or a folder. If that fails, nothing of it is planned.
-    pub fn plan(&mut self, path: &Path) -> Result<(), String> {
+    pub(crate) fn plan(&mut self, path: &Path) -> Result<(), String> {
         let mut copies = self.copies.clone();
         self.walk(path, &mut copies)?;
         let bytes = copies.values().map(|entry| if let Entry::File { bytes, .. } = entry { *bytes } else { 0 });
@@ -124,7 +124,7 @@ impl HostFiles {
     }
 
     /// The small text files that are planned at or below a path, each with its path from there and its mode.
-    pub fn texts(&self, path: &Path) -> impl Iterator<Item = (&Path, String, u32)> {
+    pub(crate) fn texts(&self, path: &Path) -> impl Iterator<Item = (&Path, String, u32)> {
         self.copies.iter().filter_map(move |(file, entry)| match (file.strip_prefix(path), entry) {
             (Ok(rest), Entry::File { bytes: ..=TEXT_MAX, mode }) => {
                 Some((rest, fs::read_to_string(self.base.join(file)).ok()?, *mode))
@@ -133,12 +133,12 @@ impl HostFiles {
         })
     }
 
-    pub fn has_copies(&self) -> bool {
+    pub(crate) fn has_copies(&self) -> bool {
         !self.copies.is_empty()
     }
 
     /// Makes the planned copies in a folder.
-    pub fn copy(&self, folder: &Path) -> Result<(), String> {
+    pub(crate) fn copy(&self, folder: &Path) -> Result<(), String> {
         self.copies.iter().try_for_each(|(path, entry)| {
             let from = self.base.join(path);
             let to = folder.join(path);

@@ -12,7 +12,7 @@ pub(crate) struct UnreadKeys {
 }
 
 impl UnreadKeys {
-    pub fn new(json_path: String, json: &Value) -> Result<Self, String> {
+    pub(super) fn new(json_path: String, json: &Value) -> Result<Self, String> {
         match json {
             Value::Object(unread) => Ok(Self { json_path, unread: unread.clone() }),
             Value::Null => Ok(Self { json_path, unread: Map::new() }),
@@ -21,7 +21,7 @@ impl UnreadKeys {
     }
 
     /// Removes a key, and returns its value. An absent key gives the default of its type.
-    pub fn take<T: DeserializeOwned + Default>(&mut self, key: &str) -> Result<T, String> {
+    pub(super) fn take<T: DeserializeOwned + Default>(&mut self, key: &str) -> Result<T, String> {
         let Some(value) = self.unread.shift_remove(key).filter(|value| !value.is_null()) else {
             return Ok(T::default());
         };
@@ -30,7 +30,7 @@ impl UnreadKeys {
     }
 
     /// Removes a key whose value is a list of objects.
-    pub fn take_each(&mut self, key: &str) -> Result<Vec<UnreadKeys>, String> {
+    pub(crate) fn take_each(&mut self, key: &str) -> Result<Vec<UnreadKeys>, String> {
         let entries = self.take::<Vec<Value>>(key)?;
         entries
             .iter()
@@ -39,22 +39,22 @@ impl UnreadKeys {
             .collect()
     }
 
-    pub fn take_object(&mut self, key: &str) -> Result<UnreadKeys, String> {
+    pub(crate) fn take_object(&mut self, key: &str) -> Result<UnreadKeys, String> {
         UnreadKeys::new(format!("{}.{key}", self.json_path), &self.take(key)?)
     }
 
     /// Removes a key whose value is a string. An empty string counts as absent.
-    pub fn take_text(&mut self, key: &str) -> Result<Option<String>, String> {
+    pub(crate) fn take_text(&mut self, key: &str) -> Result<Option<String>, String> {
         Ok(self.take::<Option<String>>(key)?.filter(|text| !text.is_empty()))
     }
 
     /// The value of an unread key, if it is a string.
-    pub fn peek_text(&self, key: &str) -> Option<&str> {
+    pub(crate) fn peek_text(&self, key: &str) -> Option<&str> {
         self.unread.get(key)?.as_str()
     }
 
     /// The unread keys, except those that are null, false or an empty object.
-    pub fn remaining(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn remaining(&self) -> impl Iterator<Item = &String> {
         let is_blank =
             |value: &Value| value.is_null() || *value == false || value.as_object().is_some_and(Map::is_empty);
         self.unread.iter().filter(move |(_, value)| !is_blank(value)).map(|(key, _)| key)

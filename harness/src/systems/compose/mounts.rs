@@ -170,7 +170,7 @@ pub(super) fn storage(
 
 impl Mount {
     /// Whether the mount is a folder that has nothing until a container writes to it.
-    pub fn starts_empty(&self, host_files: &HostFiles) -> bool {
+    pub(crate) fn starts_empty(&self, host_files: &HostFiles) -> bool {
         match &self.source {
             Source::Volume(_) => true,
             Source::Host(path) if self.is_like_file(path) || has_listed_word(&self.target, "script scripts initdb") => {
@@ -188,7 +188,7 @@ impl Mount {
     }
 
     /// Guesses whether the container writes to the mount, from the last known word of its path. `None` if it has none.
-    pub fn is_written(&self) -> Option<bool> {
+    pub(crate) fn is_written(&self) -> Option<bool> {
         if self.is_read_only {
             return Some(false);
         }
@@ -207,7 +207,7 @@ impl Mount {
 
 impl Source {
     /// The name of the source in messages.
-    pub fn shown(&self) -> String {
+    pub(super) fn shown(&self) -> String {
         match self {
             Source::Host(path) if HostFiles::is_inside(path) => format!("./{}", path.display()),
             Source::Host(path) | Source::Unfilled(path) => path.display().to_string(),
@@ -217,7 +217,7 @@ impl Source {
     }
 
     /// The path of the source's copy below [`COPIES`].
-    pub fn copy_path(&self) -> PathBuf {
+    pub(crate) fn copy_path(&self) -> PathBuf {
         match self {
             Source::Host(path) if HostFiles::is_inside(path) => path.clone(),
             Source::Host(path) => Path::new("outside").join(path.file_name().unwrap_or_default()),

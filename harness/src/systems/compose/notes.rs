@@ -34,7 +34,7 @@ struct Note {
 
 impl Notes {
     /// Adds a note about a subject, which may be empty. Equal notes about several subjects become one.
-    pub fn add(&mut self, level: Level, subject: &str, text: impl AsRef<str>) {
+    pub(crate) fn add(&mut self, level: Level, subject: &str, text: impl AsRef<str>) {
         let subject = one_line(subject);
         let text = abridged(&one_line(text.as_ref()), LENGTH_MAX);
         match self.0.iter_mut().find(|note| note.level == level && note.text == text) {
@@ -45,7 +45,7 @@ impl Notes {
     }
 
     /// Adds a note in place of all earlier ones about its subject.
-    pub fn replace(&mut self, level: Level, subject: &str, text: impl AsRef<str>) {
+    pub(crate) fn replace(&mut self, level: Level, subject: &str, text: impl AsRef<str>) {
         let shown = one_line(subject);
         self.0.iter_mut().for_each(|note| note.subjects.retain(|other| *other != shown));
         self.0.retain(|note| !note.subjects.is_empty());
@@ -53,12 +53,12 @@ impl Notes {
     }
 
     /// Formats the notes as paragraphs for a terminal.
-    pub fn printed(&self) -> String {
+    pub(crate) fn printed(&self) -> String {
         self.paragraphs(76)
     }
 
     /// Formats the notes as TOML comments.
-    pub fn comments(&self) -> String {
+    pub(crate) fn comments(&self) -> String {
         self.paragraphs(114).lines().map(|line| format!("# {line}").trim_end().to_owned() + "\n").collect()
     }
 

@@ -20,17 +20,17 @@ pub(crate) struct Project {
 }
 
 impl Project {
-    pub fn service(&self, name: &str) -> Option<&Service> {
+    pub(crate) fn service(&self, name: &str) -> Option<&Service> {
         self.services.iter().find(|service| service.name == name)
     }
 
     /// Whether another service waits until this one is healthy.
-    pub fn awaits_health(&self, service: &Service) -> bool {
+    pub(crate) fn awaits_health(&self, service: &Service) -> bool {
         self.services.iter().any(|other| other.depends_on.get(&service.name) == Some(&Condition::Healthy))
     }
 
     /// Fails if a remaining service has a refused key or an invalid image name. Otherwise passes on their notes.
-    pub fn check(&self, notes: &mut Notes) -> Result<(), String> {
+    pub(crate) fn check(&self, notes: &mut Notes) -> Result<(), String> {
         let mut refused = Vec::new();
         for service in &self.services {
             refused.extend(service.refused.iter().map(|key| format!("services.{}.{key}", service.name)));

@@ -50,16 +50,16 @@ pub(super) struct Node<'a> {
 }
 
 impl<'a> Role<'a> {
-    pub fn services(&self) -> impl Iterator<Item = &'a Service> {
+    pub(crate) fn services(&self) -> impl Iterator<Item = &'a Service> {
         self.nodes.iter().flat_map(Node::services)
     }
 
-    pub fn has(&self, name: &str) -> bool {
+    pub(super) fn has(&self, name: &str) -> bool {
         self.services().any(|service| service.name == name)
     }
 
     /// How many of the role's nodes may crash. Helpers, such as load balancers, are not under test and never do.
-    pub fn faulty(&self) -> &'static str {
+    pub(crate) fn faulty(&self) -> &'static str {
         match self.nodes.len() {
             _ if self.services().all(|service| service.kind == ServiceKind::Helper) => "none",
             1 => "all",
@@ -70,12 +70,12 @@ impl<'a> Role<'a> {
 }
 
 impl<'a> Node<'a> {
-    pub fn services(&self) -> impl Iterator<Item = &'a Service> {
+    pub(crate) fn services(&self) -> impl Iterator<Item = &'a Service> {
         [self.service].into_iter().chain(self.sidecars.iter().copied())
     }
 
     /// A host name that no other node has, if there is one.
-    pub fn unique_host(&self, roles: &[Role]) -> &String {
+    pub(crate) fn unique_host(&self, roles: &[Role]) -> &String {
         let count =
             |host: &String| roles.iter().flat_map(|role| &role.nodes).filter(|node| node.hosts.contains(host)).count();
         self.hosts.iter().find(|host| count(host) == 1 && !is_in_list(host, RESERVED)).unwrap_or(&self.hosts[0])

@@ -153,29 +153,29 @@ pub(super) struct PublishedPort {
 
 impl Service {
     /// The service's entrypoint and its command.
-    pub fn command_words(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn command_words(&self) -> impl Iterator<Item = &String> {
         self.entrypoint.iter().chain(&self.command).flatten()
     }
 
     /// The texts in which the service may name others: its command, variables and health check.
-    pub fn texts(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &String> {
         self.command_words()
             .chain(self.environment.values())
             .chain(self.health.iter().flat_map(|health| &health.command))
     }
 
     /// The names by which others reach the service, its host name first.
-    pub fn names(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
         self.hostname.iter().chain([&self.name]).chain(&self.aliases)
     }
 
     /// Whether a text has one of the service's names or addresses.
-    pub fn is_named_in(&self, text: &str) -> bool {
+    pub(crate) fn is_named_in(&self, text: &str) -> bool {
         self.names().chain(&self.addresses).any(|name| mentions(text, name))
     }
 
     /// Whether the service depends on another service, or names it.
-    pub fn uses(&self, other: &Service) -> bool {
+    pub(crate) fn uses(&self, other: &Service) -> bool {
         let shares_network = self.shares_network_of.as_ref() == Some(&other.name);
         self.name != other.name
             && (shares_network
@@ -184,24 +184,24 @@ impl Service {
     }
 
     /// The service's image without the tag or the digest.
-    pub fn repository(&self) -> &str {
+    pub(crate) fn repository(&self) -> &str {
         let image = self.image.split('@').next().unwrap_or_default();
         image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(image, |(repository, _)| repository)
     }
 
     /// The last part of the image's repository: `redis` for `bitnami/redis:7`.
-    pub fn image_name(&self) -> &str {
+    pub(crate) fn image_name(&self) -> &str {
         self.repository().rsplit('/').next().unwrap_or_default()
     }
 
     /// Notes for the user that a key was ignored, and why.
-    pub fn drop_key(&mut self, key: &str, why: &str) {
+    pub(crate) fn drop_key(&mut self, key: &str, why: &str) {
         self.notes.push((Level::Dropped, format!("{key} ({why})")));
     }
 }
 
 impl ServiceKind {
-    pub fn is_node(self) -> bool {
+    pub(crate) fn is_node(self) -> bool {
         matches!(self, ServiceKind::Daemon | ServiceKind::Helper)
     }
 }

@@ -31,7 +31,7 @@ pub(super) enum TaskPlacement {
 
 impl Task<'_> {
     /// For each volume that the task and `role` mount at different paths: the task's path and the role's.
-    pub fn moves(&self, role: &Role) -> Replacements {
+    pub(crate) fn moves(&self, role: &Role) -> Replacements {
         let mut moves = Vec::new();
         for task_mount in self.service.mounts.iter().filter(|mount| matches!(mount.source, Source::Volume(_))) {
             let mut role_mounts = role.services().flat_map(|service| &service.mounts);

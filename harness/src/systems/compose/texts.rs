@@ -16,22 +16,22 @@ pub(crate) struct Replacements(pub Vec<(String, String)>);
 
 impl Replacements {
     /// Returns these replacements, and one more.
-    pub fn with(&self, old: &str, new: &str) -> Self {
+    pub(crate) fn with(&self, old: &str, new: &str) -> Self {
         Self([&self.0[..], &[(old.to_owned(), new.to_owned())]].concat())
     }
 
     /// Whether any of the replacements would change a text.
-    pub fn affects(&self, text: &str) -> bool {
+    pub(crate) fn affects(&self, text: &str) -> bool {
         self.0.iter().any(|(old, _)| text.match_indices(old).any(|(at, _)| stands_alone(text, at, old)))
     }
 
     /// Applies the replacements, and quotes the result for TOML. Only the replacements can add placeholders.
-    pub fn text(&self, text: &str) -> String {
+    pub(crate) fn text(&self, text: &str) -> String {
         toml_string(&self.apply(text))
     }
 
     /// Applies the replacements, and escapes the braces that would read as placeholders.
-    pub fn apply(&self, text: &str) -> String {
+    pub(crate) fn apply(&self, text: &str) -> String {
         let mut output = String::with_capacity(text.len());
         let mut at = 0;
         while let Some(c) = text[at..].chars().next() {
@@ -47,7 +47,7 @@ impl Replacements {
     }
 
     /// Applies the replacements to each text, and formats the results as a TOML array.
-    pub fn list(&self, texts: &[String]) -> String {
+    pub(crate) fn list(&self, texts: &[String]) -> String {
         toml_array(&Vec::from_iter(texts.iter().map(|text| self.text(text))))
     }
 }

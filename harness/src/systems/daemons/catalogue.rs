@@ -145,7 +145,6 @@ pub struct RealSystem {
     pub(super) python: OnceLock<Option<Python>>,
 }
 
-
 impl RealSystem {
     /// The system with this name, or from a file; `None` if there is none.
     ///
@@ -202,7 +201,7 @@ impl RealSystem {
     }
 
     /// Whether the description is the user's own file.
-    pub fn is_own(&self) -> bool {
+    pub(crate) fn is_own(&self) -> bool {
         self.folder.is_some()
     }
 
@@ -212,7 +211,7 @@ impl RealSystem {
     }
 
     /// The text of the description, if that is the user's own file.
-    pub fn own_text(&self) -> Option<&str> {
+    pub(crate) fn own_text(&self) -> Option<&str> {
         if self.is_bundled() { None } else { Some(&self.text) }
     }
 

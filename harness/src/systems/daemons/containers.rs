@@ -38,11 +38,11 @@ pub(super) struct Placement<'a> {
 
 impl<'a> Placement<'a> {
     /// The placement of a command that has only the key `in`.
-    pub fn within(daemon: &'a Within) -> Self {
+    pub(super) fn within(daemon: &'a Within) -> Self {
         Self { within: daemon.as_ref(), ..Self::default() }
     }
 
-    pub fn is_on_host(&self) -> bool {
+    pub(crate) fn is_on_host(&self) -> bool {
         self.image.is_none() && self.within.is_none()
     }
 

@@ -24,7 +24,7 @@ use super::launcher::Launcher;
 use super::localhost::Localhost;
 use super::mistakes::from_toml_error;
 use super::nodes::ListedNode;
-pub use super::process::Process;
+pub(super) use super::process::Process;
 use super::ready::Ready;
 use super::replicas::Replicas;
 use super::roles::{MemberCommands, Role, RoleTable, SetupStep, TOP, some_duration};

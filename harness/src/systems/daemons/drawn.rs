@@ -60,7 +60,7 @@ pub(super) struct DrawnVariant {
 }
 
 impl DrawnVariant {
-    pub fn is_default(&self, value: &str) -> bool {
+    pub(crate) fn is_default(&self, value: &str) -> bool {
         self.values[0] == value
     }
 

@@ -60,21 +60,21 @@ pub(crate) enum Excuse {
 
 impl ForbiddenMatch {
     /// The `process` of a line in the adapter's log.
-    pub const ADAPTER: &str = "adapter";
+    pub(crate) const ADAPTER: &str = "adapter";
 
     /// The line, with the next one if that has its message.
-    pub fn message(&self) -> String {
+    pub(crate) fn message(&self) -> String {
         let count = if self.lines[0].ends_with(':') { 2 } else { 1 };
         self.lines[..count.min(self.lines.len())].join(" ")
     }
 
     /// Whether a thread has died of an exception.
-    pub fn is_dead_thread(&self) -> bool {
+    pub(crate) fn is_dead_thread(&self) -> bool {
         matches!(self.meaning, Some(Meaning::DeadThread(_)))
     }
 
     /// Whether the matched text is one of `<crashes>`.
-    pub fn is_crash(&self) -> bool {
+    pub(crate) fn is_crash(&self) -> bool {
         matches!(self.meaning, Some(Meaning::Crash | Meaning::DeadThread(_)))
     }
 }

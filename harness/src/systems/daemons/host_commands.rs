@@ -22,7 +22,7 @@ pub(super) struct EnvironmentChanges {
 
 impl EnvironmentChanges {
     /// Returns the command with these changes. A variable that the command itself sets is not unset.
-    pub fn apply(&self, mut command: Command) -> Command {
+    pub(super) fn apply(&self, mut command: Command) -> Command {
         let overridden = Vec::from_iter(command.get_envs().map(|(name, _)| name.to_owned()));
         for name in self.unset.iter().filter(|name| !overridden.contains(name)) {
             command.env_remove(name);

@@ -121,14 +121,14 @@ pub(crate) struct MemberView {
 
 impl MemberView {
     /// How many machines have had the name of a node.
-    pub fn generation(&self, node: usize) -> u32 {
+    pub(crate) fn generation(&self, node: usize) -> u32 {
         self.joined.get(&node).copied().unwrap_or(1)
     }
 }
 
 impl Layout {
     /// The layout of a cluster with one role, in which every node takes requests.
-    pub fn uniform(nodes: usize) -> Self {
+    pub(crate) fn uniform(nodes: usize) -> Self {
         Self {
             roles: vec![RoleLayout { nodes: (0..nodes).collect(), serves: true, ..RoleLayout::default() }],
             setup: Vec::new(),
@@ -151,12 +151,12 @@ impl Layout {
     }
 
     /// The role of a node.
-    pub fn role(&self, node: usize) -> &RoleLayout {
+    pub(crate) fn role(&self, node: usize) -> &RoleLayout {
         &self.roles[self.role_of(node)]
     }
 
     /// The position of a node's role.
-    pub fn role_of(&self, node: usize) -> usize {
+    pub(crate) fn role_of(&self, node: usize) -> usize {
         self.roles.iter().position(|role| role.nodes.binary_search(&node).is_ok()).unwrap_or(0)
     }
 }

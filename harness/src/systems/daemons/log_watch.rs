@@ -57,9 +57,8 @@ pub struct LogReader {
     stack_traces: TraceReader,
 }
 
-
 /// A claim to lead, with the term if known.
-pub type Claim = Option<u64>;
+pub(super) type Claim = Option<u64>;
 
 /// Something that a [`LogReader`] has found in a log.
 #[derive(Debug)]

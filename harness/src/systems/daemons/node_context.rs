@@ -68,7 +68,7 @@ pub(super) enum Retention<'a> {
 
 impl<'a> CommandSpec<'a> {
     /// A command that has no environment variables of its own, and of which nothing is kept.
-    pub fn once(name: &'a str, command: &'a [String], placement: Placement<'a>) -> Self {
+    pub(super) fn once(name: &'a str, command: &'a [String], placement: Placement<'a>) -> Self {
         static NONE: BTreeMap<String, String> = BTreeMap::new();
         Self { name, command, environment: &NONE, placement, retention: Retention::Discard }
     }
@@ -76,7 +76,7 @@ impl<'a> CommandSpec<'a> {
 
 impl NodeContext<'_> {
     /// Builds the program for a command. `base` holds the environment variables that temblor itself sets.
-    pub fn program(&self, spec: &CommandSpec<'_>, mut base: BTreeMap<String, String>) -> io::Result<Program> {
+    pub(super) fn program(&self, spec: &CommandSpec<'_>, mut base: BTreeMap<String, String>) -> io::Result<Program> {
         let CommandSpec { name, command, environment, placement, .. } = *spec;
         base.extend(self.volume_variables(&placement).map_err(to_io_error)?);
         if placement.is_on_host() {
@@ -271,7 +271,7 @@ impl NodeContext<'_> {
     }
 
     /// Writes a file of the description, or copies its source.
-    pub fn write(&self, file: &File, path: &Path) -> io::Result<()> {
+    pub(super) fn write(&self, file: &File, path: &Path) -> io::Result<()> {
         if let Some(parent) = path.parent() {
             fs::create_dir_all(parent)?;
         }

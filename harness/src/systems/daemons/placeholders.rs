@@ -236,12 +236,12 @@ fn explain_typo(name: &str, known: &[&str], roles: &BTreeSet<&str>) -> Option<St
 }
 
 /// The texts in braces, each with the position of its opening brace.
-pub fn in_braces(text: &str) -> impl Iterator<Item = (usize, &str)> {
+pub(crate) fn in_braces(text: &str) -> impl Iterator<Item = (usize, &str)> {
     text.match_indices('{').filter_map(|(at, _)| Some((at, text[at + 1..].split_once('}')?.0)))
 }
 
 /// The longest part of a text that has no built-in placeholder, and so is the same on every node.
-pub fn longest_plain_part(text: &str) -> &str {
+pub(crate) fn longest_plain_part(text: &str) -> &str {
     let mut parts = Vec::new();
     let mut begin = 0;
     for (at, name) in in_braces(text).filter(|(_, name)| is_built_in(name)) {
@@ -253,13 +253,13 @@ pub fn longest_plain_part(text: &str) -> &str {
 }
 
 /// Whether `{name}` is one of the built-in placeholders of every description.
-pub fn is_built_in(name: &str) -> bool {
+pub(crate) fn is_built_in(name: &str) -> bool {
     BUILT_IN.contains(&name)
 }
 
 /// The values of the placeholders on one node.
 #[derive(Clone, Debug, Default)]
-pub struct Placeholders {
+pub(super) struct Placeholders {
     values: BTreeMap<String, String>,
     /// The entries of each list, by the spread form of its name: `peers...`.
     lists: BTreeMap<String, Vec<String>>,
@@ -268,14 +268,14 @@ pub struct Placeholders {
 impl Placeholders {
     /// Sets the value of the placeholder `{name}`.
     #[must_use]
-    pub fn with(mut self, name: &str, value: impl Into<String>) -> Self {
+    pub(super) fn with(mut self, name: &str, value: impl Into<String>) -> Self {
         self.values.insert(name.to_owned(), value.into());
         self
     }
 
     /// Defines a list. `{name}` joins its entries with commas, and `{name...}` with spaces.
     #[must_use]
-    pub fn with_list(mut self, name: &str, entries: &[String]) -> Self {
+    pub(crate) fn with_list(mut self, name: &str, entries: &[String]) -> Self {
         // Entries that are whole lines need no commas.
         let separator = if entries.iter().all(|entry| entry.ends_with('\n')) { "" } else { "," };
         let joined = entries.join(separator);
@@ -291,7 +291,7 @@ impl Placeholders {
     /// `{peers...}` alone gives all entries, split at whitespace. With more text around it, that text is repeated for
     /// each entry. An argument with whitespace is a script, and stays one argument. `fill` replaces the placeholders in
     /// `argument` with the values that it is given.
-    pub fn spread(&self, argument: &str, fill: impl Fn(&Placeholders) -> String) -> Vec<String> {
+    pub(crate) fn spread(&self, argument: &str, fill: impl Fn(&Placeholders) -> String) -> Vec<String> {
         if argument.contains(char::is_whitespace) {
             return vec![fill(self)];
         }
@@ -307,7 +307,7 @@ impl Placeholders {
     }
 
     /// Replaces the placeholders in a text. The inserted values are not searched for further placeholders.
-    pub fn fill(&self, text: &str) -> String {
+    pub(crate) fn fill(&self, text: &str) -> String {
         let mut filled = String::with_capacity(text.len());
         let mut rest = text;
         while let Some(begin) = rest.find('{') {
@@ -326,7 +326,7 @@ impl Placeholders {
     }
 
     /// Replaces the placeholders in each of these texts.
-    pub fn fill_all(&self, texts: &[String]) -> Vec<String> {
+    pub(crate) fn fill_all(&self, texts: &[String]) -> Vec<String> {
         texts.iter().map(|text| self.fill(text)).collect()
     }
 }

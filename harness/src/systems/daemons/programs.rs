@@ -115,7 +115,7 @@ impl RealSystem {
     }
 
     /// The path of a program or file that the system needs: in its image, among the replacement files, or on the host.
-    pub fn located(&self, name: &str) -> Option<PathBuf> {
+    pub(crate) fn located(&self, name: &str) -> Option<PathBuf> {
         if let Some(file) = self.in_image.get(name).or(self.replacements.get(name)) {
             return Some(file.clone());
         }

@@ -44,7 +44,12 @@ pub(super) struct PythonSearch<'a> {
 impl Python {
     /// Makes a script's command run with this interpreter and its modules. `unset` has the user's variables that must
     /// not reach the script.
-    pub fn wrap(&self, command: &mut Vec<String>, environment: &mut BTreeMap<String, String>, unset: &[OsString]) {
+    pub(super) fn wrap(
+        &self,
+        command: &mut Vec<String>,
+        environment: &mut BTreeMap<String, String>,
+        unset: &[OsString],
+    ) {
         command.insert(0, self.program.clone());
 
         // A machine has its own /tmp, and sees only those of the host's folders there that its programs name.
@@ -56,7 +61,7 @@ impl Python {
 
 impl PythonSearch<'_> {
     /// Tries each `python3` in the adapter's `PATH`, and then the distribution's.
-    pub fn run(&self) -> Option<Python> {
+    pub(super) fn run(&self) -> Option<Python> {
         let path = format!("{}:{DISTRIBUTION_FOLDER}", self.path);
         let mut tried = BTreeSet::new();
         for file in programs::all_in("python3".as_ref(), path.as_ref()) {

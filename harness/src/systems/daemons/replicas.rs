@@ -61,7 +61,7 @@ pub(crate) struct ReplicaGroup {
 }
 
 impl Replicas {
-    pub fn has_role(&self, role: &str) -> bool {
+    pub(crate) fn has_role(&self, role: &str) -> bool {
         self.roles.iter().any(|name| name.get_ref() == role)
     }
 }

@@ -124,7 +124,7 @@ impl NodeSubset {
     }
 
     /// Whether the selection includes the node at this position within its role, counted from 0.
-    pub fn has(self, nth: usize) -> bool {
+    pub(crate) fn has(self, nth: usize) -> bool {
         match self {
             NodeSubset::First => nth == 0,
             NodeSubset::Others => nth > 0,
@@ -169,7 +169,7 @@ pub(crate) struct Role {
 
 impl Role {
     /// The name of the role's node with this number.
-    pub fn node(&self, number: u16) -> String {
+    pub(crate) fn node(&self, number: u16) -> String {
         node_name(&self.name, number.into())
     }
 

@@ -30,14 +30,14 @@ pub(super) struct Tail {
 
 impl Tail {
     /// Starts to follow a log at its current end.
-    pub fn new(path: PathBuf) -> Self {
+    pub(super) fn new(path: PathBuf) -> Self {
         let mut tail = Self { path, ..Self::default() };
         tail.skip(None);
         tail
     }
 
     /// Moves the read position to the current end of the log.
-    pub fn skip(&mut self, disk: Option<&ServedDisk>) {
+    pub(super) fn skip(&mut self, disk: Option<&ServedDisk>) {
         self.at = self.length(disk);
         let from = self.at.saturating_sub(FINGERPRINT_BYTES as u64);
         self.last_bytes = self.read(from, self.at - from, disk);
@@ -45,14 +45,14 @@ impl Tail {
     }
 
     /// The number of lines before the read position.
-    pub fn count_lines(&self, disk: Option<&ServedDisk>) -> u64 {
+    pub(crate) fn count_lines(&self, disk: Option<&ServedDisk>) -> u64 {
         const PIECE: u64 = 1 << 20;
         let pieces = (0..self.at).step_by(PIECE as usize).map(|from| self.read(from, PIECE.min(self.at - from), disk));
         pieces.map(|piece| memchr::memchr_iter(b'\n', &piece).count() as u64).sum()
     }
 
     /// The log's current length in bytes; 0 if it can't be read.
-    pub fn length(&self, disk: Option<&ServedDisk>) -> u64 {
+    pub(crate) fn length(&self, disk: Option<&ServedDisk>) -> u64 {
         match disk.zip(self.on_disk.as_ref()) {
             Some((disk, path)) => disk.read(path, 0, 0).map_or(0, |(length, _)| length),
             None => self.path.metadata().map_or(0, |metadata| metadata.len()),
@@ -60,7 +60,7 @@ impl Tail {
     }
 
     /// Reads up to `bytes_max` bytes at offset `from`, without moving the read position.
-    pub fn read(&self, from: u64, bytes_max: u64, disk: Option<&ServedDisk>) -> Vec<u8> {
+    pub(super) fn read(&self, from: u64, bytes_max: u64, disk: Option<&ServedDisk>) -> Vec<u8> {
         if let Some((disk, path)) = disk.zip(self.on_disk.as_ref()) {
             return disk.read(path, from, bytes_max).unwrap_or_default().1;
         }
@@ -73,7 +73,7 @@ impl Tail {
     }
 
     /// Moves the read position past `bytes`, which the caller has just read there.
-    pub fn advance(&mut self, bytes: &[u8]) {
+    pub(crate) fn advance(&mut self, bytes: &[u8]) {
         self.at += bytes.len() as u64;
         self.first_bytes.extend(bytes.iter().take(FINGERPRINT_BYTES - self.first_bytes.len()));
         self.last_bytes.extend(&bytes[bytes.len().saturating_sub(FINGERPRINT_BYTES)..]);
@@ -81,7 +81,7 @@ impl Tail {
     }
 
     /// Rewinds to the start if the file has been replaced. Returns whether lines of the running program may be lost.
-    pub fn follow_replacement(&mut self, disk: Option<&ServedDisk>) -> bool {
+    pub(crate) fn follow_replacement(&mut self, disk: Option<&ServedDisk>) -> bool {
         let length = self.last_bytes.len() as u64;
         if self.on_disk.is_none() || self.read(self.at - length, length, disk) == self.last_bytes {
             return false;

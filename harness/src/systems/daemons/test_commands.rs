@@ -114,7 +114,7 @@ pub(crate) enum When {
 
 impl When {
     /// Whether such a command only prepares for other tests, and is retried until it succeeds.
-    pub fn is_helper(self) -> bool {
+    pub(crate) fn is_helper(self) -> bool {
         matches!(self, Self::Cleanup | Self::Settled)
     }
 }

@@ -27,15 +27,15 @@ pub(crate) struct Upgrade {
 
 impl Upgrade {
     /// The keys of the commands: before and after an upgrade, and before and after a downgrade.
-    pub const KEYS: [[&str; 2]; 2] = [["before", "finish"], ["before-downgrade", "finish-downgrade"]];
+    pub(crate) const KEYS: [[&str; 2]; 2] = [["before", "finish"], ["before-downgrade", "finish-downgrade"]];
 
     /// All commands, in the order of [`Self::KEYS`]. Some may be empty.
-    pub fn commands(&self) -> impl Iterator<Item = &Vec<String>> {
+    pub(crate) fn commands(&self) -> impl Iterator<Item = &Vec<String>> {
         [&self.before, &self.finish, &self.before_downgrade, &self.finish_downgrade].into_iter()
     }
 
     /// The command with this key; `None` if the description gives none.
-    pub fn command(&self, key: &str) -> Option<&Vec<String>> {
+    pub(crate) fn command(&self, key: &str) -> Option<&Vec<String>> {
         let position = Self::KEYS.as_flattened().iter().position(|known| *known == key)?;
         self.commands().nth(position).filter(|command| !command.is_empty())
     }

@@ -20,7 +20,7 @@ pub(super) struct Version(Vec<u64>);
 
 impl Version {
     /// Extracts a version from a text: the first run of numbers joined by dots, or else the first number.
-    pub fn find_in(text: &str) -> Self {
+    pub(crate) fn find_in(text: &str) -> Self {
         let first = |pattern: &str| Some(Regex::new(pattern).expect("it is a pattern").find(text)?.as_str());
         let digits = first(r"\d+(\.\d+)+").or_else(|| first(r"\d+")).unwrap_or_default();
         Self(digits.split('.').map_while(|number| number.parse().ok()).collect())

@@ -15,7 +15,7 @@ pub(super) struct WriteCounter {
 }
 
 impl WriteCounter {
-    pub fn new(log: &Path) -> io::Result<Self> {
+    pub(super) fn new(log: &Path) -> io::Result<Self> {
         let inotify = inotify::watch(log, AddWatchFlags::IN_MODIFY)?;
         // The kernel merges equal events that follow each other. Watching the folder too puts its events between them.
         inotify.add_watch(log.parent().unwrap_or(log), AddWatchFlags::IN_MODIFY)?;
@@ -23,7 +23,7 @@ impl WriteCounter {
     }
 
     /// Empties the kernel's queue, which the other files of the folder fill too.
-    pub fn poll(&mut self) {
+    pub(crate) fn poll(&mut self) {
         /// Bounds the work, in case programs write as fast as their events are read.
         const READS_MAX: usize = 256;
 
@@ -34,7 +34,7 @@ impl WriteCounter {
     }
 
     /// The number of writes since the previous call.
-    pub fn take(&mut self) -> usize {
+    pub(super) fn take(&mut self) -> usize {
         self.poll();
         std::mem::take(&mut self.writes)
     }

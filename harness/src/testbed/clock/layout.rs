@@ -6,37 +6,37 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 
 /// The size of a page.
-pub const PAGE: u64 = 4096;
+pub(crate) const PAGE: u64 = 4096;
 /// One bit for each slot that holds a fault.
-pub const ACTIVE: u64 = PAGE;
+pub(crate) const ACTIVE: u64 = PAGE;
 /// How many programs were started without the machine's clock, though they should have it.
-pub const UNREACHED: u64 = PAGE + 8;
+pub(crate) const UNREACHED: u64 = PAGE + 8;
 /// The first slot.
-pub const SLOTS: u64 = PAGE + SLOT_SIZE;
+pub(crate) const SLOTS: u64 = PAGE + SLOT_SIZE;
 /// The size of a slot.
-pub const SLOT_SIZE: u64 = 64;
+pub(crate) const SLOT_SIZE: u64 = 64;
 /// The number of slots.
-pub const SLOT_COUNT: u64 = PAGE / SLOT_SIZE - 1;
+pub(crate) const SLOT_COUNT: u64 = PAGE / SLOT_SIZE - 1;
 
 /// In a slot: the true time at which its fault began, in ns.
-pub const BEGUN: u64 = 0;
+pub(crate) const BEGUN: u64 = 0;
 /// In a slot: the offset, in ns.
-pub const OFFSET: u64 = 8;
+pub(crate) const OFFSET: u64 = 8;
 /// In a slot: what the clock gains in each ns, in units of 2^-32 ns.
-pub const RATE: u64 = 16;
+pub(super) const RATE: u64 = 16;
 /// In a slot: how long the fault is on, and then off, in ns; 0 if it is always on.
-pub const PERIOD: u64 = 24;
+pub(crate) const PERIOD: u64 = 24;
 /// In a slot: how many reads of the clock its fault has changed.
-pub const READS: u64 = 32;
+pub(super) const READS: u64 = 32;
 
 /// Reads a word.
-pub fn read(file: &File, offset: u64) -> io::Result<u64> {
+pub(super) fn read(file: &File, offset: u64) -> io::Result<u64> {
     let mut word = [0; 8];
     file.read_exact_at(&mut word, offset)?;
     Ok(u64::from_ne_bytes(word))
 }
 
 /// Writes a word.
-pub fn write(file: &File, offset: u64, word: u64) -> io::Result<()> {
+pub(super) fn write(file: &File, offset: u64, word: u64) -> io::Result<()> {
     file.write_all_at(&word.to_ne_bytes(), offset)
 }

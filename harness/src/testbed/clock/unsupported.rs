@@ -25,11 +25,11 @@ impl Tracer {
         Err(unsupported())
     }
 
-    pub fn rules(&self) -> Vec<Rule> {
+    pub(crate) fn rules(&self) -> Vec<Rule> {
         match *self {}
     }
 
-    pub fn is_ready(&self) -> bool {
+    pub(crate) fn is_ready(&self) -> bool {
         match *self {}
     }
 

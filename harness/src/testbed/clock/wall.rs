@@ -58,7 +58,7 @@ struct Fault {
 
 impl WallClock {
     /// A clock that shows the true time.
-    pub fn new() -> io::Result<Self> {
+    pub(crate) fn new() -> io::Result<Self> {
         let file = File::from(memfd_create(c"temblor-clock", MFdFlags::MFD_CLOEXEC)?);
         file.set_len(2 * PAGE)?;
         file.write_all_at(code()?, 0)?;
@@ -66,7 +66,7 @@ impl WallClock {
     }
 
     /// Passes the clock's file to the machine that this command starts.
-    pub fn give_to(&self, command: &mut Command) -> io::Result<()> {
+    pub(crate) fn give_to(&self, command: &mut Command) -> io::Result<()> {
         let file = self.file.try_clone()?;
         command.env(CLOCK_VARIABLE, file.as_raw_fd().to_string());
         pass_on(command, file.into());
@@ -74,7 +74,7 @@ impl WallClock {
     }
 
     /// Adds the skew of a fault to those of the others.
-    pub fn begin(&mut self, fault: u32, skew: Skew) -> io::Result<()> {
+    pub(crate) fn begin(&mut self, fault: u32, skew: Skew) -> io::Result<()> {
         let mut slots = (0..SLOT_COUNT).map(|step| (self.next_slot + step) % SLOT_COUNT);
         let slot = slots.find(|slot| self.active_slots() & (1 << slot) == 0);
         let slot = slot.ok_or_else(|| io::Error::other(format!("a clock can have {SLOT_COUNT} faults at once")))?;
@@ -97,7 +97,7 @@ impl WallClock {
     }
 
     /// Removes the skew of a fault, and returns its effect.
-    pub fn end(&mut self, fault: u32) -> io::Result<Effect> {
+    pub(crate) fn end(&mut self, fault: u32) -> io::Result<Effect> {
         let Fault { slot, skew, begun } =
             self.faults.remove(&fault).ok_or_else(|| io::Error::other("it never began"))?;
         layout::write(&self.file, ACTIVE, self.active_slots())?;

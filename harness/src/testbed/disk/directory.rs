@@ -15,11 +15,11 @@ use crate::testbed::disk::faults::Disk;
 const READ_MAX: u64 = 64 << 20;
 
 /// A node's data directory. Files in its subfolders are named by their paths within it.
-pub struct Directory(PathBuf);
+pub(crate) struct Directory(PathBuf);
 
 impl Directory {
     /// The directory with this path, which may not exist.
-    pub fn new(path: &Path) -> Self {
+    pub(crate) fn new(path: &Path) -> Self {
         Self(path.to_owned())
     }
 
@@ -27,7 +27,7 @@ impl Directory {
     ///
     /// # Errors
     /// The files can't be read, or have more than 64 MiB in all.
-    pub fn contents(&self) -> io::Result<Files> {
+    pub(crate) fn contents(&self) -> io::Result<Files> {
         let lengths = self.lengths()?;
         if lengths.values().sum::<u64>() > READ_MAX {
             return Err(ErrorKind::FileTooLarge.into());
@@ -39,7 +39,7 @@ impl Directory {
     ///
     /// # Errors
     /// The file can't be written.
-    pub fn replace(&self, file: &str, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn replace(&self, file: &str, bytes: &[u8]) -> io::Result<()> {
         replace(&self.path()?.join(file), bytes)
     }
 

@@ -48,7 +48,7 @@ pub trait Disk {
 }
 
 /// The known syncs of a node.
-pub struct Syncs<'a> {
+pub(crate) struct Syncs<'a> {
     /// The durable bytes of each file, as reported by the node.
     pub durable: &'a mut BTreeMap<String, u64>,
     /// Whether the node reports its syncs; if so, all other data is not durable.
@@ -69,7 +69,7 @@ enum Damage {
 
 /// Applies the damage of a fault that has killed a node. Returns the evidence for the history, which leaves out
 /// unchanged files.
-pub fn inflict(kind: &Kind, disk: &mut dyn Disk, syncs: Syncs<'_>) -> Vec<Value> {
+pub(crate) fn inflict(kind: &Kind, disk: &mut dyn Disk, syncs: Syncs<'_>) -> Vec<Value> {
     let lengths = match disk.lengths() {
         Ok(lengths) => lengths,
         Err(error) => return vec![json!({ "error": error.to_string() })],

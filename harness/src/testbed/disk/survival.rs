@@ -35,7 +35,7 @@ pub(super) fn fraction(total: u64, ppm: u32) -> u64 {
 }
 
 impl Survival {
-    pub fn new(seed: u64, keep_ppm: u32) -> Self {
+    pub(super) fn new(seed: u64, keep_ppm: u32) -> Self {
         Self { seed, keep_ppm }
     }
 

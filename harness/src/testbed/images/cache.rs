@@ -47,7 +47,7 @@ pub(super) struct Writer {
 
 impl Entry {
     /// The files for this configuration, if the cache has them.
-    pub fn find(config: &Config) -> Option<Self> {
+    pub(super) fn find(config: &Config) -> Option<Self> {
         let folder = folder().ok()?.join(config.key());
         let lock = Flock::lock(File::open(&folder).ok()?, FlockArg::LockShared).ok()?;
         // The image may have been pruned while this process waited for the lock.
@@ -60,23 +60,23 @@ impl Entry {
         folder.join(ROOT).is_dir().then_some(Self { folder, owners, _lock: lock })
     }
 
-    pub fn root(&self) -> PathBuf {
+    pub(super) fn root(&self) -> PathBuf {
         self.folder.join(ROOT)
     }
 
-    pub fn mount_point(&self) -> PathBuf {
+    pub(crate) fn mount_point(&self) -> PathBuf {
         self.folder.join(MOUNT_POINT)
     }
 
     /// The owner and the group that the image gives to a folder below its root, unless that is root.
-    pub fn owner(&self, folder: &Path) -> Option<[u32; 2]> {
+    pub(crate) fn owner(&self, folder: &Path) -> Option<[u32; 2]> {
         self.owners.get(folder.strip_prefix(self.root()).ok()?.to_str()?).copied()
     }
 }
 
 impl Writer {
     /// Waits until nobody else changes the cache.
-    pub fn begin() -> Result<Self> {
+    pub(super) fn begin() -> Result<Self> {
         let folder = folder()?;
         let lock = Flock::lock(File::open(&folder)?, FlockArg::LockExclusiveNonblock).or_else(|(file, _)| {
             progress("waiting for another temblor process to finish unpacking an image");
@@ -89,12 +89,12 @@ impl Writer {
     }
 
     /// A folder that is removed at the end.
-    pub fn scratch(&self) -> PathBuf {
+    pub(super) fn scratch(&self) -> PathBuf {
         self.folder.join(PARTIAL)
     }
 
     /// Unpacks an image, unless somebody else has done that meanwhile.
-    pub fn add(&self, source: Source, name: &str) -> Result<(Config, Entry)> {
+    pub(super) fn add(&self, source: Source, name: &str) -> Result<(Config, Entry)> {
         if let Some(entry) = Entry::find(&source.config) {
             return Ok((source.config, entry));
         }

@@ -38,12 +38,12 @@ pub(super) struct Call {
 }
 
 impl Call {
-    pub fn of<'a>(words: impl IntoIterator<Item = &'a str>) -> Self {
+    pub(super) fn of<'a>(words: impl IntoIterator<Item = &'a str>) -> Self {
         Self { words: words.into_iter().map(str::to_owned).collect(), ..Self::default() }
     }
 
     /// Runs the tool. Returns its stdout, or its last line on stderr as the error.
-    pub fn run(&self) -> Result<String> {
+    pub(super) fn run(&self) -> Result<String> {
         let mut helper = HELPER.lock().expect("a panic ends the process");
         let Some(helper) = helper.as_mut() else { return self.run_in_this_process() };
         let mut reply = String::new();

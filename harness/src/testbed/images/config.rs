@@ -113,7 +113,7 @@ impl Config {
     }
 
     /// A digest that identifies the image's files and all these settings.
-    pub fn digest(&self) -> String {
+    pub(crate) fn digest(&self) -> String {
         format!("sha256:{}", hex(&Sha256::digest(serde_json::to_vec(self).expect("it is plain data"))))
     }
 }
@@ -137,7 +137,7 @@ pub(crate) fn stop_signal(text: &str) -> Option<Signal> {
 impl Image {
     /// The account as which a container runs: the `requested` one, or else the image's. If the image's is root, the
     /// owner of one of the data paths replaces it, or else a new user.
-    pub fn account<'a>(
+    pub(crate) fn account<'a>(
         &self,
         requested: Option<&str>,
         data_paths: impl Iterator<Item = &'a String>,

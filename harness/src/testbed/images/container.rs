@@ -136,7 +136,7 @@ struct JoinRecord {
 
 impl Container {
     /// A container with the settings of this image, and a layer in memory.
-    pub fn of(image: &Image, account: Account) -> Self {
+    pub(crate) fn of(image: &Image, account: Account) -> Self {
         let config = image.config.clone();
         Self {
             name: None,
@@ -157,7 +157,7 @@ impl Container {
 
 impl Invocation {
     /// What a machine has to start for this command. `temblor` is the name of this program there.
-    pub fn command(&self, temblor: &Path, command: &[String]) -> Vec<String> {
+    pub(crate) fn command(&self, temblor: &Path, command: &[String]) -> Vec<String> {
         let json = serde_json::to_string(self).expect("the paths of a description are text");
         [&[temblor.to_string_lossy().into_owned(), VERB.to_owned(), json], command].concat()
     }

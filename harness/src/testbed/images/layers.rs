@@ -36,12 +36,12 @@ pub(crate) struct Written {
 }
 
 impl WritableLayers {
-    pub fn of(logs: &Path, node: &str) -> Self {
+    pub(crate) fn of(logs: &Path, node: &str) -> Self {
         Self(logs.join(format!("{node}.layers")))
     }
 
     /// The layer of a daemon with these mounts. With another image it gets an empty one, as a new container does.
-    pub fn layer(&self, daemon: &str, image: &Image, mounts: &[Mount]) -> io::Result<PathBuf> {
+    pub(crate) fn layer(&self, daemon: &str, image: &Image, mounts: &[Mount]) -> io::Result<PathBuf> {
         let daemon_folder = self.0.join("daemons").join(daemon);
         let layer = daemon_folder.join(image.config.key());
         if !layer.exists() {
@@ -56,13 +56,13 @@ impl WritableLayers {
     }
 
     /// The path for a copy of a file or a folder. Its parent exists.
-    pub fn copy(&self, key: u64) -> io::Result<PathBuf> {
+    pub(crate) fn copy(&self, key: u64) -> io::Result<PathBuf> {
         let files_folder = self.0.join("files");
         fs::create_dir_all(&files_folder).map(|()| files_folder.join(format!("{key:016x}")))
     }
 
     /// What the daemons have written, the fullest folder first.
-    pub fn written(&self) -> Vec<Written> {
+    pub(crate) fn written(&self) -> Vec<Written> {
         let mut sizes: BTreeMap<(String, String), u64> = BTreeMap::new();
         for daemon in list(self.0.join("daemons")) {
             let name = daemon.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -80,7 +80,7 @@ impl WritableLayers {
         folders
     }
 
-    pub fn erase(&self) -> io::Result<()> {
+    pub(crate) fn erase(&self) -> io::Result<()> {
         list(self.0.join("daemons")).flat_map(list).for_each(|layer| top::release(&layer));
         remove(&self.0)
     }

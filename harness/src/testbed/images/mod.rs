@@ -58,7 +58,7 @@ pub(crate) struct Image {
 impl Image {
     /// The image with this reference or absolute path. A name means one image for as long as this process lives, even
     /// if its tag moves.
-    pub fn open(name: &str) -> Result<Arc<Self>> {
+    pub(crate) fn open(name: &str) -> Result<Arc<Self>> {
         static OPENED: Mutex<BTreeMap<String, Arc<Image>>> = Mutex::new(BTreeMap::new());
         let mut opened = OPENED.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(image) = opened.get(name) {
@@ -72,17 +72,17 @@ impl Image {
     }
 
     /// The folder with its files.
-    pub fn root(&self) -> PathBuf {
+    pub(crate) fn root(&self) -> PathBuf {
         self.entry.root()
     }
 
     /// Where a path of the image lies on the host.
-    pub fn find(&self, path: impl AsRef<Path>) -> Option<PathBuf> {
+    pub(crate) fn find(&self, path: impl AsRef<Path>) -> Option<PathBuf> {
         tree::resolve(&self.root(), path.as_ref()).ok().filter(|located| located.exists())
     }
 
     /// The path in the image of the program with this name: in its `PATH`, or beside its entrypoint.
-    pub fn program(&self, name: &str) -> Option<String> {
+    pub(crate) fn program(&self, name: &str) -> Option<String> {
         let entrypoint = self.config.entrypoint.iter().chain(&self.config.command).next();
         let entrypoint_folder = entrypoint.and_then(|program| Some(program.rsplit_once('/')?.0));
         let folders = self.config.environment["PATH"].split(':').chain(entrypoint_folder).chain([""]);
@@ -96,7 +96,7 @@ impl Image {
 
     /// Identifies the image, for `run.json`. The digests of manifests change on the way through an archive, but these
     /// don't.
-    pub fn identity(&self) -> Value {
+    pub(crate) fn identity(&self) -> Value {
         json!({ "name": self.name, "content": self.config.digest(), "config": self.config })
     }
 }

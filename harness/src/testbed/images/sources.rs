@@ -99,14 +99,14 @@ pub(crate) fn without_tag(path: &Path) -> (&Path, Option<&str>) {
 
 impl Blob {
     /// A reader of the blob. It keeps its own offset, since the blobs of an archive share one file.
-    pub fn bytes(&self) -> impl Read + Send + '_ {
+    pub(super) fn bytes(&self) -> impl Read + Send + '_ {
         FromStart { file: &self.file, at: self.offset }.take(self.length)
     }
 }
 
 impl Source {
     /// Reads all but the layers. A compressed archive is first unpacked to a file without a name in `scratch`.
-    pub fn open(path: &Path, scratch: &Path) -> Result<Self> {
+    pub(super) fn open(path: &Path, scratch: &Path) -> Result<Self> {
         let (path, tag) = without_tag(path);
         let files = if path.is_dir() { Files::Folder(path.to_owned()) } else { Files::open_archive(path, scratch)? };
 

@@ -54,13 +54,13 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    pub fn of_environment() -> Result<Self> {
+    pub(crate) fn of_environment() -> Result<Self> {
         let text = std::env::var(LIMIT_VARIABLE).unwrap_or_else(|_| DEFAULT_LIMIT.to_owned());
         let bytes = parse_size(&text).with_context(|| format!("{LIMIT_VARIABLE}={text} is not a size such as 50GB"))?;
         Ok(Self { bytes, entries: bytes / BYTES_PER_ENTRY })
     }
 
-    pub fn too_many_bytes(self) -> String {
+    pub(crate) fn too_many_bytes(self) -> String {
         format!("the image is larger than {}; set {LIMIT_VARIABLE} to raise the limit", shown(self.bytes))
     }
 }

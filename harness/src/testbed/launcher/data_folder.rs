@@ -27,7 +27,7 @@ pub(crate) enum DataFolder {
 
 impl DataFolder {
     /// The patterns of well-known servers, the most specific first.
-    pub const USUAL: [&str; 12] = [
+    pub(crate) const USUAL: [&str; 12] = [
         "--data-dir <path>",
         "--datadir <path>",
         "--data <path>",
@@ -43,11 +43,11 @@ impl DataFolder {
     ];
 
     /// The index of the first pattern in [`Self::USUAL`] that fits a server.
-    pub fn guess(command: &ServerCommand) -> Option<usize> {
+    pub(crate) fn guess(command: &ServerCommand) -> Option<usize> {
         Self::USUAL.iter().position(|text| Self::parse(text).is_ok_and(|pattern| pattern.find(command).is_some()))
     }
 
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         if text.replace(PATH, "").replace(ANY, "").contains(['<', '>']) {
             return Err(format!("unknown placeholder; use {PATH} or {ANY}"));
         }
@@ -69,7 +69,7 @@ impl DataFolder {
     }
 
     /// The folder of a server, as an absolute path without links. It need not exist yet.
-    pub fn find(&self, command: &ServerCommand) -> Option<PathBuf> {
+    pub(crate) fn find(&self, command: &ServerCommand) -> Option<PathBuf> {
         let path = match self {
             Self::Fixed(path) => command.folder.join(path),
             Self::Words(words) => command.folder.join(search(words, command)?),

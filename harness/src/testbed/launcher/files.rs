@@ -80,7 +80,7 @@ struct Walk<'a> {
 }
 
 impl FileChooser<'_> {
-    pub fn files(&self) -> io::Result<NodeFiles> {
+    pub(crate) fn files(&self) -> io::Result<NodeFiles> {
         let in_project = |path: &Path| {
             let path = normalized(&self.command.folder.join(path));
             Some(Path::new(PROJECT).join(path.strip_prefix(&self.workspace.roots.project).ok()?))
@@ -207,12 +207,12 @@ impl Walk<'_> {
 }
 
 impl NodeFiles {
-    pub fn mounts(&self) -> Vec<PathBuf> {
+    pub(crate) fn mounts(&self) -> Vec<PathBuf> {
         self.0.iter().filter(|(_, entry)| **entry == Entry::Mount).map(|(path, _)| path.clone()).collect()
     }
 
     /// Copies the files from the workspace beside these logs to a data directory, unless it got them with `earlier`.
-    pub fn copy(&self, logs: &Path, data: &Path, earlier: &Self) -> io::Result<()> {
+    pub(crate) fn copy(&self, logs: &Path, data: &Path, earlier: &Self) -> io::Result<()> {
         let workspace = Workspace::folder_in(logs);
         let needs_copy =
             |(path, entry): &(&PathBuf, &Entry)| **entry == Entry::Folder || earlier.0.get(*path) != Some(entry);
@@ -245,7 +245,7 @@ fn copy_entry(path: &Path, source: &Path, target: &Path, entry: Entry) -> io::Re
 
 impl Workspace {
     /// The bytes that were written to each shared folder, by its path on the host.
-    pub fn written(&self) -> BTreeMap<PathBuf, u64> {
+    pub(crate) fn written(&self) -> BTreeMap<PathBuf, u64> {
         let mut written = BTreeMap::new();
         for (name, root) in [(PROJECT, Some(&self.roots.project)), (HOME, self.roots.home.as_ref())] {
             let (changes, Some(root)) = (self.changes(name), root) else { continue };

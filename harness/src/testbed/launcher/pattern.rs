@@ -19,7 +19,7 @@ pub(crate) struct Pattern {
 }
 
 impl Pattern {
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut words = text.split_whitespace();
         let program = words.next().filter(|word| !word.starts_with('-'));
         let program = program.ok_or("the pattern must begin with the name of the server's program")?;
@@ -31,7 +31,7 @@ impl Pattern {
     }
 
     /// Checks the words of a pattern that has no program.
-    pub fn check_arguments(text: &str) -> Result<(), String> {
+    pub(crate) fn check_arguments(text: &str) -> Result<(), String> {
         let words = tokens(text.split_whitespace());
         if words.is_empty() {
             return Err("an argument is empty".to_owned());
@@ -40,13 +40,13 @@ impl Pattern {
     }
 
     /// Whether a command with this program can match.
-    pub fn may_match(&self, program: &str) -> bool {
+    pub(crate) fn may_match(&self, program: &str) -> bool {
         self.program.is_match(program) || is_interpreter(program)
     }
 
     /// Matches a command. Returns `None` if it does not match, and otherwise the value of `<number>`, if the pattern
     /// has one.
-    pub fn find(&self, program: &str, arguments: &[String]) -> Option<Option<usize>> {
+    pub(crate) fn find(&self, program: &str, arguments: &[String]) -> Option<Option<usize>> {
         let mut arguments = arguments;
         // Under an interpreter, the script takes the place of the program.
         if !self.program.is_match(program) {

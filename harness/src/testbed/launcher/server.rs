@@ -52,7 +52,7 @@ pub(crate) struct ServerStart {
 
 impl ServerStart {
     /// The command of the daemon.
-    pub fn daemon_command(view: &View) -> io::Result<Vec<String>> {
+    pub(crate) fn daemon_command(view: &View) -> io::Result<Vec<String>> {
         command_of(VERB, view)
     }
 }

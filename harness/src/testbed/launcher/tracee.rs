@@ -38,13 +38,13 @@ pub(super) struct Tracee {
 }
 
 impl Tracee {
-    pub fn new(pid: Pid) -> io::Result<Self> {
+    pub(super) fn new(pid: Pid) -> io::Result<Self> {
         let stack = processor::stack_pointer(pid)?;
         Ok(Self { pid, stack, argument_count: read(pid, stack)? })
     }
 
     /// The path that was passed to `exec`.
-    pub fn program(&self) -> io::Result<String> {
+    pub(super) fn program(&self) -> io::Result<String> {
         // Skip the environment's pointers, to get to the auxiliary vector.
         let mut address = self.environment_address();
         while read(self.pid, address)? != 0 {
@@ -62,7 +62,7 @@ impl Tracee {
 
     /// The arguments that were passed to `exec`, from the program's name on. The kernel has put a script's interpreter
     /// before them.
-    pub fn arguments(&self, program: &str) -> io::Result<Vec<String>> {
+    pub(crate) fn arguments(&self, program: &str) -> io::Result<Vec<String>> {
         let all = (0..self.argument_count).map(|at| self.read_string(read(self.pid, self.argument_slot(at))?));
         let mut all = all.collect::<io::Result<Vec<_>>>()?;
         all.drain(..all.iter().take(3).position(|word| word == program).unwrap_or(0));
@@ -70,7 +70,7 @@ impl Tracee {
     }
 
     /// The first of these patterns that its command matches, with its program and its arguments.
-    pub fn find<'a>(
+    pub(super) fn find<'a>(
         &self,
         patterns: impl Iterator<Item = &'a Pattern> + Clone,
     ) -> io::Result<Option<(Match, String, Vec<String>)>> {
@@ -86,7 +86,7 @@ impl Tracee {
     }
 
     /// Makes the process run another command once it continues: `words`, followed by the last `kept` of its arguments.
-    pub fn redirect(&self, words: &[String], kept: usize) -> io::Result<()> {
+    pub(crate) fn redirect(&self, words: &[String], kept: usize) -> io::Result<()> {
         // The pointers to the new words go directly before those of the kept arguments.
         let argv = self.argument_slot(self.argument_count - kept as u64) - words.len() as u64 * WORD_SIZE;
         let strings = self.stack - SCRATCH_SIZE;
@@ -204,12 +204,12 @@ mod processor {
     /// `mov al, SYS_execve; syscall; ud2`. The first `exec` has yet to return its 0 in rax.
     const CODE: [u8; 8] = [0xB0, libc::SYS_execve as u8, 0x0F, 0x05, 0x0F, 0x0B, 0, 0];
 
-    pub fn stack_pointer(pid: Pid) -> io::Result<u64> {
+    pub(crate) fn stack_pointer(pid: Pid) -> io::Result<u64> {
         let registers = ptrace::getregs(pid)?;
         if registers.cs == LONG_MODE { Ok(registers.rsp) } else { Err(io::ErrorKind::Unsupported.into()) }
     }
 
-    pub fn call_execve(pid: Pid, arguments: [u64; 3]) -> io::Result<()> {
+    pub(crate) fn call_execve(pid: Pid, arguments: [u64; 3]) -> io::Result<()> {
         let mut registers = ptrace::getregs(pid)?;
         [registers.rdi, registers.rsi, registers.rdx] = arguments;
         // An interrupted system call must not be restarted, and the code must not reach into the next page.
@@ -221,12 +221,12 @@ mod processor {
     }
 
     /// The number and the first arguments of the system call at which a thread has stopped.
-    pub fn system_call(thread: Pid) -> io::Result<(i64, [u64; 3])> {
+    pub(crate) fn system_call(thread: Pid) -> io::Result<(i64, [u64; 3])> {
         let registers = ptrace::getregs(thread)?;
         Ok((registers.orig_rax.cast_signed(), [registers.rdi, registers.rsi, registers.rdx]))
     }
 
-    pub fn set_first_argument(thread: Pid, value: u64) -> io::Result<()> {
+    pub(crate) fn set_first_argument(thread: Pid, value: u64) -> io::Result<()> {
         Ok(ptrace::setregs(thread, libc::user_regs_struct { rdi: value, ..ptrace::getregs(thread)? })?)
     }
 }
@@ -238,11 +238,11 @@ mod processor {
     /// `mov x0, x3; svc #0`. The first `exec` has yet to return its 0 in x0.
     const CODE: u64 = 0xD400_0001_AA03_03E0;
 
-    pub fn stack_pointer(pid: Pid) -> io::Result<u64> {
+    pub(crate) fn stack_pointer(pid: Pid) -> io::Result<u64> {
         Ok(ptrace::getregs(pid)?.sp)
     }
 
-    pub fn call_execve(pid: Pid, arguments: [u64; 3]) -> io::Result<()> {
+    pub(crate) fn call_execve(pid: Pid, arguments: [u64; 3]) -> io::Result<()> {
         let mut registers = ptrace::getregs(pid)?;
         [registers.regs[3], registers.regs[1], registers.regs[2]] = arguments;
         registers.regs[8] = libc::SYS_execve as u64;
@@ -252,12 +252,12 @@ mod processor {
         Ok(ptrace::setregs(pid, registers)?)
     }
 
-    pub fn system_call(thread: Pid) -> io::Result<(i64, [u64; 3])> {
+    pub(crate) fn system_call(thread: Pid) -> io::Result<(i64, [u64; 3])> {
         let registers = ptrace::getregs(thread)?.regs;
         Ok((registers[8].cast_signed(), [registers[0], registers[1], registers[2]]))
     }
 
-    pub fn set_first_argument(thread: Pid, value: u64) -> io::Result<()> {
+    pub(crate) fn set_first_argument(thread: Pid, value: u64) -> io::Result<()> {
         let mut registers = ptrace::getregs(thread)?;
         registers.regs[0] = value;
         Ok(ptrace::setregs(thread, registers)?)
@@ -268,19 +268,19 @@ mod processor {
 mod processor {
     use super::{Pid, io};
 
-    pub fn stack_pointer(_: Pid) -> io::Result<u64> {
+    pub(crate) fn stack_pointer(_: Pid) -> io::Result<u64> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    pub fn system_call(_: Pid) -> io::Result<(i64, [u64; 3])> {
+    pub(crate) fn system_call(_: Pid) -> io::Result<(i64, [u64; 3])> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    pub fn set_first_argument(_: Pid, _: u64) -> io::Result<()> {
+    pub(crate) fn set_first_argument(_: Pid, _: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    pub fn call_execve(_: Pid, _: [u64; 3]) -> io::Result<()> {
+    pub(crate) fn call_execve(_: Pid, _: [u64; 3]) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 }

@@ -76,7 +76,7 @@ struct Survey {
 
 impl LauncherSpec {
     /// The machine that runs the launcher with these variables.
-    pub fn machine_spec(&self, environment: BTreeMap<String, String>) -> io::Result<MachineSpec> {
+    pub(crate) fn machine_spec(&self, environment: BTreeMap<String, String>) -> io::Result<MachineSpec> {
         Ok(machine_spec(self.view.logs.clone(), command_of(VERB, self)?, environment))
     }
 }

@@ -37,12 +37,12 @@ pub(crate) struct Workspace {
 
 impl Workspace {
     /// Where the workspace lies beside these logs. Test runners that search a project skip names with a leading dot.
-    pub fn folder_in(logs: &Path) -> PathBuf {
+    pub(crate) fn folder_in(logs: &Path) -> PathBuf {
         logs.join(format!(".{LAUNCHER}.files"))
     }
 
     /// Creates a workspace for a launcher that starts in `folder`.
-    pub fn create(logs: &Path, folder: &Path) -> Result<Self> {
+    pub(crate) fn create(logs: &Path, folder: &Path) -> Result<Self> {
         ensure!(has_own_mounts(), "a launcher needs temblor's own mount namespace; see `temblor doctor`");
         Self::create_in_own_namespace(logs, folder)
     }
@@ -73,7 +73,7 @@ impl Workspace {
     }
 
     /// The file that a node's server creates when it goes into the background.
-    pub fn background_marker(logs: &Path, node: &str) -> PathBuf {
+    pub(crate) fn background_marker(logs: &Path, node: &str) -> PathBuf {
         Self::folder_in(logs).join(format!("{node}.background"))
     }
 

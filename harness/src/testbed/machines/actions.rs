@@ -50,7 +50,7 @@ pub(super) struct Action {
 
 impl Action {
     /// Starts a command. Only a test has a `folder`. The error is the reason why it could not start.
-    pub fn begin(
+    pub(super) fn begin(
         machine_spec: &MachineSpec,
         job: CommandId,
         program: &Program,
@@ -92,13 +92,13 @@ impl Action {
         })
     }
 
-    pub fn kill(&self) {
+    pub(super) fn kill(&self) {
         // The command may have just ended.
         let _ = killpg(self.pid, Signal::SIGKILL);
     }
 
     /// Kills the command if it has written too much, because its output is in memory.
-    pub fn limit_output(&mut self) {
+    pub(crate) fn limit_output(&mut self) {
         if self
             .separate_stdout
             .iter()
@@ -111,7 +111,7 @@ impl Action {
     }
 
     /// Logs the output of a command that has ended, and builds the response for the controller.
-    pub fn end(self, status: ExitStatus) -> Response {
+    pub(super) fn end(self, status: ExitStatus) -> Response {
         // End whatever the test has left running.
         if self.is_test {
             self.kill();

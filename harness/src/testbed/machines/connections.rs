@@ -21,7 +21,7 @@ const CLOSING_NS: u64 = 20_000_000;
 
 /// All connections between machines.
 #[derive(Debug, Default)]
-pub struct Connections {
+pub(super) struct Connections {
     all: BTreeMap<ConnectionKey, Connection>,
     /// When a connection on each route was last opened, in ns, until [`Connections::take_used_routes`].
     opened_ns: BTreeMap<Route, u64>,
@@ -92,11 +92,11 @@ struct Direction {
 }
 
 /// The index of a machine, and a frame that the router has to send to it.
-pub type RouterFrame = (usize, Vec<u8>);
+pub(super) type RouterFrame = (usize, Vec<u8>);
 
 /// The ends of a connection that get a reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ResetTarget {
+pub(super) enum ResetTarget {
     /// Both ends.
     Both,
     /// Only the end that did not open it; data from the other end is lost.
@@ -109,7 +109,7 @@ pub enum ResetTarget {
 
 impl Connections {
     /// Records a packet that was sent, before any fault acts on it. Returns `false` if its connection has been reset.
-    pub fn record_sent(&mut self, packet: &PacketHeaders, now_ns: u64) -> bool {
+    pub(crate) fn record_sent(&mut self, packet: &PacketHeaders, now_ns: u64) -> bool {
         if self.all.len() >= CONNECTIONS_MAX {
             self.forget_older_half();
         }
@@ -130,7 +130,7 @@ impl Connections {
     }
 
     /// Records that a packet passes.
-    pub fn record_passed(&mut self, packet: &PacketHeaders) {
+    pub(crate) fn record_passed(&mut self, packet: &PacketHeaders) {
         let (key, side) = key_and_sender(packet);
         let Some(connection) = self.all.get_mut(&key) else { return };
 
@@ -213,7 +213,7 @@ impl Connections {
     }
 
     /// Records that a fault drops a packet.
-    pub fn record_lost(&mut self, packet: &PacketHeaders, frame: &[u8]) {
+    pub(crate) fn record_lost(&mut self, packet: &PacketHeaders, frame: &[u8]) {
         let (key, side) = key_and_sender(packet);
         let Some(connection) = self.all.get_mut(&key) else { return };
         if connection.usage == Usage::InUse {
@@ -236,7 +236,7 @@ impl Connections {
 
     /// Passes the last frames that each connection has lost on this link, so that TCP continues at once; otherwise it
     /// could wait for as long as the cut lasted.
-    pub fn resend_lost(&mut self, from: usize, to: usize) -> Vec<RouterFrame> {
+    pub(crate) fn resend_lost(&mut self, from: usize, to: usize) -> Vec<RouterFrame> {
         let mut frames = Vec::new();
         // Skip idle connections that were dropped silently: a resent frame would draw a reset, and so reveal the drop.
         for ((_, low, high), connection) in
@@ -288,7 +288,7 @@ impl Connections {
     }
 
     /// Resets the connection of a dropped packet. Returns the frames to send, and whether the connection was open.
-    pub fn reset(&mut self, packet: &PacketHeaders) -> (Vec<RouterFrame>, bool) {
+    pub(super) fn reset(&mut self, packet: &PacketHeaders) -> (Vec<RouterFrame>, bool) {
         let Some(segment) = packet.segment.filter(|segment| !segment.resets) else { return (Vec::new(), false) };
         let (key, side) = key_and_sender(packet);
         let Some(connection) = self.all.get_mut(&key) else { return (Vec::new(), false) };
@@ -319,7 +319,7 @@ impl Connections {
     /// Forgets a machine's side of its connections. A connection stays only if the peer still has data to send, or has
     /// missed the machine's FIN or reset. That frame is kept for `resend_lost`, because a real kernel outlives a killed
     /// process, and would send it again.
-    pub fn forget(&mut self, machine: usize) {
+    pub(crate) fn forget(&mut self, machine: usize) {
         self.all.retain(|(_, low, high), connection| {
             let Some(side) = [low, high].iter().position(|end| end.machine == machine) else { return true };
             let lost_fin_or_reset = connection.directions[side].lost_fin_or_reset.take();

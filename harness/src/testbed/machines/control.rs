@@ -91,7 +91,6 @@ pub(crate) enum Request {
 
 /// What can be done to one daemon and its descendants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum DaemonOrder {
     /// SIGKILL.
     Kill,
@@ -135,7 +134,7 @@ pub(crate) struct Channel {
 
 impl Channel {
     /// Opens a channel to the machine that this command starts.
-    pub fn open(command: &mut Command) -> io::Result<Self> {
+    pub(crate) fn open(command: &mut Command) -> io::Result<Self> {
         let (requests, output) = pipe2(OFlag::O_CLOEXEC)?;
         let (input, responses) = pipe2(OFlag::O_CLOEXEC)?;
         command.env(VARIABLE, format!("{},{}", requests.as_raw_fd(), responses.as_raw_fd()));

@@ -35,12 +35,12 @@ struct SentSignal {
 }
 
 impl<'a> Daemons<'a> {
-    pub fn new(running: Vec<(Pid, &'a Program)>) -> Self {
+    pub(super) fn new(running: Vec<(Pid, &'a Program)>) -> Self {
         Self { running, unconfirmed: Vec::new(), stopped: BTreeMap::new() }
     }
 
     /// Sends SIGKILL or SIGSTOP. The response comes when the kernel has confirmed it.
-    pub fn signal(&mut self, fault: u32, name: &str, signal: Signal) -> Result<(), String> {
+    pub(super) fn signal(&mut self, fault: u32, name: &str, signal: Signal) -> Result<(), String> {
         let index = self.running.iter().position(|(_, daemon)| daemon.name == name).ok_or("it is not running")?;
         let mut processes = vec![self.running[index].0];
         // Stop the whole tree first, level by level. A stopped process creates no more children, so this ends.
@@ -63,7 +63,7 @@ impl<'a> Daemons<'a> {
     }
 
     /// The process of a running daemon, and its descendants.
-    pub fn family_of(&self, name: &str) -> Vec<Pid> {
+    pub(crate) fn family_of(&self, name: &str) -> Vec<Pid> {
         let running = self.running.iter().filter(|(_, daemon)| daemon.name == name);
         let mut family = Vec::from_iter(running.map(|(pid, _)| *pid));
         let parents = parents();
@@ -76,13 +76,13 @@ impl<'a> Daemons<'a> {
     }
 
     /// Continues what a fault has stopped.
-    pub fn resume(&mut self, fault: u32) -> Result<String, String> {
+    pub(super) fn resume(&mut self, fault: u32) -> Result<String, String> {
         send(&self.stopped.remove(&fault).ok_or("it is not stopped")?, Signal::SIGCONT);
         Ok("continued".to_owned())
     }
 
     /// Handles the end of a process. Returns the daemon, if it is one that no fault has killed.
-    pub fn ended(&mut self, pid: Pid, status: ExitStatus) -> Option<&'a Program> {
+    pub(crate) fn ended(&mut self, pid: Pid, status: ExitStatus) -> Option<&'a Program> {
         for sent in &mut self.unconfirmed {
             if sent.processes[0] == pid {
                 sent.status = Some(status);
@@ -91,12 +91,12 @@ impl<'a> Daemons<'a> {
         self.running.iter().position(|(daemon_pid, _)| *daemon_pid == pid).map(|index| self.running.remove(index).1)
     }
 
-    pub fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         !self.unconfirmed.is_empty()
     }
 
     /// The responses for the signals that have had their effects.
-    pub fn confirmed(&mut self) -> Vec<Response> {
+    pub(crate) fn confirmed(&mut self) -> Vec<Response> {
         let mut responses = Vec::new();
         self.unconfirmed.retain(|sent| {
             let effect = sent.effect();

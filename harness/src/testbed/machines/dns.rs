@@ -45,7 +45,7 @@ struct Question {
 
 impl Zone {
     /// The zone of these machines, some of which have host names of their own.
-    pub fn new<'a>(
+    pub(crate) fn new<'a>(
         machines: impl Iterator<Item = (&'a String, Ipv4Addr)>,
         custom_names: &BTreeMap<String, Vec<String>>,
     ) -> Self {

@@ -17,7 +17,7 @@ use crate::host::containment::{ContainmentMode, contain};
 ///
 /// # Errors
 /// The system refuses it.
-pub fn examine() -> Result<(), Refusal> {
+pub(crate) fn examine() -> Result<(), Refusal> {
     let refused = |error| Refusal::of("create a network namespace", error);
     let router_namespace = Namespace::create().map_err(refused)?;
     let Veth { namespace, .. } = Veth::create(0, &router_namespace, &NetworkServices::default()).map_err(refused)?;
@@ -36,7 +36,7 @@ pub fn examine() -> Result<(), Refusal> {
 ///
 /// # Panics
 /// If other threads exist, as [`contain`] does.
-pub fn examine_contained() -> Result<(), Refusal> {
+pub(crate) fn examine_contained() -> Result<(), Refusal> {
     try_contained(examine)
 }
 

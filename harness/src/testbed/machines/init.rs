@@ -39,7 +39,7 @@ use crate::testbed::clock::{CLOCK_VARIABLE, TRIAL_COMMAND, has_own_clock, keep_t
 use crate::testbed::disk::mount::{VIEWS_VARIABLE, mount};
 
 /// The exit code of a machine that could not be set up.
-pub const PROVISIONING_FAILED: u8 = 125;
+pub(crate) const PROVISIONING_FAILED: u8 = 125;
 /// The number of lines to show from the log of a daemon that exited.
 const LOG_LINES: usize = 4;
 /// The text after a daemon's name in the message about its exit.

@@ -39,7 +39,7 @@ pub(super) struct Interceptor<'a> {
 
 impl<'a> Interceptor<'a> {
     /// Begins to intercept the calls of this process's future children; `None` if the machine does not need that.
-    pub fn install(data: &'a Path) -> io::Result<Option<Self>> {
+    pub(super) fn install(data: &'a Path) -> io::Result<Option<Self>> {
         let file =
             std::env::var(CLOCK_VARIABLE).ok().map(|number| adopt(&number, File::options().read(true).write(true)));
         let clock = file.map(|file| Tracer::new(file?)).transpose()?;
@@ -57,7 +57,7 @@ impl<'a> Interceptor<'a> {
     }
 
     /// Answers calls until the machine's first process ends. Returns its status.
-    pub fn serve(mut self, first: Pid) -> io::Result<ExitStatus> {
+    pub(super) fn serve(mut self, first: Pid) -> io::Result<ExitStatus> {
         let child_signals = watch_children()?;
         loop {
             while let Some((pid, status)) = reap(ANY, Wait::Poll) {

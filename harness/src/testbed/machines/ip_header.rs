@@ -30,7 +30,7 @@ pub(super) struct IpHeader {
 impl IpHeader {
     /// Parses a frame into its IP header and its payload; `None` if it is cut short, or a later fragment of an IPv4
     /// packet.
-    pub fn parse(frame: &[u8]) -> Option<(Self, &[u8])> {
+    pub(super) fn parse(frame: &[u8]) -> Option<(Self, &[u8])> {
         let ip = frame.get(HEADERS..)?;
         let u16_at = |at: usize| Some(usize::from(u16::from_be_bytes(*ip.get(at..)?.first_chunk()?)));
         match [frame[HEADERS - 2], frame[HEADERS - 1]] {
@@ -50,13 +50,13 @@ impl IpHeader {
     }
 
     /// The sender and the receiver of a payload of TCP or UDP.
-    pub fn ends(&self, payload: &[u8]) -> Option<(SocketAddr, SocketAddr)> {
+    pub(super) fn ends(&self, payload: &[u8]) -> Option<(SocketAddr, SocketAddr)> {
         let [a, b, c, d] = *payload.first_chunk()?;
         Some(((self.from, u16::from_be_bytes([a, b])).into(), (self.to, u16::from_be_bytes([c, d])).into()))
     }
 
     /// A frame with this payload, which has to fit into one packet.
-    pub fn frame_with(&self, payload: &[u8]) -> Vec<u8> {
+    pub(crate) fn frame_with(&self, payload: &[u8]) -> Vec<u8> {
         let (ethertype, ip) = if self.from.is_ipv4() {
             let [high, low] = ((20 + payload.len()) as u16).to_be_bytes();
             // Version and header length, type of service, total length, identification, don't fragment, TTL, protocol,
@@ -76,7 +76,7 @@ impl IpHeader {
     }
 
     /// What the checksum of a payload with this length covers, beside the payload.
-    pub fn pseudo_header(&self, length: usize) -> Vec<u8> {
+    pub(crate) fn pseudo_header(&self, length: usize) -> Vec<u8> {
         [&self.addresses()[..], &[0, self.protocol], &(length as u16).to_be_bytes()].concat()
     }
 

@@ -15,7 +15,7 @@ const QUEUED_BYTES_MAX: usize = 4 << 20;
 
 /// One ordered pair of machines.
 #[derive(Debug, Default)]
-pub struct MachineLink {
+pub(super) struct MachineLink {
     /// The faults in force.
     pub policy: Policy,
     /// The link's counters.
@@ -34,7 +34,7 @@ pub struct MachineLink {
 
 /// What a link does with a new frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Forwarding {
+pub(super) enum Forwarding {
     /// The frame passes, this many times.
     Passes(u32),
     /// The frame waits because this fault delays it or a frame before it; until this time, in ns, if known.
@@ -71,17 +71,17 @@ enum QueueAction {
 
 impl MachineLink {
     /// Begins a fault.
-    pub fn apply(&mut self, fault: ActiveFault) {
+    pub(super) fn apply(&mut self, fault: ActiveFault) {
         self.policy.add(fault);
     }
 
     /// Ends a fault. Returns its effects, or `None` if it was not in force here.
-    pub fn heal_fault(&mut self, id: u32) -> Option<FaultEffects> {
+    pub(super) fn heal_fault(&mut self, id: u32) -> Option<FaultEffects> {
         self.policy.remove(id)
     }
 
     /// Whether frames wait.
-    pub fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         !self.queues.is_empty() || !self.reordered.is_empty()
     }
 
@@ -175,7 +175,7 @@ impl MachineLink {
     }
 
     /// Sends the frames that are due. Returns when the next one is due, in ns, if known.
-    pub fn release(&mut self, now_ns: u64, mut send: impl FnMut(&[u8])) -> Option<u64> {
+    pub(crate) fn release(&mut self, now_ns: u64, mut send: impl FnMut(&[u8])) -> Option<u64> {
         let mut due_ns = None;
         let mut queues = std::mem::take(&mut self.queues);
 
@@ -227,7 +227,7 @@ impl MachineLink {
     }
 
     /// Records that a frame has passed immediately.
-    pub fn record_passed(&mut self, length: usize, queueing_delay_ns: u64) {
+    pub(crate) fn record_passed(&mut self, length: usize, queueing_delay_ns: u64) {
         self.counters.own.add(queueing_delay_ns, 1);
         self.record_departure(length, self.frames_admitted);
     }

@@ -56,7 +56,7 @@ impl MachineSpec {
     }
 
     /// A machine that ends at once.
-    pub fn of_nothing() -> Self {
+    pub(crate) fn of_nothing() -> Self {
         let adapter = Program { name: "nothing".to_owned(), command: vec!["true".to_owned()], environment: [].into() };
         let hosts = BTreeMap::new();
         let data = PathBuf::from("/");
@@ -71,7 +71,7 @@ impl MachineSpec {
     }
 
     /// The entries of `folder` that this spec mentions.
-    pub fn named_in(&self, folder: &Path) -> Vec<PathBuf> {
+    pub(crate) fn named_in(&self, folder: &Path) -> Vec<PathBuf> {
         let mut entries = Vec::from_iter(self.paths_in(folder).iter().filter_map(|path| entry_of(folder, path)));
         entries.dedup();
         entries

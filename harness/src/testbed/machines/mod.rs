@@ -49,13 +49,13 @@ mod tap;
 pub(crate) mod traffic;
 mod veth;
 
-pub use host_check::{examine, examine_contained};
-pub use init::{PROVISIONING_FAILED, run};
+pub(crate) use host_check::{examine, examine_contained};
+pub(crate) use init::PROVISIONING_FAILED;
+pub use init::run;
 pub use machine_spec::{MachineSpec, Program};
 pub use network::MachineNetwork;
-pub use packet::{Endpoint, IpVersion};
-pub use refusal::Refusal;
-pub use switch::{Losses, SwitchSettings};
+pub(crate) use refusal::Refusal;
+pub use switch::SwitchSettings;
 pub use veth::{Namespace, address, address6};
 
 pub(crate) use dns::{RESOLV_CONF, Zone};

@@ -11,9 +11,9 @@ use nix::libc;
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, send, socket};
 
 /// All machines have this hardware address, so a frame from one of them is valid for any other without changes.
-pub const MAC: [u8; 6] = [2, 0, 0, 0, 0, 1];
+pub(crate) const MAC: [u8; 6] = [2, 0, 0, 0, 0, 1];
 /// The index of `lo`, in every namespace.
-pub const LOOPBACK: u32 = 1;
+pub(crate) const LOOPBACK: u32 = 1;
 
 /// The size of struct nlmsghdr, in bytes.
 const HEADER_LENGTH: usize = 16;
@@ -31,13 +31,13 @@ const SOCK_DIAG_BY_FAMILY: u16 = 20;
 
 /// A connection to the kernel.
 #[derive(Debug)]
-pub struct Netlink {
+pub(super) struct Netlink {
     socket: OwnedFd,
 }
 
 /// One end of a pair of connected interfaces.
 #[derive(Clone, Copy, Debug)]
-pub struct VethEnd<'a> {
+pub(super) struct VethEnd<'a> {
     /// The interface's name.
     pub name: &'a str,
     /// The interface's index.
@@ -46,12 +46,12 @@ pub struct VethEnd<'a> {
 
 impl Netlink {
     /// Connects to the network namespace of this thread.
-    pub fn open() -> io::Result<Self> {
+    pub(super) fn open() -> io::Result<Self> {
         Self::open_for(SockProtocol::NetlinkRoute)
     }
 
     /// Connects to look up the sockets of this thread's network namespace.
-    pub fn open_sockets() -> io::Result<Self> {
+    pub(crate) fn open_sockets() -> io::Result<Self> {
         Self::open_for(SockProtocol::NetlinkSockDiag)
     }
 
@@ -60,7 +60,7 @@ impl Netlink {
     }
 
     /// Whether a socket would take a new TCP connection or a UDP datagram between these addresses.
-    pub fn has_receiver(&self, protocol: u8, mut from: SocketAddr, to: SocketAddr) -> bool {
+    pub(crate) fn has_receiver(&self, protocol: u8, mut from: SocketAddr, to: SocketAddr) -> bool {
         // The kernel wants the receiver first for TCP, and last for UDP. Without the client's port, it finds only
         // listeners.
         let ends = if i32::from(protocol) == libc::IPPROTO_TCP {
@@ -87,7 +87,12 @@ impl Netlink {
     }
 
     /// Creates a pair of interfaces, both down: `local`, and `peer_end` in another network namespace.
-    pub fn connect(&self, local: VethEnd<'_>, peer_end: VethEnd<'_>, namespace: BorrowedFd<'_>) -> io::Result<()> {
+    pub(super) fn connect(
+        &self,
+        local: VethEnd<'_>,
+        peer_end: VethEnd<'_>,
+        namespace: BorrowedFd<'_>,
+    ) -> io::Result<()> {
         // Disables ARP, because a cut link must not look like a failure of ARP.
         let flags = libc::IFF_NOARP as u32;
         let describe = |end: VethEnd<'_>| {
@@ -102,12 +107,12 @@ impl Netlink {
     }
 
     /// Brings an interface up.
-    pub fn switch_on(&self, index: u32) -> io::Result<()> {
+    pub(crate) fn switch_on(&self, index: u32) -> io::Result<()> {
         self.request(libc::RTM_NEWLINK, 0, &interface(index, libc::IFF_UP as u32))
     }
 
     /// Gives an interface an address, in a network with a prefix of this many bits.
-    pub fn give_address(&self, index: u32, address: IpAddr, prefix: u8) -> io::Result<()> {
+    pub(crate) fn give_address(&self, index: u32, address: IpAddr, prefix: u8) -> io::Result<()> {
         let (family, octets) = family_and_octets(address);
         // struct ifaddrmsg: family, prefix, flags, scope, index. Nobody is asked whether the address is free.
         let message = [&[family, prefix, libc::IFA_F_NODAD as u8, 0], &index.to_ne_bytes()[..]].concat();
@@ -120,14 +125,14 @@ impl Netlink {
     }
 
     /// Routes a network through an interface, without a gateway.
-    pub fn add_route(&self, index: u32, network: Ipv4Addr, prefix: u8) -> io::Result<()> {
+    pub(crate) fn add_route(&self, index: u32, network: Ipv4Addr, prefix: u8) -> io::Result<()> {
         // The table of local addresses is asked first, and has all of 127.0.0.0/8.
         let table = if network.is_loopback() { libc::RT_TABLE_LOCAL } else { libc::RT_TABLE_MAIN };
         self.route(index, prefix, [table, libc::RT_SCOPE_LINK], &attribute(libc::RTA_DST, &network.octets()))
     }
 
     /// Routes all other addresses to a gateway.
-    pub fn add_default_route(&self, index: u32, gateway: Ipv4Addr) -> io::Result<()> {
+    pub(crate) fn add_default_route(&self, index: u32, gateway: Ipv4Addr) -> io::Result<()> {
         self.route(
             index,
             0,
@@ -137,7 +142,7 @@ impl Netlink {
     }
 
     /// Makes an interface send the packets for an address to [`MAC`].
-    pub fn add_neighbour(&self, index: u32, address: IpAddr) -> io::Result<()> {
+    pub(crate) fn add_neighbour(&self, index: u32, address: IpAddr) -> io::Result<()> {
         let (family, octets) = family_and_octets(address);
         // struct ndmsg: family, padding, index, state, flags and type.
         let message = [&[family, 0, 0, 0][..], &index.to_ne_bytes(), &libc::NUD_PERMANENT.to_ne_bytes(), &[0, 0]];
@@ -147,7 +152,7 @@ impl Netlink {
 
     /// Lets an interface exchange packets of 127.0.0.0/8 with the router. Unlike /proc/sys, this works in a container
     /// too.
-    pub fn allow_loopback_addresses(&self, index: u32) -> io::Result<()> {
+    pub(crate) fn allow_loopback_addresses(&self, index: u32) -> io::Result<()> {
         let settings = LOOPBACK_SETTINGS.map(|setting| attribute(setting, &1_u32.to_ne_bytes())).concat();
         let ipv4_settings = attribute(libc::AF_INET as u16, &attribute(INET_CONF, &settings));
         self.request(

@@ -144,7 +144,7 @@ impl MachineNetwork {
 
     /// Calls `call` on the router's thread when this frame of temblor's own protocol arrives, even if a fault then
     /// drops it.
-    pub fn watch(&self, frame: Awaited<'_>, call: impl FnOnce() + Send + 'static) {
+    pub(crate) fn watch(&self, frame: Awaited<'_>, call: impl FnOnce() + Send + 'static) {
         let Awaited { from, to, key, nth } = frame;
         self.router.with(|switch| {
             let link = switch.link_index(from, to);
@@ -200,7 +200,7 @@ impl MachineNetwork {
     }
 
     /// What went over the network, for `run.json`.
-    pub fn facts(&self) -> Value {
+    pub(crate) fn facts(&self) -> Value {
         let mut sum = LinkCounters::default();
         let counters = self.counters();
         counters.iter().for_each(|(_, _, counters)| sum.merge(counters));

@@ -10,11 +10,11 @@ use super::ip_header::IpHeader;
 use super::veth::{BROADCAST, address, address6, position, position6};
 
 /// The headers before IP: struct virtio_net_hdr and Ethernet's.
-pub const HEADERS: usize = 10 + 14;
+pub(crate) const HEADERS: usize = 10 + 14;
 /// The longest frame: a whole segment, which the receiver's kernel accepts without splitting.
-pub const FRAME_MAX: usize = HEADERS + (64 << 10);
+pub(crate) const FRAME_MAX: usize = HEADERS + (64 << 10);
 /// In place of the receiver's position in a multicast or a broadcast.
-pub const EVERYONE: usize = usize::MAX;
+pub(crate) const EVERYONE: usize = usize::MAX;
 
 pub(super) const TCP: u8 = 6;
 pub(super) const UDP: u8 = 17;
@@ -27,7 +27,7 @@ const ACK: u8 = 16;
 
 /// The version of the Internet protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum IpVersion {
+pub(crate) enum IpVersion {
     /// IPv4.
     V4,
     /// IPv6.
@@ -36,7 +36,7 @@ pub enum IpVersion {
 
 /// One end of a connection or of a flow of datagrams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Endpoint {
+pub(crate) struct Endpoint {
     /// The machine's position.
     pub machine: usize,
     /// Which of the machine's two addresses is used.
@@ -47,7 +47,7 @@ pub struct Endpoint {
 
 /// The headers of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PacketHeaders {
+pub(super) struct PacketHeaders {
     /// The sender.
     pub from: Endpoint,
     /// The receiver.
@@ -60,7 +60,7 @@ pub struct PacketHeaders {
 
 /// A TCP header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Segment {
+pub(super) struct Segment {
     /// The sequence number of the first byte.
     pub sequence: u32,
     /// How many sequence numbers the segment uses: one per byte, and one each for SYN and FIN.
@@ -91,7 +91,7 @@ struct Header {
 
 impl PacketHeaders {
     /// Reads a frame with its headers; `None` if it is no packet between machines.
-    pub fn read(frame: &[u8]) -> Option<Self> {
+    pub(super) fn read(frame: &[u8]) -> Option<Self> {
         let ip = frame.get(HEADERS..)?;
         // The last two bytes of the Ethernet header are the EtherType.
         let header = match frame[HEADERS - 2..HEADERS] {
@@ -197,7 +197,7 @@ impl Segment {
 
 /// A frame that resets a connection, as if `from` had sent it. The receiver accepts it if `sequence` is the number that
 /// it expects next, or if it has just opened the connection and the frame acknowledges that.
-pub fn reset(from: Endpoint, to: Endpoint, sequence: u32, acknowledged: u32) -> Vec<u8> {
+pub(super) fn reset(from: Endpoint, to: Endpoint, sequence: u32, acknowledged: u32) -> Vec<u8> {
     reset_between(from.address(), to.address(), sequence, acknowledged)
 }
 

@@ -20,13 +20,13 @@ const BUFFER: libc::c_int = 64 << 20;
 
 /// A non-blocking packet socket.
 #[derive(Debug)]
-pub struct PacketSocket {
+pub(super) struct PacketSocket {
     socket: OwnedFd,
 }
 
 impl PacketSocket {
     /// Opens a socket on the interface with this number, in the network namespace of this thread.
-    pub fn open(interface: u32) -> io::Result<Self> {
+    pub(super) fn open(interface: u32) -> io::Result<Self> {
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
         let opened = Self { socket: socket(AddressFamily::Packet, SockType::Raw, flags, None)? };
         for option in [libc::PACKET_VNET_HDR, libc::PACKET_QDISC_BYPASS, IGNORE_OUTGOING] {
@@ -40,17 +40,17 @@ impl PacketSocket {
     }
 
     /// Reads a frame; `None` if there is none, or the veth pair is gone.
-    pub fn read(&self, to: &mut [u8]) -> Option<usize> {
+    pub(super) fn read(&self, to: &mut [u8]) -> Option<usize> {
         recv(self.socket.as_raw_fd(), to, MsgFlags::empty()).ok()
     }
 
     /// Writes a frame; `false` if there was no room for it, or the veth pair is gone.
-    pub fn write(&self, frame: &[u8]) -> bool {
+    pub(super) fn write(&self, frame: &[u8]) -> bool {
         send(self.socket.as_raw_fd(), frame, MsgFlags::empty()).is_ok()
     }
 
     /// The number of frames lost since the last call because the buffer was full.
-    pub fn overrun(&self) -> u64 {
+    pub(crate) fn overrun(&self) -> u64 {
         // struct tpacket_stats: all packets, and the lost ones.
         let mut counts = [0_u32; 2];
         let mut size = size_of_val(&counts) as libc::socklen_t;

@@ -14,7 +14,7 @@ const BURST_MAX_NS: u64 = 1_000_000_000;
 
 /// A trace of packets, open for writing.
 #[derive(Debug)]
-pub struct PacketTrace {
+pub(super) struct PacketTrace {
     trace: Trace,
     /// The part of a line with the link, by sender and receiver.
     links: Vec<Box<[u8]>>,
@@ -26,7 +26,7 @@ pub struct PacketTrace {
 
 /// What became of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PacketOutcome {
+pub(super) struct PacketOutcome {
     /// The outcome that the trace shows.
     pub what: FrameOutcome,
     /// The responsible fault.
@@ -50,13 +50,13 @@ struct Burst {
 
 impl PacketTrace {
     /// Writes to this trace, for machines with these names.
-    pub fn new(trace: Trace, names: &[String]) -> Self {
+    pub(super) fn new(trace: Trace, names: &[String]) -> Self {
         let links = names.iter().flat_map(|from| names.iter().map(move |to| ends(from, to))).collect();
         Self { trace, links, machines: names.len(), open_bursts: BTreeMap::new(), last_sweep_ns: 0 }
     }
 
     /// Records a packet.
-    pub fn add(&mut self, packet: &PacketHeaders, in_ns: u64, bytes: u64, outcome: PacketOutcome) {
+    pub(super) fn add(&mut self, packet: &PacketHeaders, in_ns: u64, bytes: u64, outcome: PacketOutcome) {
         if in_ns.saturating_sub(self.last_sweep_ns) > BURST_MAX_NS {
             self.sweep(in_ns);
         }
@@ -73,14 +73,14 @@ impl PacketTrace {
     }
 
     /// Writes all remaining lines.
-    pub fn finish(&mut self) {
+    pub(super) fn finish(&mut self) {
         self.sweep(u64::MAX);
         self.last_sweep_ns = 0;
         self.trace.flush();
     }
 
     /// Why writing failed, if it did.
-    pub fn failure(&self) -> Option<String> {
+    pub(crate) fn failure(&self) -> Option<String> {
         self.trace.failure()
     }
 

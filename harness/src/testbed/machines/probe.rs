@@ -80,7 +80,7 @@ struct Failure {
 
 impl Timing {
     /// Fills the missing values from `other`.
-    pub fn or(self, other: Self) -> Self {
+    pub(crate) fn or(self, other: Self) -> Self {
         Self {
             interval: self.interval.or(other.interval),
             timeout: self.timeout.or(other.timeout),
@@ -91,7 +91,7 @@ impl Timing {
     }
 
     /// The time that the start period and the retries need, in us.
-    pub fn span_us(&self) -> u64 {
+    pub(crate) fn span_us(&self) -> u64 {
         let count = u64::from(self.retries.unwrap_or(0).max(RETRIES)) + 1;
         self.interval.unwrap_or(0).saturating_mul(count).saturating_add(self.start_period.unwrap_or(0))
     }
@@ -109,7 +109,7 @@ impl Timing {
 
 impl Probe {
     /// Turns a command into `temblor ready-probe PROBE COMMAND...`.
-    pub fn wrap(&self, command: &mut Vec<String>) -> io::Result<()> {
+    pub(crate) fn wrap(&self, command: &mut Vec<String>) -> io::Result<()> {
         let temblor = std::env::current_exe()?.to_string_lossy().into_owned();
         command.splice(..0, [temblor, VERB.to_owned(), serde_json::to_string(self)?]);
         Ok(())

@@ -44,7 +44,7 @@ pub(crate) fn boot_id(bits: u128) -> String {
 /// The name that programs get for a path below `logs`. Each format of configuration has its own rules for spaces,
 /// quotes and other letters, so a folder with any of them gets a plain second name. So does a long one: the path of a
 /// socket has at most 107 bytes.
-pub fn seen_inside(logs: &Path, path: &Path) -> PathBuf {
+pub(crate) fn seen_inside(logs: &Path, path: &Path) -> PathBuf {
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"/._-".contains(byte);
     let bytes = logs.as_os_str().as_encoded_bytes();
     // A search starts nodes on copies of a run's files, which may contain their own paths. So its runs all use the
@@ -60,7 +60,7 @@ pub fn seen_inside(logs: &Path, path: &Path) -> PathBuf {
 
 /// Moves this process into new namespaces: user, mounts, host name, shared memory and, for its children, processes. It
 /// already has its network.
-pub fn enter_namespaces() -> Result<(), Refusal> {
+pub(crate) fn enter_namespaces() -> Result<(), Refusal> {
     let namespaces =
         CloneFlags::CLONE_NEWPID | CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWUTS | CloneFlags::CLONE_NEWIPC;
     become_user(user_inside(), namespaces)
@@ -81,7 +81,7 @@ pub(crate) fn become_user(inside: (u32, u32), namespaces: CloneFlags) -> Result<
 }
 
 /// Gives the machine its name and its own files. Its first process calls this.
-pub fn provision(machine_spec: &MachineSpec) -> Result<(), Refusal> {
+pub(crate) fn provision(machine_spec: &MachineSpec) -> Result<(), Refusal> {
     let custom_name = custom_hosts().remove(&machine_spec.name).and_then(|hosts| hosts.into_iter().next());
     sethostname(custom_name.as_ref().unwrap_or(&machine_spec.name))
         .map_err(|error| Refusal::of("set the host name", error))?;

@@ -48,14 +48,14 @@ impl Refusal {
     }
 
     /// The error of a machine that failed to set up.
-    pub fn from_output(output: &str) -> Self {
+    pub(crate) fn from_output(output: &str) -> Self {
         let output = output.trim();
         Self(output.strip_prefix("error: ").unwrap_or(output).to_owned())
     }
 
     /// Adds the likely cause and the command that helps, if they are known.
     #[must_use]
-    pub fn remedied(self) -> Self {
+    pub(crate) fn remedied(self) -> Self {
         match self.remedy() {
             Some(command) => Self(format!("{}; to allow it, run: {command}", self.with_restriction())),
             None => Self(self.with_restriction()),

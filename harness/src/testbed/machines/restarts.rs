@@ -73,12 +73,12 @@ impl RestartPolicy {
 }
 
 impl<'a> Restarts<'a> {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self { booted: Instant::now(), daemons: BTreeMap::new(), pending: Vec::new() }
     }
 
     /// Handles the exit of a daemon. If its policy covers that, kills what it has left behind, and returns `true`.
-    pub fn schedule(&mut self, program: &'a Program, pid: Pid, status: ExitStatus) -> bool {
+    pub(super) fn schedule(&mut self, program: &'a Program, pid: Pid, status: ExitStatus) -> bool {
         let policy = program.environment.get(RESTART_VARIABLE).and_then(|json| serde_json::from_str(json).ok());
         let policy: RestartPolicy = policy.unwrap_or_default();
         let empty_history = History { started: self.booted, count: 0, delay: Duration::ZERO };
@@ -103,7 +103,7 @@ impl<'a> Restarts<'a> {
     }
 
     /// Lets a daemon start once its delay is over.
-    pub fn release(&mut self, name: &str) {
+    pub(crate) fn release(&mut self, name: &str) {
         self.pending
             .iter_mut()
             .filter(|pending| pending.program.name == name)
@@ -111,7 +111,7 @@ impl<'a> Restarts<'a> {
     }
 
     /// Takes out the daemons that have to start now.
-    pub fn due(&mut self) -> Vec<&'a Program> {
+    pub(super) fn due(&mut self) -> Vec<&'a Program> {
         // Wait for the old process group to vanish, but not for ever.
         let is_group_gone =
             |pending: &Pending| killpg(pending.group, None).is_err() || pending.due.elapsed() > DELAY_MAX;
@@ -121,11 +121,11 @@ impl<'a> Restarts<'a> {
         due.map(|pending| pending.program).collect()
     }
 
-    pub fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         !self.pending.is_empty()
     }
 
-    pub fn cancel(&mut self) {
+    pub(crate) fn cancel(&mut self) {
         self.pending.clear();
     }
 }

@@ -20,7 +20,7 @@ use crate::host::clock::RunClock;
 const BATCH_MAX: usize = 64;
 
 /// The router's thread. It ends when this is dropped.
-pub struct Router {
+pub(super) struct Router {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
 }
@@ -35,7 +35,7 @@ struct Shared {
 
 impl Router {
     /// Starts the router's thread.
-    pub fn start(switch: Switch, clock: RunClock) -> io::Result<Self> {
+    pub(super) fn start(switch: Switch, clock: RunClock) -> io::Result<Self> {
         let notifier = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
         let shared =
             Arc::new(Shared { switch: Mutex::new(switch), notifier, is_stopped: AtomicBool::new(false), clock });
@@ -45,7 +45,7 @@ impl Router {
     }
 
     /// Reads or changes the switch, and wakes the thread.
-    pub fn with<T>(&self, f: impl FnOnce(&mut Switch) -> T) -> T {
+    pub(super) fn with<T>(&self, f: impl FnOnce(&mut Switch) -> T) -> T {
         let value = f(&mut self.shared.lock());
         self.shared.wake();
         value

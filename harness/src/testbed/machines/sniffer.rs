@@ -8,7 +8,7 @@ use memchr::memmem;
 
 /// The watched frames.
 #[derive(Default)]
-pub struct Sniffer {
+pub(super) struct Sniffer {
     watches: Vec<Watch>,
 }
 
@@ -24,17 +24,17 @@ struct Watch {
 }
 
 /// The function to call when a watched frame arrives.
-pub type PacketCallback = Box<dyn FnOnce() + Send>;
+pub(super) type PacketCallback = Box<dyn FnOnce() + Send>;
 
 impl Sniffer {
     /// Calls `call` when the `nth` frame with this key from now on arrives on a link, counted from 1.
-    pub fn watch(&mut self, link: usize, key: &str, nth: u64, call: PacketCallback) {
+    pub(crate) fn watch(&mut self, link: usize, key: &str, nth: u64, call: PacketCallback) {
         let text = format!("\"key\":{}", serde_json::json!(key)).into_bytes();
         self.watches.push(Watch { link, text, remaining: nth, call });
     }
 
     /// Searches a new packet.
-    pub fn scan(&mut self, link: usize, packet: &[u8]) {
+    pub(super) fn scan(&mut self, link: usize, packet: &[u8]) {
         if self.watches.is_empty() {
             return;
         }

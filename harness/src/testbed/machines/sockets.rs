@@ -25,7 +25,7 @@ pub(crate) enum SocketState {
 
 impl OpenSocket {
     /// Whether this socket looks like the port of a server.
-    pub fn serves(&self) -> bool {
+    pub(crate) fn serves(&self) -> bool {
         match self.state {
             SocketState::Listening => true,
             SocketState::Bound => self.address.port() < FIRST_EPHEMERAL_PORT,

@@ -65,7 +65,7 @@ struct Shutdown {
 }
 
 impl<'a> Supervisor<'a> {
-    pub fn new(
+    pub(super) fn new(
         machine_spec: &'a MachineSpec,
         adapter: Pid,
         daemons: Vec<(Pid, &'a Program)>,
@@ -86,7 +86,7 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Runs until a program ends the machine. Returns its status, and the program unless it is the adapter.
-    pub fn run(mut self) -> io::Result<(ExitStatus, Option<&'a Program>)> {
+    pub(super) fn run(mut self) -> io::Result<(ExitStatus, Option<&'a Program>)> {
         let child_exits = watch_children()?;
         loop {
             while let Some((pid, status)) = reap(ANY, Wait::Poll) {

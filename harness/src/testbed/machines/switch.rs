@@ -29,7 +29,7 @@ use super::traffic::{ConnectionReport, Traffic};
 use crate::host::clock::RunClock;
 use crate::testbed::proxy::policy::FaultEffects;
 use crate::testbed::proxy::trace::{FrameOutcome, Trace};
-use crate::testbed::proxy::{FaultImpacts, FaultImpact, LinkCounters};
+use crate::testbed::proxy::{FaultImpact, FaultImpacts, LinkCounters};
 
 /// The settings of a network between machines.
 pub struct SwitchSettings {
@@ -44,7 +44,7 @@ pub struct SwitchSettings {
 }
 
 /// The state of the network between machines.
-pub struct Switch {
+pub(super) struct Switch {
     names: Vec<String>,
     seed: u64,
     clock: RunClock,
@@ -87,7 +87,7 @@ pub struct Losses {
 
 impl Switch {
     /// A network without machines.
-    pub fn new(settings: SwitchSettings) -> Self {
+    pub(super) fn new(settings: SwitchSettings) -> Self {
         let SwitchSettings { names, seed, clock, trace } = settings;
         let count = names.len();
         Self {
@@ -111,7 +111,7 @@ impl Switch {
 
     /// The taps of the connected machines, with their positions. With n machines, the mirror of machine i has n + i,
     /// and a launcher has 2n.
-    pub fn taps(&self) -> Vec<(usize, Arc<Tap>)> {
+    pub(crate) fn taps(&self) -> Vec<(usize, Arc<Tap>)> {
         let mirrors =
             (self.taps.len()..).zip(self.diversion.iter().flat_map(|diversion| diversion.mirrors.iter().cloned()));
         self.taps
@@ -124,7 +124,7 @@ impl Switch {
     }
 
     /// Connects or disconnects a machine, and forgets its old connections.
-    pub fn plug(&mut self, machine: usize, tap: Option<Tap>) {
+    pub(crate) fn plug(&mut self, machine: usize, tap: Option<Tap>) {
         // A disconnected machine has lost its power: it can't resend lost FINs and resets, and its mirror won't close
         // its connections either.
         if tap.is_none() {
@@ -156,12 +156,12 @@ impl Switch {
     }
 
     /// Whether this is still the tap at this position. A mirror's tap always is.
-    pub fn has_plugged(&self, machine: usize, tap: &Arc<Tap>) -> bool {
+    pub(crate) fn has_plugged(&self, machine: usize, tap: &Arc<Tap>) -> bool {
         machine >= self.taps.len() || self.taps[machine].as_ref().is_some_and(|now| Arc::ptr_eq(now, tap))
     }
 
     /// Handles a frame from the machine or mirror at this position.
-    pub fn carry(&mut self, machine: usize, frame: &[u8]) {
+    pub(super) fn carry(&mut self, machine: usize, frame: &[u8]) {
         if let Some(launcher) = &self.launcher
             && bypass::deliver(frame, launcher, &self.taps)
         {
@@ -333,7 +333,7 @@ impl Switch {
     }
 
     /// Sends the waiting frames that are due, and records those dropped meanwhile. Returns when to check again, in ns.
-    pub fn release(&mut self) -> Option<u64> {
+    pub(crate) fn release(&mut self) -> Option<u64> {
         if self.links_with_queues.is_empty() {
             return None;
         }
@@ -362,7 +362,7 @@ impl Switch {
     }
 
     /// Begins a fault on these links.
-    pub fn apply(&mut self, id: u32, kind: &Kind, links: &[(usize, usize)]) {
+    pub(super) fn apply(&mut self, id: u32, kind: &Kind, links: &[(usize, usize)]) {
         // A silent drop is like half-open, but the opener is reset only when it next sends.
         let is_silently_dropped = matches!(kind, Kind::SilentDrop { .. });
         for (from, to) in links {
@@ -390,7 +390,7 @@ impl Switch {
 
     /// Ends a fault. Its delayed frames continue, and connections that have lost frames wake up. Returns its effects on
     /// each link.
-    pub fn heal_fault(&mut self, id: u32) -> FaultImpacts {
+    pub(super) fn heal_fault(&mut self, id: u32) -> FaultImpacts {
         let count = self.taps.len();
         let mut impacts = FaultImpacts::new();
         for link_index in 0..self.links.len() {
@@ -437,7 +437,7 @@ impl Switch {
     }
 
     /// Resets all connections on these links once. Returns the effects on each.
-    pub fn reset_connections(&mut self, links: &[(usize, usize)]) -> FaultImpacts {
+    pub(crate) fn reset_connections(&mut self, links: &[(usize, usize)]) -> FaultImpacts {
         self.reset_for(None, links)
     }
 
@@ -459,7 +459,7 @@ impl Switch {
     }
 
     /// What went over each link, by positions from and to.
-    pub fn counters(&self) -> impl Iterator<Item = (usize, usize, &LinkCounters)> {
+    pub(super) fn counters(&self) -> impl Iterator<Item = (usize, usize, &LinkCounters)> {
         let count = self.taps.len();
         let each = self
             .links
@@ -470,19 +470,19 @@ impl Switch {
     }
 
     /// Records the packets that the taps have lost.
-    pub fn count_losses(&mut self) -> Losses {
+    pub(crate) fn count_losses(&mut self) -> Losses {
         self.losses.overrun += self.taps.iter().flatten().map(|tap| tap.overrun()).sum::<u64>();
         self.losses
     }
 
     /// Writes the rest of the trace. Returns why that failed, if it did.
-    pub fn finish_trace(&mut self) -> Option<String> {
+    pub(crate) fn finish_trace(&mut self) -> Option<String> {
         self.packet_trace.finish();
         self.packet_trace.failure()
     }
 
     /// The index of a link in `links`.
-    pub fn link_index(&self, from: usize, to: usize) -> usize {
+    pub(crate) fn link_index(&self, from: usize, to: usize) -> usize {
         from * self.taps.len() + to
     }
 

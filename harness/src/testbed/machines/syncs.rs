@@ -28,22 +28,22 @@ pub(super) struct Syncs<'a> {
 
 impl<'a> Syncs<'a> {
     /// Handles the syncs of the disk at this data directory.
-    pub fn new(data: &'a Path) -> Self {
+    pub(super) fn new(data: &'a Path) -> Self {
         Self { data, running: BTreeMap::new() }
     }
 
     /// The calls to intercept.
-    pub fn rules() -> Vec<Rule> {
+    pub(crate) fn rules() -> Vec<Rule> {
         CALLS.map(|(abi, number)| Rule::hold(abi, number)).into()
     }
 
     /// Whether a call is `sync` or `syncfs`.
-    pub fn takes(call: &Call) -> bool {
+    pub(super) fn takes(call: &Call) -> bool {
         CALLS.iter().any(|(abi, number)| call.is(*abi, *number))
     }
 
     /// Begins to sync the disk.
-    pub fn begin(&mut self, listener: &Listener, call: Call) {
+    pub(super) fn begin(&mut self, listener: &Listener, call: Call) {
         if SYNCFS.iter().any(|(abi, number)| call.is(*abi, *number)) && call.lacks_descriptor(call.arguments[0]) {
             return listener.answer(&call, Err(Errno::EBADF));
         }
@@ -57,7 +57,7 @@ impl<'a> Syncs<'a> {
     }
 
     /// Answers the call of a child that has ended, if it had one.
-    pub fn ended(&mut self, listener: &Listener, child: Pid, status: ExitStatus) {
+    pub(crate) fn ended(&mut self, listener: &Listener, child: Pid, status: ExitStatus) {
         let Some(call) = self.running.remove(&child) else { return };
         match status.code() {
             Some(0) => listener.answer(&call, Ok(())),

@@ -23,7 +23,7 @@ pub(crate) struct NetworkServices {
 
 /// One machine's veth pair, at the router's end.
 #[derive(Debug)]
-pub struct Tap {
+pub(super) struct Tap {
     veth: PacketSocket,
     zone: Arc<Zone>,
     localhost: Option<Localhost>,
@@ -51,7 +51,7 @@ impl Tap {
     }
 
     /// Reads a frame for the switch. After `None`, wait until the tap is readable.
-    pub fn read(&self, to: &mut [u8]) -> Option<usize> {
+    pub(super) fn read(&self, to: &mut [u8]) -> Option<usize> {
         match &self.localhost {
             Some(localhost) => localhost.read(to, |to| self.read_veth(to)),
             None => self.read_veth(to),
@@ -59,12 +59,12 @@ impl Tap {
     }
 
     /// Writes a frame; `false` if there was no room for it, or the veth pair is gone.
-    pub fn write(&self, frame: &[u8]) -> bool {
+    pub(super) fn write(&self, frame: &[u8]) -> bool {
         self.localhost.as_ref().and_then(|localhost| localhost.write(frame)).unwrap_or_else(|| self.veth.write(frame))
     }
 
     /// The number of frames lost since the last call because a buffer was full.
-    pub fn overrun(&self) -> u64 {
+    pub(crate) fn overrun(&self) -> u64 {
         self.veth.overrun() + self.localhost.as_ref().map_or(0, Localhost::overrun)
     }
 

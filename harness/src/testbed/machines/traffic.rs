@@ -42,7 +42,7 @@ pub(super) struct Traffic {
 }
 
 impl Traffic {
-    pub fn record(&mut self, packet: &PacketHeaders, now_ns: u64) {
+    pub(super) fn record(&mut self, packet: &PacketHeaders, now_ns: u64) {
         let is_use = match packet.segment {
             Some(segment) if segment.is_initial_syn => self.served.contains(&packet.to),
             Some(segment) => {
@@ -62,7 +62,7 @@ impl Traffic {
         }
     }
 
-    pub fn take(&mut self) -> Vec<Exchange> {
+    pub(super) fn take(&mut self) -> Vec<Exchange> {
         std::mem::take(&mut self.links).into_values().collect()
     }
 }

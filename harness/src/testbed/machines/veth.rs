@@ -23,7 +23,7 @@ const ETH0: u32 = 2;
 const IPV4_PREFIX: u8 = 16;
 const IPV6_PREFIX: u8 = 64;
 /// The broadcast address of that network.
-pub const BROADCAST: Ipv4Addr = Ipv4Addr::new(10, 77, 255, 255);
+pub(crate) const BROADCAST: Ipv4Addr = Ipv4Addr::new(10, 77, 255, 255);
 /// Routes for multicast and broadcast from sockets that name no interface.
 const GROUP_ROUTES: [(Ipv4Addr, u8); 2] = [(Ipv4Addr::new(224, 0, 0, 0), 4), (Ipv4Addr::BROADCAST, 32)];
 /// The first interface index for the router's ends of the veth pairs.
@@ -42,13 +42,13 @@ pub fn address6(position: usize) -> Ipv6Addr {
 }
 
 /// The position of the machine with this address.
-pub fn position6(address: [u8; 16]) -> Option<usize> {
+pub(crate) fn position6(address: [u8; 16]) -> Option<usize> {
     let [0xFD77, 0, 0, 0, 0, 0, 0, number] = Ipv6Addr::from(address).segments() else { return None };
     usize::from(number).checked_sub(1)
 }
 
 /// The position of the machine with this address.
-pub fn position(address: [u8; 4]) -> Option<usize> {
+pub(super) fn position(address: [u8; 4]) -> Option<usize> {
     let [10, 77, high, low] = address else { return None };
     usize::from(u16::from_be_bytes([high, low])).checked_sub(1)
 }
@@ -59,7 +59,7 @@ pub struct Namespace(OwnedFd);
 
 /// A connected machine.
 #[derive(Debug)]
-pub struct Veth {
+pub(super) struct Veth {
     /// The namespace for its processes.
     pub namespace: Namespace,
     /// The router's end of its veth pair.

@@ -14,7 +14,7 @@ use super::queue::{Disposition, FrameMetadata, Gate, Queue};
 
 /// The frames that wait on one connection.
 #[derive(Debug, Default)]
-pub struct Buffer {
+pub(super) struct Buffer {
     /// The frames that keep their order.
     in_order: Queue,
     /// The frames that a reordering fault delays, by their due times in ns and their sequence numbers.
@@ -34,7 +34,7 @@ pub struct Buffer {
 
 /// When a reordered frame continues, and the responsible fault.
 #[derive(Clone, Copy, Debug)]
-pub struct Reordering {
+pub(super) struct Reordering {
     /// The id of the fault.
     pub fault: u32,
     /// The due time, in ns since the run began.
@@ -50,12 +50,12 @@ struct ReorderedFrame {
 
 impl Buffer {
     /// Whether no frame waits.
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.in_order.is_empty() && self.leaving.is_empty() && self.reordered.is_empty()
     }
 
     /// The size of the buffer, in bytes: the frames and their metadata.
-    pub fn size_bytes(&self) -> usize {
+    pub(crate) fn size_bytes(&self) -> usize {
         self.in_order.size_bytes()
             + self.leaving.size_bytes()
             + self.reordered_bytes
@@ -63,13 +63,18 @@ impl Buffer {
     }
 
     /// Appends whole frames to those that keep their order.
-    pub fn push(&mut self, metadata: FrameMetadata, batch: &[u8]) {
+    pub(super) fn push(&mut self, metadata: FrameMetadata, batch: &[u8]) {
         self.last_sequence += 1;
         self.in_order.push(self.last_sequence, metadata, batch);
     }
 
     /// Delays a frame until it is due, while later frames may overtake it.
-    pub fn push_reordered(&mut self, Reordering { fault, due_ns }: Reordering, metadata: FrameMetadata, frame: &[u8]) {
+    pub(crate) fn push_reordered(
+        &mut self,
+        Reordering { fault, due_ns }: Reordering,
+        metadata: FrameMetadata,
+        frame: &[u8],
+    ) {
         let reordered = ReorderedFrame { metadata, frame: frame.into() };
         self.reordered_bytes += frame.len();
         self.last_sequence += 1;
@@ -78,7 +83,7 @@ impl Buffer {
     }
 
     /// The bytes to write now; only a part if there are many.
-    pub fn due(&mut self, now_ns: u64) -> &[u8] {
+    pub(super) fn due(&mut self, now_ns: u64) -> &[u8] {
         // A partly written frame must be completed first. Until then, reordered frames keep waiting, and may still be
         // overtaken.
         if !self.in_order.is_mid_write() {
@@ -104,7 +109,7 @@ impl Buffer {
     }
 
     /// When the next frame is due, in ns; `None` if there is none or the time is unknown.
-    pub fn next_due_ns(&self) -> Option<u64> {
+    pub(crate) fn next_due_ns(&self) -> Option<u64> {
         let reordered = self.reordered.keys().next().map(|(due_ns, _)| *due_ns);
         let in_order = [self.in_order.next_due_ns(), self.leaving.next_due_ns()];
         in_order.into_iter().chain([reordered]).flatten().min()
@@ -112,7 +117,7 @@ impl Buffer {
 
     /// Records that `count` bytes of [`Buffer::due`] were written, and calls `on_written` with the completed batches.
     /// Returns the fault of each frame that has been overtaken since the last call.
-    pub fn advance(&mut self, count: usize, on_written: impl FnMut(&FrameMetadata, &[u8])) -> Vec<u32> {
+    pub(crate) fn advance(&mut self, count: usize, on_written: impl FnMut(&FrameMetadata, &[u8])) -> Vec<u32> {
         self.current_queue().advance(count, on_written);
         self.record_overtaking(self.in_order.last_written());
         std::mem::take(&mut self.overtaken)
@@ -120,7 +125,7 @@ impl Buffer {
 
     /// Asks `decide` what becomes of each delayed frame, now that a fault has begun or ended. A reordered frame can
     /// only become due at once, or keep waiting.
-    pub fn reconsider(&mut self, mut decide: impl FnMut(&FrameMetadata, &[u8]) -> Disposition) {
+    pub(crate) fn reconsider(&mut self, mut decide: impl FnMut(&FrameMetadata, &[u8]) -> Disposition) {
         self.in_order.reconsider(&mut decide);
 
         let waiting = std::mem::take(&mut self.reordered);
@@ -131,7 +136,7 @@ impl Buffer {
     }
 
     /// Empties the buffer of a broken connection: `on_written` gets the frames already written, `on_lost` all others.
-    pub fn abandon(
+    pub(crate) fn abandon(
         &mut self,
         framing: FrameFormat,
         mut on_written: impl FnMut(&FrameMetadata, &[u8]),

@@ -34,7 +34,7 @@ const READS_PER_POLL: usize = 16;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(5);
 
 /// Accepts the connections of a link until the run ends. Ending this task ends them.
-pub async fn accept(link: Rc<ProxyLink>, listener: TcpListener) {
+pub(super) async fn accept(link: Rc<ProxyLink>, listener: TcpListener) {
     let mut connections = JoinSet::new();
     loop {
         let network = &link.network;

@@ -16,7 +16,7 @@ const RESERVE: u64 = 32;
 
 /// The current and the greatest number of connections.
 #[derive(Debug)]
-pub struct ConnectionLimit {
+pub(super) struct ConnectionLimit {
     /// The connections that are open, on all links.
     open: Cell<u64>,
     /// The number of connections for which there are descriptors.
@@ -26,7 +26,7 @@ pub struct ConnectionLimit {
 
 impl ConnectionLimit {
     /// The limit for a network of this size, within this process's limit on descriptors.
-    pub fn new(nodes: usize, framing: FrameFormat) -> Self {
+    pub(super) fn new(nodes: usize, framing: FrameFormat) -> Self {
         let allowed = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
         Self::under(allowed, nodes as u64, framing)
     }
@@ -43,19 +43,19 @@ impl ConnectionLimit {
     }
 
     /// Whether a link with this many connections may accept another one.
-    pub fn allows_another(&self, on_link: usize) -> bool {
+    pub(crate) fn allows_another(&self, on_link: usize) -> bool {
         let half = self.capacity / 2;
         let share_of_link = (half / self.links).max(1);
         self.open.get() < half || (on_link as u64) < share_of_link
     }
 
     /// Counts a new connection.
-    pub fn acquire(&self) {
+    pub(crate) fn acquire(&self) {
         self.open.set(self.open.get() + 1);
     }
 
     /// Counts the end of a connection.
-    pub fn release(&self) {
+    pub(crate) fn release(&self) {
         self.open.set(self.open.get() - 1);
     }
 }

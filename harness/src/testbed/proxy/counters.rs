@@ -5,7 +5,7 @@
 
 use serde::Serialize;
 
-use super::queueing_delay::{QueueingDelays, QueueingDelaySummary};
+use super::queueing_delay::{QueueingDelaySummary, QueueingDelays};
 
 /// The counters of one link.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -63,7 +63,7 @@ pub struct LinkTotals {
 
 /// A summary of all links.
 #[derive(Clone, Debug, Serialize)]
-pub struct NetworkTotals {
+pub(crate) struct NetworkTotals {
     /// How many links there are.
     pub links: usize,
     /// The sum of all links' counts.
@@ -85,8 +85,13 @@ impl LinkCounters {
     }
 
     /// Summarizes these counters, which are the sum over `links` links.
-    pub fn facts(&self, links: usize) -> NetworkTotals {
-        NetworkTotals { links, totals: self.tally, queueing_delay: self.own.summary(), queueing_delay_kept: self.kept.summary() }
+    pub(crate) fn facts(&self, links: usize) -> NetworkTotals {
+        NetworkTotals {
+            links,
+            totals: self.tally,
+            queueing_delay: self.own.summary(),
+            queueing_delay_kept: self.kept.summary(),
+        }
     }
 }
 

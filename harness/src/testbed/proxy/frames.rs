@@ -22,7 +22,7 @@ static BODY: LazyLock<memmem::Finder<'static>> = LazyLock::new(|| memmem::Finder
 
 /// Splits one stream into frames, and keeps the beginning of an incomplete one.
 #[derive(Debug, Default)]
-pub struct Splitter {
+pub(crate) struct Splitter {
     framing: FrameFormat,
     /// The bytes since the end of the last whole frame.
     partial: Vec<u8>,
@@ -30,17 +30,17 @@ pub struct Splitter {
 
 /// A frame is longer than [`LINE_MAX`], or the data is not a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Oversized;
+pub(crate) struct Oversized;
 
 impl Splitter {
     /// A splitter for a new stream.
-    pub fn new(framing: FrameFormat) -> Self {
+    pub(crate) fn new(framing: FrameFormat) -> Self {
         Self { framing, partial: Vec::new() }
     }
 
     /// Consumes the next bytes of the stream, and calls `on_batch` with up to two batches: one for a frame that began
     /// earlier, and one for the other frames that are complete.
-    pub fn feed(&mut self, mut bytes: &[u8], mut on_batch: impl FnMut(&[u8])) -> Result<(), Oversized> {
+    pub(crate) fn feed(&mut self, mut bytes: &[u8], mut on_batch: impl FnMut(&[u8])) -> Result<(), Oversized> {
         if self.framing == FrameFormat::Http {
             return self.feed_http(bytes, on_batch);
         }
@@ -64,7 +64,7 @@ impl Splitter {
     }
 
     /// Whether the stream is in the middle of a frame.
-    pub fn is_inside_a_frame(&self) -> bool {
+    pub(crate) fn is_inside_a_frame(&self) -> bool {
         !self.partial.is_empty()
     }
 
@@ -103,7 +103,7 @@ impl Splitter {
 }
 
 /// The frames in a batch, each with its LF if it is a line.
-pub fn each(framing: FrameFormat, batch: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn each(framing: FrameFormat, batch: &[u8]) -> impl Iterator<Item = &[u8]> {
     assert!(
         framing == FrameFormat::Http || batch.last().is_none_or(|last| *last == b'\n'),
         "a run ends with a whole frame"
@@ -124,7 +124,7 @@ pub fn each(framing: FrameFormat, batch: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// The number of frames in a batch.
-pub fn count(framing: FrameFormat, batch: &[u8]) -> u64 {
+pub(crate) fn count(framing: FrameFormat, batch: &[u8]) -> u64 {
     match framing {
         FrameFormat::Lines => memchr_iter(b'\n', batch).count() as u64,
         FrameFormat::Http => each(framing, batch).count() as u64,
@@ -133,7 +133,7 @@ pub fn count(framing: FrameFormat, batch: &[u8]) -> u64 {
 
 /// The frame's key: the one directly before the envelope's body (`"key":"relay/17","body":`), or else the hash of the
 /// body, which is written into `hex`. In an HTTP message, the envelope is the HTTP body.
-pub fn key<'a>(frame: &'a [u8], hex: &'a mut [u8; 16]) -> &'a [u8] {
+pub(crate) fn key<'a>(frame: &'a [u8], hex: &'a mut [u8; 16]) -> &'a [u8] {
     let body_offset = BODY.find(frame);
     if let Some(explicit) = body_offset.and_then(|at| explicit_key(&frame[..at])) {
         return explicit;
@@ -143,12 +143,12 @@ pub fn key<'a>(frame: &'a [u8], hex: &'a mut [u8; 16]) -> &'a [u8] {
 }
 
 /// Whether a key is only a hash, because the node gave its frame no name.
-pub fn is_hash(key: &[u8]) -> bool {
+pub(crate) fn is_hash(key: &[u8]) -> bool {
     key.len() == 16 && key.iter().all(u8::is_ascii_hexdigit)
 }
 
 /// The frame's body; empty if it is not an envelope.
-pub fn body(frame: &[u8]) -> &[u8] {
+pub(crate) fn body(frame: &[u8]) -> &[u8] {
     BODY.find(frame).map_or(&[], |at| body_of(frame, Some(at)).trim_ascii())
 }
 

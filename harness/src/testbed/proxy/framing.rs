@@ -4,7 +4,7 @@
 //! a head from its body, and a client gets nothing of a lost response.
 
 /// The longest frame, in bytes including the LF; a longer one is a node's mistake.
-pub const LINE_MAX: usize = 16 << 20;
+pub(crate) const LINE_MAX: usize = 16 << 20;
 /// The most header fields of a message.
 const FIELDS_MAX: usize = 64;
 
@@ -21,14 +21,14 @@ pub enum FrameFormat {
 
 /// The data is not a frame, whatever follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Malformed;
+pub(crate) struct Malformed;
 
 /// The length of the HTTP message at the beginning of `bytes`; `None` if it is incomplete.
 ///
 /// # Errors
 /// The message is neither a request nor a response, is longer than a frame may be, or does not state its length: it is
 /// `is_chunked`, or a response that ends with its connection.
-pub fn http_message(bytes: &[u8]) -> Result<Option<usize>, Malformed> {
+pub(crate) fn http_message(bytes: &[u8]) -> Result<Option<usize>, Malformed> {
     let Some(head) = parse_head(bytes)? else {
         return if bytes.len() > LINE_MAX { Err(Malformed) } else { Ok(None) };
     };

@@ -14,7 +14,7 @@ use super::registration::Registration;
 const READS_PER_POLL: usize = 16;
 
 /// Discards what the sender writes. Returns why the caller must reset the connection; `None` if the sender closed it.
-pub async fn discard_until_break(registration: &Registration, inlet: &mut Inlet) -> Option<BreakCause> {
+pub(crate) async fn discard_until_break(registration: &Registration, inlet: &mut Inlet) -> Option<BreakCause> {
     poll_fn(|cx| {
         registration.notifier.listen(cx);
         let polled = poll_discard(registration, inlet, cx);

@@ -17,13 +17,13 @@ use super::link::{FrameBatch, ProxyLink};
 use super::notifier::BreakCause;
 
 /// The most bytes of one read.
-pub const READ_MAX: usize = 64 << 10;
+pub(crate) const READ_MAX: usize = 64 << 10;
 /// The number of reads from a broken connection. temblor does not wait for a sender that writes faster.
 const LAST_READS: usize = 256;
 
 /// The sender's socket, with the incomplete frame that was last read from it.
 #[derive(Debug)]
-pub struct Inlet {
+pub(super) struct Inlet {
     stream: TcpStream,
     splitter: Splitter,
     has_ended: bool,
@@ -31,19 +31,19 @@ pub struct Inlet {
 
 impl Inlet {
     /// The inlet of a new connection.
-    pub fn new(stream: TcpStream, framing: FrameFormat) -> Self {
+    pub(super) fn new(stream: TcpStream, framing: FrameFormat) -> Self {
         // Without this option, frames still arrive, only later.
         let _ = stream.set_nodelay(true);
         Self { stream, splitter: Splitter::new(framing), has_ended: false }
     }
 
     /// Whether the sender has closed its side or crashed.
-    pub fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.has_ended
     }
 
     /// Reads once. Returns the number of bytes, 0 at the end.
-    pub fn poll_read(&mut self, cx: &mut Context<'_>, link: &ProxyLink, scratch: &mut [u8]) -> Poll<usize> {
+    pub(crate) fn poll_read(&mut self, cx: &mut Context<'_>, link: &ProxyLink, scratch: &mut [u8]) -> Poll<usize> {
         let mut buffer = ReadBuf::new(scratch);
         let read = ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer));
         // A reset by the sender is an end too; its earlier frames are on their way.
@@ -55,7 +55,7 @@ impl Inlet {
     }
 
     /// Splits bytes that were just read into frames, counts them, and calls `each` with every batch of whole frames.
-    pub fn feed(
+    pub(super) fn feed(
         &mut self,
         link: &ProxyLink,
         bytes: &[u8],
@@ -73,13 +73,13 @@ impl Inlet {
     }
 
     /// Sends EOF to the sender, to pass on that the receiver has closed its side.
-    pub fn close_backward(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn close_backward(&mut self, cx: &mut Context<'_>) {
         // Shutting down a socket never blocks, and errors of a broken one show up elsewhere.
         let _ = Pin::new(&mut self.stream).poll_shutdown(cx);
     }
 
     /// Breaks the connection: the unread frames are recorded as lost, and the sender sees a reset.
-    pub fn reset(mut self, link: &ProxyLink, cause: BreakCause) {
+    pub(super) fn reset(mut self, link: &ProxyLink, cause: BreakCause) {
         // An oversized frame has been counted already, and the stream can't be split beyond it.
         if cause != BreakCause::Oversized {
             self.lose_unread_frames(link, cause);

@@ -31,7 +31,7 @@ use crate::host::clock::RunClock;
 
 /// The state that all links of a network share.
 #[derive(Debug)]
-pub struct SharedState {
+pub(super) struct SharedState {
     /// The seed of all random decisions.
     pub seed: u64,
     /// The run's clock.
@@ -58,7 +58,7 @@ impl SharedState {
 
 /// Complete frames from a single read.
 #[derive(Clone, Copy, Debug)]
-pub struct FrameBatch<'r> {
+pub(super) struct FrameBatch<'r> {
     /// The frames, one after the other.
     pub frames: &'r [u8],
     /// When they were read, in ns.
@@ -67,7 +67,7 @@ pub struct FrameBatch<'r> {
 
 /// When and how frames were written to the receiver.
 #[derive(Clone, Copy, Debug)]
-pub struct WriteInfo {
+pub(super) struct WriteInfo {
     /// When they were written, in ns.
     pub out_ns: u64,
     /// Whether they had waited for the receiver.
@@ -76,7 +76,7 @@ pub struct WriteInfo {
 
 /// One end of a link.
 #[derive(Clone, Copy, Debug)]
-pub struct LinkEnd<'n> {
+pub(super) struct LinkEnd<'n> {
     /// The node's position.
     pub at: usize,
     /// The node's name.
@@ -84,7 +84,7 @@ pub struct LinkEnd<'n> {
 }
 
 /// One ordered pair of nodes.
-pub struct ProxyLink {
+pub(super) struct ProxyLink {
     /// The sender's position among the nodes.
     pub from: usize,
     /// The receiver's position.
@@ -105,7 +105,7 @@ pub struct ProxyLink {
 }
 
 /// The function to call when a watched frame arrives.
-pub type FrameCallback = Box<dyn FnOnce()>;
+pub(super) type FrameCallback = Box<dyn FnOnce()>;
 
 /// The mutable part of a link.
 #[derive(Default)]
@@ -126,7 +126,7 @@ struct Watch {
 
 impl ProxyLink {
     /// A link without faults; `target` is the receiver's address.
-    pub fn new(from: LinkEnd<'_>, to: LinkEnd<'_>, network: Rc<SharedState>, target: Rc<Target>) -> Self {
+    pub(super) fn new(from: LinkEnd<'_>, to: LinkEnd<'_>, network: Rc<SharedState>, target: Rc<Target>) -> Self {
         Self {
             from: from.at,
             to: to.at,
@@ -141,7 +141,7 @@ impl ProxyLink {
     }
 
     /// Begins a fault, and applies it to the connections that are open.
-    pub fn apply(&self, fault: ActiveFault) {
+    pub(super) fn apply(&self, fault: ActiveFault) {
         let ActiveFault { id, effect, .. } = fault;
         self.state.borrow_mut().policy.add(fault);
 
@@ -169,7 +169,7 @@ impl ProxyLink {
 
     /// Ends a fault: connections release the frames that it delayed, and those that it left half open are reset.
     /// Returns what the fault did to frames and connections, or `None` if it was not in force on this link.
-    pub fn heal_fault(&self, id: u32) -> Option<FaultEffects> {
+    pub(super) fn heal_fault(&self, id: u32) -> Option<FaultEffects> {
         let effects = self.state.borrow_mut().policy.remove(id)?;
         for notifier in &*self.notifiers.borrow() {
             if notifier.half_open() == Some(id) {
@@ -182,18 +182,19 @@ impl ProxyLink {
     }
 
     /// The faults in force.
-    pub fn faults(&self) -> Vec<u32> {
+    #[cfg(test)]
+    pub(super) fn faults(&self) -> Vec<u32> {
         self.state.borrow().policy.ids().collect()
     }
 
     /// Calls `call` when the `nth` frame with this key from now on has been read, counted from 1.
-    pub fn watch(&self, key: &str, nth: u64, call: FrameCallback) {
+    pub(crate) fn watch(&self, key: &str, nth: u64, call: FrameCallback) {
         assert!(nth > 0, "occurrences are counted from 1");
         self.state.borrow_mut().watches.push(Watch { key: key.as_bytes().into(), remaining: nth, callback: call });
     }
 
     /// Breaks every open connection. Returns their number.
-    pub fn break_connections(&self, cause: BreakCause) -> u64 {
+    pub(crate) fn break_connections(&self, cause: BreakCause) -> u64 {
         let notifiers = self.notifiers.borrow();
         for notifier in notifiers.iter() {
             notifier.request_break(cause);
@@ -202,17 +203,17 @@ impl ProxyLink {
     }
 
     /// The link's counters.
-    pub fn counters(&self) -> LinkCounters {
+    pub(super) fn counters(&self) -> LinkCounters {
         self.state.borrow().counters.clone()
     }
 
     /// Changes the counters.
-    pub fn count(&self, count: impl FnOnce(&mut LinkTotals)) {
+    pub(super) fn count(&self, count: impl FnOnce(&mut LinkTotals)) {
         count(&mut self.state.borrow_mut().counters.tally);
     }
 
     /// Registers a new connection, which is half open from the start during such a fault. Returns its notifier.
-    pub fn register(&self) -> Rc<Notifier> {
+    pub(crate) fn register(&self) -> Rc<Notifier> {
         let notifier = Rc::new(Notifier::default());
         let half_open = self.state.borrow().policy.half_open();
         if let Some(fault) = half_open {
@@ -223,22 +224,22 @@ impl ProxyLink {
     }
 
     /// Removes a connection.
-    pub fn unregister(&self, notifier: &Rc<Notifier>) {
+    pub(crate) fn unregister(&self, notifier: &Rc<Notifier>) {
         self.notifiers.borrow_mut().retain(|other| !Rc::ptr_eq(other, notifier));
     }
 
     /// Whether every frame passes.
-    pub fn is_clear(&self) -> bool {
+    pub(crate) fn is_clear(&self) -> bool {
         self.state.borrow().policy.is_clear()
     }
 
     /// Whether every frame is lost.
-    pub fn loses_all(&self) -> bool {
+    pub(crate) fn loses_all(&self) -> bool {
         self.state.borrow().policy.loses_all()
     }
 
     /// Counts frames that were read, and matches them against the watches, before any fault acts on them.
-    pub fn arrived(&self, batch: &[u8]) {
+    pub(crate) fn arrived(&self, batch: &[u8]) {
         let state = &mut *self.state.borrow_mut();
         state.counters.tally.frames_in += self.network.count_frames(batch);
         state.counters.tally.bytes_in += batch.len() as u64;
@@ -250,7 +251,7 @@ impl ProxyLink {
 
     /// Runs the callbacks whose frames have arrived. The caller must not borrow anything of the network, because a
     /// callback may begin a fault.
-    pub fn call_watchers(&self) {
+    pub(crate) fn call_watchers(&self) {
         let callbacks = std::mem::take(&mut *self.due_callbacks.borrow_mut());
         for callback in callbacks {
             callback();
@@ -259,7 +260,7 @@ impl ProxyLink {
 
     /// Applies the faults to new frames, and puts those that are not lost into the connection's buffer. Fails if a
     /// partition that resets connections hits a frame.
-    pub fn admit(&self, batch: FrameBatch<'_>, buffer: &mut Buffer) -> Result<(), BreakCause> {
+    pub(crate) fn admit(&self, batch: FrameBatch<'_>, buffer: &mut Buffer) -> Result<(), BreakCause> {
         let mut outcome = Ok(());
         self.decide(batch, |frame, decision| {
             if let Some((id, PartitionMode::Reset)) = decision.blocked {
@@ -271,7 +272,7 @@ impl ProxyLink {
     }
 
     /// Drops frames on a connection that `fault` left half open. The faults in force still see them and count hits.
-    pub fn drop_half_open(&self, batch: FrameBatch<'_>, fault: u32) {
+    pub(crate) fn drop_half_open(&self, batch: FrameBatch<'_>, fault: u32) {
         self.decide(batch, |_, _| {});
         self.record_dropped(batch, fault, PartitionMode::Drop);
     }
@@ -292,7 +293,12 @@ impl ProxyLink {
 
     /// Records frames that were written, after a queue or immediately. Their `metadata` records when they were read,
     /// and which outcome and fault the trace shows.
-    pub fn record_written(&self, metadata: &FrameMetadata, batch: &[u8], WriteInfo { out_ns, stalled }: WriteInfo) {
+    pub(crate) fn record_written(
+        &self,
+        metadata: &FrameMetadata,
+        batch: &[u8],
+        WriteInfo { out_ns, stalled }: WriteInfo,
+    ) {
         let frames = self.network.count_frames(batch);
         let queueing_delay_ns = out_ns.saturating_sub(metadata.in_ns);
 
@@ -318,7 +324,7 @@ impl ProxyLink {
 
     /// Records that later frames have overtaken some that a reordering fault delayed. `faults` has an id for each one.
     /// Only now do they count as hits, because a delay alone reorders nothing.
-    pub fn overtaken(&self, faults: &[u32]) {
+    pub(crate) fn overtaken(&self, faults: &[u32]) {
         let State { policy, counters, .. } = &mut *self.state.borrow_mut();
         counters.tally.overtaken += faults.len() as u64;
         for id in faults {
@@ -328,7 +334,7 @@ impl ProxyLink {
 
     /// Records frames that were lost with their connection: the receiver is down, the sender wrote an oversized frame,
     /// or a fault broke it.
-    pub fn lose(&self, FrameBatch { frames: batch, in_ns }: FrameBatch<'_>, cause: BreakCause) {
+    pub(crate) fn lose(&self, FrameBatch { frames: batch, in_ns }: FrameBatch<'_>, cause: BreakCause) {
         let frames = self.network.count_frames(batch);
         let (what, fault) = match cause {
             BreakCause::Down => (FrameOutcome::Down, None),
@@ -353,7 +359,7 @@ impl ProxyLink {
 
     /// Releases the frames of faults that have ended. If a partition held them and another one is still in force, that
     /// one holds or drops them, which counts among its hits.
-    pub fn reconsider(&self, buffer: &mut Buffer) {
+    pub(crate) fn reconsider(&self, buffer: &mut Buffer) {
         buffer.reconsider(|metadata, batch| {
             let disposition = self.state.borrow().policy.after(metadata.gate);
             let partition = self.state.borrow().policy.cut();

@@ -51,9 +51,13 @@ use temblor_workloads::plan::Kind;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::AbortHandle;
 
-pub use counters::{LinkCounters, LinkTotals, NetworkTotals};
+pub(crate) use counters::LinkCounters;
+#[cfg(test)]
+pub(crate) use counters::LinkTotals;
 pub use framing::FrameFormat;
-pub use queueing_delay::{QueueingDelays, QueueingDelaySummary};
+pub(crate) use queueing_delay::QueueingDelaySummary;
+#[cfg(test)]
+pub(crate) use queueing_delay::QueueingDelays;
 
 use crate::host::clock::RunClock;
 use connection_limit::ConnectionLimit;
@@ -88,7 +92,7 @@ pub struct ProxySettings {
 
 /// The frame for which [`Proxy::watch`] waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Awaited<'k> {
+pub(crate) struct Awaited<'k> {
     /// The sender's position among the nodes.
     pub from: usize,
     /// The receiver's position.
@@ -201,7 +205,7 @@ impl Proxy {
 
     /// Records that `node` has crashed. Old and new connections to it are reset, and frames on their way to it are
     /// lost. Frames that it had sent still arrive.
-    pub fn down(&self, node: usize) {
+    pub(crate) fn down(&self, node: usize) {
         self.inner.targets[node].set(AddressState::Down);
         for link in self.inner.links.iter().filter(|link| link.to == node) {
             link.break_connections(BreakCause::Down);
@@ -240,7 +244,8 @@ impl Proxy {
     }
 
     /// Ends all faults. Returns the effects of each, by its id.
-    pub fn heal(&self) -> Vec<(u32, FaultImpacts)> {
+    #[cfg(test)]
+    pub(crate) fn heal(&self) -> Vec<(u32, FaultImpacts)> {
         let mut ids: Vec<u32> = self.inner.links.iter().flat_map(|link| link.faults()).collect();
         ids.sort_unstable();
         ids.dedup();
@@ -248,7 +253,7 @@ impl Proxy {
     }
 
     /// Calls `call` once, when this frame has been read, even if it is then lost. Other links are not slowed down.
-    pub fn watch(&self, frame: Awaited<'_>, call: impl FnOnce() + 'static) {
+    pub(crate) fn watch(&self, frame: Awaited<'_>, call: impl FnOnce() + 'static) {
         self.inner.link(frame.from, frame.to).watch(frame.key, frame.nth, Box::new(call));
     }
 
@@ -258,7 +263,7 @@ impl Proxy {
     }
 
     /// The counters of the network, for `run.json`.
-    pub fn facts(&self) -> Value {
+    pub(crate) fn facts(&self) -> Value {
         let mut sum = LinkCounters::default();
         for link in &self.inner.links {
             sum.merge(&link.counters());
@@ -267,13 +272,14 @@ impl Proxy {
     }
 
     /// Why writing the trace failed, if it did.
-    pub fn trace_failure(&self) -> Option<String> {
+    pub(crate) fn trace_failure(&self) -> Option<String> {
         self.inner.network.trace.failure()
     }
 
     /// Whether a task of the proxy has panicked. That is a bug in temblor, and later events on the network prove
     /// nothing about the nodes.
-    pub fn has_panicked(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn has_panicked(&self) -> bool {
         self.inner.network.panicked.get()
     }
 

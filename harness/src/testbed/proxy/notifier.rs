@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Waker};
 
 /// Why a connection breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BreakCause {
+pub(super) enum BreakCause {
     /// This fault resets connections.
     Fault(u32),
     /// This fault has closed the connection to the receiver, but the sender must not notice.
@@ -24,7 +24,7 @@ pub enum BreakCause {
 
 /// A connection's notifier.
 #[derive(Debug, Default)]
-pub struct Notifier {
+pub(super) struct Notifier {
     waker: RefCell<Option<Waker>>,
     is_notified: Cell<bool>,
     /// Why both sockets of the connection must be reset, if they must.
@@ -37,7 +37,7 @@ pub struct Notifier {
 
 impl Notifier {
     /// Wakes the connection's task, so that it looks at the faults again.
-    pub fn notify(&self) {
+    pub(crate) fn notify(&self) {
         self.is_notified.set(true);
         if let Some(waker) = &*self.waker.borrow() {
             waker.wake_by_ref();
@@ -45,7 +45,7 @@ impl Notifier {
     }
 
     /// Asks the connection to break, in both directions if it has two. The first cause counts.
-    pub fn request_break(&self, cause: BreakCause) {
+    pub(crate) fn request_break(&self, cause: BreakCause) {
         self.break_cause.set(self.break_cause.get().or(Some(cause)));
         self.notify();
 
@@ -57,13 +57,13 @@ impl Notifier {
     }
 
     /// Connects the two directions of one connection.
-    pub fn pair(self: &Rc<Self>, other: &Rc<Self>) {
+    pub(crate) fn pair(self: &Rc<Self>, other: &Rc<Self>) {
         *self.other.borrow_mut() = Rc::downgrade(other);
         *other.other.borrow_mut() = Rc::downgrade(self);
     }
 
     /// Asks the other direction of the connection to break, if there is one.
-    pub fn break_other_direction(&self) {
+    pub(crate) fn break_other_direction(&self) {
         let other = self.other.borrow().upgrade();
         if let Some(other) = other {
             other.request_break(BreakCause::Down);
@@ -71,18 +71,18 @@ impl Notifier {
     }
 
     /// Leaves the connection half open because of this fault; the first one counts.
-    pub fn set_half_open(&self, fault: u32) {
+    pub(crate) fn set_half_open(&self, fault: u32) {
         self.half_open.set(self.half_open.get().or(Some(fault)));
         self.notify();
     }
 
     /// The fault that left the connection half open, if any.
-    pub fn half_open(&self) -> Option<u32> {
+    pub(super) fn half_open(&self) -> Option<u32> {
         self.half_open.get()
     }
 
     /// Wakes the current task at the next notification.
-    pub fn listen(&self, cx: &Context<'_>) {
+    pub(super) fn listen(&self, cx: &Context<'_>) {
         let mut waker = self.waker.borrow_mut();
         if !waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
             *waker = Some(cx.waker().clone());
@@ -90,22 +90,22 @@ impl Notifier {
     }
 
     /// Whether there was a notification since the last call.
-    pub fn take_notification(&self) -> bool {
+    pub(crate) fn take_notification(&self) -> bool {
         self.is_notified.replace(false)
     }
 
     /// Why the connection must break, if it must.
-    pub fn break_cause(&self) -> Option<BreakCause> {
+    pub(crate) fn break_cause(&self) -> Option<BreakCause> {
         self.break_cause.get()
     }
 
     /// Why the receiver's socket must close, if it must: the connection breaks, or else it is half open.
-    pub fn cause(&self) -> Option<BreakCause> {
+    pub(super) fn cause(&self) -> Option<BreakCause> {
         self.break_cause.get().or(self.half_open.get().map(BreakCause::HalfOpen))
     }
 
     /// Waits until the receiver's socket must close, and returns why.
-    pub async fn wait_for_break(&self) -> BreakCause {
+    pub(crate) async fn wait_for_break(&self) -> BreakCause {
         poll_fn(|cx| {
             self.listen(cx);
             self.cause().map_or(Poll::Pending, Poll::Ready)

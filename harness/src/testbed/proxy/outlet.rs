@@ -20,7 +20,7 @@ const STALLED_MAX: usize = 256 << 10;
 
 /// The receiver's side of a connection.
 #[derive(Debug)]
-pub struct Outlet {
+pub(super) struct Outlet {
     stream: TcpStream,
     buffer: Buffer,
     /// Whether the socket is full, because the receiver does not read.
@@ -40,19 +40,24 @@ struct Written {
 
 impl Outlet {
     /// The outlet of a new connection.
-    pub fn new(stream: TcpStream) -> Self {
+    pub(super) fn new(stream: TcpStream) -> Self {
         Self { stream, buffer: Buffer::default(), is_stalled: false, is_shut: false, has_ended: false }
     }
 
     /// The outlet of one direction of a two-way connection. It does not wait for the receiver's EOF, because the
     /// opposite direction reads this socket.
-    pub fn one_way(stream: TcpStream) -> Self {
+    pub(crate) fn one_way(stream: TcpStream) -> Self {
         Self { has_ended: true, ..Self::new(stream) }
     }
 
     /// Accepts frames from the sender. If no fault is in force and nothing waits, they are written at once. Otherwise
     /// the link applies its faults, and buffers the surviving frames for [`Self::flush`].
-    pub fn forward(&mut self, cx: &mut Context<'_>, link: &ProxyLink, batch: FrameBatch<'_>) -> Result<(), BreakCause> {
+    pub(crate) fn forward(
+        &mut self,
+        cx: &mut Context<'_>,
+        link: &ProxyLink,
+        batch: FrameBatch<'_>,
+    ) -> Result<(), BreakCause> {
         if self.buffer.is_empty() && link.is_clear() {
             self.send_at_once(cx, link, batch)
         } else {
@@ -61,7 +66,7 @@ impl Outlet {
     }
 
     /// Writes the frames that are due, as far as the receiver reads.
-    pub fn flush(&mut self, cx: &mut Context<'_>, link: &ProxyLink) -> Result<(), BreakCause> {
+    pub(super) fn flush(&mut self, cx: &mut Context<'_>, link: &ProxyLink) -> Result<(), BreakCause> {
         while !self.buffer.is_empty() {
             let due = self.buffer.due(link.network.clock.now_ns());
             if due.is_empty() {
@@ -92,23 +97,23 @@ impl Outlet {
     }
 
     /// Whether there is room for more frames.
-    pub fn has_room(&self, link: &ProxyLink) -> bool {
+    pub(crate) fn has_room(&self, link: &ProxyLink) -> bool {
         let max = if self.is_stalled { STALLED_MAX } else { link.network.queue_max };
         self.buffer.size_bytes() < max
     }
 
     /// When to flush again even if nothing else happens, in ns: the time of the first frame.
-    pub fn next_due_ns(&self) -> Option<u64> {
+    pub(crate) fn next_due_ns(&self) -> Option<u64> {
         if self.is_stalled { None } else { self.buffer.next_due_ns() }
     }
 
     /// Releases the frames of faults that have ended.
-    pub fn reconsider(&mut self, link: &ProxyLink) {
+    pub(crate) fn reconsider(&mut self, link: &ProxyLink) {
         link.reconsider(&mut self.buffer);
     }
 
     /// Passes the sender's EOF on to the receiver, unless frames still wait.
-    pub fn shut_when_empty(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn shut_when_empty(&mut self, cx: &mut Context<'_>) {
         if self.buffer.is_empty() && !self.is_shut {
             // Shutting down a socket never blocks, and errors of a broken one show up elsewhere.
             let _ = Pin::new(&mut self.stream).poll_shutdown(cx);
@@ -117,7 +122,7 @@ impl Outlet {
     }
 
     /// Waits until the receiver closes its side; discards its data.
-    pub fn poll_end(&mut self, cx: &mut Context<'_>, link: &ProxyLink) -> Poll<Result<(), BreakCause>> {
+    pub(crate) fn poll_end(&mut self, cx: &mut Context<'_>, link: &ProxyLink) -> Poll<Result<(), BreakCause>> {
         let mut discarded = [0; 512];
         loop {
             let mut buffer = ReadBuf::new(&mut discarded);
@@ -134,18 +139,18 @@ impl Outlet {
     }
 
     /// Whether the receiver has closed its side.
-    pub fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.has_ended
     }
 
     /// Whether both sides are closed.
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.is_shut && self.has_ended
     }
 
     /// Breaks the connection, and records the waiting frames as lost. The receiver sees a reset, or a normal EOF if the
     /// connection is left half open.
-    pub fn reset(mut self, link: &ProxyLink, cause: BreakCause) {
+    pub(super) fn reset(mut self, link: &ProxyLink, cause: BreakCause) {
         let write_info = WriteInfo { out_ns: link.network.clock.now_ns(), stalled: self.is_stalled };
         // A batch may be partly written. The first closure gets the frames that were written whole, the second the
         // rest.

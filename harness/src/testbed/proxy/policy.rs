@@ -21,7 +21,7 @@ const NO_PORTS: Ports = [0; 2];
 
 /// The faults in force on one link, in the order in which they began.
 #[derive(Debug, Default)]
-pub struct Policy {
+pub(crate) struct Policy {
     active: Vec<ActiveFault>,
     /// The effects of each of `active`.
     effects: Vec<FaultEffects>,
@@ -31,7 +31,7 @@ pub struct Policy {
 
 /// The effects of a fault on one link.
 #[derive(Clone, Debug, Default)]
-pub struct FaultEffects {
+pub(crate) struct FaultEffects {
     /// The number of frames that the fault has dropped, delayed, duplicated or reordered.
     pub frames: u64,
     /// The number of connections that the fault has closed.
@@ -42,14 +42,14 @@ pub struct FaultEffects {
 
 impl Policy {
     /// Begins a fault.
-    pub fn add(&mut self, fault: ActiveFault) {
+    pub(crate) fn add(&mut self, fault: ActiveFault) {
         assert!(!self.is_in_force(fault.id), "fault {} is in force already", fault.id);
         self.active.push(fault);
         self.effects.push(FaultEffects::default());
     }
 
     /// Ends a fault. Returns its effects, or `None` if it did not affect this link.
-    pub fn remove(&mut self, id: u32) -> Option<FaultEffects> {
+    pub(crate) fn remove(&mut self, id: u32) -> Option<FaultEffects> {
         let index = self.position(id)?;
         self.active.remove(index);
         self.ports.remove(&id);
@@ -91,27 +91,28 @@ impl Policy {
     }
 
     /// The ids of the faults in force.
-    pub fn ids(&self) -> impl Iterator<Item = u32> {
+    #[cfg(test)]
+    pub(crate) fn ids(&self) -> impl Iterator<Item = u32> {
         self.active.iter().map(|fault| fault.id)
     }
 
     /// Whether every frame passes.
-    pub fn is_clear(&self) -> bool {
+    pub(crate) fn is_clear(&self) -> bool {
         self.active.is_empty()
     }
 
     /// Whether a decision depends on the frame's key. If not, callers need not find it.
-    pub fn needs_key(&self) -> bool {
+    pub(crate) fn needs_key(&self) -> bool {
         self.active.iter().any(ActiveFault::needs_key)
     }
 
     /// Whether every frame is lost; then reading takes no memory.
-    pub fn loses_all(&self) -> bool {
+    pub(crate) fn loses_all(&self) -> bool {
         self.cut().is_some_and(|(_, mode)| mode != PartitionMode::Hold)
     }
 
     /// Decides what happens to a frame, and counts a hit for each fault that affects it.
-    pub fn decide(&mut self, seed: u64, frame: Frame<'_>) -> Decision {
+    pub(crate) fn decide(&mut self, seed: u64, frame: Frame<'_>) -> Decision {
         let decision = decide(seed, &mut self.active, frame);
         for (fault, effects) in self.active.iter().zip(&mut self.effects) {
             // `decide` has set `struck` on those faults. A reordering counts later, once the frame is overtaken.
@@ -123,34 +124,34 @@ impl Policy {
     }
 
     /// Counts frames that a fault has hit, unless the fault has ended.
-    pub fn count_hits(&mut self, id: u32, frames: u64) {
+    pub(crate) fn count_hits(&mut self, id: u32, frames: u64) {
         if let Some(index) = self.position(id) {
             self.effects[index].frames += frames;
         }
     }
 
     /// Counts connections that a fault has closed.
-    pub fn close(&mut self, id: u32, connections: u64) {
+    pub(crate) fn close(&mut self, id: u32, connections: u64) {
         if let Some(index) = self.position(id) {
             self.effects[index].connections += connections;
         }
     }
 
     /// Records how long a fault has delayed frames.
-    pub fn kept(&mut self, id: u32, queueing_delay_ns: u64, frames: u64) {
+    pub(crate) fn kept(&mut self, id: u32, queueing_delay_ns: u64, frames: u64) {
         if let Some(index) = self.position(id) {
             self.effects[index].queueing_delay.add(queueing_delay_ns, frames);
         }
     }
 
     /// The current fault that leaves connections half open, if any.
-    pub fn half_open(&self) -> Option<u32> {
+    pub(crate) fn half_open(&self) -> Option<u32> {
         self.active.iter().find(|fault| fault.effect == FaultEffect::HalfOpen).map(|fault| fault.id)
     }
 
     /// What becomes of waiting frames after a change of faults. When a delay (`Gate::Until`) ends, its frames continue.
     /// When a cut that held frames (`Gate::UntilHeal`) ends, the remaining cuts apply to them.
-    pub fn after(&self, gate: Gate) -> Disposition {
+    pub(crate) fn after(&self, gate: Gate) -> Disposition {
         self.after_between(gate, NO_PORTS)
     }
 
@@ -168,7 +169,7 @@ impl Policy {
     }
 
     /// The id and mode of the oldest cut that applies to all ports, if any.
-    pub fn cut(&self) -> Option<(u32, PartitionMode)> {
+    pub(crate) fn cut(&self) -> Option<(u32, PartitionMode)> {
         self.cut_between(NO_PORTS)
     }
 

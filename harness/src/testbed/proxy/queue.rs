@@ -22,7 +22,7 @@ const EMPTY_CAPACITY_MAX: usize = 16 << 10;
 
 /// The reason why frames wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Gate {
+pub(crate) enum Gate {
     /// The frames wait only for those before them.
     Open,
     /// This fault delays the frames until this time, in ns.
@@ -33,7 +33,7 @@ pub enum Gate {
 
 /// The metadata of some frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FrameMetadata {
+pub(crate) struct FrameMetadata {
     /// When the frames were read, in ns.
     pub in_ns: u64,
     /// What the frames wait for.
@@ -48,14 +48,14 @@ pub struct FrameMetadata {
 
 impl FrameMetadata {
     /// The metadata of frames without delay.
-    pub fn passing(in_ns: u64) -> Self {
+    pub(crate) fn passing(in_ns: u64) -> Self {
         Self { in_ns, gate: Gate::Open, what: FrameOutcome::Passed, fault: None, waited_for_fault: false }
     }
 }
 
 /// What becomes of waiting frames after a fault has begun or ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Disposition {
+pub(crate) enum Disposition {
     /// The frames keep waiting, since their fault is still in force.
     Stay,
     /// The frames may continue.
@@ -78,7 +78,7 @@ struct Chunk {
 
 /// Frames that wait on one connection.
 #[derive(Debug, Default)]
-pub struct Queue {
+pub(crate) struct Queue {
     /// The frames of all chunks, after some that have already left.
     bytes: Vec<u8>,
     /// Where the first chunk begins in `bytes`.
@@ -92,27 +92,27 @@ pub struct Queue {
 
 impl Queue {
     /// Whether no frame waits.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.chunks.is_empty()
     }
 
     /// The size of the queue, in bytes: frames and their metadata.
-    pub fn size_bytes(&self) -> usize {
+    pub(crate) fn size_bytes(&self) -> usize {
         self.bytes.len() - self.head_offset + self.chunks.len() * size_of::<Chunk>()
     }
 
     /// Whether a chunk is partly written, so that the rest must follow.
-    pub fn is_mid_write(&self) -> bool {
+    pub(crate) fn is_mid_write(&self) -> bool {
         self.head_written > 0
     }
 
     /// The highest sequence number of a chunk that has been written completely.
-    pub fn last_written(&self) -> u64 {
+    pub(crate) fn last_written(&self) -> u64 {
         self.last_written
     }
 
     /// Appends a batch of whole frames. The caller numbers its batches, to learn how far writing has come.
-    pub fn push(&mut self, sequence: u64, mut metadata: FrameMetadata, batch: &[u8]) {
+    pub(crate) fn push(&mut self, sequence: u64, mut metadata: FrameMetadata, batch: &[u8]) {
         assert!(!batch.is_empty(), "only whole frames wait");
         metadata.waited_for_fault |= self.chunks.back().is_some_and(|last| last.metadata.waited_for_fault);
 
@@ -127,7 +127,7 @@ impl Queue {
     }
 
     /// The bytes to write now; only a part if there are many.
-    pub fn due(&self, now_ns: u64) -> &[u8] {
+    pub(crate) fn due(&self, now_ns: u64) -> &[u8] {
         let mut due_length = 0;
         for chunk in &self.chunks {
             if due_length >= WRITE_MAX || !chunk.metadata.gate.is_open(now_ns) {
@@ -142,7 +142,7 @@ impl Queue {
     }
 
     /// When the first frame is due, in ns; `None` if there is none or the time is unknown.
-    pub fn next_due_ns(&self) -> Option<u64> {
+    pub(crate) fn next_due_ns(&self) -> Option<u64> {
         match self.chunks.front()?.metadata.gate {
             Gate::Open => Some(0),
             Gate::Until(_, due_ns) => Some(due_ns),
@@ -151,7 +151,7 @@ impl Queue {
     }
 
     /// Records that `count` bytes of [`Queue::due`] were written, and calls `on_written` for every completed chunk.
-    pub fn advance(&mut self, count: usize, mut on_written: impl FnMut(&FrameMetadata, &[u8])) {
+    pub(crate) fn advance(&mut self, count: usize, mut on_written: impl FnMut(&FrameMetadata, &[u8])) {
         self.head_written += count;
         while let Some(first) = self.chunks.front().filter(|first| first.length <= self.head_written) {
             on_written(&first.metadata, &self.bytes[self.head_offset..self.head_offset + first.length]);
@@ -166,7 +166,7 @@ impl Queue {
     }
 
     /// Asks `decide` what becomes of each chunk that waits for a fault, now that a fault has begun or ended.
-    pub fn reconsider(&mut self, mut decide: impl FnMut(&FrameMetadata, &[u8]) -> Disposition) {
+    pub(crate) fn reconsider(&mut self, mut decide: impl FnMut(&FrameMetadata, &[u8]) -> Disposition) {
         let mut lost: Vec<Range<usize>> = Vec::new();
         let mut begin = self.head_offset;
         self.chunks.retain_mut(|chunk| {
@@ -199,7 +199,7 @@ impl Queue {
     }
 
     /// Empties the queue of a broken connection: `on_written` gets the frames already written, `on_lost` all others.
-    pub fn abandon(
+    pub(crate) fn abandon(
         &mut self,
         framing: FrameFormat,
         mut on_written: impl FnMut(&FrameMetadata, &[u8]),

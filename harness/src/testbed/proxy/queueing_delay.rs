@@ -78,7 +78,7 @@ impl QueueingDelays {
 
 #[cfg(test)]
 mod tests {
-    use super::{QueueingDelays, QueueingDelaySummary};
+    use super::{QueueingDelaySummary, QueueingDelays};
 
     #[test]
     fn quantiles_are_upper_bounds_within_a_factor_of_two() {
@@ -92,7 +92,10 @@ mod tests {
 
     #[test]
     fn an_empty_histogram_and_the_longest_stay_are_no_special_cases() {
-        assert_eq!(QueueingDelays::default().summary(), QueueingDelaySummary { frames: 0, p50_ns: 0, p99_ns: 0, max_ns: 0 });
+        assert_eq!(
+            QueueingDelays::default().summary(),
+            QueueingDelaySummary { frames: 0, p50_ns: 0, p99_ns: 0, max_ns: 0 }
+        );
         let mut queueing_delay = QueueingDelays::default();
         queueing_delay.add(u64::MAX, 1);
         queueing_delay.merge(&QueueingDelays::default());

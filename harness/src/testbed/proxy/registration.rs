@@ -12,7 +12,7 @@ pub(super) struct Registration {
 }
 
 impl Registration {
-    pub fn new(link: Rc<ProxyLink>) -> Self {
+    pub(super) fn new(link: Rc<ProxyLink>) -> Self {
         Self { notifier: link.register(), link }
     }
 }

@@ -12,14 +12,14 @@ use tokio::sync::Notify;
 
 /// The address of a node.
 #[derive(Debug, Default)]
-pub struct Target {
+pub(super) struct Target {
     state: Cell<AddressState>,
     changed: Notify,
 }
 
 /// The known state of an address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum AddressState {
+pub(super) enum AddressState {
     /// The node has not reported an address yet.
     #[default]
     Unknown,
@@ -31,13 +31,13 @@ pub enum AddressState {
 
 impl Target {
     /// Updates the address.
-    pub fn set(&self, state: AddressState) {
+    pub(super) fn set(&self, state: AddressState) {
         self.state.set(state);
         self.changed.notify_waiters();
     }
 
     /// Connects to the node as soon as its address is known. An error means that the node is unreachable.
-    pub async fn dial(&self) -> io::Result<TcpStream> {
+    pub(crate) async fn dial(&self) -> io::Result<TcpStream> {
         loop {
             // Subscribe before reading the state, so that no change is missed.
             let changed = self.changed.notified();

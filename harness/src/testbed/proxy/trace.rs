@@ -33,7 +33,7 @@ const BODY_MAX: usize = 240;
 
 /// What happened to a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FrameOutcome {
+pub(crate) enum FrameOutcome {
     /// The frame was forwarded normally.
     Passed,
     /// A fault dropped the frame.
@@ -52,7 +52,7 @@ pub enum FrameOutcome {
 
 /// The common part of several frames' lines.
 #[derive(Clone, Copy, Debug)]
-pub struct TraceEntry<'a> {
+pub(crate) struct TraceEntry<'a> {
     /// The sender and the receiver, as [`ends`] formats them.
     pub ends: &'a [u8],
     /// When the frames were read, in ns.
@@ -69,7 +69,7 @@ pub struct TraceEntry<'a> {
 
 /// A trace, open for writing.
 #[derive(Debug)]
-pub struct Trace {
+pub(crate) struct Trace {
     state: RefCell<State>,
     /// Wakes [`Self::flush_periodically`] when an empty buffer gets its first line.
     first_line: Notify,
@@ -84,7 +84,7 @@ struct State {
 }
 
 /// Formats the part of a line that names the sender and the receiver, up to the quote that opens the key.
-pub fn ends(from: &str, to: &str) -> Box<[u8]> {
+pub(crate) fn ends(from: &str, to: &str) -> Box<[u8]> {
     format!(",\"from\":{},\"to\":{},\"key\":\"", quoted(from), quoted(to)).into_bytes().into()
 }
 
@@ -94,7 +94,7 @@ fn quoted(name: &str) -> String {
 
 impl Trace {
     /// Begins a trace in `file`, with a first line that names the format.
-    pub fn new(file: File) -> Self {
+    pub(crate) fn new(file: File) -> Self {
         let buffer = b"{\"format\":1,\"f\":\"messages\"}\n".to_vec();
         // Only the first line in the buffer starts the timer for a flush, and here that is the header.
         let first_line = Notify::new();
@@ -103,7 +103,7 @@ impl Trace {
     }
 
     /// Adds a line for each frame in a batch.
-    pub fn add(&self, entry: &TraceEntry<'_>, batch: &[u8]) {
+    pub(crate) fn add(&self, entry: &TraceEntry<'_>, batch: &[u8]) {
         let mut state = self.state.borrow_mut();
         if state.failure.is_some() {
             return;
@@ -119,7 +119,7 @@ impl Trace {
     }
 
     /// Adds a line for one frame with a known key and length.
-    pub fn add_frame(&self, entry: &TraceEntry<'_>, key: &str, bytes: usize, body: &[u8]) {
+    pub(crate) fn add_frame(&self, entry: &TraceEntry<'_>, key: &str, bytes: usize, body: &[u8]) {
         let mut state = self.state.borrow_mut();
         if state.failure.is_some() {
             return;
@@ -141,12 +141,12 @@ impl Trace {
     }
 
     /// Writes the waiting lines. After an error, which [`Trace::failure`] returns, nothing more is written.
-    pub fn flush(&self) {
+    pub(crate) fn flush(&self) {
         self.state.borrow_mut().flush();
     }
 
     /// Writes lines once they are 5 ms old, forever.
-    pub async fn flush_periodically(&self) {
+    pub(crate) async fn flush_periodically(&self) {
         loop {
             self.first_line.notified().await;
             tokio::time::sleep(FLUSH_AGE).await;
@@ -155,7 +155,7 @@ impl Trace {
     }
 
     /// Why writing the trace failed, if it did.
-    pub fn failure(&self) -> Option<String> {
+    pub(crate) fn failure(&self) -> Option<String> {
         self.state.borrow().failure.as_ref().map(ToString::to_string)
     }
 }

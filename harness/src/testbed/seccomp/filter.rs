@@ -60,35 +60,35 @@ impl Comparison {
 
 impl Rule {
     /// Sends the call with this number to the listener.
-    pub fn hold(abi: Abi, number: i64) -> Self {
+    pub(crate) fn hold(abi: Abi, number: i64) -> Self {
         let comparisons = vec![Comparison::equal(offset_of!(seccomp_data, nr), number as u32)];
         Self { abi, comparisons, action: libc::SECCOMP_RET_USER_NOTIF }
     }
 
     /// Lets the call with this number succeed without any effect.
-    pub fn ignore(abi: Abi, number: i64) -> Self {
+    pub(crate) fn ignore(abi: Abi, number: i64) -> Self {
         Self { action: libc::SECCOMP_RET_ERRNO, ..Self::hold(abi, number) }
     }
 
     /// Stops the caller for its tracer.
-    pub fn trace(abi: Abi, number: i64) -> Self {
+    pub(crate) fn trace(abi: Abi, number: i64) -> Self {
         Self { action: libc::SECCOMP_RET_TRACE, ..Self::hold(abi, number) }
     }
 
     /// Restricts the rule to calls in which the bits of this mask have this value in the lower half of an argument.
-    pub fn with_argument(self, position: usize, mask: u32, value: u32) -> Self {
+    pub(crate) fn with_argument(self, position: usize, mask: u32, value: u32) -> Self {
         self.with(Comparison { mask, ..Comparison::equal(argument(position), value) })
     }
 
     /// Restricts the rule to calls in which an argument is not null. That takes one rule for each half of the argument.
-    pub fn with_pointer(self, position: usize) -> [Self; 2] {
+    pub(crate) fn with_pointer(self, position: usize) -> [Self; 2] {
         [0, 4].map(|half| {
             self.clone().with(Comparison { is_equal: false, ..Comparison::equal(argument(position) + half, 0) })
         })
     }
 
     /// Exempts from `rules` the calls that the code in one page of 4 KiB makes.
-    pub fn except_from_page(rules: Vec<Self>, page: u64) -> Vec<Self> {
+    pub(crate) fn except_from_page(rules: Vec<Self>, page: u64) -> Vec<Self> {
         let address = offset_of!(seccomp_data, instruction_pointer);
         let lower = Comparison { mask: !0xfff, ..Comparison::equal(address, page as u32) };
         let upper = Comparison::equal(address + 4, (page >> 32) as u32);

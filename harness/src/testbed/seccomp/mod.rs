@@ -50,12 +50,12 @@ pub(crate) struct Call {
 
 impl Call {
     /// Whether this is the call with this number.
-    pub fn is(&self, abi: Abi, number: i64) -> bool {
+    pub(crate) fn is(&self, abi: Abi, number: i64) -> bool {
         (self.abi, self.number) == (Some(abi), number)
     }
 
     /// Whether the caller is known to have no descriptor with this number.
-    pub fn lacks_descriptor(&self, number: u64) -> bool {
+    pub(crate) fn lacks_descriptor(&self, number: u64) -> bool {
         let thread = self.thread.as_raw();
         let number = libc::c_ulong::from(number as u32);
         // SAFETY: this type of comparison takes numbers only.
@@ -95,7 +95,7 @@ fn apply(rules: &[Rule], flags: libc::c_ulong) -> io::Result<libc::c_long> {
 impl Listener {
     /// Applies the rules to this process and its future descendants. It must never make such a call itself, because
     /// nobody would answer. This needs `CAP_SYS_ADMIN` in its user namespace.
-    pub fn install(rules: &[Rule], signals: Signals) -> io::Result<Self> {
+    pub(crate) fn install(rules: &[Rule], signals: Signals) -> io::Result<Self> {
         let install = |flags: libc::c_ulong| apply(rules, flags | libc::SECCOMP_FILTER_FLAG_NEW_LISTENER);
         let fd = match signals {
             Signals::Interrupt => install(0),
@@ -107,7 +107,7 @@ impl Listener {
     }
 
     /// The next call, once the listener is readable; `None` if a signal has interrupted it meanwhile.
-    pub fn receive(&self) -> Option<Call> {
+    pub(crate) fn receive(&self) -> Option<Call> {
         let data = libc::seccomp_data { nr: 0, arch: 0, instruction_pointer: 0, args: [0; 6] };
         let mut call = libc::seccomp_notif { id: 0, pid: 0, flags: 0, data };
         // SAFETY: the request fills in `call`, which has its type and is valid for writes.
@@ -124,13 +124,13 @@ impl Listener {
     }
 
     /// Ends a call with this result. The kernel does not carry it out.
-    pub fn answer(&self, call: &Call, result: Result<(), Errno>) {
+    pub(crate) fn answer(&self, call: &Call, result: Result<(), Errno>) {
         let error = result.err().map_or(0, |error| -(error as i32));
         self.send(libc::seccomp_notif_resp { id: call.id, val: 0, error, flags: 0 });
     }
 
     /// Ends a call with a new descriptor for this file as its result. This needs Linux 5.14.
-    pub fn answer_with_file(&self, call: &Call, file: BorrowedFd<'_>) {
+    pub(crate) fn answer_with_file(&self, call: &Call, file: BorrowedFd<'_>) {
         let flags = libc::SECCOMP_ADDFD_FLAG_SEND as u32;
         let srcfd = file.as_raw_fd().cast_unsigned();
         let request =
@@ -143,7 +143,7 @@ impl Listener {
     }
 
     /// Lets the kernel carry a call out; `false` if the caller was interrupted or killed meanwhile.
-    pub fn proceed(&self, call: &Call) -> bool {
+    pub(crate) fn proceed(&self, call: &Call) -> bool {
         let flags = libc::SECCOMP_USER_NOTIF_FLAG_CONTINUE as u32;
         self.send(libc::seccomp_notif_resp { id: call.id, val: 0, error: 0, flags })
     }

@@ -23,12 +23,12 @@ use crate::systems::System;
 const LATENCY_NS: u64 = 1_000_000;
 
 /// The history of a plan, and what its run has shown to a search.
-pub fn run(system: &System, plan: &Plan, mut store: Store<'_>) -> (Vec<u8>, Observed) {
+pub(super) fn run(system: &System, plan: &Plan, mut store: Store<'_>) -> (Vec<u8>, Observed) {
     run_on(system, plan, &mut |command, now_ns| obey(command, plan, &mut store, now_ns))
 }
 
 /// Runs a plan on `machines`, which get each command with its time in ns, and return what follows from it.
-pub fn run_on(
+pub(super) fn run_on(
     system: &System,
     plan: &Plan,
     machines: &mut dyn FnMut(Command, u64) -> Vec<Input>,
@@ -48,7 +48,7 @@ pub fn run_on(
 }
 
 /// Takes a new conductor to the end of its run.
-pub fn conduct(conductor: &mut Conductor<'_>, machines: &mut dyn FnMut(Command, u64) -> Vec<Input>) {
+pub(super) fn conduct(conductor: &mut Conductor<'_>, machines: &mut dyn FnMut(Command, u64) -> Vec<Input>) {
     let mut now_ns = 0;
     let mut pending = VecDeque::new();
     conductor.apply(now_ns, Input::Begin);
@@ -72,7 +72,7 @@ pub fn conduct(conductor: &mut Conductor<'_>, machines: &mut dyn FnMut(Command, 
 }
 
 /// Executes a command on a store.
-pub fn obey(command: Command, plan: &Plan, store: &mut Store<'_>, now_ns: u64) -> Vec<Input> {
+pub(super) fn obey(command: Command, plan: &Plan, store: &mut Store<'_>, now_ns: u64) -> Vec<Input> {
     match command {
         Command::OnMachine { job, .. } => vec![Input::CommandEnded {
             job,

@@ -20,27 +20,27 @@ use crate::testbed::machines::calls::{CallNotice, CallOrder};
 use crate::testbed::proxy::{FaultImpact, QueueingDelaySummary};
 
 /// A seeded random number generator that depends on no library's version.
-pub struct Rng {
+pub(super) struct Rng {
     seed: u64,
     count: u64,
 }
 
 impl Rng {
-    pub fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64) -> Self {
         Self { seed, count: 0 }
     }
 
-    pub fn below(&mut self, bound: u64) -> u64 {
+    pub(super) fn below(&mut self, bound: u64) -> u64 {
         self.count += 1;
         mix(self.seed, &[self.count]) % bound
     }
 
-    pub fn one_in(&mut self, count: u64) -> bool {
+    pub(super) fn one_in(&mut self, count: u64) -> bool {
         self.below(count) == 0
     }
 }
 
-pub struct Machines<'a> {
+pub(super) struct Machines<'a> {
     plan: &'a Plan,
     store: Store<'a>,
     rng: Rng,
@@ -50,13 +50,13 @@ pub struct Machines<'a> {
 }
 
 impl<'a> Machines<'a> {
-    pub fn new(plan: &'a Plan) -> Self {
+    pub(super) fn new(plan: &'a Plan) -> Self {
         let store = Store::new(&plan.workload, "none");
         Self { plan, store, rng: Rng::new(!plan.seed), running: BTreeSet::new(), has_started: false }
     }
 
     /// Executes a command, and returns what follows from it.
-    pub fn obey(&mut self, command: Command, now_ns: u64) -> Vec<Input> {
+    pub(super) fn obey(&mut self, command: Command, now_ns: u64) -> Vec<Input> {
         match command {
             Command::SendRequest { node, .. } if !self.running.contains(&node) => Vec::new(),
             Command::SendRequest { node, .. } if self.goes_wrong(150) => self.exit(node, ProcessStatus::Code(1)),

@@ -1,7 +1,7 @@
 //! The table that the flawed stores share, in virtual time and on real machines.
 
 /// The promises of a workload, and the kinds of requests that a system can refuse while it serves the others.
-pub fn row(workload: &str) -> (&'static str, &'static [&'static str]) {
+pub(crate) fn row(workload: &str) -> (&'static str, &'static [&'static str]) {
     match workload {
         "broadcast" | "burst" | "chat" => ("reads-complete,reads-invent-nothing", &["read"]),
         "payments" => ("acknowledged-is-charged,no-invented-charge", &["read"]),

@@ -24,7 +24,7 @@ const MISMATCH: i64 = 22;
 /// The fields of a reply, or an error code.
 type Served = Result<Value, i64>;
 
-pub struct Store<'a> {
+pub(crate) struct Store<'a> {
     workload: &'a str,
     flaw: &'a str,
     is_restarted: bool,
@@ -57,11 +57,11 @@ fn number(value: &Value) -> u64 {
 }
 
 impl<'a> Store<'a> {
-    pub fn new(workload: &'a str, flaw: &'a str) -> Self {
+    pub(crate) fn new(workload: &'a str, flaw: &'a str) -> Self {
         Self { workload, flaw, is_restarted: false, data: Data::default() }
     }
 
-    pub fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         self.is_restarted = true;
         self.data.streams.clear();
         if self.flaw == "forgets" {
@@ -70,7 +70,7 @@ impl<'a> Store<'a> {
     }
 
     #[allow(dead_code, reason = "only the benchmark needs it")]
-    pub fn has_same_data(&self, other: &Self) -> bool {
+    pub(crate) fn has_same_data(&self, other: &Self) -> bool {
         fn stored(data: &Data) -> impl PartialEq {
             let values = BTreeMap::from_iter(data.values.iter().filter(|(_, value)| !value.is_null()));
             (values, data.count, &data.items, &data.logs, &data.changes, data.transferred)
@@ -80,7 +80,7 @@ impl<'a> Store<'a> {
     }
 
     /// Executes a request of type `kind`.
-    pub fn serve(&mut self, kind: &str, body: &Value, now_ms: u64) -> Served {
+    pub(crate) fn serve(&mut self, kind: &str, body: &Value, now_ms: u64) -> Served {
         if self.refuses(kind, body) {
             return Err(UNAVAILABLE);
         }

@@ -54,18 +54,18 @@ enum SpanKind {
 }
 
 /// A sequence of random numbers that depends on nothing but its seed.
-pub struct Rng {
+pub(super) struct Rng {
     state: u64,
 }
 
 impl Rng {
     /// Creates the generator for one mutation of the file with this name.
-    pub fn new(seed: u64, file: &str) -> Self {
+    pub(super) fn new(seed: u64, file: &str) -> Self {
         Self { state: mix(seed, &[of_bytes(file.as_bytes())]) }
     }
 
     /// A number below `count`, which is not 0.
-    pub fn below(&mut self, count: usize) -> usize {
+    pub(super) fn below(&mut self, count: usize) -> usize {
         self.state = mix(self.state, &[1]);
         usize::try_from(self.state % count as u64).expect("it is below a usize")
     }
@@ -76,7 +76,7 @@ impl Rng {
 }
 
 /// Changes a text in one to four places.
-pub fn text(sample: &[u8], rng: &mut Rng) -> Vec<u8> {
+pub(super) fn text(sample: &[u8], rng: &mut Rng) -> Vec<u8> {
     let mut text = sample.to_vec();
     for _ in 0..=rng.below(4) {
         let kind = *rng.pick(&[SpanKind::Line, SpanKind::Bracketed, SpanKind::Quoted, SpanKind::Word]);
@@ -160,7 +160,7 @@ fn closing(text: &[u8], begin: usize) -> Option<usize> {
 }
 
 /// Changes single bytes, and numbers of two to eight bytes.
-pub fn bytes(sample: &[u8], rng: &mut Rng) -> Vec<u8> {
+pub(super) fn bytes(sample: &[u8], rng: &mut Rng) -> Vec<u8> {
     let mut bytes = sample.to_vec();
     for _ in 0..=rng.below(4) {
         let at = rng.below(bytes.len().max(1));
@@ -178,7 +178,7 @@ pub fn bytes(sample: &[u8], rng: &mut Rng) -> Vec<u8> {
 }
 
 /// Mutates a zstd file: either its compressed bytes, or the text inside.
-pub fn zstd(sample: &[u8], rng: &mut Rng) -> Vec<u8> {
+pub(super) fn zstd(sample: &[u8], rng: &mut Rng) -> Vec<u8> {
     if rng.below(3) == 0 {
         return bytes(sample, rng);
     }
@@ -190,7 +190,7 @@ pub fn zstd(sample: &[u8], rng: &mut Rng) -> Vec<u8> {
 }
 
 /// Changes a file of an archive, or the headers around them.
-pub fn zip(sample: &[u8], rng: &mut Rng) -> Vec<u8> {
+pub(super) fn zip(sample: &[u8], rng: &mut Rng) -> Vec<u8> {
     if rng.below(3) == 0 {
         // Behind the last file there is nothing but headers.
         let headers = memchr::memmem::find(sample, b"PK\x01\x02").expect("the sample has a table of contents");

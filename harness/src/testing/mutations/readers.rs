@@ -14,12 +14,14 @@ use temblor_workloads::plan::Plan;
 use temblor_workloads::validity::check_against;
 
 use super::mutator::{Rng, bytes, text, zip, zstd};
-use crate::campaign::definition::Definition;
-use crate::campaign::folder::CampaignFolder;
-use crate::campaign::outline::Outline;
+use crate::campaign::records::folder::CampaignFolder;
+use crate::campaign::records::journal;
+use crate::campaign::records::outline::Outline;
+use crate::campaign::regression::regressions;
+use crate::campaign::reports::summary::Summary;
+use crate::campaign::reports::{junit, report, services};
 use crate::campaign::search::{self, report::SearchReport};
-use crate::campaign::summary::Summary;
-use crate::campaign::{journal, junit, regressions, report, services};
+use crate::campaign::settings::definition::Definition;
 use crate::config::options::{Executor, JudgeArgs, SystemArgs};
 use crate::executor::processes::Interrupts;
 use crate::node::journal::{Files, JournalWriter, apply};
@@ -36,7 +38,7 @@ use crate::store::logs::last_lines;
 use crate::systems::{Subject, System};
 
 /// A file that temblor reads.
-pub struct FileReader {
+pub(super) struct FileReader {
     /// The file's path below the folder of samples.
     pub file: &'static str,
     /// Mutates the file's content.
@@ -49,13 +51,13 @@ pub struct FileReader {
 
 impl FileReader {
     /// Whether an error says where the mistake is.
-    pub fn locates_mistake(&self, error: &str) -> bool {
+    pub(super) fn locates_mistake(&self, error: &str) -> bool {
         self.locations.iter().any(|place| error.contains(place))
     }
 }
 
 /// Every file that temblor reads.
-pub const READERS: &[FileReader] = &[
+pub(super) const READERS: &[FileReader] = &[
     FileReader {
         file: "run/history.jsonl",
         change: text,
@@ -189,7 +191,7 @@ INFO [2026-01-05 10:00:04,000] worker - jepsen.util 1 :ok :txn [[:r 1 [1 1]]]
 ";
 
 /// Creates the samples: a run with a violation, and a file for every other reader.
-pub fn samples(root: &Path) -> Result<()> {
+pub(super) fn samples(root: &Path) -> Result<()> {
     let run = run_sample(root)?;
     fs::rename(run, root.join("run"))?;
     let run = root.join("run");
@@ -412,7 +414,7 @@ fn read_and_summarize(root: &Path) -> Result<()> {
     let summary = summary(root)?;
     let folder = root.join("campaign");
     let failures = report::failures(&summary, &folder);
-    crate::campaign::page::page(&summary, &folder);
+    crate::campaign::reports::page::page(&summary, &folder);
     drop((
         report::text(&summary, &folder),
         junit::junit(&summary, &folder),
@@ -424,7 +426,7 @@ fn read_and_summarize(root: &Path) -> Result<()> {
 fn read_regressions(root: &Path) -> Result<()> {
     for regression in regressions::load(&root.join("regressions"))? {
         regression.system()?;
-        drop((regression.name(), regression.what(), regression.base(root)));
+        drop((regression.name(), regression.system_label(), regression.base(root)));
     }
     Ok(())
 }

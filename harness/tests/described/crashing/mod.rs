@@ -25,7 +25,7 @@ const OF_GO: &[Case] = &[
     ("caught bug", 0, r#"add "index out of range" to the `forbidden` list of d"#),
 ];
 
-pub fn trials() -> Vec<Trial> {
+pub(super) fn trials() -> Vec<Trial> {
     let python = || {
         for (command, code, words) in OF_PYTHON {
             assert_says(&failing(&format!("python3 -B {command}"), CRASHES).run_in_time(QUIET, *code), words);

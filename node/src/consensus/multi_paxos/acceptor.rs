@@ -21,7 +21,7 @@ use crate::layer::Context;
 
 /// The state of an acceptor.
 #[derive(Debug, Default)]
-pub struct Acceptor {
+pub(super) struct Acceptor {
     ballot_num: Option<Ballot>,
     accepted: BTreeMap<Slot, PValue>,
     /// All slots below this one are decided, and removed here.
@@ -30,7 +30,7 @@ pub struct Acceptor {
 
 impl Acceptor {
     /// Handles a scout's request: adopts the ballot unless it is too low. Invariant A1: ballot numbers only rise.
-    pub fn p1a(&mut self, ballot: Ballot, slot: Slot, cx: &mut Context<'_>) -> Message {
+    pub(super) fn p1a(&mut self, ballot: Ballot, slot: Slot, cx: &mut Context<'_>) -> Message {
         if self.adopt(ballot, cx) {
             cx.indicate(Indication::Vote { term: ballot.term(), r#for: ballot.node });
         }
@@ -40,7 +40,7 @@ impl Acceptor {
     }
 
     /// Handles a commander's request: accepts the pvalue unless its ballot is too low. Invariant A2.
-    pub fn p2a(&mut self, pvalue: PValue, cx: &mut Context<'_>) -> Message {
+    pub(super) fn p2a(&mut self, pvalue: PValue, cx: &mut Context<'_>) -> Message {
         self.adopt(pvalue.ballot, cx);
         let known = self.accepted.get(&pvalue.slot) == Some(&pvalue) || pvalue.slot < self.collected;
         if self.ballot_num == Some(pvalue.ballot) && !known {
@@ -52,34 +52,34 @@ impl Acceptor {
     }
 
     /// Removes the accepted pvalues below this slot, where all is decided and performed.
-    pub fn collect(&mut self, slot: Slot) {
+    pub(super) fn collect(&mut self, slot: Slot) {
         self.collected = slot;
         self.accepted = self.accepted.split_off(&slot);
     }
 
     /// The highest adopted ballot.
-    pub fn ballot_num(&self) -> Option<Ballot> {
+    pub(crate) fn ballot_num(&self) -> Option<Ballot> {
         self.ballot_num
     }
 
     /// The first slot that is not removed.
-    pub fn collected(&self) -> Slot {
+    pub(super) fn collected(&self) -> Slot {
         self.collected
     }
 
     /// Restores a ballot from stable storage.
-    pub fn restore_adopted(&mut self, ballot: Ballot) {
+    pub(crate) fn restore_adopted(&mut self, ballot: Ballot) {
         self.ballot_num = self.ballot_num.max(Some(ballot));
     }
 
     /// Restores a pvalue from stable storage.
-    pub fn restore_accepted(&mut self, pvalue: PValue) {
+    pub(crate) fn restore_accepted(&mut self, pvalue: PValue) {
         self.restore_adopted(pvalue.ballot);
         self.accepted.insert(pvalue.slot, pvalue);
     }
 
     /// All its records for stable storage.
-    pub fn records(&self) -> impl Iterator<Item = Record> + '_ {
+    pub(super) fn records(&self) -> impl Iterator<Item = Record> + '_ {
         let adopted = self.ballot_num.iter().map(|ballot| Record::Adopted { ballot: *ballot });
         adopted.chain(self.accepted.values().map(|pvalue| Record::Accepted { pvalue: pvalue.clone() }))
     }

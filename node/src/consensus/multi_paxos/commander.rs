@@ -18,7 +18,7 @@ use crate::layer::Context;
 
 /// A commander for one ballot and slot.
 #[derive(Debug)]
-pub struct Commander {
+pub(super) struct Commander {
     /// The pvalue that it proposes to the acceptors.
     pub pvalue: PValue,
     accepted: BTreeSet<NodeId>,
@@ -26,19 +26,19 @@ pub struct Commander {
 
 impl Commander {
     /// A new commander.
-    pub fn new(pvalue: PValue) -> Self {
+    pub(super) fn new(pvalue: PValue) -> Self {
         Self { pvalue, accepted: BTreeSet::new() }
     }
 
     /// Records that an acceptor has accepted the pvalue. Returns whether a majority has.
-    pub fn p2b(&mut self, from: NodeId, cx: &Context<'_>) -> bool {
+    pub(super) fn p2b(&mut self, from: NodeId, cx: &Context<'_>) -> bool {
         self.accepted.insert(from);
         let again = usize::from(cx.bug(Bug::CommanderCountsTwice));
         self.accepted.len() + again > cx.identity.nodes.len() / 2
     }
 
     /// The nodes whose reply is missing.
-    pub fn waitfor(&self, node: NodeId) -> bool {
+    pub(crate) fn waitfor(&self, node: NodeId) -> bool {
         !self.accepted.contains(&node)
     }
 }

@@ -27,7 +27,7 @@ use crate::replication::Command;
 
 /// A leader.
 #[derive(Debug, Default)]
-pub struct Leader {
+pub(super) struct Leader {
     /// Its role.
     pub role: Role,
     /// The highest round that it knows.
@@ -36,7 +36,7 @@ pub struct Leader {
 
 /// The role of a leader.
 #[derive(Debug, Default)]
-pub enum Role {
+pub(super) enum Role {
     /// It watches the active leader.
     #[default]
     Passive,
@@ -48,7 +48,7 @@ pub enum Role {
 
 /// The state of an active leader.
 #[derive(Debug)]
-pub struct Reign {
+pub(super) struct Reign {
     /// Its ballot, adopted by a majority.
     pub ballot: Ballot,
     /// The next slot without a proposal.
@@ -60,14 +60,14 @@ pub struct Reign {
 impl Leader {
     /// A ballot above all that this leader may have used. Its own acceptor has adopted each of those durably before any other
     /// node got it, so no ballot is used twice, even after a crash.
-    pub fn next_ballot(&mut self, adopted: Option<Ballot>, cx: &Context<'_>) -> Ballot {
+    pub(crate) fn next_ballot(&mut self, adopted: Option<Ballot>, cx: &Context<'_>) -> Ballot {
         let adopted = adopted.filter(|_| !cx.bug(Bug::BallotReused)).map_or(0, |ballot| ballot.round);
         self.seen = 1 + self.seen.max(adopted);
         Ballot { round: self.seen, node: cx.me() }
     }
 
     /// Its current ballot.
-    pub fn ballot(&self) -> Option<Ballot> {
+    pub(super) fn ballot(&self) -> Option<Ballot> {
         match &self.role {
             Role::Passive => None,
             Role::Scouting(scout) => Some(scout.ballot),
@@ -76,7 +76,7 @@ impl Leader {
     }
 
     /// The scout for this ballot, if it is still active.
-    pub fn scout(&mut self, ballot: Ballot) -> Option<&mut Scout> {
+    pub(crate) fn scout(&mut self, ballot: Ballot) -> Option<&mut Scout> {
         match &mut self.role {
             Role::Scouting(scout) if scout.ballot == ballot => Some(scout),
             _ => None,
@@ -84,7 +84,7 @@ impl Leader {
     }
 
     /// The state of its reign, if it is active.
-    pub fn reign(&mut self) -> Option<&mut Reign> {
+    pub(crate) fn reign(&mut self) -> Option<&mut Reign> {
         match &mut self.role {
             Role::Active(reign) => Some(reign),
             _ => None,
@@ -92,7 +92,7 @@ impl Leader {
     }
 
     /// Makes this leader passive because of a higher ballot. Returns whether it was active.
-    pub fn preempted(&mut self, by: Ballot) -> bool {
+    pub(crate) fn preempted(&mut self, by: Ballot) -> bool {
         self.seen = self.seen.max(by.round);
         let preempted = self.ballot().is_some_and(|ballot| ballot < by);
         if preempted {
@@ -104,7 +104,7 @@ impl Leader {
 
 impl Reign {
     /// Starts a commander.
-    pub fn spawn(&mut self, slot: Slot, command: Proposal) -> PValue {
+    pub(super) fn spawn(&mut self, slot: Slot, command: Proposal) -> PValue {
         let pvalue = PValue { ballot: self.ballot, slot, command };
         self.slot_in = self.slot_in.max(slot + 1);
         self.commanders.insert(slot, Commander::new(pvalue.clone()));
@@ -112,7 +112,7 @@ impl Reign {
     }
 
     /// Whether there is a commander for this command.
-    pub fn proposes(&self, command: &Command) -> bool {
+    pub(crate) fn proposes(&self, command: &Command) -> bool {
         self.commanders.values().any(|commander| commander.pvalue.command.as_ref() == Some(command))
     }
 }

@@ -7,14 +7,14 @@ use crate::packet::{Key, Packet, Payload};
 use crate::replication::{Command, Deliveries, Request};
 
 /// A position in the sequence of commands, from 1.
-pub type Slot = u64;
+pub(super) type Slot = u64;
 
 /// The proposal for a slot: a command, or `None` for a no-op.
-pub type Proposal = Option<Command>;
+pub(super) type Proposal = Option<Command>;
 
 /// "A pvalue is a triple consisting of a ballot number, a slot number, and a command."
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PValue {
+pub(super) struct PValue {
     /// Its ballot.
     pub ballot: Ballot,
     /// Where.
@@ -26,7 +26,7 @@ pub struct PValue {
 /// The messages between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
-pub enum Message {
+pub(super) enum Message {
     /// A replica asks the leader to propose these commands.
     Request { commands: Vec<Command> },
     /// A scout asks an acceptor to adopt its ballot, and to report the pvalues that it has accepted from this slot on.
@@ -52,7 +52,7 @@ pub enum Message {
 
 impl Message {
     /// Encodes the message.
-    pub fn packet(&self) -> Packet {
+    pub(super) fn packet(&self) -> Packet {
         Packet { key: Key::from_wire(&self.key()), payload: Payload::encode(self) }
     }
 
@@ -76,7 +76,7 @@ impl Message {
 /// A record on stable storage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
-pub enum Record {
+pub(super) enum Record {
     /// A request of the application, or the number of its next request.
     Asked {
         /// The request.
@@ -103,7 +103,7 @@ pub enum Record {
 
 impl Record {
     /// The record's bytes.
-    pub fn bytes(&self) -> Vec<u8> {
+    pub(super) fn bytes(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("a record is plain data")
     }
 }

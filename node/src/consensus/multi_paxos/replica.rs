@@ -22,7 +22,7 @@ const KEPT: Slot = 256;
 
 /// A replica.
 #[derive(Debug)]
-pub struct Replica {
+pub(super) struct Replica {
     /// The first slot that is not performed.
     pub slot_out: Slot,
     /// The state.
@@ -42,7 +42,7 @@ impl Default for Replica {
 
 impl Replica {
     /// Records a decision. Invariant R1: no two replicas ever have different decisions for the same slot.
-    pub fn decide(&mut self, slot: Slot, command: Proposal, cx: &mut Context<'_>) {
+    pub(super) fn decide(&mut self, slot: Slot, command: Proposal, cx: &mut Context<'_>) {
         if slot >= self.slot_out {
             self.decisions.insert(slot, command);
         }
@@ -57,7 +57,7 @@ impl Replica {
     }
 
     /// Adopts the state of another replica if it is ahead. Returns whether it was.
-    pub fn install(&mut self, slot: Slot, deliveries: Deliveries, cx: &mut Context<'_>) -> bool {
+    pub(super) fn install(&mut self, slot: Slot, deliveries: Deliveries, cx: &mut Context<'_>) -> bool {
         let further = slot > self.slot_out;
         if further {
             self.restore(slot, deliveries);
@@ -67,7 +67,7 @@ impl Replica {
     }
 
     /// Adopts a state from stable storage or from another replica.
-    pub fn restore(&mut self, slot: Slot, deliveries: Deliveries) {
+    pub(super) fn restore(&mut self, slot: Slot, deliveries: Deliveries) {
         self.slot_out = slot;
         self.deliveries = deliveries;
         self.decisions = self.decisions.split_off(&slot);
@@ -75,7 +75,7 @@ impl Replica {
 
     /// Continues after an adopted state. The observer learns that earlier deliveries are not reported one by one, and clients
     /// learn that their messages were delivered.
-    pub fn resume(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn resume(&mut self, cx: &mut Context<'_>) {
         if self.deliveries.position() > 0 {
             let (through, hash) = (self.deliveries.position(), self.deliveries.hash());
             cx.indicate(Indication::Installed { through, hash });
@@ -84,23 +84,23 @@ impl Replica {
     }
 
     /// Whether a slot is known to be decided.
-    pub fn knows(&self, slot: Slot) -> bool {
+    pub(crate) fn knows(&self, slot: Slot) -> bool {
         slot < self.slot_out || self.decisions.contains_key(&slot)
     }
 
     /// The last known decided slot.
-    pub fn last(&self) -> Slot {
+    pub(super) fn last(&self) -> Slot {
         self.decisions.keys().next_back().copied().unwrap_or(0).max(self.slot_out - 1)
     }
 
     /// Whether the command is known to be decided, for any slot.
-    pub fn holds(&self, command: &Command) -> bool {
+    pub(crate) fn holds(&self, command: &Command) -> bool {
         let ahead = self.decisions.range(self.slot_out..).any(|(_, decided)| decided.as_ref() == Some(command));
         ahead || self.deliveries.holds(command)
     }
 
     /// At most `count` performed decisions from this slot on; `None` if they were removed.
-    pub fn decisions_from(&self, slot: Slot, count: usize) -> Option<Vec<Proposal>> {
+    pub(crate) fn decisions_from(&self, slot: Slot, count: usize) -> Option<Vec<Proposal>> {
         let kept = self.decisions.contains_key(&slot);
         kept.then(|| {
             self.decisions.range(slot..self.slot_out).take(count).map(|(_, command)| command.clone()).collect()

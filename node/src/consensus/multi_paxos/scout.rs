@@ -19,7 +19,7 @@ use crate::layer::Context;
 
 /// A scout for one ballot.
 #[derive(Debug)]
-pub struct Scout {
+pub(super) struct Scout {
     /// Its ballot.
     pub ballot: Ballot,
     /// pmax: for each slot, the reported pvalue with the highest ballot.
@@ -29,12 +29,12 @@ pub struct Scout {
 
 impl Scout {
     /// A new scout.
-    pub fn new(ballot: Ballot) -> Self {
+    pub(super) fn new(ballot: Ballot) -> Self {
         Self { ballot, pvalues: BTreeMap::new(), answered: BTreeSet::new() }
     }
 
     /// Records that an acceptor has adopted the ballot, with its accepted pvalues. Returns whether a majority has.
-    pub fn p1b(&mut self, from: NodeId, accepted: Vec<PValue>, cx: &Context<'_>) -> bool {
+    pub(super) fn p1b(&mut self, from: NodeId, accepted: Vec<PValue>, cx: &Context<'_>) -> bool {
         for pvalue in accepted {
             let highest = self.pvalues.entry(pvalue.slot).or_insert_with(|| pvalue.clone());
             if highest.ballot < pvalue.ballot {
@@ -46,12 +46,12 @@ impl Scout {
     }
 
     /// The nodes whose reply is missing.
-    pub fn waitfor(&self, node: NodeId) -> bool {
+    pub(crate) fn waitfor(&self, node: NodeId) -> bool {
         !self.answered.contains(&node)
     }
 
     /// The proposals for all slots from `first` to `last` or the last reported one, with no-ops for slots without a pvalue.
-    pub fn proposals(&self, first: Slot, last: Slot, cx: &Context<'_>) -> Vec<(Slot, Proposal)> {
+    pub(crate) fn proposals(&self, first: Slot, last: Slot, cx: &Context<'_>) -> Vec<(Slot, Proposal)> {
         let last = self.pvalues.keys().next_back().copied().unwrap_or(0).max(last);
         let pmax = |slot: Slot| self.pvalues.get(&slot).filter(|_| !cx.bug(Bug::ScoutIgnoresAccepted));
         let filled = (first..=last).filter(|slot| pmax(*slot).is_some() || !cx.bug(Bug::HoleNotFilled));

@@ -9,7 +9,7 @@ use crate::layer::Context;
 /// The state of an acceptor: "the highest-numbered proposal that it has ever accepted and the number of the highest-numbered
 /// prepare request to which it has responded".
 #[derive(Debug, Default)]
-pub struct Acceptor {
+pub(super) struct Acceptor {
     promised: Option<Ballot>,
     accepted: Option<Proposal>,
 }
@@ -17,7 +17,7 @@ pub struct Acceptor {
 impl Acceptor {
     /// Phase 1 (b), rule P1a: refuses a prepare request below the promise; otherwise replies with a promise and the
     /// highest-numbered accepted proposal.
-    pub fn phase_1b(&mut self, ballot: Ballot, cx: &mut Context<'_>) -> Message {
+    pub(crate) fn phase_1b(&mut self, ballot: Ballot, cx: &mut Context<'_>) -> Message {
         if let Some(promised) = self.promised.filter(|promised| ballot < *promised) {
             return Message::Refused { ballot, promised };
         }
@@ -30,7 +30,7 @@ impl Acceptor {
 
     /// Phase 2 (b): accepts an accept request "unless it has already responded to a prepare request having a number greater"
     /// than the proposal's.
-    pub fn phase_2b(&mut self, proposal: Proposal, cx: &mut Context<'_>) -> Message {
+    pub(crate) fn phase_2b(&mut self, proposal: Proposal, cx: &mut Context<'_>) -> Message {
         let ballot = proposal.ballot;
         let above = self.promised.filter(|promised| ballot < *promised && !cx.bug(Bug::AcceptsBelowPromise));
         if let Some(promised) = above {
@@ -46,22 +46,22 @@ impl Acceptor {
     }
 
     /// The highest promised number.
-    pub fn promised(&self) -> Option<Ballot> {
+    pub(super) fn promised(&self) -> Option<Ballot> {
         self.promised
     }
 
     /// The highest-numbered accepted proposal.
-    pub fn accepted(&self) -> Option<Proposal> {
+    pub(super) fn accepted(&self) -> Option<Proposal> {
         self.accepted
     }
 
     /// Restores a promise from stable storage.
-    pub fn restore_promise(&mut self, ballot: Ballot) {
+    pub(crate) fn restore_promise(&mut self, ballot: Ballot) {
         self.promised = self.promised.max(Some(ballot));
     }
 
     /// Restores a proposal from stable storage. The later record counts.
-    pub fn restore_accepted(&mut self, proposal: Proposal) {
+    pub(crate) fn restore_accepted(&mut self, proposal: Proposal) {
         self.accepted = Some(proposal);
     }
 

@@ -10,7 +10,7 @@ use crate::layer::Context;
 
 /// The state of a learner.
 #[derive(Debug, Default)]
-pub struct Learner {
+pub(super) struct Learner {
     /// For each ballot, its value and the acceptors that have accepted it.
     accepted: BTreeMap<Ballot, (u64, BTreeSet<NodeId>)>,
     decided: Option<u64>,
@@ -21,30 +21,30 @@ pub struct Learner {
 impl Learner {
     /// Records that an acceptor has accepted a proposal. A value is chosen once a majority has accepted *one* proposal with it;
     /// then returns the value.
-    pub fn count(&mut self, from: NodeId, proposal: Proposal, cx: &Context<'_>) -> Option<u64> {
+    pub(super) fn count(&mut self, from: NodeId, proposal: Proposal, cx: &Context<'_>) -> Option<u64> {
         let (_, acceptors) = self.accepted.entry(proposal.ballot).or_insert((proposal.value, BTreeSet::new()));
         acceptors.insert(from);
         (acceptors.len() >= majority(cx)).then_some(proposal.value)
     }
 
     /// The value is chosen.
-    pub fn decide(&mut self, value: u64) {
+    pub(super) fn decide(&mut self, value: u64) {
         self.decided = Some(value);
         self.accepted.clear();
     }
 
     /// The chosen value, if known.
-    pub fn decided(&self) -> Option<u64> {
+    pub(crate) fn decided(&self) -> Option<u64> {
         self.decided
     }
 
     /// Records that another node has decided.
-    pub fn inform(&mut self, node: NodeId) {
+    pub(crate) fn inform(&mut self, node: NodeId) {
         self.informed.insert(node);
     }
 
     /// The other nodes that may not have decided yet.
-    pub fn uninformed(&self, cx: &Context<'_>) -> Vec<NodeId> {
+    pub(crate) fn uninformed(&self, cx: &Context<'_>) -> Vec<NodeId> {
         cx.others().filter(|node| !self.informed.contains(node)).collect()
     }
 }

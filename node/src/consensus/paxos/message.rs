@@ -7,7 +7,7 @@ use crate::packet::{Key, Packet, Payload};
 
 /// A value with the number of its proposal: `{"ballot":{"round":2,"node":"n1"},"m":17}`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Proposal {
+pub(super) struct Proposal {
     /// Its number.
     pub ballot: Ballot,
     /// The value, a message of the application.
@@ -18,7 +18,7 @@ pub struct Proposal {
 /// The messages between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type")]
-pub enum Message {
+pub(super) enum Message {
     /// A prepare request with this number.
     #[serde(rename = "1a")]
     Phase1a { ballot: Ballot },
@@ -47,7 +47,7 @@ pub enum Message {
 
 impl Message {
     /// Encodes the message.
-    pub fn packet(&self) -> Packet {
+    pub(super) fn packet(&self) -> Packet {
         Packet { key: Key::from_wire(&self.key()), payload: Payload::encode(self) }
     }
 
@@ -68,7 +68,7 @@ impl Message {
 /// A record on stable storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
-pub enum Record {
+pub(super) enum Record {
     /// The application requested this value.
     Proposed {
         /// The value.
@@ -93,7 +93,7 @@ pub enum Record {
 
 impl Record {
     /// The record's bytes.
-    pub fn bytes(&self) -> Vec<u8> {
+    pub(super) fn bytes(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("a record is plain data")
     }
 }

@@ -12,7 +12,7 @@ use crate::layer::Context;
 
 /// A proposer and its current ballot.
 #[derive(Debug, Default)]
-pub struct Proposer {
+pub(super) struct Proposer {
     phase: Phase,
     /// The highest round reported by an acceptor.
     seen: u64,
@@ -45,7 +45,7 @@ impl Proposer {
     ///
     /// A proposer "remembers the highest-numbered proposal it has tried to begin" (section 2.5): its own acceptor has promised
     /// that number durably before any other node got it.
-    pub fn phase_1a(&mut self, acceptor: &Acceptor, cx: &Context<'_>) -> Message {
+    pub(crate) fn phase_1a(&mut self, acceptor: &Acceptor, cx: &Context<'_>) -> Message {
         let promised = acceptor.promised().map_or(0, |promised| promised.round);
         let ballot = Ballot { round: 1 + promised.max(self.seen), node: cx.me() };
         self.phase = Phase::Phase1 { ballot, promises: BTreeMap::new() };
@@ -54,7 +54,7 @@ impl Proposer {
 
     /// Handles a promise. Phase 2 (a), rule P2c: once a majority has promised, the proposal has "the value of the
     /// highest-numbered proposal among the responses", or the proposer's own if they report none.
-    pub fn phase_2a(&mut self, promise: PrepareReply, own: u64, cx: &Context<'_>) -> Option<Message> {
+    pub(crate) fn phase_2a(&mut self, promise: PrepareReply, own: u64, cx: &Context<'_>) -> Option<Message> {
         let Phase::Phase1 { ballot, promises } = &mut self.phase else { return None };
         if promise.ballot != *ballot {
             return None;
@@ -69,7 +69,7 @@ impl Proposer {
     }
 
     /// Handles the refusal of a request with this number, because of a higher promise. Returns whether it was the current one.
-    pub fn give_way(&mut self, ballot: Ballot, promised: Ballot) -> bool {
+    pub(crate) fn give_way(&mut self, ballot: Ballot, promised: Ballot) -> bool {
         self.seen = self.seen.max(promised.round);
         let current = self.ballot() == Some(ballot);
         if current {
@@ -79,12 +79,12 @@ impl Proposer {
     }
 
     /// Whether it has neither a ballot nor a planned one.
-    pub fn is_idle(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         matches!(self.phase, Phase::Idle)
     }
 
     /// The requests to repeat, because messages may be lost.
-    pub fn asking(&self) -> Option<Message> {
+    pub(super) fn asking(&self) -> Option<Message> {
         match &self.phase {
             Phase::Phase1 { ballot, .. } => Some(Message::Phase1a { ballot: *ballot }),
             Phase::Phase2 { proposal } => Some(Message::Phase2a { proposal: *proposal }),
@@ -103,7 +103,7 @@ impl Proposer {
 
 /// An acceptor's reply in phase 1.
 #[derive(Clone, Copy, Debug)]
-pub struct PrepareReply {
+pub(super) struct PrepareReply {
     /// The acceptor.
     pub acceptor: NodeId,
     /// The requested number.

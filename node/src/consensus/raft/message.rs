@@ -61,14 +61,14 @@ pub(super) struct Append {
 
 impl Append {
     /// The index of the last entry that both logs share after this message.
-    pub fn last_index(&self) -> u64 {
+    pub(super) fn last_index(&self) -> u64 {
         self.prev_index + self.entries.len() as u64
     }
 }
 
 impl Message {
     /// The sender's term. A request for a pre-vote is not in the term that it names, and clients have none.
-    pub fn term(&self) -> Option<u64> {
+    pub(super) fn term(&self) -> Option<u64> {
         match self {
             Self::RequestVote(candidacy) => Some(candidacy.term),
             Self::AppendEntries(append) => Some(append.term),
@@ -84,7 +84,7 @@ impl Message {
     }
 
     /// The frame.
-    pub fn packet(&self) -> Packet {
+    pub(super) fn packet(&self) -> Packet {
         let key = match self {
             Self::RequestVote(candidacy) => Key::of("request-vote", &[candidacy.term]),
             Self::Vote { term, .. } => Key::of("vote", &[*term]),

@@ -88,7 +88,7 @@ pub const HEARTBEAT_NS: Nanos = 50_000_000;
 pub const RETRY_NS: Nanos = 75_000_000;
 /// The log is compacted when the number of applied entries after the snapshot reaches that of its entries: at first this
 /// number,
-pub const COMPACT_MIN: u64 = 4;
+pub(crate) const COMPACT_MIN: u64 = 4;
 /// and never more than this. Half of them stay, and up to the latter all that a follower of this leader lacks.
 pub const COMPACT_MAX: u64 = 64;
 
@@ -166,7 +166,7 @@ impl Raft {
     }
 
     /// The same, but reads skip the log: the leader answers them once a majority has confirmed it.
-    pub fn with_reads_by_leader() -> Self {
+    pub(crate) fn with_reads_by_leader() -> Self {
         let mut raft = Self::new(RaftVariant::AtOnce);
         raft.reads.by_leader = true;
         raft

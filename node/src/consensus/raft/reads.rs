@@ -31,7 +31,7 @@ pub(super) struct ReadId(u32, u64);
 
 impl ReadId {
     /// The key of this step for the read.
-    pub fn key(self, step: &str) -> Key {
+    pub(super) fn key(self, step: &str) -> Key {
         Key::of(step, &[u64::from(self.0), self.1])
     }
 }

@@ -47,46 +47,46 @@ struct Written {
 
 impl Log {
     /// The checkpoint before the first operation.
-    pub fn checkpoint(&self) -> &Checkpoint {
+    pub(super) fn checkpoint(&self) -> &Checkpoint {
         &self.checkpoint
     }
 
     /// The op-number of the last operation.
-    pub fn op(&self) -> u64 {
+    pub(super) fn op(&self) -> u64 {
         self.checkpoint.op + self.entries.len() as u64
     }
 
     /// The hash of the operations up to this one; `None` if it does not exist or was removed.
-    pub fn hash_at(&self, op: u64) -> Option<PrefixHash> {
+    pub(crate) fn hash_at(&self, op: u64) -> Option<PrefixHash> {
         let behind = op.checked_sub(self.checkpoint.op)?;
         if behind == 0 { Some(self.checkpoint.hash) } else { self.place(op).map(|(_, hash)| *hash) }
     }
 
     /// The operation with this number, if it exists.
-    pub fn entry(&self, op: u64) -> Option<Entry> {
+    pub(super) fn entry(&self, op: u64) -> Option<Entry> {
         self.place(op).map(|(entry, _)| entry.clone())
     }
 
     /// The operations after this one.
-    pub fn entries_after(&self, op: u64) -> impl Iterator<Item = Entry> + '_ {
+    pub(crate) fn entries_after(&self, op: u64) -> impl Iterator<Item = Entry> + '_ {
         let gone = op.saturating_sub(self.checkpoint.op);
         self.entries.iter().skip(gone as usize).map(|(entry, _)| entry.clone())
     }
 
     /// Whether the log has this command.
-    pub fn holds(&self, command: &Command) -> bool {
+    pub(crate) fn holds(&self, command: &Command) -> bool {
         self.checkpoint.state.holds(command) || self.commands.contains(command)
     }
 
     /// The last operation of the common part of both logs; `None` if neither goes back to the beginning of the other.
-    pub fn shared_with(&self, other: &Self) -> Option<u64> {
+    pub(super) fn shared_with(&self, other: &Self) -> Option<u64> {
         let first = self.checkpoint.op.max(other.checkpoint.op);
         let last = self.op().min(other.op());
         (first..=last).take_while(|op| self.hash_at(*op) == other.hash_at(*op)).last()
     }
 
     /// One more operation.
-    pub fn push(&mut self, entry: Entry) -> PrefixHash {
+    pub(super) fn push(&mut self, entry: Entry) -> PrefixHash {
         let before = self.hash_at(self.op()).expect("a log has its end");
         let hash = entry.command.hashed(before, entry.view);
         self.commands.insert(entry.command.clone());
@@ -95,7 +95,7 @@ impl Log {
     }
 
     /// Removes all operations after this one.
-    pub fn cut_behind(&mut self, op: u64) {
+    pub(crate) fn cut_behind(&mut self, op: u64) {
         assert!(op >= self.checkpoint.op, "operation {op} is in the checkpoint, and stays");
         let gone = self.entries.split_off((op - self.checkpoint.op) as usize);
         for (entry, _) in gone {
@@ -104,7 +104,7 @@ impl Log {
     }
 
     /// Replaces all operations up to this one by the checkpoint, whose state is a function of the log. (5.1)
-    pub fn compact(&mut self, through: u64, cx: &Context<'_>) {
+    pub(super) fn compact(&mut self, through: u64, cx: &Context<'_>) {
         let count = (through - self.checkpoint.op) as usize;
         for (entry, hash) in self.entries.drain(..count) {
             self.commands.remove(&entry.command);

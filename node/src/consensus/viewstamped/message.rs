@@ -54,7 +54,7 @@ pub(super) struct DoViewChange {
 
 impl Message {
     /// The key of a frame with this message: the step, the view and the op-number.
-    pub fn key(&self) -> Key {
+    pub(super) fn key(&self) -> Key {
         match self {
             Self::Request { command } => Key::new("request", command.message),
             Self::Prepare { view, op, .. } => Key::of("prepare", &[*view, *op]),
@@ -73,7 +73,7 @@ impl Message {
 
 impl Frame {
     /// Encodes the frame.
-    pub fn packet(&self) -> Packet {
+    pub(super) fn packet(&self) -> Packet {
         Packet { key: self.m.key(), payload: Payload::encode(self) }
     }
 }

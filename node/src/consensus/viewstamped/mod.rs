@@ -70,15 +70,15 @@ use crate::packet::Packet;
 use crate::replication::{CommandBody, Deliveries, OpenRequests};
 
 /// The shortest silence before a replica suspects the primary, in ns.
-pub const SUSPECT_MIN_NS: Nanos = 150_000_000;
+pub(crate) const SUSPECT_MIN_NS: Nanos = 150_000_000;
 /// The random part of this time, in ns.
-pub const SUSPECT_SPREAD_NS: Nanos = 150_000_000;
+pub(crate) const SUSPECT_SPREAD_NS: Nanos = 150_000_000;
 /// The pause between two commit messages of an idle primary, in ns.
 pub const HEARTBEAT_NS: Nanos = 50_000_000;
 /// The pause before an unanswered message is resent, in ns.
 pub const RETRY_NS: Nanos = 75_000_000;
 /// The number of committed operations to keep after the checkpoint, which moves when there are twice as many.
-pub const KEPT: u64 = 16;
+pub(crate) const KEPT: u64 = 16;
 
 /// The timer after which a replica suspects its primary, or gives up a view that does not begin.
 const SUSPECT: u32 = 0;

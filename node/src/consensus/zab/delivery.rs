@@ -1,7 +1,7 @@
 //! Changes of a node's history, and the delivery of committed transactions.
 
 use super::history::{History, Snapshot, Transaction};
-use super::{KEPT_MAX, KEPT_MIN, INCARNATION, Zab};
+use super::{INCARNATION, KEPT_MAX, KEPT_MIN, Zab};
 use crate::bugs::Bug;
 use crate::indication::Indication;
 use crate::layer::Context;

@@ -54,56 +54,56 @@ struct Written {
 
 impl History {
     /// The snapshot before the first transaction.
-    pub fn snapshot(&self) -> &Snapshot {
+    pub(super) fn snapshot(&self) -> &Snapshot {
         &self.snapshot
     }
 
     /// The index of the last transaction.
-    pub fn last_index(&self) -> u64 {
+    pub(super) fn last_index(&self) -> u64 {
         self.snapshot.index + self.transactions.len() as u64
     }
 
     /// The zxid of the last transaction.
-    pub fn last_zxid(&self) -> Zxid {
+    pub(crate) fn last_zxid(&self) -> Zxid {
         self.transactions.last().map_or(self.snapshot.zxid, |(transaction, _)| transaction.zxid)
     }
 
     /// The zxid that stands for this whole history in an epoch, with counter 0.
-    pub fn zxid_in(&self, epoch: u64) -> Zxid {
+    pub(crate) fn zxid_in(&self, epoch: u64) -> Zxid {
         Some(self.last_zxid()).filter(|last| last.epoch == epoch).unwrap_or(Zxid { epoch, counter: 0 })
     }
 
     /// The hash of the transactions up to this one; `None` if it does not exist or was removed.
-    pub fn hash_at(&self, index: u64) -> Option<PrefixHash> {
+    pub(crate) fn hash_at(&self, index: u64) -> Option<PrefixHash> {
         let behind = index.checked_sub(self.snapshot.index)?;
         if behind == 0 { Some(self.snapshot.hash) } else { self.place(index).map(|(_, hash)| *hash) }
     }
 
     /// The transaction with this number, if it exists.
-    pub fn transaction(&self, index: u64) -> Option<Transaction> {
+    pub(super) fn transaction(&self, index: u64) -> Option<Transaction> {
         self.place(index).map(|(transaction, _)| transaction.clone())
     }
 
     /// The transactions after this one.
-    pub fn transactions_after(&self, index: u64) -> impl Iterator<Item = Transaction> + '_ {
+    pub(crate) fn transactions_after(&self, index: u64) -> impl Iterator<Item = Transaction> + '_ {
         let gone = index.saturating_sub(self.snapshot.index);
         self.transactions.iter().skip(gone as usize).map(|(transaction, _)| transaction.clone())
     }
 
     /// Whether the history has this command.
-    pub fn holds(&self, command: &Command) -> bool {
+    pub(crate) fn holds(&self, command: &Command) -> bool {
         self.snapshot.state.holds(command) || self.commands.contains(command)
     }
 
     /// The last transaction of the common part of both histories; `None` if neither goes back to the beginning of the other.
-    pub fn shared_with(&self, other: &Self) -> Option<u64> {
+    pub(super) fn shared_with(&self, other: &Self) -> Option<u64> {
         let first = self.snapshot.index.max(other.snapshot.index);
         let last = self.last_index().min(other.last_index());
         (first..=last).take_while(|index| self.hash_at(*index) == other.hash_at(*index)).last()
     }
 
     /// Appends a transaction.
-    pub fn push(&mut self, transaction: Transaction) -> PrefixHash {
+    pub(super) fn push(&mut self, transaction: Transaction) -> PrefixHash {
         let before = self.hash_at(self.last_index()).expect("a history has its end");
         let hash = transaction.command.hashed(before, transaction.zxid.epoch);
         self.commands.insert(transaction.command.clone());
@@ -112,7 +112,7 @@ impl History {
     }
 
     /// Removes all transactions after this one.
-    pub fn cut_behind(&mut self, index: u64) {
+    pub(crate) fn cut_behind(&mut self, index: u64) {
         assert!(index >= self.snapshot.index, "transaction {index} is in the snapshot, and stays");
         let gone = self.transactions.split_off((index - self.snapshot.index) as usize);
         for (transaction, _) in gone {
@@ -121,7 +121,7 @@ impl History {
     }
 
     /// Replaces all transactions up to this one by the snapshot, whose state is a function of the history.
-    pub fn compact(&mut self, through: u64, cx: &Context<'_>) {
+    pub(super) fn compact(&mut self, through: u64, cx: &Context<'_>) {
         let count = (through - self.snapshot.index) as usize;
         for (transaction, hash) in self.transactions.drain(..count) {
             self.commands.remove(&transaction.command);

@@ -50,7 +50,7 @@ pub(super) enum Message {
 
 impl Message {
     /// The sender's epoch.
-    pub fn epoch(&self) -> Option<u64> {
+    pub(super) fn epoch(&self) -> Option<u64> {
         match self {
             Self::Cepoch { epoch, .. }
             | Self::NewEpoch { epoch }
@@ -67,17 +67,17 @@ impl Message {
     }
 
     /// Whether only a follower sends this, as a reply to its leader.
-    pub fn is_answer(&self) -> bool {
+    pub(crate) fn is_answer(&self) -> bool {
         matches!(self, Self::AckE { .. } | Self::AckLd { .. } | Self::Ack { .. })
     }
 
     /// Whether only a follower sends this.
-    pub fn is_of_follower(&self) -> bool {
+    pub(crate) fn is_of_follower(&self) -> bool {
         matches!(self, Self::Cepoch { .. }) || self.is_answer()
     }
 
     /// The frame. Its key has the step and the zxid, as far as there is one.
-    pub fn packet(&self) -> Packet {
+    pub(super) fn packet(&self) -> Packet {
         let key = match self {
             Self::Notification { round, .. } => Key::of("notification", &[*round]),
             Self::Settled { round, .. } => Key::of("settled", &[*round]),

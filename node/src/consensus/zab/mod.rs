@@ -75,13 +75,13 @@ pub const ELECTION_MIN_NS: Nanos = 150_000_000;
 /// The random part of this time, in ns.
 pub const ELECTION_SPREAD_NS: Nanos = 150_000_000;
 /// The time after which an epoch that is not established is given up, in ns.
-pub const ESTABLISH_NS: Nanos = 900_000_000;
+pub(crate) const ESTABLISH_NS: Nanos = 900_000_000;
 /// The pause between two heartbeats, in ns.
 pub const HEARTBEAT_NS: Nanos = 50_000_000;
 /// The pause before an unanswered message is resent, in ns.
 pub const RETRY_NS: Nanos = 75_000_000;
 /// The number of delivered transactions to keep after the snapshot at first; it moves when there are twice as many;
-pub const KEPT_MIN: u64 = 4;
+pub(crate) const KEPT_MIN: u64 = 4;
 /// and the number later, because the file is rewritten each time.
 pub const KEPT_MAX: u64 = 64;
 

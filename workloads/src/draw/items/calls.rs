@@ -89,7 +89,7 @@ impl CallFault {
         Self { fault, by_position }
     }
 
-    pub fn kind(&self, by_position: bool) -> Kind {
+    pub(super) fn kind(&self, by_position: bool) -> Kind {
         let fault = if by_position { &self.by_position } else { &self.fault };
         // `Kind` is a fault as a plan stores it, not a kind of call.
         Kind::Call(fault.clone())

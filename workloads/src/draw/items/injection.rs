@@ -50,7 +50,7 @@ pub(super) struct Injection {
 
 impl FaultMode {
     /// The modes that need nothing but a step.
-    pub const ALL: [Self; 9] = [
+    pub(super) const ALL: [Self; 9] = [
         Self::CrashBefore,
         Self::CrashAfter,
         Self::PowerLoss,
@@ -62,7 +62,7 @@ impl FaultMode {
         Self::Cut(Direction::Out),
     ];
 
-    pub fn name(&self) -> &'static str {
+    pub(super) fn name(&self) -> &'static str {
         match self {
             Self::CrashBefore => "crash before",
             Self::CrashAfter => "crash after",
@@ -84,14 +84,14 @@ impl FaultMode {
         }
     }
 
-    pub fn crashes(&self) -> bool {
+    pub(super) fn crashes(&self) -> bool {
         self.loses_data() || matches!(self, Self::CrashBefore | Self::CrashAfter | Self::Exact(_))
     }
 }
 
 impl Injection {
     /// The kind of disk call at which the fault strikes. `None` if its step is not a disk call.
-    pub fn call(&self) -> Option<Call> {
+    pub(super) fn call(&self) -> Option<Call> {
         Some(self.step.as_ref()?.call()?.0)
     }
 
@@ -111,7 +111,7 @@ impl Injection {
         !matches!(self.mode, FaultMode::Action(_))
     }
 
-    pub fn in_words(&self) -> String {
+    pub(super) fn in_words(&self) -> String {
         let step = self.step.as_ref().map_or("the last step".to_owned(), |step| step.in_words(self.nth));
         match &self.mode {
             FaultMode::CrashBefore | FaultMode::CrashAfter => format!("{} {step}", self.mode.name()),
@@ -200,7 +200,7 @@ impl Script<'_> {
     }
 
     /// Adds a fault other than an action. Returns its id.
-    pub fn inject(&mut self, injection: &Injection) -> u32 {
+    pub(super) fn inject(&mut self, injection: &Injection) -> u32 {
         let allowed = self.allowed_fault_for(injection).expect("only permitted items are listed");
         if let FaultMode::Exact(state) = &injection.mode {
             return self.inject_state(state, allowed);

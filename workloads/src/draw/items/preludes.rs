@@ -30,7 +30,7 @@ const EVERYTHING: Prelude = Prelude { actions: true, restarts: true, ..MANY_WRIT
 const MOST_WRITES: Prelude = Prelude { writes: 12_000, ..PLAIN };
 
 impl Prelude {
-    pub fn is_short(self) -> bool {
+    pub(super) fn is_short(self) -> bool {
         self.writes <= SOME_WRITES.writes
     }
 }

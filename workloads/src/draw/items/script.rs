@@ -69,7 +69,7 @@ pub(super) struct Script<'a> {
 }
 
 impl<'a> Script<'a> {
-    pub fn new(planner: &'a ItemPlanner, situation: &'a Situation, round: u32, seed: u64) -> Self {
+    pub(super) fn new(planner: &'a ItemPlanner, situation: &'a Situation, round: u32, seed: u64) -> Self {
         let ItemPlanner { setting, roles, options, workload, .. } = planner;
         let allowed_faults =
             planner.allowed_faults.iter().filter(|allowed| allowed.role == situation.role).cloned().collect();
@@ -155,7 +155,7 @@ impl<'a> Script<'a> {
         self.first_allowed(if may_kill_any { &["pause", "kill"] } else { &["pause"] })
     }
 
-    pub fn nodes(&self) -> &'a [String] {
+    pub(super) fn nodes(&self) -> &'a [String] {
         &self.planner.roles[self.situation.role].nodes
     }
 
@@ -191,7 +191,7 @@ impl<'a> Script<'a> {
     }
 
     /// A cut around these nodes.
-    pub fn partition(
+    pub(super) fn partition(
         &self,
         allowed: &AllowedFault,
         near: &[String],
@@ -204,12 +204,12 @@ impl<'a> Script<'a> {
         partition_of(mode, near.iter().flat_map(|node| links_between(node, &far, direction)).collect())
     }
 
-    pub fn now(&self) -> When {
+    pub(super) fn now(&self) -> When {
         When::AtUs(self.now_us)
     }
 
     /// Adds a fault without a duration, which lasts until it is healed. Returns its id.
-    pub fn add_fault(&mut self, when: When, aim: Option<Aim>, kind: Kind) -> u32 {
+    pub(super) fn add_fault(&mut self, when: When, aim: Option<Aim>, kind: Kind) -> u32 {
         let id = self.builder.add_fault(when, None, kind);
         // The default aim is the victim's role, the only one in the builder's setting.
         let role = if self.planner.setting.has_roles() { self.builder.setting.roles.first() } else { None };
@@ -219,7 +219,7 @@ impl<'a> Script<'a> {
     }
 
     /// Isolates `nodes` by a partition, pauses or kills.
-    pub fn isolate(&mut self, nodes: &[String], mode: PartitionMode) {
+    pub(super) fn isolate(&mut self, nodes: &[String], mode: PartitionMode) {
         let Some(allowed) = self.allowed_isolation() else { return };
 
         // One partition isolates all of them, but each needs its own pause or kill.
@@ -253,7 +253,7 @@ impl<'a> Script<'a> {
     }
 
     /// Crashes a node in the mildest way that is allowed, and starts it again at once.
-    pub fn restart(&mut self, node: &str) {
+    pub(super) fn restart(&mut self, node: &str) {
         if !self.builder.setting.nodes_restart() {
             return;
         }
@@ -279,7 +279,7 @@ impl<'a> Script<'a> {
     }
 
     /// Ends a fault.
-    pub fn heal(&mut self, id: u32) {
+    pub(super) fn heal(&mut self, id: u32) {
         // Only a scene can heal a fault. A new one is needed if there is none at this time, or the fault is just due.
         let plan = &self.builder.plan;
         let has_just_begun =
@@ -291,7 +291,7 @@ impl<'a> Script<'a> {
     }
 
     /// The time that the model gives the system to recover.
-    pub fn settle_us(&self) -> u64 {
+    pub(super) fn settle_us(&self) -> u64 {
         self.builder.setting.recovery_us()
     }
 
@@ -314,13 +314,13 @@ impl<'a> Script<'a> {
     }
 
     /// Waits until one of the conditions holds, for at most `wait_us`. Without conditions, it waits for the whole time.
-    pub fn wait_for(&mut self, until: Vec<Condition>, wait_us: u64) {
+    pub(super) fn wait_for(&mut self, until: Vec<Condition>, wait_us: u64) {
         self.now_us += TICK_US;
         self.builder.plan.scenes.push(Scene { until: Some(until), ..Scene::new(self.now_us, wait_us, None) });
     }
 
     /// Waits until `condition` holds or `or_fault` has struck, for as long as that may take on a healthy system.
-    pub fn wait(&mut self, condition: Condition, or_fault: Option<u32>) {
+    pub(super) fn wait(&mut self, condition: Condition, or_fault: Option<u32>) {
         // `Served`: one of the nodes has acknowledged another write. `Answered`: all requests to them have ended.
         // `Ready`: no node is starting. `Tested`: each of the user's tests has ended once.
         let election_us = self.builder.percent_of_patience(ELECTION).max(1_000_000).min(self.settle_us());
@@ -346,7 +346,7 @@ impl<'a> Script<'a> {
     }
 
     /// Completes the plan.
-    pub fn finish(self) -> Plan {
+    pub(super) fn finish(self) -> Plan {
         let Self { mut builder, planner, now_us, .. } = self;
         builder.setting = &planner.setting;
         builder.plan.length_us = now_us + TICK_US;

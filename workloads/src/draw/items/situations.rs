@@ -61,7 +61,7 @@ pub(super) struct Situation {
 }
 
 impl Situation {
-    pub fn plain(role: usize, state: State) -> Self {
+    pub(super) fn plain(role: usize, state: State) -> Self {
         Self { role, state, prelude: Prelude::default() }
     }
 
@@ -74,7 +74,7 @@ impl Situation {
     }
 
     /// The victim among the nodes of its role, whose first one stands for the leader.
-    pub fn victim(&self, nodes: &[String]) -> String {
+    pub(super) fn victim(&self, nodes: &[String]) -> String {
         nodes[if self.starts_as_leader() { 0 } else { nodes.len() - 1 }].clone()
     }
 
@@ -100,7 +100,7 @@ impl Situation {
     }
 
     /// The name of the situation, such as `db: is far behind (250 writes, restarts)`.
-    pub fn name(&self, planner: &ItemPlanner) -> String {
+    pub(super) fn name(&self, planner: &ItemPlanner) -> String {
         let role = &planner.roles[self.role];
         let state = match &self.state {
             State::Follows if role.leader && role.nodes.len() > 1 => "follows",

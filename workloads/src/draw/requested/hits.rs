@@ -108,7 +108,7 @@ impl Timeline<'_> {
     }
 
     /// Whether a request waits for the end of this fault.
-    pub fn is_awaited(&self, fault: &Fault) -> bool {
+    pub(crate) fn is_awaited(&self, fault: &Fault) -> bool {
         let waits =
             |when: &When| matches!(when, When::After(Anchor { seen: Seen::Fault { id }, .. }) if *id == fault.id);
         self.plan.operations.iter().any(|operation| waits(&operation.when))

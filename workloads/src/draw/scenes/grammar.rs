@@ -248,7 +248,7 @@ pub(crate) struct SceneSpec {
 }
 
 impl SceneSpec {
-    pub fn is(&self, choice: SceneChoice) -> bool {
+    pub(crate) fn is(&self, choice: SceneChoice) -> bool {
         self.choices.contains(&choice)
     }
 
@@ -267,17 +267,17 @@ impl SceneSpec {
     }
 
     /// How long the main fault lasts.
-    pub fn length(&self) -> SceneChoice {
+    pub(crate) fn length(&self) -> SceneChoice {
         self.choices[Short.axis()]
     }
 
     /// What follows the main fault.
-    pub fn follow_up(&self) -> SceneChoice {
+    pub(crate) fn follow_up(&self) -> SceneChoice {
         self.choices[NoFollowUp.axis()]
     }
 
     /// What the clients do during the scene.
-    pub fn load(&self) -> SceneChoice {
+    pub(crate) fn load(&self) -> SceneChoice {
         self.choices[SteadyClients.axis()]
     }
 }
@@ -295,7 +295,7 @@ impl SceneChoice {
     }
 
     /// Whether a scene with this main fault and the choices `others` can have this choice too.
-    pub fn fits(self, fault: Option<&FaultEntry>, others: &[SceneChoice]) -> bool {
+    pub(crate) fn fits(self, fault: Option<&FaultEntry>, others: &[SceneChoice]) -> bool {
         let matches_scene = |condition: &SceneCondition| match condition {
             Is(choices) => choices.iter().any(|choice| others.contains(choice)),
             With(traits) => fault.is_some_and(|fault| fault.has(*traits)),

@@ -199,12 +199,9 @@ impl PlanBuilder<'_> {
 
     /// Adds reads and writes at the focus during `time`, in which it may lead.
     pub(super) fn add_checks(&mut self, scene: &SceneContext<'_>, time: Range<u64>) {
-        for (nth, ask) in (0..).zip([
-            self.read_request(),
-            self.setting.main_request,
-            self.read_request(),
-            self.setting.main_request,
-        ]) {
+        for (nth, ask) in
+            (0..).zip([self.read_request(), self.setting.main_request, self.read_request(), self.setting.main_request])
+        {
             self.add_scene_request(
                 scene,
                 When::AtUs(time.start + (time.end - time.start) * nth / 4),

@@ -34,7 +34,7 @@ pub(super) struct Swarm {
 
 impl Swarm {
     /// Whether a scene may have this main fault.
-    pub fn includes(&self, fault: &FaultEntry) -> bool {
+    pub(super) fn includes(&self, fault: &FaultEntry) -> bool {
         self.faults.iter().any(|other| other.name == fault.name)
     }
 

@@ -23,9 +23,11 @@ fn a_single_node_that_recovers_is_killed_and_paused() {
 
 #[test]
 fn no_fault_looks_for_a_leader_that_nobody_reports() {
-    for system in
-        [real(3), Setting { has_user_nodes: true, ..durable() }, Setting { has_user_nodes: true, leader: true, ..setting(5) }]
-    {
+    for system in [
+        real(3),
+        Setting { has_user_nodes: true, ..durable() },
+        Setting { has_user_nodes: true, leader: true, ..setting(5) },
+    ] {
         for plan in plans(system, &["all", "partition", "pause"]).take(500) {
             assert!(!plan.to_json().contains(LEADER), "{}", plan.to_json());
         }

@@ -3,7 +3,7 @@
 use super::scenes::{drawn, operated};
 use super::*;
 use crate::draw::scenes::grammar::{AXES, SceneChoice, pairs};
-use crate::draw::{Guide, Rate, Revisit, ObservedBehaviour, Stage, draw_guided, mutate};
+use crate::draw::{Guide, ObservedBehaviour, Rate, Revisit, Stage, draw_guided, mutate};
 use crate::faults::traits::ON_VERSION;
 use crate::plan::{Ask, Call, STARTS};
 use crate::setting::RoleSetting;
@@ -126,8 +126,13 @@ fn a_search_draws_a_scene_again_and_aims_at_what_it_led_to() {
         let (_, scenes) = draw_guided(&setting, &options, seed, &Guide::default()).unwrap();
         let (behaviour, stage) =
             [("disk:rename *.tmp", Stage::Recovery), ("log:saved *", Stage::Service)][seed as usize % 2];
-        let spot =
-            ObservedBehaviour { behaviour: behaviour.to_owned(), stage, node: "n2".to_owned(), after_us: SECOND, ..ObservedBehaviour::default() };
+        let spot = ObservedBehaviour {
+            behaviour: behaviour.to_owned(),
+            stage,
+            node: "n2".to_owned(),
+            after_us: SECOND,
+            ..ObservedBehaviour::default()
+        };
         let revisit = Revisit { scene: Some(scenes[0].clone()), spot: Some(spot) };
         let (plan, again) =
             draw_guided(&setting, &options, seed + 1_000, &Guide { revisits: vec![Some(revisit)], ..Guide::default() })

@@ -44,7 +44,15 @@ fn scenes_keep_to_any_model_workload_and_length() {
         let nodes = setting(2 + seed as usize % 5).nodes;
         let faulty_max = [nodes.len(), (nodes.len() - 1) / 2][seed as usize % 7 % 2] as u32;
         let (patience_us, leader) = (Some(seed % 11 * 100_000), seed % 13 > 3);
-        let real = Setting { patience_us, durable: false, faulty_max, nodes, leader, main_request: workload.asks, ..durable() };
+        let real = Setting {
+            patience_us,
+            durable: false,
+            faulty_max,
+            nodes,
+            leader,
+            main_request: workload.asks,
+            ..durable()
+        };
         let options = Wishes {
             workload: workload.name.to_owned(),
             length_us: 6_000 + seed % 11 * (600_000 + seed * 999),

@@ -65,20 +65,20 @@ impl KeyState {
 }
 
 impl Keys {
-    pub fn new(substitutes_max: usize) -> Self {
+    pub(super) fn new(substitutes_max: usize) -> Self {
         Self { substitutes_max, ..Self::default() }
     }
 
-    pub fn state(&mut self, key: StoredKey) -> &mut KeyState {
+    pub(super) fn state(&mut self, key: StoredKey) -> &mut KeyState {
         self.states.entry(key).or_default()
     }
 
-    pub fn all(&self) -> impl Iterator<Item = (StoredKey, &KeyState)> {
+    pub(super) fn all(&self) -> impl Iterator<Item = (StoredKey, &KeyState)> {
         self.states.iter().map(|(key, state)| (*key, state))
     }
 
     /// The generation that reads of this key of the plan go to.
-    pub fn current(&self, planned_key: u64) -> u8 {
+    pub(super) fn current(&self, planned_key: u64) -> u8 {
         self.last_written.get(&planned_key).copied().unwrap_or(0)
     }
 
@@ -91,7 +91,7 @@ impl Keys {
         })
     }
 
-    pub fn begin_write(&mut self, key: StoredKey, request: u64) {
+    pub(super) fn begin_write(&mut self, key: StoredKey, request: u64) {
         let (planned_key, generation) = key;
         self.last_written.insert(planned_key, generation);
 
@@ -105,7 +105,7 @@ impl Keys {
     }
 
     /// Records that a write of this key was acknowledged.
-    pub fn acknowledge(&mut self, key: StoredKey) {
+    pub(super) fn acknowledge(&mut self, key: StoredKey) {
         let (planned_key, generation) = key;
         self.last_acknowledged.insert(planned_key, generation);
         self.state(key).is_acknowledged = true;
@@ -121,7 +121,7 @@ impl Keys {
 
     /// The generation that takes the next write to this key of the plan. Old generations are preferred, because some
     /// bugs need overwrites.
-    pub fn writable(&mut self, planned_key: u64) -> u8 {
+    pub(super) fn writable(&mut self, planned_key: u64) -> u8 {
         let Some(oldest) = self.oldest_in_use(planned_key) else { return self.add_or_reuse(planned_key) };
         let newest = self.newest(planned_key);
         let is_writable = |generation: &u8| !self.is_protected((planned_key, *generation));

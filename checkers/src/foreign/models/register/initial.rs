@@ -19,7 +19,7 @@ use crate::op::Kind;
 const KEYS_MAX: usize = 1000;
 
 #[derive(Default)]
-pub struct Initial {
+pub(super) struct Initial {
     /// Whether a request found a register empty.
     pub has_nil: bool,
     /// By key, as JSON.
@@ -40,7 +40,7 @@ struct FirstEvents {
 
 impl Initial {
     /// Records a request in the first pass.
-    pub fn record(&mut self, request: &Request, access: Access) {
+    pub(super) fn record(&mut self, request: &Request, access: Access) {
         let value = if access == Access::Read { &request.reply_value } else { request.argument() };
         let is_keyed = |(_, rest): &(&Value, &Value)| access != Access::Cas || cas_operands(rest).is_some();
         let (key, value) = pair(value).filter(is_keyed).unwrap_or((&request.key, value));
@@ -79,7 +79,7 @@ impl Initial {
     }
 
     /// The initial value, if registers that were never found empty seem to have one.
-    pub fn guess(&self, is_single: bool, context: &Context<'_>) -> Option<Value> {
+    pub(super) fn guess(&self, is_single: bool, context: &Context<'_>) -> Option<Value> {
         if context.test.is_maelstrom || context.is_porcupine {
             return None;
         }

@@ -16,16 +16,16 @@ pub(super) struct NilReads {
 }
 
 impl NilReads {
-    pub fn new(initially: &Value) -> Self {
+    pub(super) fn new(initially: &Value) -> Self {
         Self { starts_empty: initially.is_null(), first_value_at: BTreeMap::new(), unexpected_nil_line: None }
     }
 
     /// Records a request that wrote or observed a value.
-    pub fn record_value(&mut self, key: &Value, request: &Request) {
+    pub(crate) fn record_value(&mut self, key: &Value, request: &Request) {
         self.first_value_at.entry(key.to_string()).or_insert(request.end);
     }
 
-    pub fn record_nil(&mut self, key: &Value, read: &Request) {
+    pub(crate) fn record_nil(&mut self, key: &Value, read: &Request) {
         let was_filled = self.first_value_at.get(&key.to_string()).is_some_and(|end| *end < read.begin);
         if was_filled || !self.starts_empty {
             self.unexpected_nil_line.get_or_insert(read.line);
@@ -33,7 +33,7 @@ impl NilReads {
     }
 
     /// Why the history proves nothing, if skipping its reads of nil may have hidden a violation.
-    pub fn doubt(&self) -> Option<String> {
+    pub(super) fn doubt(&self) -> Option<String> {
         let line = self.unexpected_nil_line?;
         Some(format!(
             "the read of nil in line {line} may show a lost write (--model register checks it, --model cas-register \

@@ -12,7 +12,7 @@ use crate::foreign::requests::Request;
 
 /// How many requests have each shape.
 #[derive(Default)]
-pub struct Shapes {
+pub(super) struct Shapes {
     /// Requests with `:key` beside the value.
     key_fields: u64,
     /// Requests that only make sense with keys: `:read [7 nil]`, `:cas [7 [3 4]]`.
@@ -38,7 +38,7 @@ pub struct Shapes {
 }
 
 /// The old and the new value of a compare-and-set.
-pub fn cas_operands(value: &Value) -> Option<(&Value, &Value)> {
+pub(crate) fn cas_operands(value: &Value) -> Option<(&Value, &Value)> {
     if value.is_array() {
         return pair(value);
     }
@@ -58,7 +58,7 @@ fn has_version_slot(value: &Value) -> bool {
 
 /// The request as `jepsen.independent` writes it, if it has its key in another way: `[7 3 4]`, `{:key 7, :from 3, :to
 /// 4}`, `{:key 7}`.
-pub fn with_paired_key(request: &Request, access: Access) -> Option<Request> {
+pub(crate) fn with_paired_key(request: &Request, access: Access) -> Option<Request> {
     let invoke_value = match (access, &request.invoke_value) {
         (Access::Cas, Value::Array(items)) if items.len() == 3 => json!([items[0], items[1..]]),
         (Access::Cas, Value::Object(fields)) => json!([fields.get("key")?, cas_operands(&request.invoke_value)?]),
@@ -72,7 +72,7 @@ pub fn with_paired_key(request: &Request, access: Access) -> Option<Request> {
 
 impl Shapes {
     /// Counts the shape of one request.
-    pub fn record(&mut self, request: &Request, access: Access) {
+    pub(super) fn record(&mut self, request: &Request, access: Access) {
         let value = request.argument();
         // `pair` splits `[7 3]` or `{:key 7, :value 3}`. A first part of nil is no key, but a place for a version.
         let keyed = pair(value).filter(|(key, _)| !key.is_null());
@@ -122,16 +122,16 @@ impl Shapes {
 
     /// Whether the requests can be a register's. If nothing writes, reads of collections or maps suggest a set or a
     /// bank.
-    pub fn is_plausible(&self) -> bool {
+    pub(super) fn is_plausible(&self) -> bool {
         self.writes + self.keyed + self.unkeyed > 0 || !(self.reads_collections || self.reads_maps)
     }
 
-    pub fn has_key_fields(&self) -> bool {
+    pub(crate) fn has_key_fields(&self) -> bool {
         self.key_fields > 0
     }
 
     /// Where the keys are; an error if the requests could mean different things.
-    pub fn layout(&self) -> Result<Layout, String> {
+    pub(super) fn layout(&self) -> Result<Layout, String> {
         let has_reads = self.reads_collections || self.reads_others;
         match (self.keyed, self.unkeyed) {
             // With `:key` beside the value, the value itself has no key, which is all that `Single` says.
@@ -153,7 +153,7 @@ impl Shapes {
     }
 
     /// Whether every write leaves a place for a version.
-    pub fn is_versioned(&self, layout: Layout) -> bool {
+    pub(crate) fn is_versioned(&self, layout: Layout) -> bool {
         let versioned = match layout {
             Layout::Single => self.versioned_writes,
             Layout::Pairs => self.keyed_versioned_writes,

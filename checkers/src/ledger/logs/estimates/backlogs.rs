@@ -14,11 +14,11 @@ use crate::op::{Message, Node};
 const IN_FLIGHT_MIN: usize = 4;
 
 /// Whether a node subscribes to the group of a message.
-pub type IsSubscribed<'a> = &'a dyn Fn(Node, Message) -> bool;
+pub(crate) type IsSubscribed<'a> = &'a dyn Fn(Node, Message) -> bool;
 
 /// The backlogs that are too large.
 #[derive(Default)]
-pub struct Backlogs {
+pub(crate) struct Backlogs {
     /// The receivers that lack most of all late messages.
     overall: Bits,
     /// By receiver and sender: the receiver lacks most of that sender's late messages.
@@ -27,14 +27,14 @@ pub struct Backlogs {
 
 /// How many messages were sent too late to be due, and how many of those are missing.
 #[derive(Clone, Copy, Default)]
-pub struct Backlog {
+pub(crate) struct Backlog {
     pub missing: usize,
     pub late: usize,
 }
 
 impl Backlogs {
     /// The backlogs if each receiver must get every message.
-    pub fn of_each_receiver(ledger: &Ledger, is_subscribed: IsSubscribed<'_>) -> Self {
+    pub(crate) fn of_each_receiver(ledger: &Ledger, is_subscribed: IsSubscribed<'_>) -> Self {
         let mut backlogs = Self::default();
         for (node, _) in ledger.nodes.iter() {
             backlogs.add(&[node], ledger, is_subscribed);
@@ -43,7 +43,7 @@ impl Backlogs {
     }
 
     /// The backlogs of receivers that may share a queue. They can only be behind together.
-    pub fn of_workers(ledger: &Ledger, is_subscribed: IsSubscribed<'_>) -> Self {
+    pub(crate) fn of_workers(ledger: &Ledger, is_subscribed: IsSubscribed<'_>) -> Self {
         let nodes = Vec::from_iter(ledger.nodes.iter().map(|(node, _)| node).filter(|node| ledger.is_receiver(*node)));
         let mut backlogs = Self::default();
         backlogs.add(&nodes, ledger, is_subscribed);
@@ -51,13 +51,13 @@ impl Backlogs {
     }
 
     /// Whether the late messages of this sender that this receiver lacks can't all be on their way.
-    pub fn is_behind(&self, receiver: Node, sender: Node) -> bool {
+    pub(crate) fn is_behind(&self, receiver: Node, sender: Node) -> bool {
         self.overall.contains(receiver.at()) || self.by_sender.contains_key(&(receiver, sender))
     }
 
     /// The receiver, the sender and the counts of the largest backlog that one of these receivers has from another
     /// node.
-    pub fn largest(&self, receivers: &[Node]) -> Option<(Node, Node, Backlog)> {
+    pub(crate) fn largest(&self, receivers: &[Node]) -> Option<(Node, Node, Backlog)> {
         let between_two =
             self.by_sender.iter().filter(|((receiver, sender), _)| receivers.contains(receiver) && receiver != sender);
         let (&(receiver, sender), &backlog) = between_two.max_by_key(|(_, backlog)| backlog.missing)?;
@@ -65,7 +65,7 @@ impl Backlogs {
     }
 
     /// Adds the backlogs of a whole history to those of one of its groups.
-    pub fn absorb(&mut self, full_history: &Backlogs) {
+    pub(crate) fn absorb(&mut self, full_history: &Backlogs) {
         self.overall.absorb(&mut full_history.overall.clone());
         self.by_sender.extend(&full_history.by_sender);
     }
@@ -91,7 +91,7 @@ impl Backlogs {
 
 impl Backlog {
     /// Whether the missing messages can't all be on their way.
-    pub fn is_too_large(self) -> bool {
+    pub(crate) fn is_too_large(self) -> bool {
         self.missing > IN_FLIGHT_MIN.max(self.late / 2)
     }
 }

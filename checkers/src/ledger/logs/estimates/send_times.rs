@@ -22,7 +22,7 @@ use crate::op::Node;
 /// Lines that arrive within this time may be from a single write, ns.
 const BURST_NS: u64 = 100_000_000;
 /// No line counts as late within this time, however often its log has grown, ns.
-pub const MARGIN_NS: u64 = 500_000_000;
+pub(crate) const MARGIN_NS: u64 = 500_000_000;
 /// How many bursts can hold old broadcasts: one for each of two stacked buffers, and one for a line that was still to
 /// be written.
 const PENDING_BURSTS: usize = 3;
@@ -34,7 +34,7 @@ const BLOCK_LINES: usize = 3;
 
 /// How sure a conclusion has to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Certainty {
+pub(crate) enum Certainty {
     /// Sure enough for a violation.
     Proven,
     /// Sure enough to withhold an OK.
@@ -43,7 +43,7 @@ pub enum Certainty {
 
 /// The times of all messages of a run, or of one group.
 #[derive(Clone)]
-pub struct SendTimes {
+pub(crate) struct SendTimes {
     /// By message id.
     messages: Arc<[MessageTimes]>,
     /// By node. The last one stands for the messages that are known from their deliveries alone, in the order in which
@@ -94,7 +94,7 @@ const START_OF_RUN: Moment = Moment { index: 0, time: 0 };
 impl SendTimes {
     /// Estimates the times of the first `messages` messages. `unidentified_deliveries` has the first delivery of each
     /// message that has neither a `broadcast` line nor an id yet.
-    pub fn new(logs: &Logs, messages: usize, unidentified_deliveries: &[Moment]) -> Self {
+    pub(crate) fn new(logs: &Logs, messages: usize, unidentified_deliveries: &[Moment]) -> Self {
         // Collect, by message, the first line that mentions it, its request and its first delivery.
         let events = &logs.events;
         let mut first_delivery_ns = vec![u64::MAX; messages];
@@ -145,20 +145,20 @@ impl SendTimes {
     }
 
     /// The times of only these messages, which get new ids in this order.
-    pub fn of_messages(&self, ids: &[Option<Id>]) -> Self {
+    pub(crate) fn of_messages(&self, ids: &[Option<Id>]) -> Self {
         let unknown = MessageTimes { existed_by: 0, requested: None, logged: None };
         let messages = ids.iter().map(|id| id.map_or(unknown, |id| self.messages[id.at()])).collect();
         Self { messages, senders: Arc::clone(&self.senders), receiver_leads_ns: Arc::clone(&self.receiver_leads_ns) }
     }
 
     /// The earliest time at which any log shows that a message existed, in ns.
-    pub fn existed_by(&self, id: Id) -> u64 {
+    pub(crate) fn existed_by(&self, id: Id) -> u64 {
         self.messages[id.at()].existed_by
     }
 
     /// By message: how many of these moments, which are in order, had passed when it was sent. Either its request or
     /// its place in the sender's log can show that.
-    pub fn count_passed(&self, moments: &[Moment], certainty: Certainty) -> Vec<u32> {
+    pub(crate) fn count_passed(&self, moments: &[Moment], certainty: Certainty) -> Vec<u32> {
         let first_positions =
             Vec::from_iter(self.senders.iter().map(|sender| sender.first_positions_after(moments, certainty)));
 
@@ -175,13 +175,13 @@ impl SendTimes {
     }
 
     /// Whether a node was seen to log its broadcasts late.
-    pub fn logs_late(&self, node: Node) -> bool {
+    pub(crate) fn logs_late(&self, node: Node) -> bool {
         self.senders.get(node.at()).is_some_and(|sender| sender.lag.lines > Some(0))
     }
 
     /// Whether a node provably sent a message after an event that the log of `receiver` showed at this moment, and
     /// logged it before that line.
-    pub fn has_sent_between(&self, node: Node, receiver: Node, moment: Moment, line: u64) -> bool {
+    pub(crate) fn has_sent_between(&self, node: Node, receiver: Node, moment: Moment, line: u64) -> bool {
         let Some(SenderLog { sent, lag }) = self.senders.get(node.at()) else { return false };
         // The moment is the arrival of a line too, so the lag cancels out as far as the receiver was seen to share it.
         let shared_ns = self.receiver_leads_ns.get(&receiver).map_or(lag.shared_ns, |lead| lag.shared_ns.min(*lead));

@@ -15,7 +15,7 @@ use crate::ledger::logs::BROADCAST;
 use crate::ledger::messages::Id;
 
 /// The orders that bind a receiver.
-pub struct RequiredOrders {
+pub(super) struct RequiredOrders {
     /// The promised order, assuming that each message was first delivered where it was first logged.
     as_logged: DeliveryOrder,
     /// Whether the logs contradict that order, so that it can't be used.
@@ -27,7 +27,7 @@ pub struct RequiredOrders {
 }
 
 /// What the orders and the send times allow at one receiver.
-pub struct Constraints<'a> {
+pub(super) struct Constraints<'a> {
     pub context: &'a Context<'a>,
     pub receiver: &'a Receiver,
     /// Where each message fits, by each of the three [`RequiredOrders`].
@@ -40,7 +40,7 @@ pub struct Constraints<'a> {
 
 impl RequiredOrders {
     /// Combines an order of senders with the total order of these peers.
-    pub fn new(promised_order: SenderOrder, peers: &[&Receiver], context: &Context<'_>) -> Self {
+    pub(super) fn new(promised_order: SenderOrder, peers: &[&Receiver], context: &Context<'_>) -> Self {
         let as_logged =
             DeliveryOrder::from(logged_order(promised_order, peers, &AssumedDeliveries::new(), context.ledger));
         let proven = context.may_repeat.then(|| {
@@ -71,7 +71,7 @@ fn usual_order(promised_order: SenderOrder, context: &Context<'_>) -> Option<Del
 }
 
 impl<'a> Constraints<'a> {
-    pub fn new(
+    pub(super) fn new(
         context: &'a Context<'a>,
         receiver: &'a Receiver,
         orders: &RequiredOrders,
@@ -88,22 +88,22 @@ impl<'a> Constraints<'a> {
     }
 
     /// The lines that come after a message which has to follow them.
-    pub fn out_of_order_lines(&self) -> impl Iterator<Item = FirstLine> {
+    pub(crate) fn out_of_order_lines(&self) -> impl Iterator<Item = FirstLine> {
         self.receiver.first_lines.iter().copied().filter(|line| self.as_logged.upper(line.id) < line.position)
     }
 
     /// The first cut whose lost lines can hold a missing message.
-    pub fn first_possible_cut(&self, id: Id) -> Option<LogCut> {
+    pub(crate) fn first_possible_cut(&self, id: Id) -> Option<LogCut> {
         Some(self.receiver.cuts[self.possible_cuts(id).next()?])
     }
 
     /// All cuts whose lost lines can hold a message, as a range of the receiver's cuts.
-    pub fn possible_cuts(&self, id: Id) -> Range<usize> {
+    pub(crate) fn possible_cuts(&self, id: Id) -> Range<usize> {
         self.receiver.possible_cuts(id, self.with_repeats.as_ref().unwrap_or(&self.as_logged))
     }
 
     /// The last cut that explains a missing message without assuming redeliveries or unlikely send times.
-    pub fn last_plausible_cut(&self, id: Id) -> Option<LogCut> {
+    pub(crate) fn last_plausible_cut(&self, id: Id) -> Option<LogCut> {
         let possible = self.receiver.possible_cuts(id, &self.as_logged);
         let first = possible.start.max(self.likely_cuts_before_send[id.at()] as usize);
         let cuts = self.receiver.cuts.get(first..possible.end)?;
@@ -119,7 +119,7 @@ impl<'a> Constraints<'a> {
 
     /// For a line that is out of order: the first cut at which the message may have been delivered in order, so that
     /// the line is only a redelivery. `proven` has the bounds by the proven order.
-    pub fn cut_with_original(&self, line: FirstLine, proven: &Bounds) -> Option<LogCut> {
+    pub(crate) fn cut_with_original(&self, line: FirstLine, proven: &Bounds) -> Option<LogCut> {
         let receiver = self.receiver;
         let with_repeats = self.with_repeats.as_ref().filter(|_| self.context.ledger.crashes == Crashes::Recover)?;
         let possible = receiver.possible_cuts(line.id, with_repeats);

@@ -12,14 +12,14 @@ use crate::ledger::logs::events::EventKind;
 use crate::ledger::streams::Reporting;
 
 /// An order of messages, to be followed in either direction.
-pub struct DeliveryOrder {
+pub(super) struct DeliveryOrder {
     pub to_later: Precedence,
     pub to_earlier: Precedence,
 }
 
 /// The order that senders impose. Each includes the one before.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum SenderOrder {
+pub(super) enum SenderOrder {
     None,
     Fifo,
     Causal,
@@ -32,7 +32,7 @@ impl From<GraphBuilder> for DeliveryOrder {
 }
 
 /// An order of senders, together with the order in which these peers logged or lost their messages.
-pub fn logged_order(
+pub(crate) fn logged_order(
     senders: SenderOrder,
     peers: &[&Receiver],
     assumed_deliveries: &AssumedDeliveries,
@@ -44,7 +44,7 @@ pub fn logged_order(
 }
 
 /// The graph of FIFO or causal order. It has no edges if the logs don't show the order of their lines.
-pub fn sender_order(order: SenderOrder, ledger: &Ledger) -> GraphBuilder {
+pub(crate) fn sender_order(order: SenderOrder, ledger: &Ledger) -> GraphBuilder {
     let mut builder = GraphBuilder::new(ledger.messages.len());
     if order >= SenderOrder::Fifo && ledger.logs.are_ordered() {
         add_fifo_order(&mut builder, ledger);
@@ -119,7 +119,7 @@ fn add_logged_order(builder: &mut GraphBuilder, receiver: &Receiver, assumed_del
 }
 
 /// Total order, as far as this receiver shows it even if some of its lines repeat lost ones.
-pub fn add_proven_order(builder: &mut GraphBuilder, receiver: &Receiver) {
+pub(crate) fn add_proven_order(builder: &mut GraphBuilder, receiver: &Receiver) {
     let mut prefixes: Vec<Vertex> = Vec::new();
     for first in &receiver.first_lines {
         let earliest = receiver.earliest_position(*first);

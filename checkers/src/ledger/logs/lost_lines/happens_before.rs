@@ -17,7 +17,7 @@ use crate::logs::Flushing;
 use crate::op::Node;
 
 /// The order of sends and cuts. The vertex of a message stands for its send.
-pub struct HappensBefore {
+pub(super) struct HappensBefore {
     graph: Precedence,
     certainty: Certainty,
     /// The vertices of each node's cuts.
@@ -26,7 +26,7 @@ pub struct HappensBefore {
 
 impl HappensBefore {
     /// `placements` has the deliveries that the lost lines are assumed to hold.
-    pub fn new(context: &Context<'_>, certainty: Certainty, assumed_deliveries: &AssumedDeliveries) -> Self {
+    pub(super) fn new(context: &Context<'_>, certainty: Certainty, assumed_deliveries: &AssumedDeliveries) -> Self {
         let mut builder = GraphBuilder::new(context.ledger.messages.len());
         let mut cuts = BTreeMap::new();
         for (node, events) in context.ledger.logs.events.iter() {
@@ -35,12 +35,12 @@ impl HappensBefore {
         Self { graph: builder.forwards(), certainty, cuts }
     }
 
-    pub fn has_cycle(&self) -> bool {
+    pub(crate) fn has_cycle(&self) -> bool {
         self.graph.has_cycle()
     }
 
     /// By message: how many cuts of this receiver came before it was sent.
-    pub fn cuts_before_send(&self, receiver: &Receiver, context: &Context<'_>) -> Vec<u32> {
+    pub(crate) fn cuts_before_send(&self, receiver: &Receiver, context: &Context<'_>) -> Vec<u32> {
         // Start with the estimate from the arrival times of lines.
         let moments = Vec::from_iter(receiver.cuts.iter().map(|cut| cut.at));
         let mut counts = match &context.times {

@@ -3,17 +3,17 @@
 use crate::ledger::messages::Id;
 
 /// A vertex. The first ones are the messages, by their ids. The others are helpers from [`GraphBuilder::add_after`].
-pub type Vertex = u32;
+pub(super) type Vertex = u32;
 
 /// A graph that is being built.
-pub struct GraphBuilder {
+pub(super) struct GraphBuilder {
     messages: usize,
     vertices: usize,
     edges: Vec<(Vertex, Vertex)>,
 }
 
 /// A finished graph, as the successors of each vertex in compressed sparse row form.
-pub struct Precedence {
+pub(super) struct Precedence {
     messages: usize,
     /// By vertex: where its successors begin in `targets`. One more entry marks the end.
     offsets: Vec<u32>,
@@ -21,12 +21,12 @@ pub struct Precedence {
 }
 
 impl GraphBuilder {
-    pub fn new(messages: usize) -> Self {
+    pub(super) fn new(messages: usize) -> Self {
         Self { messages, vertices: messages, edges: Vec::new() }
     }
 
     /// Adds a vertex that comes after these.
-    pub fn add_after(&mut self, earlier: impl IntoIterator<Item = Vertex>) -> Vertex {
+    pub(super) fn add_after(&mut self, earlier: impl IntoIterator<Item = Vertex>) -> Vertex {
         let vertex = Vertex::try_from(self.vertices).expect("so many lines don't fit into memory");
         self.vertices += 1;
         self.edges.extend(earlier.into_iter().map(|earlier| (earlier, vertex)));
@@ -34,19 +34,19 @@ impl GraphBuilder {
     }
 
     /// Puts a message after a vertex, if there is one.
-    pub fn add_edge(&mut self, earlier: Option<Vertex>, later: Id) {
+    pub(crate) fn add_edge(&mut self, earlier: Option<Vertex>, later: Id) {
         if let Some(earlier) = earlier {
             self.edges.push((earlier, later.0));
         }
     }
 
     /// The graph with edges from earlier to later vertices.
-    pub fn forwards(&self) -> Precedence {
+    pub(crate) fn forwards(&self) -> Precedence {
         self.build(self.edges.iter().copied())
     }
 
     /// The graph with all edges reversed.
-    pub fn backwards(&self) -> Precedence {
+    pub(crate) fn backwards(&self) -> Precedence {
         self.build(self.edges.iter().map(|&(from, to)| (to, from)))
     }
 
@@ -73,7 +73,7 @@ impl Precedence {
     /// Searches from each source in turn, and gives its label to the messages that no earlier source has reached. A
     /// source does not reach itself, except through a cycle. If the sources are sorted by label, that yields the
     /// minimum or maximum over all predecessors in linear time.
-    pub fn first_to_reach(&self, sources: impl IntoIterator<Item = (Vertex, u32)>) -> Vec<Option<u32>> {
+    pub(crate) fn first_to_reach(&self, sources: impl IntoIterator<Item = (Vertex, u32)>) -> Vec<Option<u32>> {
         let mut labels = vec![None; self.messages];
         let mut is_reached = vec![false; self.offsets.len()];
         let mut stack = Vec::new();
@@ -94,7 +94,7 @@ impl Precedence {
     }
 
     /// Kahn's algorithm: a cycle is what remains after removing all vertices without predecessors.
-    pub fn has_cycle(&self) -> bool {
+    pub(crate) fn has_cycle(&self) -> bool {
         let mut predecessors = vec![0_u32; self.offsets.len() - 1];
         for &target in &self.targets {
             predecessors[target as usize] += 1;

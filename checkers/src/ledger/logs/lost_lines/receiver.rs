@@ -14,7 +14,7 @@ use crate::ledger::messages::Id;
 use crate::op::Node;
 
 /// What a node logged. Positions count its events.
-pub struct Receiver {
+pub(super) struct Receiver {
     pub node: Node,
     /// The first line of each message that it logged, in order.
     pub first_lines: Vec<FirstLine>,
@@ -29,21 +29,21 @@ pub struct Receiver {
 
 /// The first `deliver` line of a message.
 #[derive(Clone, Copy)]
-pub struct FirstLine {
+pub(super) struct FirstLine {
     pub position: u32,
     pub id: Id,
 }
 
 /// A place in the receiver's log at which `deliver` lines may be lost.
 #[derive(Clone, Copy)]
-pub struct LogCut {
+pub(super) struct LogCut {
     pub position: u32,
     pub at: Moment,
 }
 
 /// Whether a log shows deliveries of an earlier incarnation again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Repeats {
+pub(super) enum Repeats {
     Never,
     /// Only before the new messages of an incarnation.
     AtStart,
@@ -52,7 +52,7 @@ pub enum Repeats {
 }
 
 /// By message: the positions between which an order allows its first delivery.
-pub struct Bounds {
+pub(super) struct Bounds {
     /// The position of the last message that has to come before it.
     lower: Vec<Option<u32>>,
     /// The position of the first message that has to come after it.
@@ -60,7 +60,7 @@ pub struct Bounds {
 }
 
 impl Receiver {
-    pub fn new(node: Node, events: &[LogEvent]) -> Self {
+    pub(super) fn new(node: Node, events: &[LogEvent]) -> Self {
         let mut first_lines: Vec<FirstLine> = Vec::new();
         let mut cuts: Vec<LogCut> = Vec::new();
         let mut repeats = Repeats::Never;
@@ -90,19 +90,19 @@ impl Receiver {
     }
 
     /// Whether the node logged a new message after this cut.
-    pub fn delivers_after(&self, cut: LogCut) -> bool {
+    pub(crate) fn delivers_after(&self, cut: LogCut) -> bool {
         self.first_lines.last().is_some_and(|last| last.position > cut.position)
     }
 
     /// The earliest position at which a logged message can have been delivered, if its line repeats a lost one.
-    pub fn earliest_position(&self, first: FirstLine) -> u32 {
+    pub(crate) fn earliest_position(&self, first: FirstLine) -> u32 {
         let cut = self.cuts_before_send.get(first.id.at()).and_then(|count| self.cuts.get(*count as usize));
         cut.map_or(first.position, |cut| cut.position.min(first.position))
     }
 
     /// The bounds, assuming that each message was first delivered where it was first logged. A line that is out of
     /// order itself sets no lower bound.
-    pub fn bounds_as_logged(&self, order: &DeliveryOrder) -> Bounds {
+    pub(crate) fn bounds_as_logged(&self, order: &DeliveryOrder) -> Bounds {
         let upper = self.upper_bounds(order);
         let in_order =
             self.first_lines.iter().filter(|first| upper[first.id.at()].is_none_or(|upper| first.position < upper));
@@ -111,7 +111,7 @@ impl Receiver {
     }
 
     /// The bounds if any line may repeat a lost one.
-    pub fn bounds_with_repeats(&self, order: &DeliveryOrder) -> Bounds {
+    pub(crate) fn bounds_with_repeats(&self, order: &DeliveryOrder) -> Bounds {
         let mut earliest =
             Vec::from_iter(self.first_lines.iter().map(|first| (first.id.0, self.earliest_position(*first))));
         earliest.sort_unstable_by_key(|(_, position)| Reverse(*position));
@@ -124,23 +124,23 @@ impl Receiver {
     }
 
     /// The cuts whose lost lines can hold a message, as a range of `cuts`.
-    pub fn possible_cuts(&self, id: Id, bounds: &Bounds) -> Range<usize> {
+    pub(crate) fn possible_cuts(&self, id: Id, bounds: &Bounds) -> Range<usize> {
         let first = self.cuts_before(bounds.lower(id)).max(self.cuts_before_send[id.at()] as usize);
         first..self.cuts_before(bounds.upper(id))
     }
 
     /// How many cuts precede this position.
-    pub fn cuts_before(&self, position: u32) -> usize {
+    pub(crate) fn cuts_before(&self, position: u32) -> usize {
         self.cuts.partition_point(|cut| cut.position < position)
     }
 }
 
 impl Bounds {
-    pub fn lower(&self, id: Id) -> u32 {
+    pub(super) fn lower(&self, id: Id) -> u32 {
         self.lower[id.at()].unwrap_or(0)
     }
 
-    pub fn upper(&self, id: Id) -> u32 {
+    pub(crate) fn upper(&self, id: Id) -> u32 {
         self.upper[id.at()].unwrap_or(u32::MAX)
     }
 }

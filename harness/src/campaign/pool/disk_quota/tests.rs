@@ -40,7 +40,7 @@ fn left(disk: &str) -> (Vec<&'static str>, Option<String>) {
             "nothing"
         }
     };
-    ((0..5).map(state).collect(), in_words(&crate::campaign::record::dropped(&lines)))
+    ((0..5).map(state).collect(), in_words(&crate::campaign::records::record::dropped(&lines)))
 }
 
 #[test]

@@ -29,7 +29,7 @@ pub(crate) struct Recovered {
 
 impl Recovered {
     /// Reads a failure with this witness. `stored_error` is the error in its file.
-    pub fn of(property: &str, shape: &str, sentence: &str, stored_error: Option<&str>) -> Self {
+    pub(crate) fn of(property: &str, shape: &str, sentence: &str, stored_error: Option<&str>) -> Self {
         let error = stored_error.and_then(|stored| corrected_error(property, shape, sentence, stored));
         Self { error, signature: signature(property, shape, sentence) }
     }

@@ -60,7 +60,7 @@ impl RetryPolicy {
     }
 
     /// How many more runs it takes at least to say anything.
-    pub fn required_runs(&self) -> usize {
+    pub(crate) fn required_runs(&self) -> usize {
         if self.earlier_state.fixed || self.returned.is_some() || self.hidden_by.is_some() {
             return 0;
         }
@@ -71,19 +71,19 @@ impl RetryPolicy {
     }
 
     /// Whether the failure has returned, but the user expects that.
-    pub fn is_expected(&self) -> bool {
+    pub(crate) fn is_expected(&self) -> bool {
         self.returned.as_ref().is_some_and(|(_, failure)| failure.is_expected)
             && self.hidden_by.is_none()
             && self.failure_without_faults.is_none()
     }
 
     /// Counts a violation of another property as one that may hide this failure, so that it is reported.
-    pub fn report_other_violation(&mut self) {
+    pub(crate) fn report_other_violation(&mut self) {
         self.hidden_by = self.hidden_by.take().or(self.unrelated.first().cloned());
     }
 
     /// What became of the failure.
-    pub fn outcome(&self) -> RetryOutcome {
+    pub(crate) fn outcome(&self) -> RetryOutcome {
         if self.returned.is_some() && self.failure_without_faults.is_none() {
             return RetryOutcome::Fails;
         }
@@ -123,7 +123,7 @@ impl RetryPolicy {
 
     /// The result for the journal. Its identity describes what has failed now, so that the summary can group it with
     /// the campaign's runs.
-    pub fn line(&self) -> RegressionLine {
+    pub(crate) fn line(&self) -> RegressionLine {
         let result = self.outcome();
         let mut identity = self.regression.identity();
 
@@ -289,14 +289,14 @@ impl RetryPolicy {
     }
 
     /// The command that runs the new plan in which the failure returned.
-    pub fn command(&self) -> Option<String> {
+    pub(crate) fn command(&self) -> Option<String> {
         let (Try { purpose: Purpose::New(seed), runner, .. }, _) = self.returned.as_ref()? else { return None };
         Some(self.regression.command(&runner.settings, *seed))
     }
 
     /// Records for the next campaign that the failure has returned, with the plan that shows it, or else adds the clean
     /// tries.
-    pub fn save(&self, folder: &Path) -> Result<()> {
+    pub(crate) fn save(&self, folder: &Path) -> Result<()> {
         let name = self.regression.name();
         if let Some((tried, _)) = &self.returned {
             // The clean tries so far are void.

@@ -24,7 +24,7 @@ use crate::store::history::History;
 const EXPLAINED_MAX: usize = 50;
 
 /// FAILURES.md, which does not depend on the number of shards.
-pub fn failures(summary: &Summary, folder: &Path) -> String {
+pub(crate) fn failures(summary: &Summary, folder: &Path) -> String {
     let mut text = format!("# Failures of {}\n\n", plain(&summary.name));
     if summary.failures.is_empty() {
         let none = match summary.finished {
@@ -103,7 +103,7 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
 
 /// What became of the failures of earlier campaigns, the expected failures, the runs without a verdict, and the excused
 /// exits.
-pub fn earlier(summary: &Summary) -> String {
+pub(crate) fn earlier(summary: &Summary) -> String {
     let lines = earlier::lines(&summary.regressions, &summary.failures);
     let items: String = coverage::versions(summary)
         .iter()
@@ -147,7 +147,7 @@ fn backticks(text: &str) -> String {
 }
 
 /// Text from outside, escaped for Markdown.
-pub fn plain(text: &str) -> String {
+pub(crate) fn plain(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     for c in harmless(text).chars() {
         match c {

@@ -14,7 +14,7 @@ use crate::campaign::records::line_state::MarkReason;
 use crate::campaign::records::outline::Outline;
 use crate::campaign::records::record::{Began, Line, RunLine};
 use crate::campaign::records::status::RunMark;
-use crate::campaign::settings::definition::{Definition, cell_of};
+use crate::campaign::settings::definition::Definition;
 use crate::campaign::settings::shard::Shard;
 
 const RUNS: u64 = 240;
@@ -29,7 +29,7 @@ fn definition() -> Definition {
 /// A random result for run `k`. The seed decides how often starts fail.
 fn run(definition: &Definition, seed: u64, k: u64) -> RunLine {
     let chance = |purpose: u64, of: u64| mix(seed, &[k, purpose]) % of;
-    let mut run = RunLine::failed(k, cell_of(definition, k), &Plan { seed: k, ..Plan::default() }, "");
+    let mut run = RunLine::failed(k, definition.cell_of_run(k, ""), &Plan { seed: k, ..Plan::default() }, "");
     run.mark = RunMark::Ok;
     run.took_ms = chance(1, 50);
     run.hits = [("pause".to_owned(), chance(2, 3))].into();
@@ -128,13 +128,13 @@ fn other_shards_do_not_hide_one_whose_system_stopped_starting() {
     let definition = definition();
     let shards = [1, 2, 3].map(|number| Shard { number, of: 3 });
     let exit = |failed_starts| {
-        let own = (0..RUNS).filter(|k| shards[0].has(*k) && cell_of(&definition, *k).system.name() == "fifo");
+        let own = (0..RUNS).filter(|k| shards[0].has(*k) && definition.cell_of_run(*k, "").system.name() == "fifo");
         let failed = Vec::from_iter(own.skip(10).take(failed_starts));
         let mut all = Vec::new();
         for shard in shards {
             all.push(Line::Began(Began { shard: shard.to_string(), ..Began::default() }));
             for k in (0..RUNS).filter(|k| shard.has(*k)) {
-                let mut run = RunLine::failed(k, cell_of(&definition, k), &Plan::default(), "");
+                let mut run = RunLine::failed(k, definition.cell_of_run(k, ""), &Plan::default(), "");
                 run.mark = RunMark::Ok;
                 if failed.contains(&k) {
                     give_mark(&mut run, RunMark::NoVerdict, MarkReason::NeverStarted, "no port");
@@ -152,7 +152,7 @@ fn repetitions_make_up_for_late_attempts_in_one_run_of_ten() {
     let definition = definition();
     let exit = |late_attempts| {
         let lines = (0..RUNS).map(|k| {
-            let mut late = RunLine::failed(k, cell_of(&definition, k), &Plan::default(), "");
+            let mut late = RunLine::failed(k, definition.cell_of_run(k, ""), &Plan::default(), "");
             let mut run = RunLine { mark: RunMark::Ok, ..late.clone() };
             give_mark(&mut late, RunMark::NoVerdict, MarkReason::LateHost, "n1 waited for a processor");
             if k < late_attempts {

@@ -143,7 +143,7 @@ pub(super) fn now() -> u64 {
 impl Worklist {
     /// The worklist of the cell at this position, in the search with this name; `None` if its settings leave no room
     /// for one.
-    pub fn of(
+    pub(super) fn of(
         definition: &Definition,
         cell_index: usize,
         shard: Shard,

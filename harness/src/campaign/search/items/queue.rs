@@ -56,11 +56,11 @@ pub(super) struct Queue<'a> {
 
 impl QueuedItem<'_> {
     /// Whether the item still lacks a result, so that its run is no mere repetition.
-    pub fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.urgency <= Urgency::Missed
     }
 
-    pub fn is_first_try(&self) -> bool {
+    pub(crate) fn is_first_try(&self) -> bool {
         self.is_open() && self.tries == 0
     }
 
@@ -70,7 +70,7 @@ impl QueuedItem<'_> {
     }
 
     /// Whether the item is a first recording with a short prelude, which the first workload makes on behalf of all.
-    pub fn is_shared_recording(&self) -> bool {
+    pub(crate) fn is_shared_recording(&self) -> bool {
         self.item.is_recording() && self.item.is_short() && self.is_open()
     }
 
@@ -86,7 +86,7 @@ impl QueuedItem<'_> {
 }
 
 impl<'a> Queue<'a> {
-    pub fn new(picks: u64, seed: u64) -> Self {
+    pub(super) fn new(picks: u64, seed: u64) -> Self {
         Self {
             waiting: Vec::new(),
             picks,
@@ -97,7 +97,7 @@ impl<'a> Queue<'a> {
     }
 
     /// Adds an item to the coverage of its classes. One without an urgency is running, or done.
-    pub fn count(&mut self, item: &Item, urgency: Option<Urgency>) {
+    pub(super) fn count(&mut self, item: &Item, urgency: Option<Urgency>) {
         let misses = match urgency {
             None | Some(Urgency::Repeated) => MISSES_MAX,
             Some(Urgency::Missed) => 1,
@@ -107,13 +107,13 @@ impl<'a> Queue<'a> {
     }
 
     /// Whether some pair of a step and a fault has yet to be tried, or recorded.
-    pub fn has_untried_pairs(&self) -> bool {
+    pub(crate) fn has_untried_pairs(&self) -> bool {
         self.waiting.iter().any(|queued| queued.is_open() && self.level(queued.item) == 0)
     }
 
     /// Keeps only the first of these groups that has any items: this shard's open items, those of other shards, and
     /// this shard's repetitions.
-    pub fn keep_most_needed(&mut self) {
+    pub(crate) fn keep_most_needed(&mut self) {
         // Helping with another shard's situation costs a recording, so a shard finishes one before it records the next.
         let need = |queued: &QueuedItem<'_>| {
             let is_extra_recording = queued.claim != Claim::Own && queued.item.is_recording();
@@ -124,7 +124,7 @@ impl<'a> Queue<'a> {
     }
 
     /// Drops the items that the next plan may not try.
-    pub fn keep(&mut self, wanted: Wanted<'_>) {
+    pub(super) fn keep(&mut self, wanted: Wanted<'_>) {
         // The first workload tries most items, so their steps should be counted with its requests.
         let may_record = !self.has_other_requests || self.waiting.iter().all(|queued| queued.item.is_recording());
         let is_left_to_first_workload =
@@ -133,7 +133,7 @@ impl<'a> Queue<'a> {
     }
 
     /// Takes the items of the next plan, in their order.
-    pub fn take_chain(&mut self, length_max: usize) -> Vec<QueuedItem<'a>> {
+    pub(crate) fn take_chain(&mut self, length_max: usize) -> Vec<QueuedItem<'a>> {
         if length_max > 1
             && let Some(alone) = self.take_best_if_alone()
         {

@@ -40,7 +40,7 @@ pub(in super::super) struct Schedule {
 }
 
 impl Schedule {
-    pub fn new(defaults: Worklist, cell: &Cell, budget: Budget) -> Result<Self> {
+    pub(crate) fn new(defaults: Worklist, cell: &Cell, budget: Budget) -> Result<Self> {
         let fixed_overhead = matches!(budget, Budget::Runs(_)).then(|| defaults.shortest(cell));
         Ok(Self { values: values::lists(&defaults, cell)?, defaults, fixed_overhead })
     }

@@ -55,7 +55,7 @@ impl Worklist {
 
 impl DrawnValue {
     /// Keeps those of the value's items that add something to the defaults' list.
-    pub fn keep_new(&self, items: &mut Vec<Item>, own_recordings: &Recordings, learned: &Learned) {
+    pub(crate) fn keep_new(&self, items: &mut Vec<Item>, own_recordings: &Recordings, learned: &Learned) {
         let Some(defaults) = &self.defaults else { return };
         let Some(default_recordings) = learned.worklists.get(defaults).map(|progress| &progress.recordings) else {
             return items.clear();

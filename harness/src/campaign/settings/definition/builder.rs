@@ -52,7 +52,7 @@ pub(super) struct Builder<'a> {
 
 impl Builder<'_> {
     /// Checks the scenario, and adds all its cells.
-    pub fn expand(&mut self) -> Result<(), Mistake> {
+    pub(crate) fn expand(&mut self) -> Result<(), Mistake> {
         let scenario = self.scenario;
         let systems = self.systems()?;
         let executors = scenario.executors.iter().map(executor).collect::<Result<Vec<_>, _>>()?;

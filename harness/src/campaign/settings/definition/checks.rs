@@ -22,7 +22,7 @@ pub(super) struct KnownFaults {
 }
 
 impl KnownFaults {
-    pub fn of(systems: &[System]) -> Self {
+    pub(super) fn of(systems: &[System]) -> Self {
         let mut known = Self::default();
         for setting in systems.iter().map(|system| system.setting(Vec::new())) {
             known.actions.extend(setting.actions.into_iter().map(|action| action.name));
@@ -36,7 +36,7 @@ impl KnownFaults {
     }
 
     /// Checks one entry of `faults`.
-    pub fn check(&self, names: &Spanned<String>) -> Result<(), Mistake> {
+    pub(super) fn check(&self, names: &Spanned<String>) -> Result<(), Mistake> {
         let list: Vec<&str> = names.get_ref().split(',').map(str::trim).collect();
         list.iter().try_for_each(|name| self.check_name(name)).map_err(|what| Mistake::at(names, what))?;
         if list.len() > 1 && list.contains(&"none") {
@@ -65,7 +65,7 @@ impl KnownFaults {
 
     /// Checks that the faults name an upgrade only if every program has a new version. An action may have the same
     /// name.
-    pub fn check_new_versions(
+    pub(crate) fn check_new_versions(
         &self,
         programs: &[&Spanned<NodeCommand>],
         faults: &[Spanned<String>],

@@ -6,11 +6,11 @@ use std::path::Path;
 use anyhow::Result;
 
 use super::ShardFacts;
-use crate::campaign::folder::{CampaignFolder, Invocation};
 use crate::campaign::records::entries::Entries;
+use crate::campaign::records::folder::{CampaignFolder, Invocation};
+use crate::campaign::regression::regressions;
 use crate::campaign::regression::remembered;
-use crate::campaign::regressions;
-use crate::campaign::summary::Summary;
+use crate::campaign::reports::summary::Summary;
 use crate::host::terminal::note;
 use crate::systems::trust::{Consent, admit_folder};
 

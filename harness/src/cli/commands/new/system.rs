@@ -77,7 +77,7 @@ pub(super) fn adapter(language: AdapterLanguage) -> Template {
 
 /// Creates the files for a system that runs as a daemon, and prints what to do with them. With `test`, that command of
 /// the user replaces the adapter.
-pub fn system(args: &NewSystemArgs) -> Result<Exit> {
+pub(super) fn system(args: &NewSystemArgs) -> Result<Exit> {
     let test = args.test.as_deref();
     let NewSystemArgs { name, lang, command, .. } = args;
     let folder = target_folder(args);
@@ -124,7 +124,7 @@ pub fn system(args: &NewSystemArgs) -> Result<Exit> {
 }
 
 /// Creates the files for a store that is a library, which its adapter embeds.
-pub fn library(args: &NewSystemArgs) -> Result<Exit> {
+pub(super) fn library(args: &NewSystemArgs) -> Result<Exit> {
     let NewSystemArgs { name, lang, .. } = args;
     let folder = target_folder(args);
     let Template { files, build, program } = adapter(*lang);

@@ -9,7 +9,7 @@ use temblor_workloads::plan::Plan;
 
 use super::FinishedRun;
 use super::cost::available;
-use crate::campaign::reached::Reached;
+use crate::campaign::records::reached::Reached;
 use crate::cli::args::RunArgs;
 use crate::cli::commands::campaign::Detail;
 use crate::cli::commands::explain::{in_words, show, style};

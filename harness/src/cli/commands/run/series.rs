@@ -12,7 +12,7 @@ use temblor_workloads::plan::Plan;
 
 use super::output::{advise, announce, brief, note_reached, report};
 use super::{FinishedRun, Plans, finish};
-use crate::campaign::reached::{self, Reached};
+use crate::campaign::records::reached::{self, Reached};
 use crate::cli::args::{RunArgs, SearchArgs};
 use crate::cli::commands::campaign::Detail;
 use crate::config::options::Executor;

@@ -52,7 +52,7 @@ pub(in crate::executor::processes) enum Refusal {
 }
 
 impl Assignments {
-    pub fn new(patterns: Vec<ServerPattern>) -> Self {
+    pub(crate) fn new(patterns: Vec<ServerPattern>) -> Self {
         let mut assignments = BTreeMap::new();
         for (position, pattern) in patterns.iter().enumerate() {
             assignments.extend(
@@ -63,7 +63,7 @@ impl Assignments {
     }
 
     /// Completes a match with the number of the node whose port is in `$PORT`, as in most Procfiles.
-    pub fn numbered(&self, matched: Match, command: &ServerCommand) -> Match {
+    pub(crate) fn numbered(&self, matched: Match, command: &ServerCommand) -> Match {
         let port = command.environment.get("PORT").and_then(|port| port.parse::<u16>().ok());
         let ports = &self.patterns[matched.pattern].ports;
         let mut owners = (1..).zip(ports).filter(|(_, node_port)| Some(**node_port) == port).map(|(number, _)| number);
@@ -75,17 +75,22 @@ impl Assignments {
     }
 
     /// Each node with its entry in `ports`.
-    pub fn ports(&self) -> impl Iterator<Item = (usize, u16)> {
+    pub(crate) fn ports(&self) -> impl Iterator<Item = (usize, u16)> {
         self.patterns.iter().flat_map(|pattern| pattern.nodes.iter().copied().zip(pattern.ports.iter().copied()))
     }
 
     /// Whether several nodes could take a server with this match.
-    pub fn has_choice(&self, matched: Match) -> bool {
+    pub(crate) fn has_choice(&self, matched: Match) -> bool {
         matched.number.is_none() && self.patterns[matched.pattern].nodes.len() > 1
     }
 
     /// Takes the node with the server's number, or the one that has run the same command, or the first vacant one.
-    pub fn assign(&mut self, stand_in: usize, matched: Match, command: &ServerCommand) -> Result<usize, Refusal> {
+    pub(crate) fn assign(
+        &mut self,
+        stand_in: usize,
+        matched: Match,
+        command: &ServerCommand,
+    ) -> Result<usize, Refusal> {
         let nodes = &self.patterns[matched.pattern].nodes;
         let nodes = match matched.number {
             Some(number) => nodes.get(number.wrapping_sub(1)..number).ok_or(Refusal::Number)?,
@@ -117,28 +122,28 @@ impl Assignments {
     }
 
     /// The node of the server for which this stand-in runs.
-    pub fn node_of(&self, stand_in: usize) -> Option<usize> {
+    pub(crate) fn node_of(&self, stand_in: usize) -> Option<usize> {
         self.assignments.iter().find(|(_, assignment)| assignment.stand_in == Some(stand_in)).map(|(node, _)| *node)
     }
 
     /// The name of the launched process of a node.
-    pub fn process_of(&self, node: usize) -> &str {
+    pub(crate) fn process_of(&self, node: usize) -> &str {
         &self.patterns[self.assignments[&node].pattern].process
     }
 
     /// Records that the launcher has signalled the server of a node. Returns the name of its process.
-    pub fn note_signal(&mut self, node: usize) -> &str {
+    pub(crate) fn note_signal(&mut self, node: usize) -> &str {
         self.assignment(node).is_signalled = true;
         self.process_of(node)
     }
 
     /// Separates a node from its stand-in, and returns that.
-    pub fn release_stand_in(&mut self, node: usize) -> Option<usize> {
+    pub(crate) fn release_stand_in(&mut self, node: usize) -> Option<usize> {
         self.assignment(node).stand_in.take()
     }
 
     /// Frees a node whose server has exited with this status.
-    pub fn vacate(&mut self, node: usize, status: String) {
+    pub(crate) fn vacate(&mut self, node: usize, status: String) {
         self.assignment(node).is_running = false;
         if !self.assignments[&node].is_signalled {
             self.exits.push((node, status));
@@ -146,22 +151,22 @@ impl Assignments {
     }
 
     /// The nodes without a running server.
-    pub fn vacant(&self) -> Vec<usize> {
+    pub(crate) fn vacant(&self) -> Vec<usize> {
         self.assignments.iter().filter(|(_, assignment)| !assignment.is_running).map(|(node, _)| *node).collect()
     }
 
     /// The status with which the server of a vacant node has exited by itself.
-    pub fn unforced_exit(&self, node: usize) -> Option<&str> {
+    pub(crate) fn unforced_exit(&self, node: usize) -> Option<&str> {
         self.exits.iter().find(|(other, _)| *other == node).map(|(_, status)| &**status)
     }
 
     /// The first server that exited by itself: its node and its status.
-    pub fn first_unforced_exit(&self) -> Option<(usize, &str)> {
+    pub(crate) fn first_unforced_exit(&self) -> Option<(usize, &str)> {
         self.exits.first().map(|(node, status)| (*node, &**status))
     }
 
     /// Explains why a server has no node. `others` is how many more servers of its kind wait for one.
-    pub fn explain(&self, matched: Match, refusal: Refusal, others: usize, names: &[String]) -> String {
+    pub(crate) fn explain(&self, matched: Match, refusal: Refusal, others: usize, names: &[String]) -> String {
         let ServerPattern { text, process, nodes, .. } = &self.patterns[matched.pattern];
         let size = counted(nodes.len(), "node", "nodes");
         match (refusal, matched.number) {
@@ -181,7 +186,7 @@ impl Assignments {
     }
 
     /// Explains which servers the launcher has never started, if any.
-    pub fn explain_vacancies(&self, names: &[String]) -> Option<String> {
+    pub(crate) fn explain_vacancies(&self, names: &[String]) -> Option<String> {
         let (_, assignment) = self.assignments.iter().find(|(_, assignment)| assignment.command.is_none())?;
         let ServerPattern { text, nodes, .. } = &self.patterns[assignment.pattern];
         let missing = Vec::from_iter(nodes.iter().filter(|node| self.assignments[node].command.is_none()));

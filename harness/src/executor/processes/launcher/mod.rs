@@ -78,7 +78,7 @@ struct Launch<'a> {
 
 impl Launched {
     /// The conductor's view of the members, with the servers of the launcher.
-    pub fn with_servers(&self, view: &MemberView) -> MemberView {
+    pub(crate) fn with_servers(&self, view: &MemberView) -> MemberView {
         MemberView { launched: self.servers.clone(), ..view.clone() }
     }
 }

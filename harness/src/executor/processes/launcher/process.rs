@@ -45,7 +45,7 @@ pub(super) struct LateActivity {
 
 impl LauncherProcess {
     /// Starts the launcher's machine, without the user's variables in `unset`. Call this within a `LocalSet`.
-    pub fn start(machine_spec: &MachineSpec, namespace: Namespace, unset: Vec<OsString>) -> Result<Self> {
+    pub(super) fn start(machine_spec: &MachineSpec, namespace: Namespace, unset: Vec<OsString>) -> Result<Self> {
         let log = machine_spec.logs.join(format!("{LAUNCHER}.stderr"));
         let paths = NodePaths { node: 0, data: machine_spec.data.clone(), stderr: log.clone() };
         let (sender, events) = mpsc::channel(EVENTS_MAX);
@@ -56,7 +56,7 @@ impl LauncherProcess {
     }
 
     /// Waits for the tracer's next reports. It fails if the machine ends.
-    pub async fn reports(&mut self) -> Result<Vec<Report>> {
+    pub(super) async fn reports(&mut self) -> Result<Vec<Report>> {
         match self.events.recv().await {
             Some(ControllerEvent::Output { lines, .. }) => {
                 Ok(lines.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect())
@@ -71,13 +71,13 @@ impl LauncherProcess {
     }
 
     /// Informs the tracer that the launcher is done, after this many stand-ins.
-    pub fn finish(&mut self, stand_ins: usize) {
+    pub(super) fn finish(&mut self, stand_ins: usize) {
         self.stand_ins = Some(stand_ins);
         self.process.input.close();
     }
 
     /// Kills the machine, and waits for its end. After that its log is complete.
-    pub async fn end(&mut self) -> LateActivity {
+    pub(super) async fn end(&mut self) -> LateActivity {
         let mut late = LateActivity::default();
         if self.has_exited {
             return late;
@@ -100,12 +100,12 @@ impl LauncherProcess {
     }
 
     /// The end of the launcher's output.
-    pub fn last_lines(&self) -> Vec<String> {
+    pub(crate) fn last_lines(&self) -> Vec<String> {
         last_lines(&self.log, LOG_LINES)
     }
 
     /// Notes for the user that quote the end of the launcher's output.
-    pub fn output_notes(&self) -> Vec<String> {
+    pub(crate) fn output_notes(&self) -> Vec<String> {
         let mut notes = Vec::from_iter(self.last_lines().iter().map(|line| format!("{LAUNCHER}: {line}")));
         notes.push(if notes.is_empty() {
             "the launcher wrote nothing".to_owned()

@@ -61,7 +61,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub fn new(wait: Wait, limit: Duration, now: Instant) -> Self {
+    pub(super) fn new(wait: Wait, limit: Duration, now: Instant) -> Self {
         Self {
             wait,
             limit,
@@ -76,7 +76,7 @@ impl Progress {
         }
     }
 
-    pub fn handle_report(&mut self, report: Report) {
+    pub(crate) fn handle_report(&mut self, report: Report) {
         match report {
             Report::Activity { activity, stand_ins } => {
                 self.activity = activity;
@@ -88,34 +88,34 @@ impl Progress {
         }
     }
 
-    pub fn stand_ins(&self) -> usize {
+    pub(super) fn stand_ins(&self) -> usize {
         self.connected_stand_ins
     }
 
-    pub fn note_stand_in(&mut self, now: Instant) {
+    pub(crate) fn note_stand_in(&mut self, now: Instant) {
         self.connected_stand_ins += 1;
         self.note_change(now);
     }
 
     /// Records that a server has started or ended.
-    pub fn note_change(&mut self, now: Instant) {
+    pub(crate) fn note_change(&mut self, now: Instant) {
         self.last_change = now;
         self.idle_checks = 0;
     }
 
     /// Whether all servers that the launcher starts together have asked for their nodes.
-    pub fn have_all_servers_arrived(&self, now: Instant) -> bool {
+    pub(crate) fn have_all_servers_arrived(&self, now: Instant) -> bool {
         self.activity != Activity::Running && self.connected_stand_ins == self.reported_stand_ins
             || now >= self.last_change + GRACE_PERIOD
     }
 
-    pub fn may_still_free_a_node(&self, now: Instant) -> bool {
+    pub(crate) fn may_still_free_a_node(&self, now: Instant) -> bool {
         now < self.last_change + GRACE_PERIOD
     }
 
     /// Decides whether the launcher is done, has failed, or needs more time. `are_all_serving` is costly, and is called
     /// only when a check is due.
-    pub fn status_at(
+    pub(crate) fn status_at(
         &mut self,
         servers: ServerStatus,
         now: Instant,

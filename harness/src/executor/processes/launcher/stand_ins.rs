@@ -34,7 +34,7 @@ pub(super) struct StandIns {
 
 impl StandIns {
     /// Listens in the network of the launcher's machine. Call this within a `LocalSet`.
-    pub fn listen(namespace: &Namespace) -> io::Result<Self> {
+    pub(super) fn listen(namespace: &Namespace) -> io::Result<Self> {
         let listener = namespace.within(|| net::UnixListener::bind_addr(&SocketAddr::from_abstract_name(SOCKET)?))?;
         listener.set_nonblocking(true)?;
         let (sender, events) = mpsc::unbounded_channel();
@@ -43,7 +43,7 @@ impl StandIns {
     }
 
     /// Accepts connections until some stand-in has an event. Returns it with the stand-in's number.
-    pub async fn next(&mut self) -> (usize, StandInEvent) {
+    pub(super) async fn next(&mut self) -> (usize, StandInEvent) {
         loop {
             tokio::select! {
                 Some(event) = self.events.recv() => return event,
@@ -53,7 +53,7 @@ impl StandIns {
         }
     }
 
-    pub fn reply(&mut self, stand_in: usize, reply: &Reply) {
+    pub(super) fn reply(&mut self, stand_in: usize, reply: &Reply) {
         // The launcher may have killed the stand-in.
         let _ = self.writers[stand_in].write_all(&line(reply));
     }

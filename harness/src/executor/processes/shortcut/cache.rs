@@ -57,7 +57,7 @@ pub(super) struct Exchange {
 
 impl Transcript {
     /// Adds a reply of this size, if there is room.
-    pub fn add(&mut self, bytes: usize, exchange: impl FnOnce() -> Exchange) {
+    pub(super) fn add(&mut self, bytes: usize, exchange: impl FnOnce() -> Exchange) {
         self.bytes += bytes;
         if self.bytes <= TRANSCRIPT_MAX {
             self.exchanges.push(exchange());

@@ -65,7 +65,7 @@ pub(super) struct ReusedMachine {
 
 impl ReusedMachine {
     /// Starts the machine, without an adapter yet. `view` has the members of the cluster.
-    pub fn start(setup: &Setup<'_>, view: &MemberView, files: &DiskState) -> Result<Self> {
+    pub(super) fn start(setup: &Setup<'_>, view: &MemberView, files: &DiskState) -> Result<Self> {
         let Setup { plan, launch, folder, .. } = *setup;
         let paths = NodePaths { node: 0, data: folder.data(&plan.nodes[0]), stderr: folder.stderr(&plan.nodes[0]) };
         // `network::open` creates this trace of messages, and fails if an earlier machine has left one in the folder.
@@ -120,7 +120,7 @@ impl ReusedMachine {
     }
 
     /// Begins an incarnation on these files. It sees `boot_id` as the kernel's, and has `time_us` for all its replies.
-    pub fn reopen(&mut self, files: &DiskState, boot_id: String, time_us: u64) -> Option<()> {
+    pub(crate) fn reopen(&mut self, files: &DiskState, boot_id: String, time_us: u64) -> Option<()> {
         self.files = files.clone();
         self.current.boot_id = boot_id;
         self.deadline = Instant::now() + Duration::from_micros(time_us);
@@ -128,7 +128,7 @@ impl ReusedMachine {
     }
 
     /// Sends `init`. Returns the kinds of events that the adapter offers to report.
-    pub fn initialize(&mut self, setup: &Setup<'_>, incarnation: Incarnation) -> Option<Vec<String>> {
+    pub(super) fn initialize(&mut self, setup: &Setup<'_>, incarnation: Incarnation) -> Option<Vec<String>> {
         let mut line = self.exchange(&init_line(setup, &self.network, 0, incarnation))?;
         if let Some(pid) = line.strip_prefix(FORK_OFFER) {
             // Decline the offer if the adapter has used the disk already: every fork would inherit what it opened.
@@ -151,7 +151,7 @@ impl ReusedMachine {
     }
 
     /// Sends a client's request. Returns the reply and its size in bytes.
-    pub fn ask(&mut self, plan: &Plan, request: OutgoingRequest) -> Option<(Reply, usize)> {
+    pub(super) fn ask(&mut self, plan: &Plan, request: OutgoingRequest) -> Option<(Reply, usize)> {
         let OutgoingRequest { client, msg_id, .. } = request;
         let line = self.exchange(&request_line(plan, 0, request))?;
         let (envelope, body) = envelope::read(&line).ok()?;
@@ -163,7 +163,7 @@ impl ReusedMachine {
 
     /// The pages that this incarnation has read, by which its replies are cached for other crash states. Returns `None`
     /// if the log is too large, or has a forbidden line or a crash.
-    pub fn finish(&mut self) -> Option<Footprint> {
+    pub(super) fn finish(&mut self) -> Option<Footprint> {
         if self.stderr.metadata().ok()?.len() >= LOG_MAX {
             return None;
         }

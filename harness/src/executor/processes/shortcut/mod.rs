@@ -57,7 +57,7 @@ struct Cached {
 impl Shortcut {
     /// Continues a run after its crash. Returns the history, and whether the replies came from the cache.
     /// `continuation` has the past, the crashed disk, and the library's time limit (`short_ready_timeout_us`).
-    pub fn history(
+    pub(crate) fn history(
         &mut self,
         setup: &Setup<'_>,
         continuation: &Continuation<'_>,

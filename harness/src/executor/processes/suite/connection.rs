@@ -32,12 +32,12 @@ pub(super) struct Connection {
 
 impl Connection {
     /// The name of the abstract socket.
-    pub fn name(execution: u32) -> String {
+    pub(super) fn name(execution: u32) -> String {
         format!("temblor-suite-{execution}")
     }
 
     /// Listens on the suite's node. Call this within a `LocalSet`.
-    pub fn listen(
+    pub(super) fn listen(
         network: &MachineNetwork,
         node: usize,
         execution: u32,
@@ -67,7 +67,7 @@ impl Connection {
     }
 
     /// Writes a reply or an order to the tracer, if it has connected.
-    pub fn send(&self, message: &Message) {
+    pub(super) fn send(&self, message: &Message) {
         let Some([stream, _]) = self.streams.get() else { return };
         let mut stream = stream;
         let line = line(message);
@@ -84,7 +84,7 @@ impl Connection {
     }
 
     /// The next descriptor that the tracer has sent before its report.
-    pub fn descriptor(&self) -> io::Result<OwnedFd> {
+    pub(crate) fn descriptor(&self) -> io::Result<OwnedFd> {
         self.streams
             .get()
             .and_then(|[_, stream]| receive(stream))

@@ -78,14 +78,14 @@ enum ServerState {
 }
 
 impl Suite {
-    pub fn of(real: Option<&RealSystem>, names: &[String]) -> Self {
+    pub(super) fn of(real: Option<&RealSystem>, names: &[String]) -> Self {
         let patterns = real.filter(|real| real.description.has_suite()).map(|real| real.server_patterns(names));
         let nodes = patterns.into_iter().flatten().flat_map(|pattern| pattern.nodes);
         Self { nodes: nodes.map(|node| (node, Node::default())).collect(), execution: None }
     }
 
     /// Whether this node is for the suite's servers.
-    pub fn has(&self, node: usize) -> bool {
+    pub(super) fn has(&self, node: usize) -> bool {
         self.nodes.contains_key(&node)
     }
 

@@ -37,7 +37,7 @@ enum NodeState {
 }
 
 impl Node {
-    pub fn is_killed(&self) -> bool {
+    pub(crate) fn is_killed(&self) -> bool {
         self.state == NodeState::Killed
     }
 
@@ -56,7 +56,9 @@ impl ProcessExecutor<'_> {
         let prepared = std::fs::create_dir_all(self.setup.folder.data(&self.setup.plan.nodes[node]));
         // After a power failure, the node has to refuse connections again.
         let prepared = prepared.and_then(|()| match &self.network {
-            Network::Packets(network) if self.suite.server_on(node).is_none() => network.begin_incarnation(node).map(drop),
+            Network::Packets(network) if self.suite.server_on(node).is_none() => {
+                network.begin_incarnation(node).map(drop)
+            }
             _ => Ok(()),
         });
         if let Err(error) = prepared {

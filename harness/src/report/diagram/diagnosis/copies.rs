@@ -34,7 +34,7 @@ impl PartStates {
 }
 
 impl Copies {
-    pub fn record_copy(&mut self, node: usize, copy: &Value, is_step: bool) {
+    pub(crate) fn record_copy(&mut self, node: usize, copy: &Value, is_step: bool) {
         let name = copy["part"].to_string();
         if is_step {
             self.diverged_part = Some(name.clone());
@@ -42,7 +42,7 @@ impl Copies {
         self.parts.entry(name).or_default().states.insert(node, copy["state"].clone());
     }
 
-    pub fn record_round(&mut self, op: &Op, round: &Value, names: &Names) {
+    pub(crate) fn record_round(&mut self, op: &Op, round: &Value, names: &Names) {
         let answered = round["answered"].as_array().into_iter().flatten();
         self.answered = answered.filter_map(|name| Some(names.find(name.as_str()?)?.at())).collect();
 
@@ -59,13 +59,13 @@ impl Copies {
     }
 
     /// The node whose copy differs from that of all others.
-    pub fn odd_node(&self) -> Option<usize> {
+    pub(crate) fn odd_node(&self) -> Option<usize> {
         odd_one_out(&self.parts.get(self.diverged_part.as_ref()?)?.states_of(&self.answered))
     }
 
     /// The last round in which this node agreed with its peers. Without a node, the oldest of all nodes' last
     /// agreements.
-    pub fn last_agreement(&self, node: Option<usize>) -> Option<Observation> {
+    pub(crate) fn last_agreement(&self, node: Option<usize>) -> Option<Observation> {
         let part = self.diverged_part.as_ref()?;
         let agreements = self.parts.get(part)?.agreements.values();
         agreements

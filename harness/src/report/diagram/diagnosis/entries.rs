@@ -29,7 +29,7 @@ pub(super) struct Entries {
 
 impl Entries {
     /// Records the claims in an op, if it has any.
-    pub fn record(&mut self, op: &Op, is_step: bool, names: &Names) {
+    pub(super) fn record(&mut self, op: &Op, is_step: bool, names: &Names) {
         let (node, claims) = match (op.process, &op.event) {
             (Process::Client(_), Event::Other(other)) if op.kind == Kind::Ok => {
                 (other.value["node"].as_str().and_then(|name| names.find(name)), claims_of_reply(other))
@@ -58,7 +58,7 @@ impl Entries {
     }
 
     /// The first op in which a node is alone with its claim about an entry of the witness.
-    pub fn odd_claim(&self) -> Option<Observation> {
+    pub(crate) fn odd_claim(&self) -> Option<Observation> {
         self.of_witness.iter().find_map(|entry_id| {
             let by_node = self.claims.get(entry_id)?;
             let claims_by_node =

@@ -52,7 +52,7 @@ pub(super) struct LostMessage<'a> {
 impl<'a> LostMessage<'a> {
     /// Finds the lost message of a witness. `None` for other violations, and if the trace shows what became of the
     /// message's frames.
-    pub fn find(inputs: DiagramInputs<'_>, messages: &'a Messages) -> Option<Self> {
+    pub(super) fn find(inputs: DiagramInputs<'_>, messages: &'a Messages) -> Option<Self> {
         let DiagramInputs { property, witness, history, frames, roster, .. } = inputs;
         if !frames.arrived.is_empty() || !frames.lost.is_empty() {
             return None;
@@ -91,7 +91,7 @@ impl<'a> LostMessage<'a> {
     }
 
     /// How well the place of a fault explains the loss.
-    pub fn place_weight(&self, suspect: &Suspect, fault: &FaultSpan) -> f64 {
+    pub(crate) fn place_weight(&self, suspect: &Suspect, fault: &FaultSpan) -> f64 {
         let of_nodes = suspect.nodes.iter().map(|node| self.node_weight(*node, suspect));
         let of_links =
             fault.links.iter().map(|(from, to)| self.node_weight(*from, suspect).min(self.node_weight(*to, suspect)));
@@ -100,7 +100,7 @@ impl<'a> LostMessage<'a> {
 
     /// How well the time of a fault explains the loss. `earlier_faults` counts those that were on the message's path
     /// before it.
-    pub fn time_weight(&self, suspect: &Suspect, earlier_faults: usize) -> f64 {
+    pub(crate) fn time_weight(&self, suspect: &Suspect, earlier_faults: usize) -> f64 {
         let end_ns = suspect.end_ns.unwrap_or(u64::MAX);
         if end_ns.saturating_add(LOG_LAG_NS) < self.send.time {
             // The harm of a restart shows in the first message after it, however long that takes.
@@ -116,7 +116,7 @@ impl<'a> LostMessage<'a> {
     }
 
     /// Whether a fault was on the message's path while that was under way.
-    pub fn was_on_path(&self, suspect: &Suspect, fault: &FaultSpan) -> bool {
+    pub(crate) fn was_on_path(&self, suspect: &Suspect, fault: &FaultSpan) -> bool {
         let is_under_way = suspect.end_ns.is_none_or(|end_ns| end_ns.saturating_add(LOG_LAG_NS) >= self.send.time)
             && self.overtaken_ns.is_none_or(|overtaken_ns| suspect.begin_ns <= overtaken_ns);
         is_under_way && self.place_weight(suspect, fault) > PARTLY_ON_PATH
@@ -124,7 +124,11 @@ impl<'a> LostMessage<'a> {
 
     /// The node that has most likely lost the message. `witness_node` is the one that the witness names, and `cause`
     /// the likeliest fault if one stands out.
-    pub fn losing_node(&self, witness_node: Option<usize>, cause: Option<(&Suspect, &FaultSpan)>) -> Option<usize> {
+    pub(crate) fn losing_node(
+        &self,
+        witness_node: Option<usize>,
+        cause: Option<(&Suspect, &FaultSpan)>,
+    ) -> Option<usize> {
         if self.brokers.is_empty() {
             return witness_node;
         }

@@ -37,7 +37,7 @@ pub(super) struct Send {
 impl Messages {
     /// Records an op, if it sends, acknowledges or delivers a message. `of_witness` are the messages to keep in any
     /// case.
-    pub fn record(&mut self, op: &Op, of_witness: &[Message]) {
+    pub(super) fn record(&mut self, op: &Op, of_witness: &[Message]) {
         let send = |node: usize| Send { node, index: op.index, time: op.time };
         match (op.process, &op.event) {
             (Process::Client(_), Event::Request { node, message }) if op.kind == Kind::Invoke => {
@@ -68,17 +68,17 @@ impl Messages {
         }
     }
 
-    pub fn get(&self, message: Message) -> Option<&MessageTimeline> {
+    pub(super) fn get(&self, message: Message) -> Option<&MessageTimeline> {
         self.all.get(&message)
     }
 
     /// The messages whose sends are known.
-    pub fn sent(&self) -> impl Iterator<Item = (Send, &MessageTimeline)> {
+    pub(super) fn sent(&self) -> impl Iterator<Item = (Send, &MessageTimeline)> {
         self.all.values().filter_map(|timeline| Some((timeline.sent?, timeline)))
     }
 
     /// Whether most messages reach several nodes, unlike the tasks of a work queue.
-    pub fn reach_several_nodes(&self) -> bool {
+    pub(crate) fn reach_several_nodes(&self) -> bool {
         let count = |least: usize| self.all.values().filter(|timeline| timeline.delivered_ns.len() >= least).count();
         2 * count(2) > count(1)
     }

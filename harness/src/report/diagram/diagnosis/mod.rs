@@ -68,7 +68,7 @@ pub(crate) enum Control {
 
 impl Diagnosis {
     /// Adds the result of a control. One failing run proves that the bug needs no fault.
-    pub fn with_control(mut self, control: Control) -> Self {
+    pub(crate) fn with_control(mut self, control: Control) -> Self {
         match control {
             Control::Measured(Count { returned: 1.., .. }) => self.no_fault_rank = 0,
             // Every run without faults passed, so every suspect is likelier than no fault.
@@ -79,7 +79,7 @@ impl Diagnosis {
     }
 
     /// Ranks the faults of a violation. `shrunk` is the result of shrinking, if the plan was shrunk.
-    pub fn new(inputs: DiagramInputs<'_>, observations: &Observations, shrunk: Option<Shrunk>) -> Self {
+    pub(crate) fn new(inputs: DiagramInputs<'_>, observations: &Observations, shrunk: Option<Shrunk>) -> Self {
         // Ignore a shrunk plan that is still large, or that has ruled nothing out.
         let shrunk = shrunk.filter(|shrunk| {
             let count = shrunk.faults.len();
@@ -116,18 +116,18 @@ impl Diagnosis {
     }
 
     /// Whether no fault explains the time of the violation better than chance does.
-    pub fn may_need_no_fault(&self) -> bool {
+    pub(crate) fn may_need_no_fault(&self) -> bool {
         self.no_fault_rank == 0
     }
 
     /// When something was first seen to be wrong, in ns.
-    pub fn first_bad_ns(&self) -> u64 {
+    pub(crate) fn first_bad_ns(&self) -> u64 {
         self.window.first_bad.time
     }
 
     /// The earliest time at which the harm may have been done, in ns: that of the best suspect, or of any other since
     /// things were last seen to be right.
-    pub fn earliest_cause_ns(&self) -> u64 {
+    pub(crate) fn earliest_cause_ns(&self) -> u64 {
         let Some(best) = self.suspects.first() else { return 0 };
         let last_good_ns = self.window.last_good.as_ref().map_or(u64::MAX, |observation| observation.time);
         let others = self.suspects.iter().map(|suspect| suspect.begin_ns).filter(|begin_ns| *begin_ns >= last_good_ns);
@@ -136,7 +136,7 @@ impl Diagnosis {
 
     /// The suspects that the diagram and the log excerpt focus on: those that shrinking has left, or else the
     /// likeliest.
-    pub fn blamed_suspects(&self) -> &[Suspect] {
+    pub(crate) fn blamed_suspects(&self) -> &[Suspect] {
         if self.needs_no_fault() {
             return &[];
         }
@@ -150,7 +150,7 @@ impl Diagnosis {
     }
 
     /// The field `diagnosis` of a verdict.
-    pub fn to_json(&self, property: &str, history: &HistoryExcerpt) -> Value {
+    pub(crate) fn to_json(&self, property: &str, history: &HistoryExcerpt) -> Value {
         let suspects = self.suspects.iter().take(LISTED_MAX).map(|suspect| {
             json!({
                 "id": suspect.id,

@@ -17,11 +17,11 @@ pub(super) struct Observation {
 }
 
 impl Observation {
-    pub fn to_json(&self) -> Value {
+    pub(super) fn to_json(&self) -> Value {
         json!({ "index": self.index, "time": self.time })
     }
 
-    pub fn of_step(step: &Step) -> Self {
+    pub(crate) fn of_step(step: &Step) -> Self {
         Self { index: step.index, time: step.time, node: None, fact: None }
     }
 }

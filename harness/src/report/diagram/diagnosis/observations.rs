@@ -109,7 +109,7 @@ struct Request {
 
 impl Observations {
     /// Reads a history up to [`LOOKAHEAD_OPS`] after the witness's last step.
-    pub fn read(history: impl Read, witness: &Witness) -> Result<Self, HistoryError> {
+    pub(crate) fn read(history: impl Read, witness: &Witness) -> Result<Self, HistoryError> {
         let steps = BTreeSet::from_iter(witness.steps.iter().map(|step| step.index));
         let last_step = steps.last().copied().unwrap_or(0);
         let mut reader = Reader::new(history);

@@ -39,7 +39,7 @@ pub(super) struct Timing {
 }
 
 impl Timing {
-    pub fn new(window: &Window, observations: &Observations, delay_ns: u64) -> Self {
+    pub(super) fn new(window: &Window, observations: &Observations, delay_ns: u64) -> Self {
         let Window { node, last_good, first_bad, harm_time, .. } = window;
         let outputs = Vec::from_iter(observations.outputs_of(*node));
         // A node that has gone silent has no outputs of its own. Count all nodes' outputs as its chances to show harm.
@@ -91,7 +91,7 @@ impl Timing {
 
     /// The likelihood of these times if a fault in this period did the harm. Half of its delayed harm comes within
     /// `delay_ns`.
-    pub fn with_fault(&self, fault: &Range<u64>, delay_ns: u64) -> f64 {
+    pub(crate) fn with_fault(&self, fault: &Range<u64>, delay_ns: u64) -> f64 {
         let share_in =
             |period: &Range<u64>| harm_until(period.end, fault, delay_ns) - harm_until(period.start, fault, delay_ns);
         let in_periods: f64 = self.periods.iter().map(|(period, chance)| chance * share_in(period)).sum();
@@ -103,7 +103,7 @@ impl Timing {
     }
 
     /// The likelihood of these times if the harm needs no fault, and so could have come with any output.
-    pub fn without_fault(&self) -> f64 {
+    pub(crate) fn without_fault(&self) -> f64 {
         // If the wrong output is the only one, nothing suggests that the node would go wrong without a fault.
         if self.output_times.len() <= 1 {
             return 0.0;
@@ -113,7 +113,7 @@ impl Timing {
 
     /// Whether the wrong node has outputs beyond the two of a witness. Without them, nothing shows that a fault was
     /// harmless.
-    pub fn has_outputs(&self) -> bool {
+    pub(crate) fn has_outputs(&self) -> bool {
         self.output_times.len() > 2
     }
 

@@ -56,7 +56,7 @@ impl Observation {
 
 impl Window {
     /// Starts with the witness's first and last step, and narrows that window by rules for each property.
-    pub fn find(inputs: DiagramInputs<'_>, observations: &Observations) -> Self {
+    pub(super) fn find(inputs: DiagramInputs<'_>, observations: &Observations) -> Self {
         let mut window = Self::between_steps(inputs, observations);
         match inputs.property {
             "acknowledged-survives" | "reads-complete" => {

@@ -37,7 +37,7 @@ pub(crate) struct DiagnosisText {
 
 impl Diagnosis {
     /// The diagnosis in sentences; `None` for a run without faults, which has nothing to diagnose.
-    pub fn diagnosis_text(&self, inputs: DiagramInputs<'_>) -> Option<DiagnosisText> {
+    pub(crate) fn diagnosis_text(&self, inputs: DiagramInputs<'_>) -> Option<DiagnosisText> {
         let history = inputs.history;
         if history.faults.is_empty() && self.shrunk.is_none() {
             return None;

@@ -29,7 +29,7 @@ const VALUE_MAX: usize = 24;
 
 /// What happened in a run.
 #[derive(Default)]
-pub struct Acts {
+pub(super) struct Acts {
     /// The nodes, in the order of the history's first line.
     pub nodes: Vec<String>,
     /// The role of each node, and when it was a member.
@@ -62,7 +62,7 @@ pub struct Acts {
 
 /// Something that a node or a client did, such as a delivery or a request.
 #[derive(Debug)]
-pub struct Act {
+pub(super) struct Act {
     /// The line in the history, from 0.
     pub index: u64,
     /// ns since the run began.
@@ -76,7 +76,7 @@ pub struct Act {
 
 /// The kinds of acts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ActKind {
+pub(super) enum ActKind {
     /// The node broadcasts a message.
     Broadcasts(Message),
     /// The node delivers a message.
@@ -103,7 +103,7 @@ pub enum ActKind {
 
 impl Act {
     /// Whether this is a broadcast at `time` or earlier.
-    pub fn is_broadcast_by(&self, time: u64) -> bool {
+    pub(crate) fn is_broadcast_by(&self, time: u64) -> bool {
         matches!(self.what, ActKind::Broadcasts(_)) && self.time <= time
     }
 }
@@ -115,17 +115,17 @@ impl ActKind {
     }
 
     /// Whether this is a broadcast, and `other` its delivery.
-    pub fn is_delivered_by(&self, other: &ActKind) -> bool {
+    pub(crate) fn is_delivered_by(&self, other: &ActKind) -> bool {
         matches!((self, other), (Self::Broadcasts(own), Self::Delivers(message)) if message == own)
     }
 
     /// Whether a message can have caused this.
-    pub fn can_be_caused_by_message(&self) -> bool {
+    pub(crate) fn can_be_caused_by_message(&self) -> bool {
         matches!(self, Self::Delivers(_) | Self::Leads(_) | Self::StepsDown(_) | Self::Charges | Self::Replied(..))
     }
 
     /// The symbol that marks the act in the drawing.
-    pub fn mark_kind(&self) -> MarkKind {
+    pub(crate) fn mark_kind(&self) -> MarkKind {
         match self {
             Self::Broadcasts(_) => MarkKind::Broadcast,
             Self::Delivers(_) => MarkKind::Delivery,
@@ -138,7 +138,7 @@ impl ActKind {
     }
 
     /// A word beside the mark.
-    pub fn label(&self) -> String {
+    pub(super) fn label(&self) -> String {
         match self {
             Self::Broadcasts(message) | Self::Delivers(message) => format!("m{message}"),
             Self::Leads(term) => format!("term {term}"),
@@ -147,7 +147,7 @@ impl ActKind {
     }
 
     /// The act in words, for the node `name`.
-    pub fn note(&self, name: &str) -> String {
+    pub(crate) fn note(&self, name: &str) -> String {
         match self {
             Self::Broadcasts(message) => format!("{name} broadcasts m{message}"),
             Self::Delivers(message) => format!("{name} delivers m{message}"),
@@ -165,7 +165,7 @@ impl ActKind {
 }
 
 /// Reads the acts of a run; `None` if there are too many.
-pub fn read(input: impl Read) -> Result<Option<Acts>, HistoryError> {
+pub(super) fn read(input: impl Read) -> Result<Option<Acts>, HistoryError> {
     let mut reader = Reader::new(input);
     let mut acts = Acts::default();
     while let Some(op) = reader.next()? {
@@ -198,17 +198,17 @@ pub fn read(input: impl Read) -> Result<Option<Acts>, HistoryError> {
 
 impl Acts {
     /// Whether nodes broadcast or deliver at all; for objects they only exchange updates.
-    pub fn is_about_messages(&self) -> bool {
+    pub(crate) fn is_about_messages(&self) -> bool {
         self.all.iter().any(|act| matches!(act.what, ActKind::Broadcasts(_) | ActKind::Delivers(_)))
     }
 
     /// `(1,n2)`: a timestamp with the node that gave it.
-    pub fn stamp(&self, (time, node): (u64, usize)) -> String {
+    pub(crate) fn stamp(&self, (time, node): (u64, usize)) -> String {
         format!("({time},{})", self.nodes[node])
     }
 
     /// Whether a node did this.
-    pub fn has_done(&self, node: usize, what: &ActKind) -> bool {
+    pub(crate) fn has_done(&self, node: usize, what: &ActKind) -> bool {
         self.all.iter().any(|act| (act.node, &act.what) == (node, what))
     }
 
@@ -219,7 +219,7 @@ impl Acts {
     }
 
     /// Whether a node owes deliveries.
-    pub fn is_receiver(&self, node: usize) -> bool {
+    pub(crate) fn is_receiver(&self, node: usize) -> bool {
         self.is_replica(node) && !self.publishers.contains(&node)
     }
 
@@ -237,7 +237,7 @@ impl Acts {
     }
 
     /// Whether a node runs in the end.
-    pub fn is_up(&self, node: usize) -> bool {
+    pub(crate) fn is_up(&self, node: usize) -> bool {
         let latest_first = self.all.iter().rev().filter(|act| act.node == node);
         let mut since_restart = latest_first.take_while(|act| act.what != ActKind::Recovers);
         !since_restart.any(|act| matches!(act.what, ActKind::Crashes(_)))

@@ -48,7 +48,7 @@ impl Clock {
 
 /// A table with the clocks of all sends and receives. Its title says which messages are ordered, and which are
 /// concurrent.
-pub fn table(acts: &Acts) -> Table {
+pub(super) fn table(acts: &Acts) -> Table {
     let (events, sent) = events(acts);
     let row = |(what, clock): &(String, Clock)| {
         let cells = vec![what.clone(), clock.lamport.to_string(), clock.vector()];

@@ -5,10 +5,10 @@ use super::acts::{Act, ActKind, Acts};
 use super::phrases::FrameSubject;
 
 /// A frame with its parsed key.
-pub type DescribedFrame = (TracedFrame, FrameSubject);
+pub(super) type DescribedFrame = (TracedFrame, FrameSubject);
 
 /// Whether the run was in virtual time, which shows in an act at the very time at which its node sent or got a frame.
-pub fn is_virtual_time(acts: &Acts, frames: &[DescribedFrame]) -> bool {
+pub(crate) fn is_virtual_time(acts: &Acts, frames: &[DescribedFrame]) -> bool {
     // Timeouts prove nothing, because their times were taken from frames.
     acts.all.iter().filter(|act| act.what != ActKind::TimesOut).any(|Act { node, time, .. }| {
         frames.iter().any(|(frame, _)| {

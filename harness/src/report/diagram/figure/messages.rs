@@ -26,7 +26,7 @@ const SOON_NS: u64 = 1_000_000;
 
 /// A message in the drawing.
 #[derive(Debug)]
-pub struct DrawnMessage {
+pub(super) struct DrawnMessage {
     /// The first copy that is drawn.
     pub frame: TracedFrame,
     /// The act that the frame caused, as a position in [`Acts::all`].
@@ -41,7 +41,7 @@ pub struct DrawnMessage {
 type FrameIdentity = (String, usize, usize);
 
 /// Adds the moments at which a node asks to lead though nobody has asked it: it has waited for a leader in vain.
-pub fn add_timeouts(acts: &mut Acts, frames: &[DescribedFrame]) {
+pub(crate) fn add_timeouts(acts: &mut Acts, frames: &[DescribedFrame]) {
     for (frame, subject) in frames {
         let Some(term) = candidacy_term(subject) else { continue };
         let mut received = frames
@@ -71,7 +71,7 @@ fn candidacy_term(subject: &FrameSubject) -> Option<u64> {
 
 /// Chooses among the first `drawn_count` of the frames, which are oldest first. `forced_types` are message types to
 /// show in any case.
-pub fn choose(
+pub(super) fn choose(
     acts: &Acts,
     frames: &[DescribedFrame],
     drawn_count: usize,

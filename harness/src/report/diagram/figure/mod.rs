@@ -33,7 +33,7 @@ const AFTERMATH_NS: u64 = 20_000_000;
 
 /// The drawing of a whole run.
 #[derive(Debug)]
-pub struct Figure {
+pub(crate) struct Figure {
     /// The diagram.
     pub diagram: Diagram,
     /// The operations on registers.
@@ -42,7 +42,7 @@ pub struct Figure {
 
 /// What a figure should emphasize.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Focus<'a> {
+pub(crate) struct Focus<'a> {
     /// Message types of algorithms, such as `vote`, that are drawn here although they usually aren't.
     pub steps: &'a [&'a str],
     /// The witness of a violated property: the last row says what is missing in the end.
@@ -55,7 +55,7 @@ pub struct Focus<'a> {
 ///
 /// # Errors
 /// The history or the trace can't be read.
-pub fn draw(history: impl Read, trace: Option<Box<dyn Read + '_>>, focus: Focus<'_>) -> Result<Option<Figure>> {
+pub(crate) fn draw(history: impl Read, trace: Option<Box<dyn Read + '_>>, focus: Focus<'_>) -> Result<Option<Figure>> {
     let Some(mut acts) = acts::read(history)? else { return Ok(None) };
     if acts.all.is_empty() || acts.nodes.len() > NODES_MAX {
         return Ok(None);

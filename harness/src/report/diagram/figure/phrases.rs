@@ -3,7 +3,7 @@
 
 /// When a figure shows a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DrawRule {
+pub(super) enum DrawRule {
     /// Only if it leads to something that is drawn. It has no caption, unless the figure is about such messages.
     Uncaptioned,
     /// Only if it leads to something that is drawn.
@@ -19,7 +19,7 @@ pub enum DrawRule {
 /// One type of message in a protocol, with its captions. `{from}` and `{to}` are the nodes, `{m}` is the broadcast
 /// message that it is about, and `{t}` the term.
 #[derive(Debug)]
-pub struct MessageType {
+pub(super) struct MessageType {
     /// The name of the type in keys of frames.
     pub name: &'static str,
     /// What the numbers in its key mean.
@@ -34,7 +34,7 @@ pub struct MessageType {
 
 /// What the numbers of a key mean.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeyMeaning {
+pub(super) enum KeyMeaning {
     /// The last one is a message or a charge.
     Message,
     /// The first one is a term, a ballot, or a node.
@@ -123,7 +123,7 @@ const MESSAGE_TYPES: &[MessageType] = {
 };
 
 /// The message types with which a node asks to lead.
-pub const CANDIDACIES: &[&str] = &["request-vote", "p1a", "start-view-change"];
+pub(crate) const CANDIDACIES: &[&str] = &["request-vote", "p1a", "start-view-change"];
 
 /// The message types that explain nothing: acknowledgements, heartbeats, and how a node catches up.
 const NEVER_DRAWN: &[&str] = &[
@@ -153,7 +153,7 @@ const NEVER_DRAWN: &[&str] = &[
 
 /// What a frame is about, by its key.
 #[derive(Clone, Copy, Debug)]
-pub struct FrameSubject {
+pub(super) struct FrameSubject {
     /// The frame's type; `None` if it carries a broadcast message, or isn't known.
     pub message_type: Option<&'static MessageType>,
     /// The broadcast message that the frame is about.
@@ -166,7 +166,7 @@ pub struct FrameSubject {
 
 impl FrameSubject {
     /// Parses a key: `fifo/relay/17` carries message 17. `None` for frames that are never drawn.
-    pub fn of_key(key: &str) -> Option<Self> {
+    pub(crate) fn of_key(key: &str) -> Option<Self> {
         let parts: Vec<&str> = key.split('/').collect();
         let numbers: Vec<u64> = parts.iter().filter_map(|part| part.parse().ok()).collect();
         let mut words = parts.iter().filter(|part| part.parse::<u64>().is_err());
@@ -198,13 +198,13 @@ impl FrameSubject {
     }
 
     /// Whether a leader wants to have an entry of its log accepted.
-    pub fn is_proposal(&self) -> bool {
+    pub(crate) fn is_proposal(&self) -> bool {
         self.message_type.is_some_and(|message_type| message_type.draw_rule == DrawRule::IfLost)
     }
 
     /// The broadcast message that the frame carries. A protocol's own message only refers to its `message`, and has no
     /// payload.
-    pub fn payload(&self) -> Option<u64> {
+    pub(crate) fn payload(&self) -> Option<u64> {
         self.message.filter(|_| self.message_type.is_none())
     }
 }

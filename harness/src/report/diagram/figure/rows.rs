@@ -53,7 +53,7 @@ struct RowEntry {
 }
 
 /// The diagram of a run with the chosen messages. `violation` is the witness of a violated property, if there is one.
-pub fn diagram(acts: &Acts, messages: &[DrawnMessage], violation: Option<&Witness>) -> Diagram {
+pub(super) fn diagram(acts: &Acts, messages: &[DrawnMessage], violation: Option<&Witness>) -> Diagram {
     let mut entries = Vec::new();
     add_acts(acts, messages, &mut entries);
     add_messages(messages, &mut entries);

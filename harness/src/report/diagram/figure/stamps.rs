@@ -9,11 +9,11 @@ use super::described_frame::{DescribedFrame, is_virtual_time};
 use crate::host::sort::StableSort;
 
 /// Lamport's timestamp, and the node that gave it, which breaks ties.
-pub type Stamp = (u64, usize);
+pub(super) type Stamp = (u64, usize);
 
 /// The timestamps of a run.
 #[derive(Debug, Default)]
-pub struct Stamps {
+pub(super) struct Stamps {
     /// Whether requests wait for a quorum, which is asked for its timestamps first.
     pub uses_quorum: bool,
     /// By the key of a frame: the timestamp that it carries.
@@ -31,7 +31,7 @@ enum FrameEnd {
 
 /// Computes the timestamps, and appends each to the note of its broadcast or write. That needs virtual time, where
 /// their order is certain.
-pub fn count(acts: &mut Acts, frames: &[DescribedFrame]) -> Stamps {
+pub(super) fn count(acts: &mut Acts, frames: &[DescribedFrame]) -> Stamps {
     let uses_quorum = frames.iter().any(|(frame, _)| frame.key.starts_with("have/"));
     let mut stamps = Stamps { uses_quorum, ..Stamps::default() };
     // The rules below cover neither timestamps that come from a quorum, nor several registers with a clock each.

@@ -6,7 +6,7 @@ use crate::host::text::{columns, harmless};
 
 /// A grid that grows downwards and to the right.
 #[derive(Debug, Default)]
-pub struct Canvas {
+pub(super) struct Canvas {
     lines: Vec<Vec<Cell>>,
 }
 
@@ -35,22 +35,22 @@ enum Content {
 
 impl Canvas {
     /// Adds lines in these directions to a cell, unless it has text.
-    pub fn line(&mut self, (x, y): (usize, usize), directions: u8, paint: Paint) {
+    pub(super) fn line(&mut self, (x, y): (usize, usize), directions: u8, paint: Paint) {
         self.draw((x, y), directions, false, paint);
     }
 
     /// Adds a dashed line to a cell; an existing line keeps its style.
-    pub fn dashes(&mut self, (x, y): (usize, usize), directions: u8, paint: Paint) {
+    pub(crate) fn dashes(&mut self, (x, y): (usize, usize), directions: u8, paint: Paint) {
         self.draw((x, y), directions, true, paint);
     }
 
     /// Puts a character into a cell.
-    pub fn glyph(&mut self, (x, y): (usize, usize), glyph: Glyph, paint: Paint) {
+    pub(crate) fn glyph(&mut self, (x, y): (usize, usize), glyph: Glyph, paint: Paint) {
         *self.cell(x, y) = Cell { content: Content::Glyph(glyph), paint };
     }
 
     /// Writes a text, beginning at a cell.
-    pub fn text(&mut self, (x, y): (usize, usize), text: &str, paint: Paint) {
+    pub(super) fn text(&mut self, (x, y): (usize, usize), text: &str, paint: Paint) {
         for (at, word) in pieces(text) {
             let width = columns(&word);
             *self.cell(x + at, y) = Cell { content: Content::Text(word), paint };
@@ -61,7 +61,7 @@ impl Canvas {
     }
 
     /// Whether these cells are blank or only have a horizontal line, which text may interrupt.
-    pub fn is_free(&self, (x, y): (usize, usize), width: usize) -> bool {
+    pub(crate) fn is_free(&self, (x, y): (usize, usize), width: usize) -> bool {
         let line = self.lines.get(y);
         let is_horizontal = |directions: u8| directions & !(LEFT | RIGHT) == 0;
         (x..x + width).all(|x| match line.and_then(|line| line.get(x)).map(|cell| &cell.content) {
@@ -72,7 +72,7 @@ impl Canvas {
     }
 
     /// The grid as text, without spaces at the ends of lines.
-    pub fn print(&self, style: Style) -> String {
+    pub(super) fn print(&self, style: Style) -> String {
         self.lines.iter().map(|line| print_line(line, style) + "\n").collect()
     }
 

@@ -12,17 +12,17 @@ pub enum Charset {
 }
 
 /// Directions in which a line leaves a cell; each cell has any combination.
-pub const LEFT: u8 = 1;
+pub(crate) const LEFT: u8 = 1;
 /// To the right.
-pub const RIGHT: u8 = 2;
+pub(super) const RIGHT: u8 = 2;
 /// Upwards.
-pub const UP: u8 = 4;
+pub(super) const UP: u8 = 4;
 /// Downwards.
-pub const DOWN: u8 = 8;
+pub(crate) const DOWN: u8 = 8;
 
 /// A character that is not part of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Glyph {
+pub(crate) enum Glyph {
     /// A mark on a lane.
     Mark(MarkKind),
     /// An arrowhead to the right.
@@ -41,7 +41,7 @@ pub enum Glyph {
 
 impl Charset {
     /// The character set for the locale in the environment: the first of `LC_ALL`, `LC_CTYPE` and `LANG` that is set.
-    pub fn of_locale(variable: impl Fn(&str) -> Option<String>) -> Self {
+    pub(crate) fn of_locale(variable: impl Fn(&str) -> Option<String>) -> Self {
         let setting =
             ["LC_ALL", "LC_CTYPE", "LANG"].iter().find_map(|name| variable(name).filter(|value| !value.is_empty()));
         let locale = setting.unwrap_or_default().to_lowercase();
@@ -71,7 +71,7 @@ impl Charset {
     }
 
     /// The character for a glyph.
-    pub fn glyph(self, glyph: Glyph) -> char {
+    pub(crate) fn glyph(self, glyph: Glyph) -> char {
         let (unicode, ascii) = match glyph {
             Glyph::Mark(kind) => mark(kind),
             Glyph::HeadRight => ('▶', '>'),

@@ -26,17 +26,17 @@ mod panels;
 mod plot;
 mod tables;
 
-pub use crate::host::terminal::Paint;
+pub(crate) use crate::host::terminal::Paint;
 pub use glyphs::Charset;
-pub use panels::{holders, legend, orders, others};
-pub use tables::tables;
+pub(crate) use panels::{holders, legend, orders, others};
+pub(crate) use tables::tables;
 
 use super::Diagram;
 pub(crate) use bars::bars;
 use canvas::Canvas;
 
 /// The width in columns.
-pub const WIDTH: usize = 80;
+pub(crate) const WIDTH: usize = 80;
 
 /// The style of a diagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ pub enum Colours {
 impl Colours {
     /// Whether the user's environment allows colours: `NO_COLOR` (no-color.org) is unset or empty, and `TERM` is not
     /// `dumb`. `env_var` looks up an environment variable.
-    pub fn are_welcome(env_var: impl Fn(&str) -> Option<String>) -> bool {
+    pub(crate) fn are_welcome(env_var: impl Fn(&str) -> Option<String>) -> bool {
         let has_no_color = env_var("NO_COLOR").is_some_and(|value| !value.is_empty());
         !has_no_color && env_var("TERM").as_deref() != Some("dumb")
     }
@@ -67,7 +67,7 @@ impl Colours {
 
 impl Style {
     /// Wraps a text in the ANSI codes of a colour, if this style uses colours.
-    pub fn paint(&self, text: &str, paint: Paint) -> String {
+    pub(crate) fn paint(&self, text: &str, paint: Paint) -> String {
         match (self.colours, paint) {
             (Colours::Without, _) | (_, Paint::Plain) => text.to_owned(),
             (Colours::Ansi, paint) => format!("\u{1b}[{}m{text}\u{1b}[0m", paint.code()),
@@ -76,7 +76,7 @@ impl Style {
 }
 
 /// The diagram itself: lanes, rows, arrows, faults.
-pub fn diagram(diagram: &Diagram, style: Style) -> String {
+pub(crate) fn diagram(diagram: &Diagram, style: Style) -> String {
     // The names of the nodes' roles get a line of their own, above the picture.
     let mut role_heading = Canvas::default();
     plot::roles(diagram, &mut role_heading);

@@ -15,7 +15,7 @@ use crate::report::diagram::positions::{ComparedPosition, compare_positions};
 
 /// The orders in which nodes broadcast and delivered. Deliveries that should agree are a table by position, which shows
 /// where they differ; otherwise each order is a line. Empty if there are none.
-pub fn orders(diagram: &Diagram, style: Style) -> String {
+pub(crate) fn orders(diagram: &Diagram, style: Style) -> String {
     let deliveries: Vec<&NodeOrder> = diagram.orders.iter().filter(|order| order.of == OrderOf::Deliveries).collect();
     let mut text = String::new();
     let mut lines = Vec::from_iter(&diagram.orders);
@@ -99,7 +99,7 @@ fn item_text(item: Option<Item>, ids: &MessageIds) -> String {
 }
 
 /// Which nodes have each message, and which don't. Empty if the violation is not about that.
-pub fn holders(diagram: &Diagram, style: Style) -> String {
+pub(crate) fn holders(diagram: &Diagram, style: Style) -> String {
     diagram.holders.iter().map(|holders| holders_of(holders, &diagram.ids, style)).collect()
 }
 
@@ -140,7 +140,7 @@ fn holders_of(holders: &Holders, ids: &MessageIds, style: Style) -> String {
 }
 
 /// The nodes that the diagram leaves out. Empty if it shows all.
-pub fn others(diagram: &Diagram, style: Style) -> String {
+pub(crate) fn others(diagram: &Diagram, style: Style) -> String {
     if diagram.others.is_empty() {
         return String::new();
     }
@@ -151,7 +151,7 @@ pub fn others(diagram: &Diagram, style: Style) -> String {
 }
 
 /// The legend: the meaning of the marks in this diagram.
-pub fn legend(diagram: &Diagram, style: Style) -> String {
+pub(crate) fn legend(diagram: &Diagram, style: Style) -> String {
     let lines = fill_lines(legend_entries(diagram, style));
     lines.iter().map(|line| format!("    {}\n", style.paint(line, Paint::Faint))).collect()
 }

@@ -47,7 +47,7 @@ struct Layout {
 }
 
 /// Draws a diagram. Later parts cover earlier ones.
-pub fn plot(diagram: &Diagram, canvas: &mut Canvas) {
+pub(crate) fn plot(diagram: &Diagram, canvas: &mut Canvas) {
     let layout = Layout::new(diagram);
     draw_heading(diagram, &layout, canvas);
     draw_lanes(diagram, &layout, canvas);
@@ -130,7 +130,7 @@ fn draw_heading(diagram: &Diagram, layout: &Layout, canvas: &mut Canvas) {
 }
 
 /// Draws the name of each role above its first lane.
-pub fn roles(diagram: &Diagram, canvas: &mut Canvas) {
+pub(super) fn roles(diagram: &Diagram, canvas: &mut Canvas) {
     let layout = Layout::new(diagram);
     let roles = &diagram.roles;
     for lane in 0..roles.len() {

@@ -5,7 +5,7 @@ use super::{Paint, Style, WIDTH};
 use crate::host::text::{columns, folded, harmless};
 
 /// Every table, each with its title.
-pub fn tables(diagram: &Diagram, style: Style) -> String {
+pub(crate) fn tables(diagram: &Diagram, style: Style) -> String {
     diagram.tables.iter().map(|table| self::table(table, style)).collect::<Vec<_>>().join("\n")
 }
 

@@ -21,7 +21,7 @@ const LINKS_MAX: usize = 8;
 
 impl Traffic {
     /// What came between the nodes, in sentences without full stops. At most `NAMED_MAX` frames or faults are named.
-    pub fn causes(&self, history: &HistoryExcerpt) -> Vec<String> {
+    pub(crate) fn causes(&self, history: &HistoryExcerpt) -> Vec<String> {
         if self.has_disturbed_value_frame() {
             let value_frames = self.value_frames().into_iter();
             return value_frames
@@ -116,7 +116,7 @@ impl Traffic {
 
     /// The links that matter most, with a row for each outcome. `None` if single frames show the cause, or if the
     /// frames have keys and `first_hits` blames no fault.
-    pub fn table(&self, nodes: &[String]) -> Option<Table> {
+    pub(crate) fn table(&self, nodes: &[String]) -> Option<Table> {
         if self.has_disturbed_value_frame() || self.detail == TraceDetail::Keys && self.first_hits().is_empty() {
             return None;
         }
@@ -169,7 +169,7 @@ impl Traffic {
     }
 
     /// A hint to give frames keys, if temblor had to search their bodies.
-    pub fn advice(&self) -> Option<String> {
+    pub(crate) fn advice(&self) -> Option<String> {
         if self.detail != TraceDetail::Bodies {
             return None;
         }

@@ -26,7 +26,7 @@ pub(super) struct SameExits {
 
 impl Nemesis {
     /// Ends the changes that are unfinished after the heal. Nobody knows whether their nodes are members.
-    pub fn give_up_changes(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn give_up_changes(&mut self, cx: &mut Context<'_>) {
         self.running.update_all(cx, &mut |fault, _, cx| match fault {
             RunningFault::MembershipChange(change) => change.give_up(cx),
             _ => FaultStatus::Running,
@@ -36,7 +36,7 @@ impl Nemesis {
 
 impl MembershipChange {
     /// Whether the node will never join. Before the heal, giving up would let the next change begin.
-    pub fn is_hopeless(&self, cx: &Context<'_>) -> bool {
+    pub(crate) fn is_hopeless(&self, cx: &Context<'_>) -> bool {
         cx.run.phases.has_heal_begun && (self.keeps_exiting(cx) || cx.nodes.has_failed_to_join(self.node, cx.run))
     }
 

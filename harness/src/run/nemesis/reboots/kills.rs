@@ -41,19 +41,19 @@ impl Reboot {
     }
 
     /// Handles an exit that this fault has caused. The nemesis passes any other exit to the node's restart or shutdown.
-    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
         if exit.killed_by == Some(self.id) { self.on_killed(exit, cx) } else { FaultStatus::Running }
     }
 
     /// Damages the files of a node that has exited, if this fault cut its power while another one was killing it.
-    pub fn damage_if_power_was_cut(&self, node: usize, cx: &mut Context<'_>) {
+    pub(crate) fn damage_if_power_was_cut(&self, node: usize, cx: &mut Context<'_>) {
         if self.already_down.contains(&node) && self.dying.contains(&node) {
             self.order_damage(node, cx);
         }
     }
 
     /// Handles the damage to the files of a dead node.
-    pub fn on_damaged(&mut self, node: usize, files: &[Value], cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_damaged(&mut self, node: usize, files: &[Value], cx: &mut Context<'_>) -> FaultStatus {
         for mut file in files.iter().cloned() {
             if matches!(self.kind, Kind::PowerFailure { .. }) {
                 file["node"] = cx.name(node).into();

@@ -31,12 +31,12 @@ pub(in crate::run::nemesis) enum RestartEnd<'a> {
 
 impl Nemesis {
     /// Handles a node that is ready, which is the evidence if a fault has restarted it.
-    pub fn on_node_ready(&mut self, node: usize, cx: &mut Context<'_>) {
+    pub(crate) fn on_node_ready(&mut self, node: usize, cx: &mut Context<'_>) {
         self.end_restart(node, RestartEnd::Ready, cx);
     }
 
     /// Handles a node that failed to start. Returns whether a fault had restarted it.
-    pub fn on_failed_start(&mut self, node: usize, reason: &str, cx: &mut Context<'_>) -> bool {
+    pub(crate) fn on_failed_start(&mut self, node: usize, reason: &str, cx: &mut Context<'_>) -> bool {
         self.end_restart(node, RestartEnd::NotStarted(reason), cx)
     }
 

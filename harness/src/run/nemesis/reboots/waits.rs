@@ -15,7 +15,7 @@ use crate::run::outcome::Outcome;
 
 impl Nemesis {
     /// Keeps the status of a daemon that has ended after SIGTERM, because the shutdown may never be complete.
-    pub fn on_daemon_terminated(&mut self, node: usize, daemon: &str, status: ProcessStatus) {
+    pub(crate) fn on_daemon_terminated(&mut self, node: usize, daemon: &str, status: ProcessStatus) {
         for fault in self.running.iter_mut() {
             if let RunningFault::Reboot(reboot) = fault
                 && reboot.shuts_down(node)
@@ -47,17 +47,17 @@ impl Nemesis {
 
 impl Reboot {
     /// Whether the fault waits for a write or a call.
-    pub fn is_armed(&self) -> bool {
+    pub(crate) fn is_armed(&self) -> bool {
         matches!(self.wait, Some(Wait::Trigger { .. }))
     }
 
     /// Whether the fault waits for the daemons of this node to end.
-    pub fn shuts_down(&self, node: usize) -> bool {
+    pub(crate) fn shuts_down(&self, node: usize) -> bool {
         matches!(self.wait, Some(Wait::Shutdown { node: stopping, .. }) if stopping == node)
     }
 
     /// Continues after a pause between two steps, or after the longest wait for a write.
-    pub fn on_timer(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_timer(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         // A served disk must be told to stop watching. Otherwise it would freeze at a later write, and nobody would
         // kill its node.
         if self.is_armed() && cx.run.task.header.disk.is_some() {
@@ -69,7 +69,7 @@ impl Reboot {
     }
 
     /// Handles the write or the call that the fault waits for.
-    pub fn on_triggered(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_triggered(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         if !self.is_armed() {
             return FaultStatus::Running;
         }
@@ -80,13 +80,13 @@ impl Reboot {
     }
 
     /// Handles a trigger that a served disk describes.
-    pub fn on_caught(&mut self, call: &Value, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_caught(&mut self, call: &Value, cx: &mut Context<'_>) -> FaultStatus {
         self.evidence.trigger.extend(call.as_object().cloned().unwrap_or_default());
         self.on_triggered(cx)
     }
 
     /// Handles the executor's answer that no trigger had come when it stopped watching.
-    pub fn on_disarmed(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_disarmed(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         self.stop_awaiting_trigger(cx);
         if self.is_healed {
             self.steps.clear();
@@ -98,7 +98,7 @@ impl Reboot {
     }
 
     /// Handles the end of the daemons. The kill that follows ends the adapter, and whatever has not ended in time.
-    pub fn on_terminated(&mut self, outcome: &Outcome, cx: &mut Context<'_>) -> FaultStatus {
+    pub(crate) fn on_terminated(&mut self, outcome: &Outcome, cx: &mut Context<'_>) -> FaultStatus {
         let Some(Wait::Shutdown { since_ns, .. }) = self.wait else { return FaultStatus::Running };
         self.wait = None;
 

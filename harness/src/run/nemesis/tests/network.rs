@@ -10,7 +10,8 @@ const HELD: Step = |rig| rig.call(|nemesis, cx| nemesis.on_call_held(1, 0, cx));
 const WRITTEN: Step = |rig| rig.call(|nemesis, cx| nemesis.on_concurrent_write(1, cx));
 
 fn count(rig: &mut Rig, frames: u64, connections: u64) {
-    let impact = FaultImpact { from: 0, to: 1, frames, connections, queueing_delay: QueueingDelays::default().summary() };
+    let impact =
+        FaultImpact { from: 0, to: 1, frames, connections, queueing_delay: QueueingDelays::default().summary() };
     rig.event(Input::LinkHits { fault: 1, impacts: vec![impact] });
 }
 

@@ -18,22 +18,22 @@ pub(super) struct Counter {
 
 impl Obligations {
     /// Records an add to the counter.
-    pub fn record_counter_add(&mut self, delta: i64) {
+    pub(crate) fn record_counter_add(&mut self, delta: i64) {
         self.counter.sum = Some(self.counter.sum.unwrap_or(0).saturating_add(delta));
     }
 
     /// Discards the reads of the counter, which may have been correct only at their time.
-    pub fn forget_counter_reads(&mut self) {
+    pub(crate) fn forget_counter_reads(&mut self) {
         self.counter.last_reads.clear();
     }
 
     /// Records the counter's value on `node`.
-    pub fn record_counter_read(&mut self, node: usize, value: i64) {
+    pub(crate) fn record_counter_read(&mut self, node: usize, value: i64) {
         self.counter.last_reads.insert(node, value);
     }
 
     /// Whether every node has reported exactly the sum of acknowledged adds, if there is a counter.
-    pub fn is_counter_exact(&self) -> bool {
+    pub(crate) fn is_counter_exact(&self) -> bool {
         let Counter { sum, last_reads } = &self.counter;
         sum.is_none_or(|sum| self.correct.iter().all(|node| last_reads.get(&node) == Some(&sum)))
     }

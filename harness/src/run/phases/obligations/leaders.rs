@@ -9,7 +9,7 @@ use super::Obligations;
 
 impl Obligations {
     /// Records that `node` claims to lead the nodes of its role in this term.
-    pub fn record_leader(&mut self, role: usize, node: usize, term: u64) {
+    pub(crate) fn record_leader(&mut self, role: usize, node: usize, term: u64) {
         let leader = self.leaders.entry(role).or_default();
         if (self.correct.contains(node) || self.leader_candidates.contains(node))
             && leader.is_none_or(|(_, led_term)| led_term <= term)
@@ -29,7 +29,7 @@ impl Obligations {
     }
 
     /// Records a report of `node`; a node that steps down or enters a later term does not lead any more.
-    pub fn record_report(&mut self, node: usize, kind: &str, value: &Value) {
+    pub(crate) fn record_report(&mut self, node: usize, kind: &str, value: &Value) {
         match kind {
             // The node has installed a snapshot, which counts as delivering the messages in it.
             "installed" => _ = self.installed_through(node, value["through"].as_u64().unwrap_or(0)),
@@ -40,7 +40,7 @@ impl Obligations {
     }
 
     /// Records that the process of `node` has exited, which ends its leadership.
-    pub fn exited(&mut self, node: usize) {
+    pub(crate) fn exited(&mut self, node: usize) {
         self.end_leadership(node, |_| true);
     }
 

@@ -39,7 +39,7 @@ pub(in crate::run) enum CheckState {
 
 impl Replicas {
     /// Whether to make this check now. `NoDivergence` is skipped under faults, and soon after another comparison.
-    pub fn is_check_due(&self, check: SceneCheck, run: &Run<'_>, nemesis: &Nemesis) -> bool {
+    pub(crate) fn is_check_due(&self, check: SceneCheck, run: &Run<'_>, nemesis: &Nemesis) -> bool {
         let since_last_round_ns = run.now_ns.saturating_sub(self.next_round_ns);
         let is_divergence_check_due = nemesis.is_undisturbed() && since_last_round_ns >= INTERVAL_NS;
         run.compares_replicas()
@@ -48,7 +48,7 @@ impl Replicas {
     }
 
     /// Starts or completes a round, and decides the check if that round allows it.
-    pub fn advance_scene_check(
+    pub(crate) fn advance_scene_check(
         &mut self,
         check: SceneCheck,
         run: &Run<'_>,

@@ -73,13 +73,13 @@ pub(super) struct ExecutionState {
 
 impl ExecutionState {
     /// Records that the present case has asked for a fault.
-    pub fn note_request(&mut self) {
+    pub(crate) fn note_request(&mut self) {
         self.has_requested_fault = true;
         self.is_case_requesting = true;
     }
 
     /// Counts a new server. Returns the files that its folder has lost, if any.
-    pub fn note_start(&mut self, folder: Option<&str>) -> Option<Vec<String>> {
+    pub(crate) fn note_start(&mut self, folder: Option<&str>) -> Option<Vec<String>> {
         self.server_starts += 1;
         self.server_starts_with_folder += u64::from(folder.is_some());
 
@@ -98,7 +98,7 @@ impl ExecutionState {
     }
 
     /// A report that is built from the suite's output, for a suite that writes no JUnit file.
-    pub fn junit(&self, output: &str) -> Option<Junit> {
+    pub(super) fn junit(&self, output: &str) -> Option<Junit> {
         (!self.ended_cases.is_empty()).then(|| Junit::of_lines(&self.ended_cases, output))
     }
 
@@ -116,7 +116,7 @@ impl ExecutionState {
 
 impl Suite {
     /// Begins an execution of the suite.
-    pub fn begin_execution(&mut self, run: &Run<'_>) {
+    pub(crate) fn begin_execution(&mut self, run: &Run<'_>) {
         let is_control = self.is_control_pending(run);
         self.executions += u64::from(!is_control);
         let expected_incidents = self.control.as_ref().map(|control| control.incidents.clone()).unwrap_or_default();
@@ -124,7 +124,7 @@ impl Suite {
     }
 
     /// Records whether a fault is in force that the suite has not asked for.
-    pub fn check_for_planned_faults(&mut self, run: &Run<'_>, nemesis: &Nemesis, scripts: &Scripts) {
+    pub(crate) fn check_for_planned_faults(&mut self, run: &Run<'_>, nemesis: &Nemesis, scripts: &Scripts) {
         let is_planned = run.layout.has_suite && nemesis.running_ids().any(|id| !scripts.faults.contains_key(&id));
         self.current.has_met_planned_fault |= is_planned;
     }
@@ -149,7 +149,7 @@ impl Suite {
     }
 
     /// Decides the outcome of an execution after the control, and returns its op with the evidence.
-    pub fn judge_execution(
+    pub(crate) fn judge_execution(
         &mut self,
         execution: &mut Execution,
         status: CommandStatus,

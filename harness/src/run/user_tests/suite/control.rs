@@ -67,12 +67,12 @@ impl Control {
 
 impl Suite {
     /// Whether the suite has yet to finish its control. The script of `temblor up` has none.
-    pub fn is_control_pending(&self, run: &Run<'_>) -> bool {
+    pub(crate) fn is_control_pending(&self, run: &Run<'_>) -> bool {
         run.layout.has_suite && self.control.is_none() && !run.is_scripted()
     }
 
     /// Handles the end of the control. Returns the type of its op.
-    pub fn judge_control(
+    pub(crate) fn judge_control(
         &mut self,
         execution: &mut Execution,
         status: CommandStatus,
@@ -134,7 +134,7 @@ impl Suite {
     }
 
     /// Records the control, so that the history can be judged by itself.
-    pub fn record_control(&self, control: &Control, out: &mut Outputs) {
+    pub(crate) fn record_control(&self, control: &Control, out: &mut Outputs) {
         let value = json!({
             "reused": self.is_control_reused,
             "took_us": control.took_ns / 1_000,

@@ -77,7 +77,7 @@ impl Signature {
 
 impl Suite {
     /// Handles a forbidden line in the log of a suite's server.
-    pub fn handle_server_log_line(
+    pub(crate) fn handle_server_log_line(
         &mut self,
         node: usize,
         found: ForbiddenMatch,
@@ -153,7 +153,7 @@ impl Suite {
     }
 
     /// Decides on the incidents that have waited for the end of their case, or of the execution.
-    pub fn decide_incidents(
+    pub(crate) fn decide_incidents(
         &mut self,
         case: Option<&str>,
         run: &Run<'_>,

@@ -148,7 +148,7 @@ enum RecoveryCause {
 
 impl Suite {
     /// Joins the clusters of two servers that have sent each other packets.
-    pub fn join_clusters(&mut self, &Exchange { from, to, last_ns, .. }: &Exchange) {
+    pub(crate) fn join_clusters(&mut self, &Exchange { from, to, last_ns, .. }: &Exchange) {
         let Self { servers, clusters_with_leader, .. } = self;
         let Some((sender, receiver)) = servers.get(&from).zip(servers.get(&to)) else { return };
         if last_ns < sender.started_ns.max(receiver.started_ns) {
@@ -168,26 +168,26 @@ impl Suite {
         servers.entry(from).and_modify(|sender| _ = sender.peers.insert(to));
     }
 
-    pub fn has_server(&self, node: usize) -> bool {
+    pub(crate) fn has_server(&self, node: usize) -> bool {
         self.servers.contains_key(&node)
     }
 
     /// Takes the reason why the control ends the run, if it does, and whether that is a mistake in the set-up.
-    pub fn take_control_failure(&mut self) -> Option<(String, bool)> {
+    pub(crate) fn take_control_failure(&mut self) -> Option<(String, bool)> {
         self.current.control_failure.take()
     }
 
     /// The name of the cluster of a suite's server.
-    pub fn cluster_of_server(&self, node: usize) -> Option<String> {
+    pub(crate) fn cluster_of_server(&self, node: usize) -> Option<String> {
         self.servers.get(&node).map(|server| format!("cluster {}", server.cluster))
     }
 
-    pub fn note_leading_server(&mut self, node: usize) {
+    pub(crate) fn note_leading_server(&mut self, node: usize) {
         self.clusters_with_leader.extend(self.servers.get(&node).map(|server| server.cluster));
     }
 
     /// Adds the server of a node to its status.
-    pub fn add_server_status(&self, node: usize, status: &mut Value) {
+    pub(crate) fn add_server_status(&self, node: usize, status: &mut Value) {
         if let Some(server) = self.servers.get(&node) {
             status["pids"] = json!(server.pids);
             status["ports"] = json!(server.ports);
@@ -195,22 +195,22 @@ impl Suite {
     }
 
     /// Records that the suite has asked for a fault.
-    pub fn note_request_for_fault(&mut self) {
+    pub(crate) fn note_request_for_fault(&mut self) {
         self.current.note_request();
     }
 
-    pub fn asks_for_faults(&self) -> bool {
+    pub(crate) fn asks_for_faults(&self) -> bool {
         self.control.as_ref().is_some_and(|control| control.has_requested_fault)
     }
 
     /// How much unsynced data survives if the suite kills a server now, in ppm; `None` if that is a plain kill.
-    pub fn keep_ppm_after_kill(&self, run: &Run<'_>) -> Option<u32> {
+    pub(crate) fn keep_ppm_after_kill(&self, run: &Run<'_>) -> Option<u32> {
         let keep_ppm = if self.executions % 2 == 1 { 0 } else { KEEP_PPM };
         (run.layout.converts_kills && !self.is_control_pending(run)).then_some(keep_ppm)
     }
 
     /// Updates the suite's state for something that the executor has seen.
-    pub fn handle_event(
+    pub(crate) fn handle_event(
         &mut self,
         event: SuiteEvent,
         run: &Run<'_>,
@@ -338,7 +338,7 @@ impl Suite {
     }
 
     /// The node that a script means by `port:N` or `pid:N`; `None` for any other name.
-    pub fn node_of_server(&self, name: &str, run: &Run<'_>) -> Option<Result<usize, String>> {
+    pub(crate) fn node_of_server(&self, name: &str, run: &Run<'_>) -> Option<Result<usize, String>> {
         let (kind, number) = name.split_once(':').filter(|(kind, _)| ["port", "pid"].contains(kind))?;
         if !run.layout.has_suite {
             return Some(Err(format!("{name} names a server that a test has started, but temblor starts these")));

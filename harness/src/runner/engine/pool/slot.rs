@@ -41,7 +41,11 @@ pub(crate) struct Repeated<T> {
 
 impl Slot {
     /// Calls `work` for each attempt that the scheduler starts. Its argument tells it when to stop.
-    pub fn attempts<T>(&self, request: Request, mut work: impl FnMut(&Interrupts) -> (Attempt, T)) -> Repeated<T> {
+    pub(crate) fn attempts<T>(
+        &self,
+        request: Request,
+        mut work: impl FnMut(&Interrupts) -> (Attempt, T),
+    ) -> Repeated<T> {
         let mut results = Vec::new();
         let mut input = Input::Requested { job: self.id, request };
         // The limit of the host that the previous attempt has met.
@@ -66,12 +70,12 @@ impl Slot {
     }
 
     /// Runs a plan once, in a new folder in `scratch`.
-    pub fn run(&self, runner: &Runner, plan: &Plan, scratch: &Path) -> Finished {
+    pub(crate) fn run(&self, runner: &Runner, plan: &Plan, scratch: &Path) -> Finished {
         self.run_with(Request::new(Policy::ONCE), |stop| runner.run(plan, scratch, stop))
     }
 
     /// Like [`Slot::attempts`], for runs in a scratch folder. Only the last one keeps its files.
-    pub fn run_with(&self, request: Request, mut run: impl FnMut(&Interrupts) -> Finished) -> Finished {
+    pub(crate) fn run_with(&self, request: Request, mut run: impl FnMut(&Interrupts) -> Finished) -> Finished {
         let repeated = self.attempts(request, |stop| {
             let finished = run(stop);
             (finished.attempt.clone(), finished)
@@ -86,7 +90,7 @@ impl Slot {
     }
 
     /// Does other work that loads the host. It counts as a concurrent run, and waits while a run is alone.
-    pub fn beside_runs<T>(&self, work: impl FnOnce() -> T) -> T {
+    pub(crate) fn beside_runs<T>(&self, work: impl FnOnce() -> T) -> T {
         let mut work = Some(work);
         let request = Request { is_opaque: true, ..Request::new(Policy::ONCE) };
         let once = |_: &Interrupts| (Attempt::new(RunOutcome::Ok), work.take().map(|work| work()));

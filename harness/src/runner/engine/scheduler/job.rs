@@ -26,7 +26,7 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    pub fn new(policy: Policy) -> Self {
+    pub(crate) fn new(policy: Policy) -> Self {
         Self {
             policy,
             expected: Duration::ZERO,
@@ -78,13 +78,13 @@ pub(super) struct Running {
 }
 
 impl Job {
-    pub fn new(parent: Option<JobId>, slots: usize) -> Self {
+    pub(super) fn new(parent: Option<JobId>, slots: usize) -> Self {
         let request = Request::new(Policy::ONCE);
         Self { parent, slots, is_cancelled: false, state: State::Working, request, attempts: Vec::new() }
     }
 
     /// The concurrency that the job's attempt has or waits for.
-    pub fn concurrency(&self) -> Option<Concurrency> {
+    pub(crate) fn concurrency(&self) -> Option<Concurrency> {
         match self.state {
             State::Working => None,
             State::Waiting { concurrency, .. } | State::Running(Running { concurrency, .. }) => Some(concurrency),
@@ -92,7 +92,7 @@ impl Job {
     }
 
     /// Whether the job's attempt takes much longer than expected. Only the command's own jobs count.
-    pub fn hangs(&self, now: Duration) -> bool {
+    pub(crate) fn hangs(&self, now: Duration) -> bool {
         let State::Running(running) = self.state else { return false };
         let expected = self.request.expected;
         self.parent.is_none() && !expected.is_zero() && now - running.since > 2 * expected + SLACK

@@ -39,12 +39,12 @@ pub(crate) struct Resource {
 }
 
 impl Limits {
-    pub fn new(memory: Option<Resource>, tasks: Option<Resource>) -> Self {
+    pub(crate) fn new(memory: Option<Resource>, tasks: Option<Resource>) -> Self {
         Self { memory, tasks, ..Self::default() }
     }
 
     /// The most runs at once, which is at least one.
-    pub fn fitting(&self) -> usize {
+    pub(crate) fn fitting(&self) -> usize {
         let each = self.memory.iter().chain(&self.tasks).map(Resource::fitting);
         each.chain(self.ceiling).min().unwrap_or(usize::MAX).max(1)
     }
@@ -83,7 +83,7 @@ impl Limits {
 
 impl Resource {
     /// A resource of which this much is free, and of which a run needs at least `least`.
-    pub fn new(free: u64, least: u64, guess: u64) -> Self {
+    pub(crate) fn new(free: u64, least: u64, guess: u64) -> Self {
         Self { total: free, free, growth: 0, need: least.max(1), guess, first_need: None }
     }
 

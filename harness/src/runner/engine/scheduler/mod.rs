@@ -99,7 +99,7 @@ pub(crate) struct Scheduler {
 }
 
 impl Scheduler {
-    pub fn new(pace: Pace, spares: usize, limits: Limits, deadline: Option<Duration>) -> Self {
+    pub(crate) fn new(pace: Pace, spares: usize, limits: Limits, deadline: Option<Duration>) -> Self {
         Self {
             now: Duration::ZERO,
             deadline,
@@ -113,17 +113,17 @@ impl Scheduler {
         }
     }
 
-    pub fn pace(&self) -> &Pace {
+    pub(crate) fn pace(&self) -> &Pace {
         &self.pace
     }
 
     /// How many slots there are for the jobs of this parent.
-    pub fn width(&self, parent: Option<JobId>) -> usize {
+    pub(crate) fn width(&self, parent: Option<JobId>) -> usize {
         parent.map_or(self.pace.now(), |parent| self.jobs[&parent].slots)
     }
 
     /// How many of the slots for the jobs of this parent are free.
-    pub fn vacancies(&self, parent: Option<JobId>) -> usize {
+    pub(crate) fn vacancies(&self, parent: Option<JobId>) -> usize {
         let taken: usize = self.jobs.values().filter(|job| job.parent == parent).map(|job| job.slots).sum();
         if parent.is_some() {
             return self.width(parent).saturating_sub(taken);
@@ -136,7 +136,7 @@ impl Scheduler {
     }
 
     /// Handles one input, and returns the commands that follow from it.
-    pub fn handle(&mut self, input: Input) -> Vec<Command> {
+    pub(crate) fn handle(&mut self, input: Input) -> Vec<Command> {
         let mut commands = Vec::new();
         match input {
             Input::Tick { now, room } => {

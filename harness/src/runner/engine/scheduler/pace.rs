@@ -39,12 +39,12 @@ pub(crate) struct Pace {
 
 impl Pace {
     /// A pace that begins at its maximum.
-    pub fn new(max: usize) -> Self {
+    pub(crate) fn new(max: usize) -> Self {
         Self::growing(max, max, max)
     }
 
     /// A pace that begins at `first`, and may grow.
-    pub fn growing(first: usize, usual: usize, max: usize) -> Self {
+    pub(crate) fn growing(first: usize, usual: usize, max: usize) -> Self {
         Self {
             usual,
             max,
@@ -65,17 +65,17 @@ impl Pace {
     }
 
     /// Whether the pace is still on its way up to the usual number.
-    pub fn is_starting(&self) -> bool {
+    pub(crate) fn is_starting(&self) -> bool {
         self.is_starting
     }
 
     /// The current number.
-    pub fn now(&self) -> usize {
+    pub(crate) fn now(&self) -> usize {
         self.now.min(self.limit)
     }
 
     /// The smallest and largest number so far.
-    pub fn range(&self) -> (usize, usize) {
+    pub(crate) fn range(&self) -> (usize, usize) {
         (self.lowest, self.highest)
     }
 
@@ -109,7 +109,7 @@ impl Pace {
     }
 
     /// Records the end of a run, and whether the controller was late.
-    pub fn record_run(&mut self, late: bool) {
+    pub(crate) fn record_run(&mut self, late: bool) {
         self.is_starting &= !late && self.now < self.usual;
         if late && (1..COOLDOWN).contains(&self.cooldown) {
             // This run was late together with an earlier one, for which the pace has already fallen.

@@ -69,21 +69,22 @@ pub(crate) struct Policy {
 
 impl Policy {
     /// For a single run, an exploration, and the replays and retries of a failure, which count their own tries.
-    pub const ONCE: Self =
+    pub(crate) const ONCE: Self =
         Self { late: &[], unchecked: &[], breakdowns: 0, unproven: 0, repeats_empty_runs: false, plans: 1 };
     /// For `--runs N`. Only a run that is alone shows whether its own plan made the host late.
-    pub const RUNS: Self = Self { late: &[Concurrency::Any, Concurrency::Alone], ..Self::ONCE };
-    pub const CAMPAIGN: Self = Self { breakdowns: 2, plans: 3, ..Self::RUNS };
+    pub(crate) const RUNS: Self = Self { late: &[Concurrency::Any, Concurrency::Alone], ..Self::ONCE };
+    pub(crate) const CAMPAIGN: Self = Self { breakdowns: 2, plans: 3, ..Self::RUNS };
     /// A search fills the host on purpose, so its load may explain any run without a verdict.
-    pub const SEARCH: Self = Self { late: &[Concurrency::Alone], unchecked: &[Concurrency::Fewer], ..Self::CAMPAIGN };
-    pub const SHRINK: Self = Self { late: &[Concurrency::Fewer, Concurrency::Alone], ..Self::ONCE };
+    pub(crate) const SEARCH: Self =
+        Self { late: &[Concurrency::Alone], unchecked: &[Concurrency::Fewer], ..Self::CAMPAIGN };
+    pub(crate) const SHRINK: Self = Self { late: &[Concurrency::Fewer, Concurrency::Alone], ..Self::ONCE };
     /// Other tests may leave a `Check` no time, and machines may then be too slow to start at all.
-    pub const CHECK_ON_PROCESSES: Self = Self { unproven: 4, ..Self::ONCE };
-    pub const CHECK_ON_MACHINES: Self = Self { unproven: 2, repeats_empty_runs: true, ..Self::ONCE };
+    pub(crate) const CHECK_ON_PROCESSES: Self = Self { unproven: 4, ..Self::ONCE };
+    pub(crate) const CHECK_ON_MACHINES: Self = Self { unproven: 2, repeats_empty_runs: true, ..Self::ONCE };
 }
 
 impl Attempt {
-    pub fn new(outcome: RunOutcome) -> Self {
+    pub(crate) fn new(outcome: RunOutcome) -> Self {
         Self {
             outcome,
             is_late: false,
@@ -100,7 +101,7 @@ impl Attempt {
 
     /// Whether our other runs may have broken this attempt. A stopped run is still judged, and keeps a violation of its
     /// own.
-    pub fn is_excused_by_limit(&self) -> bool {
+    pub(crate) fn is_excused_by_limit(&self) -> bool {
         self.limit.is_some() && self.had_concurrent_runs || self.was_preempted && self.outcome != RunOutcome::Failed
     }
 

@@ -95,7 +95,7 @@ pub(crate) struct FaultCounts {
 
 impl FaultCounts {
     /// Counts the outcome of one run.
-    pub fn count(&mut self, outcome: Outcome) {
+    pub(crate) fn count(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Held => self.held += 1,
             Outcome::Failed => self.failed += 1,
@@ -115,12 +115,12 @@ impl FaultCounts {
 
 impl ExplorationCounts {
     /// The counts for one fault in one period, which are created if they are missing.
-    pub fn items_of(&mut self, period: Period, fault: &str) -> &mut FaultCounts {
+    pub(crate) fn items_of(&mut self, period: Period, fault: &str) -> &mut FaultCounts {
         self.items.entry(period.in_words().to_owned()).or_default().entry(fault.to_owned()).or_default()
     }
 
     /// Adds the counts of another batch.
-    pub fn add(&mut self, other: &Self) {
+    pub(crate) fn add(&mut self, other: &Self) {
         // A kind that both batches have seen counts once.
         let mut shared_kinds = 0;
         for hash in &other.kind_hashes {

@@ -17,14 +17,14 @@ pub(super) enum CrashCase {
 
 impl CrashCase {
     /// How hard the case is to read as an example. Smaller is better.
-    pub fn size(&self) -> usize {
+    pub(super) fn size(&self) -> usize {
         match self {
             Self::Recording(recording, _) => FAULT_SIZE * (recording.lineage.faults.len() + RECORDING_PENALTY),
             Self::CrashState(state) => state.size(),
         }
     }
 
-    pub fn recording(&self) -> &Arc<Recording> {
+    pub(crate) fn recording(&self) -> &Arc<Recording> {
         match self {
             Self::CrashState(state) => &state.recording,
             Self::Recording(recording, _) => recording,
@@ -32,7 +32,7 @@ impl CrashCase {
     }
 
     /// The state that the last simulated crash left, if there was one.
-    pub fn state(&self) -> Option<&CrashState> {
+    pub(super) fn state(&self) -> Option<&CrashState> {
         match self {
             Self::CrashState(state) => Some(state),
             Self::Recording(_, base) => base.as_deref(),
@@ -40,7 +40,7 @@ impl CrashCase {
     }
 
     /// The workload, and the faults at disk calls, that led to the case.
-    pub fn lineage(&self) -> Lineage {
+    pub(crate) fn lineage(&self) -> Lineage {
         match self {
             Self::CrashState(state) => state.lineage(),
             Self::Recording(recording, _) => recording.lineage.clone(),
@@ -48,7 +48,7 @@ impl CrashCase {
     }
 
     /// Whether a real kill may have left more data than the simulated one, which drops the pages of mapped files.
-    pub fn is_approximate(&self) -> bool {
+    pub(crate) fn is_approximate(&self) -> bool {
         match self {
             Self::Recording(recording, _) => recording.is_approximate,
             Self::CrashState(state) => state.is_approximate(),

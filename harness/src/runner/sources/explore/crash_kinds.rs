@@ -39,7 +39,7 @@ pub(super) const fn power(keep_ppm: u32) -> Crash {
 
 impl CrashKinds {
     /// Parses the names of faults and fault classes, as given to `--nemesis`.
-    pub fn named(names: &[String], setting: &Setting) -> Result<Self> {
+    pub(super) fn named(names: &[String], setting: &Setting) -> Result<Self> {
         let mut kinds = Self::default();
         for name in names.iter().map(|name| name.trim()) {
             // `all` selects a disk fault only if the description claims to survive it.

@@ -71,14 +71,14 @@ pub(super) struct ErrorItem {
 
 impl ErrorItem {
     /// Whether the call is among the first of its kind.
-    pub fn is_urgent(&self) -> bool {
+    pub(crate) fn is_urgent(&self) -> bool {
         self.rank < URGENT_BELOW_RANK
     }
 }
 
 impl ErrorQueue {
     /// Lists the calls of a recording that began with this state.
-    pub fn add(
+    pub(super) fn add(
         &mut self,
         recording: &Recording,
         base: Option<&CrashState>,
@@ -148,16 +148,16 @@ impl ErrorQueue {
     }
 
     /// Whether the next item is among the first of its kind; `None` if there is none.
-    pub fn is_urgent(&self) -> Option<bool> {
+    pub(crate) fn is_urgent(&self) -> Option<bool> {
         self.queue.keys().next().map(|(key, _)| *key < (Urgency::Untried, URGENT_BELOW_RANK))
     }
 
-    pub fn next(&mut self) -> Option<ErrorItem> {
+    pub(super) fn next(&mut self) -> Option<ErrorItem> {
         self.queue.pop_first().map(|(_, item)| item)
     }
 
     /// Records the outcome of an item. If its call did not come, it gets a second try without the name of its file.
-    pub fn finish(&mut self, mut item: ErrorItem, outcome: Outcome, counts: &mut ExplorationCounts) {
+    pub(super) fn finish(&mut self, mut item: ErrorItem, outcome: Outcome, counts: &mut ExplorationCounts) {
         let is_first = self.results.tries(&item.entry.key, &self.context) == 0;
         self.results.record(&item.entry.key, &self.context, outcome, 0);
         let items = counts.items_of(

@@ -179,7 +179,7 @@ pub(super) struct DrawResult {
 impl Frontier {
     /// Adds a recording, and drops old ones if all take more than this memory, in bytes. Returns hashes of the new
     /// kinds.
-    pub fn add(&mut self, recording: &Arc<Recording>, memory_max: u64) -> BTreeSet<u32> {
+    pub(super) fn add(&mut self, recording: &Arc<Recording>, memory_max: u64) -> BTreeSet<u32> {
         let points = &recording.recorded.points.points;
         let mut hashes = BTreeSet::new();
         for (point_index, point) in points.iter().enumerate() {
@@ -223,12 +223,12 @@ impl Frontier {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.open_recordings.is_empty()
     }
 
     /// Makes this point of a recording that was just added the next one.
-    pub fn promote(&mut self, recording: &Arc<Recording>, point: usize) {
+    pub(crate) fn promote(&mut self, recording: &Arc<Recording>, point: usize) {
         let kind = self.kinds.get_mut(&recording.recorded.points.points[point].kind);
         let queue = kind.and_then(|kind| kind.recordings.get_mut(&recording.number));
         if queue.is_some_and(|queue| queue.points.remove(&(0, Reverse(point)))) {
@@ -237,7 +237,7 @@ impl Frontier {
     }
 
     /// Takes the next point out of its queue. [`Frontier::admit`] puts it back.
-    pub fn next(&mut self) -> Option<Draw> {
+    pub(super) fn next(&mut self) -> Option<Draw> {
         if let Some(draw) = self.promoted.pop() {
             return Some(draw);
         }
@@ -255,7 +255,7 @@ impl Frontier {
     }
 
     /// Charges the cost of a drawn state, and puts its point back if the point may have more states.
-    pub fn admit(&mut self, state: &CrashState, digest: Digest, cost: u64, crashes: CrashKinds) -> DrawResult {
+    pub(crate) fn admit(&mut self, state: &CrashState, digest: Digest, cost: u64, crashes: CrashKinds) -> DrawResult {
         let Recording { number, recorded, .. } = &*state.recording;
         let Some(open) = self.open_recordings.get_mut(number) else { return DrawResult::default() };
         let is_new = open.note(state, digest);

@@ -35,7 +35,7 @@ pub(super) struct GroupProgress {
 
 impl FailureGroups {
     /// Whether the cause of a known group's loss, or the label of an expected group, ends with this cause.
-    pub fn has_loss_cause(&self, loss_cause: &str) -> bool {
+    pub(crate) fn has_loss_cause(&self, loss_cause: &str) -> bool {
         self.by_name.values().any(|GroupProgress { name, .. }| match &name.detail {
             Some(Detail::LossCause(known_cause)) => known_cause.ends_with(loss_cause),
             Some(Detail::Error(_)) => false,
@@ -44,13 +44,13 @@ impl FailureGroups {
     }
 
     /// The name of the first confirmed group of this kind, whatever its detail.
-    pub fn first_like(&self, name: &GroupName) -> Option<GroupName> {
+    pub(crate) fn first_like(&self, name: &GroupName) -> Option<GroupName> {
         let confirmed = self.of_kind(&name.kind).find(|progress| progress.example_size.is_some());
         confirmed.map(|progress| progress.name.clone())
     }
 
     /// The name under which a failure is counted. Once a kind has too many groups, new ones lose their detail.
-    pub fn name_for(&self, name: GroupName) -> GroupName {
+    pub(crate) fn name_for(&self, name: GroupName) -> GroupName {
         if name.is_expected || self.by_name.contains_key(&name.to_string()) {
             return name;
         }
@@ -68,13 +68,13 @@ impl FailureGroups {
     }
 
     /// Returns the entry of a group, which is created if the group is new.
-    pub fn enter(&mut self, group: &FailureGroup) -> &mut GroupProgress {
+    pub(super) fn enter(&mut self, group: &FailureGroup) -> &mut GroupProgress {
         let new_entry = || GroupProgress { name: (*group.name_parts).clone(), example_size: None, waiting: None };
         self.by_name.entry(group.name.clone()).or_insert_with(new_entry)
     }
 
     /// Adds real kills that the store has survived, and returns their total for this key.
-    pub fn add_refutations(&mut self, key: String, passed: u32) -> u32 {
+    pub(crate) fn add_refutations(&mut self, key: String, passed: u32) -> u32 {
         let total = self.refutations.entry(key).or_default();
         *total += passed;
         *total

@@ -162,7 +162,7 @@ impl Store<'_> {
     }
 
     /// Checks that the store can be explored.
-    pub fn check(&self) -> Result<()> {
+    pub(crate) fn check(&self) -> Result<()> {
         let system = self.system;
         let name = system.name();
         if system.real().is_none() {
@@ -202,7 +202,7 @@ impl Store<'_> {
 
 impl<'a> Explorer<'a> {
     /// Starts an exploration of a store that was [checked](Store::check).
-    pub fn new(store: Store<'a>, seed: u64, scratch: tempfile::TempDir) -> Result<Self> {
+    pub(crate) fn new(store: Store<'a>, seed: u64, scratch: tempfile::TempDir) -> Result<Self> {
         let kinds = CrashKinds::named(store.faults, &store.system.setting(store.system.node_names(1)))?;
         let lineage = Lineage::draw(store.system, store.profile, FIRST_START_SIZES[0], seed)?;
         store.system.check_needs(&lineage.first_plan(1, kinds.final_crash(0, lineage.name())), Executor::Processes)?;
@@ -219,7 +219,7 @@ impl<'a> Explorer<'a> {
     }
 
     /// Runs tasks until `is_enough` returns true, or a run has to be kept. A kept run is moved to `folder`.
-    pub fn work(&self, folder: &Path, slot: &Slot, is_enough: impl Fn(&Batch) -> bool) -> Result<Batch> {
+    pub(crate) fn work(&self, folder: &Path, slot: &Slot, is_enough: impl Fn(&Batch) -> bool) -> Result<Batch> {
         let mut worker =
             Worker { explorer: self, slot, folder, batch: Batch::default(), machine: None, is_overdue: false };
         while worker.batch.kept.is_none() && !self.is_done() && slot.interrupts.count() == 0 {
@@ -251,14 +251,14 @@ impl<'a> Explorer<'a> {
     }
 
     /// Whether more work would be of no use.
-    pub fn is_done(&self) -> bool {
+    pub(crate) fn is_done(&self) -> bool {
         let queue = self.queue();
         let has_enough = self.runner.store.states_max.is_some_and(|most| queue.total.states >= most);
         queue.is_hopeless || has_enough && queue.retries.is_empty()
     }
 
     /// The counts of all batches so far.
-    pub fn total(&self) -> ExplorationCounts {
+    pub(crate) fn total(&self) -> ExplorationCounts {
         self.queue().total.clone()
     }
 

@@ -77,7 +77,7 @@ pub(super) struct Lineage {
 
 impl Lineage {
     /// Draws a workload with enough operations for a first recording of this size and all that may follow it.
-    pub fn draw(system: &System, profile: Option<Profile>, size: RecordingSize, seed: u64) -> Result<Self> {
+    pub(super) fn draw(system: &System, profile: Option<Profile>, size: RecordingSize, seed: u64) -> Result<Self> {
         let count = (size.operations + (DEPTH_MAX + 1) * OPERATIONS_AFTER) as u64;
         let wishes = Wishes {
             workload: system.workloads()[0].to_owned(),
@@ -111,7 +111,12 @@ impl Lineage {
     }
 
     /// Draws a workload whose values are large, if the workload allows that.
-    pub fn draw_large(system: &System, profile: Option<Profile>, size: RecordingSize, seed: u64) -> Result<Self> {
+    pub(crate) fn draw_large(
+        system: &System,
+        profile: Option<Profile>,
+        size: RecordingSize,
+        seed: u64,
+    ) -> Result<Self> {
         let mut lineage = Self::draw(system, profile, size, seed)?;
 
         // The workload `batches` has the sizes of its values in its request bodies, and all others in `sizes`.
@@ -137,7 +142,7 @@ impl Lineage {
     ///
     /// A kill leaves unsynced writes in the page cache. A store that serves them has to keep them, but its next write
     /// would sync them by accident.
-    pub fn plan_read_after(&mut self, progress: Progress) -> Plan {
+    pub(crate) fn plan_read_after(&mut self, progress: Progress) -> Plan {
         self.insert_read(progress);
         self.close_by = None;
         let power_failure = Kind::PowerFailure { nodes: vec![self.name().to_owned()], keep_ppm: 0, wait_us: 0 };
@@ -164,12 +169,12 @@ impl Lineage {
         plan.operations.insert(progress.sent, Operation { number, when: last.when, ..read });
     }
 
-    pub fn has_operations(&self) -> bool {
+    pub(crate) fn has_operations(&self) -> bool {
         !self.base.operations.is_empty()
     }
 
     /// A copy whose faults count the calls on all files, in case a name is random and its pattern does not show it.
-    pub fn without_names(&self) -> Self {
+    pub(crate) fn without_names(&self) -> Self {
         let mut lineage = self.clone();
         for (fault, nth) in lineage.faults.iter_mut().zip(&self.ordinals) {
             let at = point_of(fault).expect("each waits for a call");
@@ -180,7 +185,7 @@ impl Lineage {
     }
 
     /// A copy whose last fault comes a quarter earlier, in case background threads make fewer calls this time.
-    pub fn earlier(&self) -> Self {
+    pub(crate) fn earlier(&self) -> Self {
         let mut lineage = self.clone();
         if let Some(at) = lineage.faults.last_mut().and_then(point_of) {
             at.nth = (at.nth * 3 / 4).max(1);
@@ -189,48 +194,48 @@ impl Lineage {
     }
 
     /// Copies the plan of a similar lineage, and replaces that lineage's faults with the faults of this one.
-    pub fn apply_to(&self, plan: &Plan) -> Plan {
+    pub(crate) fn apply_to(&self, plan: &Plan) -> Plan {
         let mut plan = plan.clone();
         plan.faults[..self.faults.len()].clone_from_slice(&self.faults);
         plan
     }
 
-    pub fn seed(&self) -> u64 {
+    pub(crate) fn seed(&self) -> u64 {
         self.base.seed
     }
 
     /// The name of the store's node.
-    pub fn name(&self) -> &str {
+    pub(super) fn name(&self) -> &str {
         &self.base.nodes[self.node]
     }
 
     /// The injected error among the faults, if there is one.
-    pub fn error(&self) -> Option<&Fault> {
+    pub(super) fn error(&self) -> Option<&Fault> {
         // Only errors are aimed with `on`. A crash has its call in its kind.
         self.faults.iter().find(|fault| fault.on.is_some())
     }
 
     /// The id of the next fault. The id decides what a power failure loses, so each draw at a point gets its own.
-    pub fn next_id(&self, draw: u32) -> u32 {
+    pub(crate) fn next_id(&self, draw: u32) -> u32 {
         self.faults.last().map_or(0, |fault| fault.id) + 1 + draw
     }
 
     /// A copy that ends with a crash just before a call.
-    pub fn with_crash(&self, call: &RecordedCall, crash: Crash, draw: u32, tears: bool) -> Self {
+    pub(crate) fn with_crash(&self, call: &RecordedCall, crash: Crash, draw: u32, tears: bool) -> Self {
         let mut at = call.point();
         at.tear = if tears { Some(draw) } else { None };
         self.with_fault(self.next_id(draw), call, None, Kind::CrashAtIo { node: self.name().to_owned(), at, crash })
     }
 
     /// A copy that ends with an error for a call.
-    pub fn with_error(&self, call: &RecordedCall, error: Kind) -> Self {
+    pub(crate) fn with_error(&self, call: &RecordedCall, error: Kind) -> Self {
         let mut aim = Aim::from(String::new());
         aim.at = Some(call.point());
         self.with_fault(self.next_id(0), call, Some(aim), error)
     }
 
     /// The plan that ends with the lineage's last fault, which strikes when the run has made this progress.
-    pub fn plan_until(&self, progress: Progress) -> Plan {
+    pub(crate) fn plan_until(&self, progress: Progress) -> Plan {
         match progress.period {
             Some(Period::Closing) => {
                 self.plan_ending_with(progress.sent, 0, Kind::Shutdown { node: self.name().to_owned() })
@@ -240,12 +245,12 @@ impl Lineage {
     }
 
     /// The plan that continues for a while after this progress, and ends with the fault `last`.
-    pub fn plan_beyond(&self, progress: Progress, last: Kind) -> Plan {
+    pub(crate) fn plan_beyond(&self, progress: Progress, last: Kind) -> Plan {
         self.plan_ending_with(progress.sent + OPERATIONS_AFTER, progress.at_us + LOAD_US, last)
     }
 
     /// The plan of a first recording with this many operations, which ends with the fault `last`.
-    pub fn first_plan(&self, operations: usize, last: Kind) -> Plan {
+    pub(crate) fn first_plan(&self, operations: usize, last: Kind) -> Plan {
         // Load from tests lasts one `LOAD_US` below 32 operations, and one more for each doubling.
         let load_us = LOAD_US * u64::from(operations.max(16).ilog2() - 3);
         self.plan_ending_with(operations, load_us, last)

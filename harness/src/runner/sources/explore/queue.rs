@@ -108,7 +108,7 @@ enum RecordingKind {
 
 impl WorkQueue {
     /// The next task; `None` if the thread has to wait for a recording.
-    pub fn next(&mut self, crashes: CrashKinds) -> Option<Task> {
+    pub(super) fn next(&mut self, crashes: CrashKinds) -> Option<Task> {
         if let Some(state) = self.retries.pop() {
             return Some(Task::Reopen(Box::new(state)));
         }
@@ -194,7 +194,7 @@ impl WorkQueue {
 
     /// Queues a kill before the first syncs of each kind. It leaves a whole write that is not durable, which the
     /// recovery may serve.
-    pub fn add_unsynced(&mut self, recording: &Arc<Recording>) {
+    pub(crate) fn add_unsynced(&mut self, recording: &Arc<Recording>) {
         let recorded = &recording.recorded.points;
         for (point_index, point) in recorded.points.iter().enumerate() {
             let call = &recorded.calls[point.call];
@@ -211,7 +211,7 @@ impl WorkQueue {
     }
 
     /// Claims a state for trying. Returns false for a state of the first start that was claimed before.
-    pub fn claim(&mut self, state: &CrashState, digest: Digest) -> bool {
+    pub(crate) fn claim(&mut self, state: &CrashState, digest: Digest) -> bool {
         if state.call().progress.period != Some(Period::FirstStart) {
             return true;
         }
@@ -219,7 +219,7 @@ impl WorkQueue {
     }
 
     /// Counts a state that is about to be judged, at this cost.
-    pub fn count(&mut self, state: &CrashState, digest: Digest, cost_ms: u64, counts: &mut ExplorationCounts) {
+    pub(super) fn count(&mut self, state: &CrashState, digest: Digest, cost_ms: u64, counts: &mut ExplorationCounts) {
         self.spent_ms += if self.total.reopened < FULL_COST_STATES { START_MS } else { cost_ms };
         counts.reopened += 1;
         *counts.faults.entry(state.fault().to_owned()).or_default() += 1;
@@ -239,7 +239,7 @@ impl WorkQueue {
     }
 
     /// Offers a state that has passed as the base of the next recording of a recovery.
-    pub fn offer(&mut self, state: &CrashState) {
+    pub(super) fn offer(&mut self, state: &CrashState) {
         let lineage = &state.recording.lineage;
         // A recording gets only one error, so an early base with an error would keep errors out of the first
         // recoveries.

@@ -115,7 +115,7 @@ pub(super) enum Detail {
 
 impl Finding {
     /// Whether the run failed in a way that longer timeouts could not change.
-    pub fn is_proven_failure(&self) -> bool {
+    pub(crate) fn is_proven_failure(&self) -> bool {
         matches!(self, Self::Failed(group) if group.is_proven)
     }
 }
@@ -170,7 +170,7 @@ impl fmt::Display for GroupName {
 
 impl<'a> StoreRunner<'a> {
     /// Prepares to run a store. The folders of the runs are created in `scratch`.
-    pub fn new(store: Store<'a>, scratch: tempfile::TempDir) -> Result<Self> {
+    pub(super) fn new(store: Store<'a>, scratch: tempfile::TempDir) -> Result<Self> {
         let settings = RunSettings {
             system: store.system.clone(),
             launch: store.launch.clone(),
@@ -183,7 +183,7 @@ impl<'a> StoreRunner<'a> {
     }
 
     /// Executes a plan and judges it.
-    pub fn run(&self, plan: Plan, mut continuation: Continuation<'_>, slot: &Slot) -> Result<Run<'_>> {
+    pub(super) fn run(&self, plan: Plan, mut continuation: Continuation<'_>, slot: &Slot) -> Result<Run<'_>> {
         let repeated = slot.attempts(Request::new(Policy::ONCE), |stop| {
             let execute = |folder| block_on(execute_continued(&self.spec(&plan), folder, stop, &mut continuation));
             let execution = self.run_folder().and_then(execute);
@@ -210,7 +210,7 @@ impl<'a> StoreRunner<'a> {
     }
 
     /// Moves the folder of a run to `path`, and adds the remaining files of an ordinary run.
-    pub fn keep(&self, run: &mut Run<'_>, path: &Path) -> Result<()> {
+    pub(super) fn keep(&self, run: &mut Run<'_>, path: &Path) -> Result<()> {
         let ExecutedRun { record, notes, .. } = &mut run.execution;
         let folder = &mut record.folder;
         let from = folder.path().display().to_string();
@@ -224,17 +224,17 @@ impl<'a> StoreRunner<'a> {
     }
 
     /// Takes an empty folder for a run.
-    pub fn run_folder(&self) -> Result<RunFolder> {
+    pub(crate) fn run_folder(&self) -> Result<RunFolder> {
         RunFolder::again(self.take_folder().context("failed to create a directory for a crash state")?)
     }
 
     /// Lets another run have this folder.
-    pub fn release(&self, folder: &RunFolder) {
+    pub(crate) fn release(&self, folder: &RunFolder) {
         self.free_folders.lock().expect("a panic ends the process").push(folder.path().to_owned());
     }
 
     /// The specification of a run with this plan.
-    pub fn spec<'o>(&'o self, plan: &'o Plan) -> RunSpec<'o> {
+    pub(crate) fn spec<'o>(&'o self, plan: &'o Plan) -> RunSpec<'o> {
         self.runner.spec(plan, self.scratch.path())
     }
 
@@ -334,7 +334,7 @@ pub(super) fn is_loss(cause: &Cause) -> bool {
 
 impl Run<'_> {
     /// Reads the ops of the run's history.
-    pub fn ops(&self) -> Result<Vec<Value>> {
+    pub(super) fn ops(&self) -> Result<Vec<Value>> {
         let history = fs::read_to_string(self.execution.record.folder.file("history.jsonl"))
             .context("failed to read the history of a crash state")?;
         Ok(history.lines().filter_map(|line| serde_json::from_str(line).ok()).collect())

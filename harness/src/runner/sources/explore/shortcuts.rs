@@ -43,7 +43,7 @@ pub(super) struct ShortcutResult {
 }
 
 impl ShortcutResult {
-    pub fn has_passed(&self) -> bool {
+    pub(crate) fn has_passed(&self) -> bool {
         outcome(&self.verdict) == RunOutcome::Ok
     }
 }
@@ -51,7 +51,7 @@ impl ShortcutResult {
 impl Shortcuts {
     /// Enables shortcuts if they suit the store: a library that is judged only by its replies and its log, and whose
     /// machine keeps nothing but its data directory.
-    pub fn of(store: &Store<'_>) -> Self {
+    pub(super) fn of(store: &Store<'_>) -> Self {
         let is_plain = store
             .system
             .real()
@@ -64,17 +64,17 @@ impl Shortcuts {
         }
     }
 
-    pub fn are_used(&self) -> bool {
+    pub(crate) fn are_used(&self) -> bool {
         self.credit.load(Ordering::Relaxed) > 0
     }
 
     /// Counts a state that passed by a shortcut.
-    pub fn count_hit(&self) {
+    pub(crate) fn count_hit(&self) {
         self.credit.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Counts a state that passed only with an ordinary start.
-    pub fn count_miss(&self) {
+    pub(crate) fn count_miss(&self) {
         self.credit.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -41,7 +41,7 @@ pub(super) struct Recording {
 
 impl Recording {
     /// All disk calls. A crash point has the position of the call that it prevents.
-    pub fn disk_calls(&self) -> &[RecordedCall] {
+    pub(crate) fn disk_calls(&self) -> &[RecordedCall] {
         &self.recorded.points.calls
     }
 }
@@ -71,7 +71,7 @@ pub(super) struct CrashState {
 
 impl CrashState {
     /// Simulates a crash at a point. The number of the draw decides what is torn.
-    pub fn new(recording: &Arc<Recording>, point: usize, crash: Crash, draw: u32) -> Self {
+    pub(super) fn new(recording: &Arc<Recording>, point: usize, crash: Crash, draw: u32) -> Self {
         Self::from_disk(&recording.recorded.points.points[point].disk, recording, point, crash, draw)
     }
 
@@ -91,62 +91,62 @@ impl CrashState {
     }
 
     /// The calls that had their effect before the crash.
-    pub fn calls(&self) -> &[RecordedCall] {
+    pub(super) fn calls(&self) -> &[RecordedCall] {
         &self.recording.disk_calls()[..self.recording.recorded.points.points[self.point].call]
     }
 
     /// The call that the crash prevented.
-    pub fn call(&self) -> &RecordedCall {
+    pub(crate) fn call(&self) -> &RecordedCall {
         &self.recording.disk_calls()[self.calls().len()]
     }
 
-    pub fn is_kill(&self) -> bool {
+    pub(crate) fn is_kill(&self) -> bool {
         self.crash == Crash::Kill
     }
 
     /// Whether a real kill may leave more data. The kernel keeps writes to a mapped file that no disk has seen yet.
-    pub fn is_approximate(&self) -> bool {
+    pub(crate) fn is_approximate(&self) -> bool {
         self.recording.is_approximate || self.is_kill() && self.recording.recorded.points.has_mapped_writes
     }
 
     /// The name of the crash, as on the command line.
-    pub fn fault(&self) -> &'static str {
+    pub(super) fn fault(&self) -> &'static str {
         if self.is_kill() { "kill" } else { "power-failure" }
     }
 
     /// What the store was doing when it crashed.
-    pub fn period(&self) -> Period {
+    pub(crate) fn period(&self) -> Period {
         self.call().progress.period.expect("a point has one")
     }
 
     /// The estimated time to recover and judge this state, without the start of the program, in ms.
-    pub fn cost(&self) -> u64 {
+    pub(crate) fn cost(&self) -> u64 {
         self.call().progress.sent as u64 / REQUESTS_PER_MS + self.disk.data_bytes() / BYTES_PER_MS
     }
 
     /// The state that this crash would leave if the store had just synced all directories and the matching files.
-    pub fn with_syncs(&self, is_synced: impl Fn(&str) -> bool) -> Self {
+    pub(crate) fn with_syncs(&self, is_synced: impl Fn(&str) -> bool) -> Self {
         let before = self.recording.recorded.points.points[self.point].disk.synced(is_synced);
         Self::from_disk(&before, &self.recording, self.point, self.crash, self.draw)
     }
 
     /// How hard this state is to read as an example. Smaller is better.
-    pub fn size(&self) -> usize {
+    pub(super) fn size(&self) -> usize {
         FAULT_SIZE * self.recording.lineage.faults.len() + self.call().progress.sent
     }
 
     /// The lineage of the recording, extended by this crash.
-    pub fn lineage(&self) -> Lineage {
+    pub(crate) fn lineage(&self) -> Lineage {
         self.recording.lineage.with_crash(self.call(), self.crash, self.draw, self.is_rare_tear)
     }
 
     /// The plan that ends with this crash.
-    pub fn plan(&self) -> Plan {
+    pub(super) fn plan(&self) -> Plan {
         self.lineage().plan_until(self.call().progress)
     }
 
     /// The inputs, calls and files that a run needs to continue from this state.
-    pub fn past(&self) -> Past<'_> {
+    pub(crate) fn past(&self) -> Past<'_> {
         let call = self.call();
         let Recording { lineage, recorded, .. } = &*self.recording;
         let paths = Vec::from_iter(call.old_path.clone().into_iter().chain([call.path.to_string()]));

@@ -23,13 +23,13 @@ const SERVED_DISKS_ONE_IN: u32 = 4;
 impl Memory {
     /// How long a first start takes, in us, once this search has had a run. Until then no faults are planned for a
     /// first start, because one that fails by itself would look like their result.
-    pub fn start_us(&self) -> Option<u64> {
+    pub(crate) fn start_us(&self) -> Option<u64> {
         let (_, runs_before_search) = self.search;
         self.start_us.filter(|_| self.runs > runs_before_search)
     }
 
     /// A guide that takes nothing from earlier runs but the time of a start.
-    pub fn blind_guide(&self, rng: &mut Generator, can_serve_disks: bool) -> Guide {
+    pub(crate) fn blind_guide(&self, rng: &mut Generator, can_serve_disks: bool) -> Guide {
         let mut guide = Guide::default();
 
         guide.start_us = self.start_us();
@@ -40,7 +40,7 @@ impl Memory {
     }
 
     /// The guide for the next plan.
-    pub fn guide(&self, rng: &mut Generator, can_serve_disks: bool) -> Guide {
+    pub(crate) fn guide(&self, rng: &mut Generator, can_serve_disks: bool) -> Guide {
         let mut guide = self.blind_guide(rng, can_serve_disks);
         guide.serves_disks |= can_serve_disks && self.runs == 0;
         // `tried` counts how often each pair of scene options has occurred, so that the planner prefers rare ones.

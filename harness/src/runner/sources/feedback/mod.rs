@@ -81,14 +81,14 @@ pub(crate) struct GeneratedPlan {
 
 impl GeneratedPlan {
     /// A plan with these scenes.
-    pub fn new(plan: Plan, scenes: Vec<DrawnScene>) -> Self {
+    pub(crate) fn new(plan: Plan, scenes: Vec<DrawnScene>) -> Self {
         Self { plan: Arc::new(plan), scenes, recipe: None }
     }
 }
 
 impl Memory {
     /// Whether the memory's times and counts are ones that a search can have written.
-    pub fn is_plausible(&self) -> bool {
+    pub(crate) fn is_plausible(&self) -> bool {
         let is_count = |count: u32| count < u32::MAX / 2;
         let is_valid = |BehaviourStats { runs, spot, .. }: &BehaviourStats| {
             (1..=self.runs).contains(runs) && is_count(spot.tries) && spot.after_us <= TIME_MAX_US
@@ -105,7 +105,7 @@ impl Memory {
     }
 
     /// Records what the run of a plan has shown. Returns how many behaviours were new.
-    pub fn learn(&mut self, generated: &GeneratedPlan, observed: Observed) -> u64 {
+    pub(crate) fn learn(&mut self, generated: &GeneratedPlan, observed: Observed) -> u64 {
         self.runs += 1;
         *self.shares.entry(self.search.0.clone()).or_default() += 1;
         // Average the time of this start with the earlier estimate.
@@ -135,7 +135,7 @@ impl Memory {
     }
 
     /// Counts a fault of the worklist at this behaviour.
-    pub fn count_aim(&mut self, behaviour: &str, is_hit: bool) {
+    pub(crate) fn count_aim(&mut self, behaviour: &str, is_hit: bool) {
         let known_key = ["", "recovery: ", "first start: "]
             .map(|stage| format!("{stage}{behaviour}"))
             .into_iter()
@@ -159,7 +159,7 @@ impl Memory {
 
     /// Adds what another shard or search knows. Both may have begun with the same knowledge, so of two counts the
     /// greater one stays.
-    pub fn unite(&mut self, other: Self) {
+    pub(crate) fn unite(&mut self, other: Self) {
         let unshared = (self.runs - self.shared_runs()).max(other.runs - other.shared_runs());
         keep_greater(&mut self.shares, other.shares);
         keep_greater(&mut self.pairs, other.pairs);

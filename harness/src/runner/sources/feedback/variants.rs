@@ -51,7 +51,7 @@ pub(super) fn is_rare(runs: u64, all_runs: u64) -> bool {
 
 impl Planner<'_> {
     /// The plan of a seed.
-    pub fn blind(&self, seed: u64) -> Result<GeneratedPlan> {
+    pub(crate) fn blind(&self, seed: u64) -> Result<GeneratedPlan> {
         Ok(GeneratedPlan {
             recipe: Some(Recipe { seed, steps: Vec::new() }),
             ..GeneratedPlan::new((self.original)(seed)?, Vec::new())
@@ -59,7 +59,7 @@ impl Planner<'_> {
     }
 
     /// The next plan: now and then a variant of one that reached a rare behaviour, and otherwise that of the seed.
-    pub fn next(&self, memory: &Memory, seed: u64) -> Result<GeneratedPlan> {
+    pub(crate) fn next(&self, memory: &Memory, seed: u64) -> Result<GeneratedPlan> {
         let mut rng = Generator::new(mix(seed, &[SALT]));
         let is_usable =
             |stats: &BehaviourStats| stats.recipe.as_ref().is_some_and(|recipe| recipe.steps.len() < STEPS_MAX);

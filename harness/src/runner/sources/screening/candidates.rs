@@ -112,7 +112,7 @@ fn first_tears_of_new_files<'a>(calls: impl Iterator<Item = (Call, &'a str, bool
 
 impl Candidate {
     /// The files of the state.
-    pub fn disk(&self, captured: &Captured) -> DiskState {
+    pub(crate) fn disk(&self, captured: &Captured) -> DiskState {
         let point = self.point.map(|at| &captured.points.points[at]);
         let before = point.map_or(&captured.last, |point| &point.disk);
         match &self.state {
@@ -129,7 +129,7 @@ impl Candidate {
 
     /// The faults that leave this state: a crash before its call, and one after the previous call. A rare call is a
     /// better aim than a frequent one.
-    pub fn examples(&self, captured: &Captured, recording: &Item) -> Vec<Example> {
+    pub(super) fn examples(&self, captured: &Captured, recording: &Item) -> Vec<Example> {
         let calls = &captured.points.calls;
         let mut states = vec![self.state.clone()];
         let previous = self.point.and_then(|at| calls[..captured.points.points[at].call].last());

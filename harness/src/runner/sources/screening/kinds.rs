@@ -65,7 +65,7 @@ pub(crate) struct RecoveryKinds {
 
 impl Difference {
     /// Whether a recovery in another run is of this kind. It may do more, since that run had other data.
-    pub fn is_shown_by(&self, recovery: &Recovery) -> bool {
+    pub(crate) fn is_shown_by(&self, recovery: &Recovery) -> bool {
         match &self.failure {
             Some(failure) if failure.kind == FailureKind::Unready => !recovery.is_ready,
             Some(failure) => recovery.failure.as_ref() == Some(failure),
@@ -85,7 +85,7 @@ impl Difference {
 
 impl RecoveryKinds {
     /// How a recovery differs from the baseline, apart from noise.
-    pub fn difference(&self, recovery: &Recovery, baseline: &Recovery) -> Difference {
+    pub(crate) fn difference(&self, recovery: &Recovery, baseline: &Recovery) -> Difference {
         let mut failure = if recovery.failure == baseline.failure { None } else { recovery.failure.clone() };
         if baseline.is_ready && !recovery.is_ready {
             failure.get_or_insert_with(|| RecoveryFailure::new(FailureKind::Unready, "does not become ready"));
@@ -98,12 +98,12 @@ impl RecoveryKinds {
         Difference { failure, added: steps_only_in(recovery, baseline), missing: steps_only_in(baseline, recovery) }
     }
 
-    pub fn has(&self, role: usize, difference: &Difference) -> bool {
+    pub(crate) fn has(&self, role: usize, difference: &Difference) -> bool {
         self.all.iter().any(|kind| kind.role == role && kind.difference == *difference)
     }
 
     /// Returns what two recoveries of one state have in common. Kinds that differ only by chance become one.
-    pub fn reconcile(&mut self, mut one: Recovery, other: Recovery) -> Recovery {
+    pub(crate) fn reconcile(&mut self, mut one: Recovery, other: Recovery) -> Recovery {
         if one.failure != other.failure || one.is_ready != other.is_ready {
             // One was cut short, perhaps by a busy host, so the steps that it lacks are no noise. Prefer the one that
             // got further.
@@ -123,7 +123,7 @@ impl RecoveryKinds {
 
     /// Adds the kinds of another shard or search. Both may have inherited a kind, so of two counts the greater one
     /// stays.
-    pub fn unite(&mut self, mut other: Self) {
+    pub(crate) fn unite(&mut self, mut other: Self) {
         let room = NOISE_MAX.saturating_sub(self.noise.len());
         self.noise.extend((&other.noise - &self.noise).into_iter().take(room));
         other.noise.clone_from(&self.noise);
@@ -149,7 +149,7 @@ impl RecoveryKinds {
 
     /// Like [`Self::reconcile`], for the baseline. If its node exited only once, a busy host has cut the other recovery
     /// short. Without that exit, every state that has it too would count as a failed recovery.
-    pub fn reconcile_baseline(&mut self, one: Recovery, other: Recovery) -> Recovery {
+    pub(crate) fn reconcile_baseline(&mut self, one: Recovery, other: Recovery) -> Recovery {
         let has_exited = |recovery: &Recovery| recovery.failure.is_some() && !recovery.is_endless();
         let is_undecided = |recovery: &Recovery| !has_exited(recovery) && !recovery.is_ready;
         if has_exited(&one) && is_undecided(&other) {
@@ -162,7 +162,7 @@ impl RecoveryKinds {
     }
 
     /// Adds this many states with a difference, and the faults that lead to them.
-    pub fn add(&mut self, role: usize, difference: Difference, states: u64, examples: Vec<Example>) {
+    pub(crate) fn add(&mut self, role: usize, difference: Difference, states: u64, examples: Vec<Example>) {
         let id = difference.id(role);
         self.merge(RecoveryKind { id, role, difference, states, examples, tries: 0 });
     }
@@ -188,14 +188,14 @@ impl RecoveryKinds {
 
 impl RecoveryKind {
     /// Whether the node fails to start. To refuse a damaged file is no failure.
-    pub fn fails(&self) -> bool {
+    pub(crate) fn fails(&self) -> bool {
         let needs_damage = self.examples.iter().all(|example| matches!(example.state, CrashState::Damaged { .. }));
         self.difference.failure.as_ref().is_some_and(|failure| !needs_damage || failure.kind != FailureKind::Refusal)
     }
 
     /// Counts a run in a cluster. If that has missed this recovery, its example is demoted, so that the next run tries
     /// another.
-    pub fn count_try(&mut self, is_met: bool) {
+    pub(crate) fn count_try(&mut self, is_met: bool) {
         self.tries = self.tries.saturating_add(1);
         if let Some(tried) = self.examples.first_mut().filter(|_| !is_met) {
             tried.rank = tried.rank.saturating_mul(4).saturating_add(8);

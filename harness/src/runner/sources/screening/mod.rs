@@ -89,7 +89,7 @@ struct ScreenerState {
 
 impl Findings {
     /// Adds the findings of another shard or search. Of two builds, only the newer one stays.
-    pub fn unite(&mut self, other: Self) {
+    pub(crate) fn unite(&mut self, other: Self) {
         if self.build != other.build {
             if other.at > self.at || self.build.is_empty() {
                 *self = other;
@@ -126,13 +126,13 @@ impl Findings {
 
     /// Whether a situation has to be recorded again. Crash states aren't saved, so unscreened ones are lost when a
     /// search ends.
-    pub fn lacks(&self, situation: &str) -> bool {
+    pub(crate) fn lacks(&self, situation: &str) -> bool {
         let is_screened = self.roles.get(situation).is_some_and(|role| !self.skipped.contains_key(role));
         !self.disks.contains_key(situation) || is_screened && !self.finished.contains(situation)
     }
 
     /// Whether many states of a role have all recovered alike.
-    pub fn all_recovered_alike(&self, role: usize) -> bool {
+    pub(crate) fn all_recovered_alike(&self, role: usize) -> bool {
         let own = Vec::from_iter(self.kinds.all.iter().filter(|kind| kind.role == role));
         matches!(own[..], [only] if only.states >= ALIKE_MAX)
     }
@@ -140,7 +140,7 @@ impl Findings {
 
 impl Screener {
     /// Continues from earlier findings if they are about this build.
-    pub fn new(earlier: &Findings, context: &SearchContext, now: u64) -> Self {
+    pub(crate) fn new(earlier: &Findings, context: &SearchContext, now: u64) -> Self {
         let findings = if earlier.build == context.build {
             earlier.clone()
         } else {
@@ -151,23 +151,23 @@ impl Screener {
         }
     }
 
-    pub fn with_findings<T>(&self, work: impl FnOnce(&mut Findings) -> T) -> T {
+    pub(crate) fn with_findings<T>(&self, work: impl FnOnce(&mut Findings) -> T) -> T {
         work(&mut self.state().findings)
     }
 
     /// The number of states that this invocation has recorded, but not screened.
-    pub fn left(&self) -> u64 {
+    pub(crate) fn left(&self) -> u64 {
         let queue = &self.state().queue;
         queue.len() + queue.dropped
     }
 
     /// Whether this invocation has yet to capture the disk in a situation.
-    pub fn wants(&self, situation: &str) -> bool {
+    pub(crate) fn wants(&self, situation: &str) -> bool {
         !self.state().captured.contains(situation)
     }
 
     /// Queues the states of a recording.
-    pub fn add(&self, recording: CapturedRun, planner: &ItemPlanner) {
+    pub(crate) fn add(&self, recording: CapturedRun, planner: &ItemPlanner) {
         let candidates = self.record_files(&recording, planner);
         if !candidates.is_empty() {
             self.state().queue.add(recording, candidates);
@@ -175,7 +175,7 @@ impl Screener {
     }
 
     /// Keeps only what a recording shows about the files, because another shard screens its situation.
-    pub fn add_files(&self, recording: &CapturedRun, planner: &ItemPlanner) {
+    pub(crate) fn add_files(&self, recording: &CapturedRun, planner: &ItemPlanner) {
         self.record_files(recording, planner);
     }
 
@@ -201,14 +201,14 @@ impl Screener {
     }
 
     /// Records the time of a run, of which screening gets its share.
-    pub fn count_run(&self, took: Duration) {
+    pub(crate) fn count_run(&self, took: Duration) {
         let mut state = self.state();
         state.spent_on_runs += took;
         state.runs += u32::from(!took.is_zero());
     }
 
     /// Screens some states if it is their turn. Returns whether it has.
-    pub fn work(&self, context: &ScreeningContext<'_>) -> bool {
+    pub(crate) fn work(&self, context: &ScreeningContext<'_>) -> bool {
         // Screening gets a share of the time that the runs have taken.
         let mut state = self.state();
         let Some(is_urgent) = state.queue.is_urgent() else { return false };

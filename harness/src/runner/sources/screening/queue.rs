@@ -54,14 +54,14 @@ pub(super) struct CandidateQueue {
 }
 
 impl CapturedRun {
-    pub fn new(item: Item, settings: RunSettings, plan: Plan, captured: Captured) -> Self {
+    pub(crate) fn new(item: Item, settings: RunSettings, plan: Plan, captured: Captured) -> Self {
         Self { item, settings, plan, captured, baseline: OnceLock::new(), screened: Mutex::default() }
     }
 }
 
 impl CandidateQueue {
     /// Queues the states of a recording. If memory runs short, the least urgent recordings are dropped.
-    pub fn add(&mut self, recording: CapturedRun, candidates: Vec<Candidate>) {
+    pub(super) fn add(&mut self, recording: CapturedRun, candidates: Vec<Candidate>) {
         let mut states = BTreeMap::new();
         for (position, candidate) in candidates.into_iter().enumerate() {
             let recordings = self.recordings_by_class.entry(candidate.class.clone()).or_default();
@@ -83,34 +83,34 @@ impl CandidateQueue {
     }
 
     /// Whether the next state is the first of its class in its recording; `None` if there is none.
-    pub fn is_urgent(&self) -> Option<bool> {
+    pub(crate) fn is_urgent(&self) -> Option<bool> {
         Some(self.recordings_with_states.first()?.1.keys().next()?.depth == 0)
     }
 
     /// Whether a situation has an urgent state left.
-    pub fn has_urgent(&self, situation: &str) -> bool {
+    pub(crate) fn has_urgent(&self, situation: &str) -> bool {
         let own = self.recordings_with_states.iter().filter(|(recording, _)| recording.item.situation == situation);
         own.filter_map(|(_, states)| states.keys().next()).any(|key| key.depth == 0)
     }
 
     /// The recording of the next state.
-    pub fn front(&self) -> Option<Arc<CapturedRun>> {
+    pub(crate) fn front(&self) -> Option<Arc<CapturedRun>> {
         self.recordings_with_states.first().map(|(recording, _)| Arc::clone(recording))
     }
 
     /// Takes the next state of a recording.
-    pub fn pop(&mut self, recording: &Arc<CapturedRun>) -> Option<Candidate> {
+    pub(super) fn pop(&mut self, recording: &Arc<CapturedRun>) -> Option<Candidate> {
         let (_, states) = self.recordings_with_states.iter_mut().find(|(other, _)| Arc::ptr_eq(other, recording))?;
         let (_, state) = states.pop_first()?;
         self.sort();
         Some(state)
     }
 
-    pub fn remove_role(&mut self, role: usize) {
+    pub(crate) fn remove_role(&mut self, role: usize) {
         self.recordings_with_states.retain(|(recording, _)| recording.item.role() != role);
     }
 
-    pub fn len(&self) -> u64 {
+    pub(super) fn len(&self) -> u64 {
         self.recordings_with_states.iter().map(|(_, states)| states.len() as u64).sum()
     }
 

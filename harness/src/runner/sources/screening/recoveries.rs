@@ -99,7 +99,7 @@ impl Screener {
 
     /// Whether a run that was aimed at this state has left its victim with files of the kind with this id; `None` if
     /// there was no time to find out.
-    pub fn is_of_kind(
+    pub(crate) fn is_of_kind(
         &self,
         run: &CapturedRun,
         aim: &CrashState,

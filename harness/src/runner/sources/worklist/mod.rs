@@ -168,12 +168,12 @@ impl Serialize for Results {
 
 impl Results {
     /// Whether some item's last run with this workload did not get to its end.
-    pub fn has_unfinished(&self, context: &SearchContext) -> bool {
+    pub(crate) fn has_unfinished(&self, context: &SearchContext) -> bool {
         self.0.values().filter_map(|by_workload| by_workload.get(&context.workload)).any(LatestTry::is_unfinished)
     }
 
     /// How much an item needs a run; `None` if this search should leave it alone.
-    pub fn urgency(&self, entry: &Entry, context: &SearchContext) -> Option<Urgency> {
+    pub(crate) fn urgency(&self, entry: &Entry, context: &SearchContext) -> Option<Urgency> {
         let Some(by_workload) = self.0.get(&entry.key) else { return Some(Urgency::Untried) };
         if by_workload.values().any(|tried| tried.search == context.search && tried.is_final(entry.expiry)) {
             return None;
@@ -206,12 +206,12 @@ impl Results {
     }
 
     /// How often an item has been tried.
-    pub fn tries(&self, key: &str, context: &SearchContext) -> u32 {
+    pub(crate) fn tries(&self, key: &str, context: &SearchContext) -> u32 {
         self.own(key, context).map_or(0, |tried| tried.tries)
     }
 
     /// Records the outcome of an item's run. `at` is in seconds since 1970.
-    pub fn record(&mut self, key: &str, context: &SearchContext, outcome: Outcome, at: u64) {
+    pub(crate) fn record(&mut self, key: &str, context: &SearchContext, outcome: Outcome, at: u64) {
         let tried = self.0.entry(key.to_owned()).or_default().entry(context.workload.clone()).or_default();
 
         // A repetition that proves nothing leaves the evidence of the earlier try.
@@ -240,7 +240,7 @@ impl Results {
     }
 
     /// Adds to the latest result of an item why it was not met.
-    pub fn set_reason(&mut self, key: &str, context: &SearchContext, reason: &str) {
+    pub(crate) fn set_reason(&mut self, key: &str, context: &SearchContext, reason: &str) {
         let tried = self.0.get_mut(key).and_then(|all| all.get_mut(&context.workload));
         if let Some(tried) = tried.filter(|tried| tried.outcome() == Outcome::NotMet) {
             tried.reason = Some(reason.to_owned());
@@ -248,12 +248,12 @@ impl Results {
     }
 
     /// Why the latest try of an item was not met.
-    pub fn reason(&self, key: &str) -> Option<String> {
+    pub(crate) fn reason(&self, key: &str) -> Option<String> {
         self.0.get(key)?.values().filter(|tried| tried.reason.is_some()).max_by_key(|tried| tried.at)?.reason.clone()
     }
 
     /// The outcome of an item under any workload, and whether that is from another build.
-    pub fn outcome(&self, key: &str, build: &str) -> (Outcome, bool) {
+    pub(crate) fn outcome(&self, key: &str, build: &str) -> (Outcome, bool) {
         let results = self.0.get(key).into_iter().flat_map(BTreeMap::values);
         let finished = results.filter(|tried| tried.outcome != Outcome::NotTried);
 
@@ -265,7 +265,7 @@ impl Results {
     }
 
     /// Adds the results of another shard or search.
-    pub fn unite(&mut self, other: Self) {
+    pub(crate) fn unite(&mut self, other: Self) {
         for (key, all) in BTreeMap::from_iter(other.0) {
             let ours = self.0.entry(key).or_default();
             for (workload, tried) in all {

@@ -102,7 +102,7 @@ impl Counts {
     }
 
     /// The items that this build has tried, in a sentence; `None` if there are no items.
-    pub fn tried_in_words(self) -> Option<String> {
+    pub(crate) fn tried_in_words(self) -> Option<String> {
         let all = self.named().iter().map(|(_, count)| *count).fold(0, u64::saturating_add);
         let outcomes = [
             (self.held, "held"),
@@ -117,7 +117,7 @@ impl Counts {
     }
 
     /// The counts that are not zero: `12 held, 40 not tried`.
-    pub fn in_words(self) -> String {
+    pub(crate) fn in_words(self) -> String {
         let parts = self.named().into_iter().filter(|(_, count)| *count > 0);
         Vec::from_iter(parts.map(|(name, count)| format!("{count} {name}"))).join(", ")
     }
@@ -147,13 +147,13 @@ fn is_unmet(by_fault: &BTreeMap<String, Counts>) -> bool {
 
 impl Table {
     /// The situations in which every item that was tried was not met.
-    pub fn unmet_situations(&self) -> Vec<&str> {
+    pub(crate) fn unmet_situations(&self) -> Vec<&str> {
         let unmet = self.systems.values().flatten().filter(|(_, faults)| is_unmet(faults));
         unmet.map(|(situation, _)| situation.as_str()).collect()
     }
 
     /// Counts these rows.
-    pub fn of(rows: &[Row]) -> Self {
+    pub(crate) fn of(rows: &[Row]) -> Self {
         let mut table = Self::default();
         for row in rows {
             table.total.count(row);
@@ -167,7 +167,7 @@ impl Table {
     }
 
     /// The coverage of each level in a sentence; `None` if no item has classes.
-    pub fn levels_in_words(&self) -> Option<String> {
+    pub(crate) fn levels_in_words(&self) -> Option<String> {
         let parts = Vec::from_iter(LEVELS.iter().zip(&self.levels).map(|(name, Level { classes, tried, judged })| {
             format!("{tried} of {classes} {name} ({judged} with a verdict)")
         }));
@@ -175,17 +175,17 @@ impl Table {
     }
 
     /// The table of one system with these counts, by situation and fault.
-    pub fn of_cells(system: String, cells: Cells) -> Self {
+    pub(crate) fn of_cells(system: String, cells: Cells) -> Self {
         Self { systems: [(system, cells)].into(), ..Self::default() }
     }
 
     /// Whether the name of any situation contains this text.
-    pub fn mentions(&self, text: &str) -> bool {
+    pub(crate) fn mentions(&self, text: &str) -> bool {
         self.systems.values().flat_map(Cells::keys).any(|situation| situation.contains(text))
     }
 
     /// The sums for each situation and for each fault. A terminal is too narrow for all pairs.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let mut text = String::new();
         for (system, cells) in &self.systems {
             let mut situations = BTreeMap::<&str, Vec<Counts>>::new();
@@ -246,7 +246,7 @@ impl Table {
     }
 
     /// An HTML table for each system, with a row for each situation and a column for each fault.
-    pub fn markup(&self) -> Html {
+    pub(crate) fn markup(&self) -> Html {
         html! {
             @for (system, cells) in &self.systems {
                 @let faults = BTreeSet::from_iter(cells.values().flat_map(BTreeMap::keys));

@@ -40,7 +40,7 @@ struct Timestamp {
 impl Timeline {
     /// Records a line with an event. Returns whether it is a copy: the same line, with the same date and time, has come
     /// before.
-    pub fn is_repeated(&mut self, node: usize, line: &str) -> bool {
+    pub(crate) fn is_repeated(&mut self, node: usize, line: &str) -> bool {
         let Some(now) = Timestamp::of(line) else { return false };
         let order = self.previous.get(&node).and_then(|previous| now.compare(previous));
         let is_known = !self.lines.insert(of_bytes(line.as_bytes())) && now.has_date();
@@ -61,12 +61,12 @@ impl Timeline {
     }
 
     /// Forgets the earlier lines, since each test run may have a clock of its own.
-    pub fn begin_run(&mut self) {
+    pub(crate) fn begin_run(&mut self) {
         self.previous.clear();
         self.lines.clear();
     }
 
-    pub fn is_newest_first(&self) -> bool {
+    pub(crate) fn is_newest_first(&self) -> bool {
         self.backward_count >= BACKWARD_COUNT_MIN && self.forward_count == 0
     }
 }
@@ -133,7 +133,7 @@ pub(super) struct WrappedLine(Vec<String>);
 
 impl WrappedLine {
     /// Adds a line without an event. If it may continue earlier ones, returns the ways to join them.
-    pub fn add(&mut self, line: &str) -> Vec<String> {
+    pub(super) fn add(&mut self, line: &str) -> Vec<String> {
         if Timestamp::of(line).is_some() {
             self.0 = vec![line.to_owned()];
         } else if (1..WRAPPED_MAX).contains(&self.0.len()) {
@@ -143,7 +143,7 @@ impl WrappedLine {
         Vec::new()
     }
 
-    pub fn end(&mut self) {
+    pub(super) fn end(&mut self) {
         self.0.clear();
     }
 }

@@ -38,7 +38,7 @@ pub(super) struct Log {
 
 impl Inputs {
     /// Finds and names the logs. Each argument is `FILE`, `NAME=FILE`, `-` or a directory.
-    pub fn from_arguments(arguments: &[PathBuf]) -> Result<Self> {
+    pub(crate) fn from_arguments(arguments: &[PathBuf]) -> Result<Self> {
         let mut inputs = Self::default();
         for argument in arguments {
             // This file marks the `nodes` folder of a run that temblor made.
@@ -79,7 +79,7 @@ impl Inputs {
     }
 
     /// Adds one argument. Files with the same `NAME=` are joined into one log.
-    pub fn add(&mut self, argument: &Path) -> io::Result<()> {
+    pub(super) fn add(&mut self, argument: &Path) -> io::Result<()> {
         let (name, path) = match argument.to_str().and_then(|text| text.split_once('=')) {
             Some((name, path)) if !argument.exists() => (name, Path::new(path)),
             _ => ("", argument),

@@ -23,7 +23,7 @@ pub(super) struct LeaderHints {
 
 impl LeaderHints {
     /// Examines a matched line of a node, if it is about a leader.
-    pub fn add(&mut self, node: usize, matched: &LineMatch, line: &str) {
+    pub(super) fn add(&mut self, node: usize, matched: &LineMatch, line: &str) {
         if !matches!(matched.key, PatternKey::Leader | PatternKey::Follows) {
             return;
         }
@@ -40,7 +40,7 @@ impl LeaderHints {
     }
 
     /// A node whose lines carry the number that temblor gave to another one, and that number.
-    pub fn misnumbered(&self, numbers: &[Option<u64>]) -> Option<(usize, u64)> {
+    pub(crate) fn misnumbered(&self, numbers: &[Option<u64>]) -> Option<(usize, u64)> {
         let ids: Vec<(usize, u64)> = self.ids.iter().map(|(node, id)| Some((*node, (*id)?))).collect::<Option<_>>()?;
         // An id that nodes share is that of their cluster or their group.
         let distinct: BTreeSet<u64> = ids.iter().map(|(_, id)| *id).collect();

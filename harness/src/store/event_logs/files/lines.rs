@@ -39,7 +39,7 @@ pub(super) enum LineEnd {
 }
 
 impl Lines {
-    pub fn open(path: &Path) -> io::Result<Self> {
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
         let input: Box<dyn Read> = if path == Path::new("-") {
             Box::new(io::stdin())
         } else if is_pipe(path) || path == Path::new("/dev/null") {
@@ -53,13 +53,13 @@ impl Lines {
     }
 
     /// The next line, if it has been read into the buffer already.
-    pub fn peek(&self) -> &[u8] {
+    pub(crate) fn peek(&self) -> &[u8] {
         let buffer = self.input.buffer();
         &buffer[..memchr::memchr2(b'\n', b'\r', buffer).unwrap_or(0)]
     }
 
     /// Reads the next line; `None` at the end.
-    pub fn advance(&mut self) -> io::Result<Option<LineEnd>> {
+    pub(crate) fn advance(&mut self) -> io::Result<Option<LineEnd>> {
         self.bytes.clear();
         // In a file with LFs, a CR alone redraws a progress bar. Editors don't count that as a new line.
         if !(self.is_after_return && self.has_line_feeds) {

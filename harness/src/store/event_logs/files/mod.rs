@@ -142,7 +142,7 @@ impl Settings {
 
 impl Source {
     /// The lines that the op with this index was made from.
-    pub fn quotes(&self, index: u64) -> Vec<Quote> {
+    pub(crate) fn quotes(&self, index: u64) -> Vec<Quote> {
         self.quote_numbers.get(index as usize).map(|number| self.quotes.get(*number)).unwrap_or_default()
     }
 }

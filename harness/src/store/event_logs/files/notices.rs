@@ -25,7 +25,7 @@ pub(super) enum Notice<'a> {
 }
 
 impl<'a> Notice<'a> {
-    pub fn of(line: &'a str) -> Option<Self> {
+    pub(super) fn of(line: &'a str) -> Option<Self> {
         static MESSAGE: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("message"));
         static ROTATED: LazyLock<Finder<'static>> =
             LazyLock::new(|| Finder::new("has been rotated since unit was started"));

@@ -142,7 +142,7 @@ struct Cursor {
 
 impl<'a> Reading<'a> {
     /// Reads all logs.
-    pub fn read(
+    pub(super) fn read(
         inputs: &Inputs,
         patterns: &'a [(PatternKey, &'a str)],
         settings: &'a Settings,
@@ -204,17 +204,17 @@ impl<'a> Reading<'a> {
     }
 
     /// Whether the limit of events or test runs has been reached.
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.event_count >= EVENTS_MAX || self.runs.len() > RUNS_MAX
     }
 
     /// Whether the log of a node has no lines at all.
-    pub fn is_empty(&self, node: usize) -> bool {
+    pub(super) fn is_empty(&self, node: usize) -> bool {
         self.empty_logs.contains(&self.nodes[node].log)
     }
 
     /// Whether the log of a node says that its beginning is gone.
-    pub fn is_rotated(&self, node: usize) -> bool {
+    pub(crate) fn is_rotated(&self, node: usize) -> bool {
         self.rotated_logs.contains(&self.nodes[node].log)
     }
 
@@ -451,12 +451,12 @@ impl<'a> Reading<'a> {
 impl TestRun {
     /// Tells the checker that lines are missing, so that this run can show violations but is never OK. Only the first
     /// reason is kept.
-    pub fn note_missing_lines(&mut self, why: String) {
+    pub(crate) fn note_missing_lines(&mut self, why: String) {
         self.events.summary.hole.get_or_insert(why);
     }
 
     /// Adds those of `nodes` that this run does not know yet.
-    pub fn add_nodes(&mut self, nodes: &[LogNode]) {
+    pub(crate) fn add_nodes(&mut self, nodes: &[LogNode]) {
         for (at, node) in nodes.iter().enumerate().skip(self.events.nodes.len()) {
             self.events.add_node(&node.name);
             // Record the node's first start. Log files have no times, so its `Arrival` is zero.

@@ -38,7 +38,7 @@ struct TitledRun<T> {
 }
 
 impl<T> TestRuns<T> {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             count: 0,
             failed: Vec::new(),
@@ -50,7 +50,7 @@ impl<T> TestRuns<T> {
     }
 
     /// Records the next test run with its verdict.
-    pub fn add(&mut self, title: String, history: T, verdict: &Verdict) {
+    pub(super) fn add(&mut self, title: String, history: T, verdict: &Verdict) {
         self.count += 1;
         let title = if title.is_empty() { "the beginning".to_owned() } else { title };
         let run = TitledRun { title, history };
@@ -73,7 +73,7 @@ impl<T> TestRuns<T> {
     }
 
     /// The history that decides the result, and sentences about all.
-    pub fn finish(self) -> (T, Vec<String>) {
+    pub(super) fn finish(self) -> (T, Vec<String>) {
         let runs = counted(self.count, "test run", "test runs");
         let mut sentences = vec![format!("checked {runs} with events, {} with a violation", self.failed.len())];
         sentences.extend(self.failed.iter().take(NAMED_MAX).map(|title| format!("violation in the run from {title}")));

@@ -27,7 +27,7 @@ pub(super) enum Defect {
 
 impl Defect {
     /// Plants a defect at a random step, so before, at or after a restart. Returns `None` if no step is suitable.
-    pub fn plant(execution: &mut Execution, setup: &Setup, rng: &mut Rng) -> Option<Self> {
+    pub(crate) fn plant(execution: &mut Execution, setup: &Setup, rng: &mut Rng) -> Option<Self> {
         if setup.is_election() {
             return plant_second_leader(&mut execution.steps, rng);
         }

@@ -77,7 +77,7 @@ struct Generator<'a> {
 }
 
 impl Execution {
-    pub fn draw(setup: &Setup, rng: &mut Rng) -> Self {
+    pub(super) fn draw(setup: &Setup, rng: &mut Rng) -> Self {
         let nodes = setup.nodes().map(|_| Node::default()).collect();
         let mut generator =
             Generator { setup, rng, execution: Self::default(), nodes, network: Vec::new(), leaders: Vec::new() };

@@ -24,7 +24,7 @@ pub(super) struct ObservedStep {
 }
 
 impl Observation {
-    pub fn new(execution: &Execution, setup: &Setup, rng: &mut Rng) -> Self {
+    pub(super) fn new(execution: &Execution, setup: &Setup, rng: &mut Rng) -> Self {
         let capacities = Vec::from_iter(setup.nodes().map(|_| match setup.source {
             EventSource::Adapter | EventSource::Flushed => 1,
             EventSource::Buffered | EventSource::Files => rng.pick(&[1, 2, 3, 5, 100]),
@@ -62,12 +62,12 @@ impl Observation {
         Self { steps, messages: execution.messages.clone(), end }
     }
 
-    pub fn at_node(&self, node: usize) -> impl Iterator<Item = ObservedStep> {
+    pub(crate) fn at_node(&self, node: usize) -> impl Iterator<Item = ObservedStep> {
         self.steps.iter().copied().filter(move |observed| observed.node == node)
     }
 
     /// Whether a node is up in the end.
-    pub fn is_correct(&self, node: usize) -> bool {
+    pub(crate) fn is_correct(&self, node: usize) -> bool {
         self.at_node(node).last().is_some_and(|last| last.action != Action::Kill)
     }
 }

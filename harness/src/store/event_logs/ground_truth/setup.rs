@@ -106,7 +106,7 @@ const ORDERS: [&[&str]; 8] = [
 
 impl Setup {
     /// Draws a system of peers, or of publishers and subscribers, that sends this many messages.
-    pub fn draw(rng: &mut Rng, messages: usize, naming: MessageNaming) -> Self {
+    pub(super) fn draw(rng: &mut Rng, messages: usize, naming: MessageNaming) -> Self {
         use Restart::{Forgets, Remembers, RepeatsLast, RepeatsLate, RepeatsSome, Replays};
         use Role::{Peer, Publisher, Subscriber};
 
@@ -139,7 +139,7 @@ impl Setup {
     }
 
     /// Draws a system that has groups, sessions or ordered redelivery, as a broker does.
-    pub fn draw_broker(rng: &mut Rng, messages: usize, naming: MessageNaming) -> Self {
+    pub(crate) fn draw_broker(rng: &mut Rng, messages: usize, naming: MessageNaming) -> Self {
         // Numbers that each incarnation reuses can't serve as ids within groups.
         let groups = if naming == MessageNaming::NumbersPerIncarnation { 1 } else { 1 + rng.below(3) };
         let mut setup = Self { groups, ..Self::draw(rng, messages, naming) };
@@ -155,35 +155,35 @@ impl Setup {
         setup
     }
 
-    pub fn group(&self, message: usize) -> usize {
+    pub(crate) fn group(&self, message: usize) -> usize {
         message % self.groups
     }
 
-    pub fn has_sessions(&self) -> bool {
+    pub(crate) fn has_sessions(&self) -> bool {
         self.subscriptions == Subscriptions::FromNow
     }
 
-    pub fn promises(&self, property: &str) -> bool {
+    pub(super) fn promises(&self, property: &str) -> bool {
         self.promises.contains(&property)
     }
 
-    pub fn is_election(&self) -> bool {
+    pub(crate) fn is_election(&self) -> bool {
         self.promises("one-leader-per-term")
     }
 
-    pub fn has_total_order(&self) -> bool {
+    pub(crate) fn has_total_order(&self) -> bool {
         ["total-order", "uniform-total-order", "gap-free-order"].iter().any(|order| self.promises(order))
     }
 
-    pub fn sends(&self, node: usize) -> bool {
+    pub(super) fn sends(&self, node: usize) -> bool {
         self.roles[node] != Role::Subscriber
     }
 
-    pub fn receives(&self, node: usize) -> bool {
+    pub(crate) fn receives(&self, node: usize) -> bool {
         self.roles[node] != Role::Publisher
     }
 
-    pub fn nodes(&self) -> std::ops::Range<usize> {
+    pub(super) fn nodes(&self) -> std::ops::Range<usize> {
         0..self.roles.len()
     }
 }
@@ -208,26 +208,26 @@ fn draw_promises(rng: &mut Rng, restart: Restart) -> Vec<&'static str> {
 }
 
 impl Rng {
-    pub fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64) -> Self {
         Self { seed, draws: 0 }
     }
 
     /// A number from 0 to `bound - 1`.
-    pub fn below(&mut self, bound: usize) -> usize {
+    pub(super) fn below(&mut self, bound: usize) -> usize {
         self.draws += 1;
         (mix(self.seed, &[self.draws]) % bound as u64) as usize
     }
 
-    pub fn one_in(&mut self, odds: usize) -> bool {
+    pub(super) fn one_in(&mut self, odds: usize) -> bool {
         self.below(odds) == 0
     }
 
-    pub fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+    pub(super) fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[self.below(choices.len())]
     }
 
     /// One of the choices, if there is any.
-    pub fn try_pick<T: Copy>(&mut self, choices: impl IntoIterator<Item = T>) -> Option<T> {
+    pub(crate) fn try_pick<T: Copy>(&mut self, choices: impl IntoIterator<Item = T>) -> Option<T> {
         let choices = Vec::from_iter(choices);
         (!choices.is_empty()).then(|| self.pick(&choices))
     }

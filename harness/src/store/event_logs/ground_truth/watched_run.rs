@@ -37,7 +37,12 @@ pub(super) struct WatchedRun {
 }
 
 impl WatchedRun {
-    pub fn new(property: &str, patterns: &[(PatternKey, &str)], messaging: Messaging, flushing: Flushing) -> Self {
+    pub(super) fn new(
+        property: &str,
+        patterns: &[(PatternKey, &str)],
+        messaging: Messaging,
+        flushing: Flushing,
+    ) -> Self {
         let names = Vec::from_iter((0..NODES).map(name));
         let header = json!({ "format": 1, "system": "", "nodes": names, "crashes": "recover", "faulty_max": NODES,
             "ok": "delivered", "promises": { property: "always" }, "settle_us": 1_000_000 });
@@ -67,7 +72,7 @@ impl WatchedRun {
         run
     }
 
-    pub fn log(&mut self, node: usize, line: String) {
+    pub(super) fn log(&mut self, node: usize, line: String) {
         self.buffers[node].push(line);
         if self.flushing != Flushing::Buffered || self.buffers[node].len() == BUFFER_LINES {
             self.flush(node);
@@ -75,7 +80,7 @@ impl WatchedRun {
     }
 
     /// Kills a node and starts it again. Its buffer is lost.
-    pub fn restart(&mut self, node: usize) {
+    pub(super) fn restart(&mut self, node: usize) {
         self.buffers[node].clear();
         self.faults[node] = self.history.len();
         self.fault("invoke", "kill", node);
@@ -86,19 +91,19 @@ impl WatchedRun {
         self.start(node);
     }
 
-    pub fn pause(&mut self, node: usize) {
+    pub(super) fn pause(&mut self, node: usize) {
         self.faults[node] = self.history.len();
         self.fault("invoke", "pause", node);
         self.fault("ok", "pause", node);
     }
 
-    pub fn resume(&mut self, node: usize) {
+    pub(super) fn resume(&mut self, node: usize) {
         self.fault("invoke", "resume", node);
         self.fault("ok", "resume", node);
     }
 
     /// Ends the run. Returns the verdict on its property, and its history for a failed assertion.
-    pub fn finish(mut self) -> (PropertyVerdict, String) {
+    pub(super) fn finish(mut self) -> (PropertyVerdict, String) {
         self.op("nemesis", "ok", "heal", &json!({}));
         for node in 0..NODES {
             self.flush(node);

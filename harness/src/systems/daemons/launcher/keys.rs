@@ -97,7 +97,7 @@ impl Table {
 }
 
 impl StartedAs {
-    pub fn patterns(&self) -> &[String] {
+    pub(crate) fn patterns(&self) -> &[String] {
         match self {
             Self::All(pattern) => std::slice::from_ref(pattern),
             Self::Each(patterns) => patterns,

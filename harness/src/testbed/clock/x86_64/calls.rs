@@ -59,7 +59,7 @@ const TIMED_CALLS: [TimedCall; 10] = [
 
 /// What an intercepted call is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Purpose {
+pub(super) enum Purpose {
     /// The call starts a program.
     Exec,
     /// The loader asks for the clock's file.
@@ -72,7 +72,7 @@ pub enum Purpose {
 
 /// The code that stands in for a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Redirection {
+pub(super) struct Redirection {
     /// The offset of the routine in the clock's code.
     pub routine: u64,
     /// The position of the argument with a deadline, if there is one.
@@ -80,7 +80,7 @@ pub struct Redirection {
 }
 
 /// The calls to intercept.
-pub fn rules() -> Vec<Rule> {
+pub(crate) fn rules() -> Vec<Rule> {
     let hold = |number| Rule::hold(Abi::Native, number);
     let mut rules = Vec::new();
     for TimedCall { number, deadline, only_if, .. } in TIMED_CALLS {
@@ -98,7 +98,7 @@ pub fn rules() -> Vec<Rule> {
 }
 
 /// The purpose of an intercepted call; `None` if the kernel can execute it unchanged.
-pub fn purpose(call: &Call) -> Option<Purpose> {
+pub(crate) fn purpose(call: &Call) -> Option<Purpose> {
     if EXECS.iter().any(|(abi, number)| call.is(*abi, *number)) {
         return Some(Purpose::Exec);
     }

@@ -18,7 +18,7 @@ use crate::testbed::clock::layout::PAGE;
 use crate::testbed::seccomp::Call;
 
 /// The answer to a call after which its thread stops. The thread never sees it.
-pub const PLACEHOLDER: Errno = Errno::ENOSYS;
+pub(crate) const PLACEHOLDER: Errno = Errno::ENOSYS;
 /// The kernel's own result of a call that the request to stop has interrupted.
 const ERESTARTSYS: i64 = 512;
 /// In `orig_rax`, keeps the kernel from restarting a call.
@@ -26,16 +26,16 @@ const NO_CALL: u64 = u64::MAX;
 
 /// A thread of a traced process.
 #[derive(Clone, Copy, Debug)]
-pub struct Tracee(pub Pid);
+pub(super) struct Tracee(pub Pid);
 
 impl Tracee {
     /// Whether its process has the clock's file.
-    pub fn has_clock(self) -> bool {
+    pub(crate) fn has_clock(self) -> bool {
         self.read(BASE, SIGNATURE.len()).is_ok_and(|bytes| bytes == SIGNATURE)
     }
 
     /// Makes a program that has just been started run the loader first.
-    pub fn start_loader(self) -> io::Result<()> {
+    pub(crate) fn start_loader(self) -> io::Result<()> {
         let registers = ptrace::getregs(self.0)?;
         if registers.rsp <= u32::MAX.into() {
             return Err(io::Error::other("it is a 32-bit program"));
@@ -55,14 +55,14 @@ impl Tracee {
     }
 
     /// Points the vDSO's symbols at the code that the loader has mapped, and ends the loader's call.
-    pub fn finish_loader(self, call: &Call, vdso: u64) -> io::Result<()> {
+    pub(crate) fn finish_loader(self, call: &Call, vdso: u64) -> io::Result<()> {
         let Some(registers) = self.registers_in(call) else { return Ok(()) };
         ptrace::setregs(self.0, user_regs_struct { orig_rax: NO_CALL, ..registers })?;
         self.patch_for(vdso)?.symbols.into_iter().try_for_each(|(at, value)| self.write_vdso(vdso + at, value))
     }
 
     /// Makes the thread run the clock's code in place of a call.
-    pub fn redirect(self, call: &Call, to: Redirection) {
+    pub(crate) fn redirect(self, call: &Call, to: Redirection) {
         let Some(registers) = self.registers_in(call) else { return };
         // The entry at `REDIRECTED` gets the call's number and its deadline argument in rax, the return address in rcx,
         // and the routine to run in r11.

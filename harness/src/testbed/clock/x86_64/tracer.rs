@@ -54,25 +54,25 @@ enum PendingAction {
 
 impl Tracer {
     /// Creates the tracer for the clock with this file. This fails only on other processors.
-    pub fn new(file: File) -> io::Result<Self> {
+    pub(crate) fn new(file: File) -> io::Result<Self> {
         Ok(Self { file, attached: BTreeMap::new(), has_warned: false })
     }
 
     /// The calls to intercept.
-    pub fn rules(&self) -> Vec<Rule> {
+    pub(crate) fn rules(&self) -> Vec<Rule> {
         calls::rules()
     }
 
     /// Whether the tracer can take another call. Attaching to a process waits for its `exec`, which waits until this
     /// process has reaped the other threads that it is attached to: that would be a deadlock.
-    pub fn is_ready(&self) -> bool {
+    pub(crate) fn is_ready(&self) -> bool {
         let is_exec =
             |action: &PendingAction| matches!(action, PendingAction::Exec(begun) if begun.elapsed() < EXEC_TIMEOUT);
         self.attached.len() < 2 || !self.attached.values().any(is_exec)
     }
 
     /// Handles an intercepted call.
-    pub fn handle(&mut self, listener: &Listener, call: Call) {
+    pub(crate) fn handle(&mut self, listener: &Listener, call: Call) {
         match calls::purpose(&call) {
             // A special resource limit marks the programs that keep the true clock.
             Some(Purpose::Exec) if soft_limit(call.thread, TRUE_CLOCK.0) != Some(TRUE_CLOCK.1) => {
@@ -104,7 +104,7 @@ impl Tracer {
     }
 
     /// Handles what `waitpid` reports of a thread.
-    pub fn changed(&mut self, thread: Pid, status: ExitStatus) {
+    pub(crate) fn changed(&mut self, thread: Pid, status: ExitStatus) {
         let action = self.attached.remove(&thread);
         let Some(signal) = status.stopped_signal() else { return };
         // waitpid(2) reports a ptrace event in the third byte of the status.

@@ -10,7 +10,7 @@ use super::raw::{LOADER_SIZE, NEW_CLOCK_GETTIME, NEW_GETTIMEOFDAY, NEW_TIME};
 use crate::testbed::clock::layout::PAGE;
 
 /// The size of an ELF header.
-pub const HEADER_SIZE: usize = 64;
+pub(crate) const HEADER_SIZE: usize = 64;
 /// No vDSO is larger.
 const SIZE_MAX: u64 = 16 * PAGE;
 const PT_LOAD: u64 = 1;
@@ -35,7 +35,7 @@ const ST_VALUE: u64 = 8;
 
 /// What has to change in a vDSO. All offsets are in bytes from its start.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Patch {
+pub(super) struct Patch {
     /// The offset for the loader, behind everything that programs use.
     pub loader: u64,
     /// The kernel's `clock_gettime`.
@@ -46,7 +46,7 @@ pub struct Patch {
 }
 
 /// The size of the image with this header. Its section headers come last, and the kernel maps whole pages.
-pub fn size(header: &[u8]) -> Option<usize> {
+pub(super) fn size(header: &[u8]) -> Option<usize> {
     let section_headers_size = number(header, E_SHENTSIZE, 2)? * number(header, E_SHNUM, 2)?;
     let end = number(header, E_SHOFF, 8)?.checked_add(section_headers_size)?;
     // The 2 after the magic number is ELFCLASS64.
@@ -57,7 +57,7 @@ pub fn size(header: &[u8]) -> Option<usize> {
 }
 
 /// The patch for a whole image; `None` if it is not as expected.
-pub fn patch(image: &[u8]) -> Option<Patch> {
+pub(crate) fn patch(image: &[u8]) -> Option<Patch> {
     // Addresses are offsets only if the image is linked at 0, and the loader must not overwrite the loaded segment.
     let load = find_program_header(image, PT_LOAD)?;
     let loader = (image.len() as u64).checked_sub(LOADER_SIZE)?;

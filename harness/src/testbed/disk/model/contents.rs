@@ -35,7 +35,7 @@ pub(crate) struct Contents {
 }
 
 impl PageCounter {
-    pub fn pages(&self) -> u64 {
+    pub(super) fn pages(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 
@@ -58,7 +58,7 @@ impl Drop for Page {
 }
 
 impl Contents {
-    pub fn read(&self, from: u64, length: u64) -> Vec<u8> {
+    pub(crate) fn read(&self, from: u64, length: u64) -> Vec<u8> {
         let end = self.size.min(from.saturating_add(length)).max(from);
         let mut bytes = Vec::with_capacity((end - from) as usize);
         page_ranges(from..end).for_each(|(number, within)| bytes.extend_from_slice(&self.page(number)[within]));
@@ -66,7 +66,7 @@ impl Contents {
     }
 
     /// The pages that were written, each with its number.
-    pub fn pages(&self) -> impl DoubleEndedIterator<Item = (u64, &[u8])> {
+    pub(crate) fn pages(&self) -> impl DoubleEndedIterator<Item = (u64, &[u8])> {
         self.pages.iter().map(|(number, page)| (*number, &page.bytes[..]))
     }
 
@@ -145,7 +145,7 @@ impl Contents {
     }
 
     /// The position after the last byte that is not zero.
-    pub fn end_of_data(&self) -> u64 {
+    pub(crate) fn end_of_data(&self) -> u64 {
         let last = self.pages().rev().find(|(_, bytes)| **bytes != ZEROS);
         last.map_or(0, |(number, bytes)| {
             number * PAGE + bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) as u64 + 1
@@ -153,7 +153,7 @@ impl Contents {
     }
 
     /// The position of the first byte from here on that is not zero.
-    pub fn next_data(&self, from: u64) -> Option<u64> {
+    pub(crate) fn next_data(&self, from: u64) -> Option<u64> {
         let bytes = self.pages.range(from / PAGE..).flat_map(|(number, page)| (number * PAGE..).zip(&page.bytes[..]));
         bytes.into_iter().find(|(at, byte)| *at >= from && **byte != 0).map(|(at, _)| at)
     }

@@ -13,17 +13,17 @@ pub(crate) type Digest = [u8; 32];
 pub(crate) type Footprint = BTreeSet<(Ino, u64)>;
 
 impl Volume {
-    pub fn digest(&self) -> Digest {
+    pub(crate) fn digest(&self) -> Digest {
         self.digest_of_files(true)
     }
 
     /// A digest of the names, sizes and modes, without the contents, but with the numbers of the inodes.
-    pub fn digest_of_metadata(&self) -> Digest {
+    pub(crate) fn digest_of_metadata(&self) -> Digest {
         self.digest_of_files(false)
     }
 
     /// A digest of the contents of these pages alone.
-    pub fn digest_of_pages(&self, pages: &Footprint) -> Digest {
+    pub(crate) fn digest_of_pages(&self, pages: &Footprint) -> Digest {
         let mut hash = Sha256::new();
         for (ino, number) in pages {
             hash.update(self.get(*ino).ok().and_then(|inode| inode.file.live.digest(*number)).unwrap_or(&[0; 32]));
@@ -32,7 +32,7 @@ impl Volume {
     }
 
     /// The bytes in the pages that were written.
-    pub fn data_bytes(&self) -> u64 {
+    pub(crate) fn data_bytes(&self) -> u64 {
         self.inodes.values().map(|inode| inode.file.live.size.min(inode.file.live.count() * super::PAGE)).sum()
     }
 

@@ -75,19 +75,19 @@ pub(super) struct SynchronousWrite {
 impl Volume {
     /// Records that these bytes belong to a synchronous write. Its sync is part of the same system call, so no kill can
     /// prevent it.
-    pub fn expect_sync(&mut self, ino: Ino, bytes: Range<u64>, extent: Extent) {
+    pub(crate) fn expect_sync(&mut self, ino: Ino, bytes: Range<u64>, extent: Extent) {
         self.synchronous.push(SynchronousWrite { ino, bytes, extent });
     }
 
     /// Performs `fsync` or `fdatasync` on a file or directory.
-    pub fn sync(&mut self, ino: Ino, extent: Extent) {
+    pub(crate) fn sync(&mut self, ino: Ino, extent: Extent) {
         self.synchronous.retain(|write| write.ino != ino);
         self.commit_for_sync(ino, extent);
         self.flush(ino);
     }
 
     /// The sync that ends a write with `O_SYNC`, `O_DSYNC` or `RWF_DSYNC`. It covers only the pages of that write.
-    pub fn sync_range(&mut self, ino: Ino, bytes: &Range<u64>, extent: Extent) {
+    pub(crate) fn sync_range(&mut self, ino: Ino, bytes: &Range<u64>, extent: Extent) {
         self.synchronous
             .retain(|write| write.ino != ino || write.bytes.start < bytes.start || write.bytes.end > bytes.end);
         self.commit_for_sync(ino, extent);
@@ -114,26 +114,26 @@ impl Volume {
     }
 
     /// Whether a sync of a file would have nothing to do.
-    pub fn is_synced(&self, ino: Ino) -> bool {
+    pub(crate) fn is_synced(&self, ino: Ino) -> bool {
         let Ok(inode) = self.get(ino) else { return false };
         let is_committed = self.journal.front().is_none_or(|oldest| oldest.number > inode.last_change);
         inode.dirty_since.is_none() && is_committed
     }
 
     /// Whether no file has anything to sync.
-    pub fn is_clean(&self) -> bool {
+    pub(crate) fn is_clean(&self) -> bool {
         self.inodes.keys().all(|ino| self.is_synced(*ino))
     }
 
     /// `sync` and `syncfs`.
-    pub fn sync_all(&mut self) {
+    pub(crate) fn sync_all(&mut self) {
         self.commit_through(u64::MAX);
         self.flush_all(|_| true);
     }
 
     /// Makes the changes after the one with this number durable, with the names that lead to them. Earlier changes stay
     /// pending, unless these depend on them.
-    pub fn sync_since(&mut self, number: u64) {
+    pub(crate) fn sync_since(&mut self, number: u64) {
         if self.last_change == number {
             return;
         }
@@ -155,7 +155,7 @@ impl Volume {
     }
 
     /// A sync that fails, as on Linux: its pages count as clean, so a later sync writes nothing.
-    pub fn fail_sync(&mut self, ino: Ino) {
+    pub(crate) fn fail_sync(&mut self, ino: Ino) {
         self.synchronous.retain(|write| write.ino != ino);
         self.commit_truncations(ino);
         self.inodes.entry(ino).and_modify(|inode| inode.file.drop_dirty());
@@ -163,7 +163,7 @@ impl Volume {
 
     /// Handles the close of a written file. If it was truncated to nothing since its last sync, ext4 begins to write it
     /// back. That is no sync: the old contents remain the durable ones until the next commit.
-    pub fn close(&mut self, ino: Ino) {
+    pub(crate) fn close(&mut self, ino: Ino) {
         if self.profile.is_ext4() && self.get(ino).is_ok_and(|inode| inode.is_emptied) {
             self.start_writeback(ino);
         }
@@ -189,7 +189,7 @@ impl Volume {
 
     /// Handles the end of the node's processes without a power failure: synchronous writes complete, files are closed,
     /// and the kernel drops its cached pages and its references to inodes.
-    pub fn unmount(&mut self) {
+    pub(crate) fn unmount(&mut self) {
         for write in std::mem::take(&mut self.synchronous) {
             self.sync_range(write.ino, &write.bytes, write.extent);
         }
@@ -203,7 +203,7 @@ impl Volume {
     }
 
     /// Lets time pass, in which Linux writes old changes back.
-    pub fn advance(&mut self, now: Duration) {
+    pub(crate) fn advance(&mut self, now: Duration) {
         self.now = now;
         if !self.profile.is_ext4() {
             return;

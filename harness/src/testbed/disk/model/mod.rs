@@ -108,7 +108,7 @@ pub(crate) struct Inode {
 }
 
 impl Volume {
-    pub fn new(profile: Profile) -> Self {
+    pub(super) fn new(profile: Profile) -> Self {
         Self {
             profile,
             inodes: [(ROOT, Inode { links: 1, ..Inode::new(S_IFDIR | 0o755, 0) })].into(),
@@ -126,58 +126,58 @@ impl Volume {
     }
 
     /// Removes everything.
-    pub fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         *self = Self { now: self.now, room: self.room, ..Self::new(self.profile) };
     }
 
     /// The memory that the volume takes, in bytes.
-    pub fn memory(&self) -> u64 {
+    pub(super) fn memory(&self) -> u64 {
         self.page_counter.pages() * PAGE_COST
             + (self.inodes.len() as u64 + self.journal.len() as u64 + self.names) * ITEM_COST
     }
 
     /// A copy with its own count of memory, which begins without the pages that both share.
-    pub fn independent_copy(&self) -> Self {
+    pub(crate) fn independent_copy(&self) -> Self {
         Self { page_counter: PageCounter::default(), ..self.clone() }
     }
 
     /// The memory that a copy takes beside its pages, in bytes, if this file changes next.
-    pub fn cost_of_copy(&self, ino: Option<Ino>) -> u64 {
+    pub(crate) fn cost_of_copy(&self, ino: Option<Ino>) -> u64 {
         let pages = ino.and_then(|ino| self.get(ino).ok()).map_or(0, |inode| inode.file.live.count());
         pages * MAP_ENTRY_COST + (self.inodes.len() as u64 + self.journal.len() as u64 + self.names) * ITEM_COST
     }
 
     /// The time since the volume was made.
-    pub fn age(&self) -> Duration {
+    pub(crate) fn age(&self) -> Duration {
         self.now
     }
 
     /// Whether some of these bytes of a file take no room yet.
-    pub fn needs_room(&self, ino: Ino, bytes: &Range<u64>) -> bool {
+    pub(crate) fn needs_room(&self, ino: Ino, bytes: &Range<u64>) -> bool {
         let pages = bytes.start / PAGE..bytes.end.div_ceil(PAGE);
         self.get(ino).is_ok_and(|inode| inode.file.blocks_in(pages.clone()) < pages.end - pages.start)
     }
 
     /// The room that is left, in pages.
-    pub fn free(&self) -> u64 {
+    pub(crate) fn free(&self) -> u64 {
         self.room.unwrap_or_else(|| CAPACITY.saturating_sub(self.inodes.values().map(|inode| inode.file.blocks).sum()))
     }
 
-    pub fn get(&self, ino: Ino) -> Result<&Inode> {
+    pub(super) fn get(&self, ino: Ino) -> Result<&Inode> {
         self.inodes.get(&ino).ok_or(Errno::ENOENT)
     }
 
     /// The number of the latest change.
-    pub fn latest_change(&self) -> u64 {
+    pub(crate) fn latest_change(&self) -> u64 {
         self.last_change
     }
 
-    pub fn has_changed_since(&self, ino: Ino, number: u64) -> bool {
+    pub(crate) fn has_changed_since(&self, ino: Ino, number: u64) -> bool {
         self.get(ino).is_ok_and(|inode| inode.last_change > number)
     }
 
     /// Returns an inode for a change, and gives that change the next number.
-    pub fn touch(&mut self, ino: Ino) -> Result<&mut Inode> {
+    pub(crate) fn touch(&mut self, ino: Ino) -> Result<&mut Inode> {
         self.last_change += 1;
         let inode = self.inodes.get_mut(&ino).ok_or(Errno::ENOENT)?;
         inode.last_change = self.last_change;
@@ -186,7 +186,7 @@ impl Volume {
     }
 
     /// Writes to a file. Returns how many bytes there was room for.
-    pub fn write(&mut self, ino: Ino, offset: u64, bytes: &[u8]) -> Result<usize> {
+    pub(super) fn write(&mut self, ino: Ino, offset: u64, bytes: &[u8]) -> Result<usize> {
         check_size(offset, bytes.len() as u64)?;
         let room = self.room.unwrap_or(u64::MAX);
         let mut written = 0;
@@ -204,14 +204,14 @@ impl Volume {
 
     /// Writes a page of a mapped file, even on a full disk. A real disk would have refused it at the page fault, and an
     /// error can't reach the program now.
-    pub fn write_mapped(&mut self, ino: Ino, offset: u64, bytes: &[u8]) -> Result<usize> {
+    pub(crate) fn write_mapped(&mut self, ino: Ino, offset: u64, bytes: &[u8]) -> Result<usize> {
         let room = self.room.take();
         let written = self.write(ino, offset, bytes);
         self.room = room;
         written
     }
 
-    pub fn truncate(&mut self, ino: Ino, size: u64) -> Result<()> {
+    pub(super) fn truncate(&mut self, ino: Ino, size: u64) -> Result<()> {
         check_size(size, 0)?;
         if size >= self.get(ino)?.file.live.size {
             return self.modify(ino, |file, _| file.extend_explicitly(size));
@@ -227,7 +227,7 @@ impl Volume {
     }
 
     /// Reserves room for these bytes, so that a full disk can't refuse them later.
-    pub fn reserve(&mut self, ino: Ino, bytes: Range<u64>) -> Result<()> {
+    pub(crate) fn reserve(&mut self, ino: Ino, bytes: Range<u64>) -> Result<()> {
         check_size(bytes.end, 0)?;
         let pages = bytes.start / PAGE..bytes.end.div_ceil(PAGE);
         if pages.end - pages.start - self.get(ino)?.file.blocks_in(pages.clone()) > self.free() {
@@ -240,14 +240,14 @@ impl Volume {
         })
     }
 
-    pub fn punch(&mut self, ino: Ino, bytes: Range<u64>) -> Result<()> {
+    pub(crate) fn punch(&mut self, ino: Ino, bytes: Range<u64>) -> Result<()> {
         self.modify(ino, |file, page_counter| {
             file.punch(bytes, page_counter);
             true
         })
     }
 
-    pub fn zero(&mut self, ino: Ino, bytes: Range<u64>) -> Result<()> {
+    pub(crate) fn zero(&mut self, ino: Ino, bytes: Range<u64>) -> Result<()> {
         self.modify(ino, |file, page_counter| {
             file.zero(bytes, page_counter);
             true
@@ -255,7 +255,7 @@ impl Volume {
     }
 
     /// Changes each file's mtime by 1 ns, which makes the kernel drop its cached pages.
-    pub fn invalidate_caches(&mut self) {
+    pub(crate) fn invalidate_caches(&mut self) {
         self.inodes.values_mut().for_each(|inode| inode.modified += Duration::from_nanos(1));
     }
 
@@ -299,11 +299,11 @@ impl Inode {
         }
     }
 
-    pub fn is_directory(&self) -> bool {
+    pub(crate) fn is_directory(&self) -> bool {
         self.mode & S_IFMT == S_IFDIR
     }
 
-    pub fn is_file(&self) -> bool {
+    pub(super) fn is_file(&self) -> bool {
         self.mode & S_IFMT == S_IFREG
     }
 }

@@ -35,7 +35,7 @@ pub(crate) enum Replace {
 
 impl Volume {
     /// Looks up a live name.
-    pub fn find(&self, (directory, name): Name<'_>) -> Result<Ino> {
+    pub(crate) fn find(&self, (directory, name): Name<'_>) -> Result<Ino> {
         if name.len() > NAME_MAX {
             return Err(Errno::ENAMETOOLONG);
         }
@@ -43,7 +43,7 @@ impl Volume {
     }
 
     /// Creates an inode with this name. `mode` includes its type.
-    pub fn create(&mut self, name: Name<'_>, mode: u32) -> Result<Ino> {
+    pub(crate) fn create(&mut self, name: Name<'_>, mode: u32) -> Result<Ino> {
         self.check_free(name)?;
         let ino = self.create_unnamed(mode);
         self.link(ino, name)?;
@@ -55,26 +55,26 @@ impl Volume {
     }
 
     /// Creates an inode without a name.
-    pub fn create_unnamed(&mut self, mode: u32) -> Ino {
+    pub(crate) fn create_unnamed(&mut self, mode: u32) -> Ino {
         self.last_change += 1;
         self.inodes.insert(self.last_change, Inode::new(mode, self.last_change));
         self.last_change
     }
 
-    pub fn link(&mut self, ino: Ino, name: Name<'_>) -> Result<()> {
+    pub(crate) fn link(&mut self, ino: Ino, name: Name<'_>) -> Result<()> {
         self.get(ino)?;
         self.check_free(name)?;
         self.rebind(&[(name, Some(ino))]);
         Ok(())
     }
 
-    pub fn unlink(&mut self, name: Name<'_>) -> Result<()> {
+    pub(crate) fn unlink(&mut self, name: Name<'_>) -> Result<()> {
         self.check_empty(self.find(name)?)?;
         self.rebind(&[(name, None)]);
         Ok(())
     }
 
-    pub fn rename(&mut self, from: Name<'_>, to: Name<'_>, replace: Replace) -> Result<()> {
+    pub(crate) fn rename(&mut self, from: Name<'_>, to: Name<'_>, replace: Replace) -> Result<()> {
         let ino = self.find(from)?;
         match (self.find(to), replace) {
             (Ok(_), Replace::No) => return Err(Errno::EEXIST),
@@ -102,30 +102,30 @@ impl Volume {
     }
 
     /// Counts a lookup by the kernel, which may then ask for the inode even when its names are gone.
-    pub fn add_lookup(&mut self, ino: Ino) {
+    pub(crate) fn add_lookup(&mut self, ino: Ino) {
         self.inodes.entry(ino).and_modify(|inode| inode.lookups += 1);
     }
 
     /// Releases this many of the kernel's lookups.
-    pub fn forget(&mut self, ino: Ino, lookups: u64) {
+    pub(crate) fn forget(&mut self, ino: Ino, lookups: u64) {
         self.inodes.entry(ino).and_modify(|inode| inode.lookups = inode.lookups.saturating_sub(lookups));
         self.free_if_unused(ino);
     }
 
     /// The directory of an inode's latest name.
-    pub fn parent(&self, ino: Ino) -> Ino {
+    pub(crate) fn parent(&self, ino: Ino) -> Ino {
         self.get(ino).map_or(ROOT, |inode| inode.last_name.0)
     }
 
     /// The latest path of an inode; `.` for the root.
-    pub fn path(&self, ino: Ino) -> String {
+    pub(crate) fn path(&self, ino: Ino) -> String {
         let above = std::iter::successors(Some(ino), |ino| Some(self.parent(*ino))).take_while(|ino| *ino != ROOT);
         let names: Vec<&OsString> =
             above.take(DEPTH_MAX).flat_map(|ino| self.get(ino)).map(|inode| &inode.last_name.1).collect();
         if names.is_empty() { ".".to_owned() } else { PathBuf::from_iter(names.iter().rev()).display().to_string() }
     }
 
-    pub fn path_of(&self, (directory, name): Name<'_>) -> String {
+    pub(crate) fn path_of(&self, (directory, name): Name<'_>) -> String {
         if directory == ROOT {
             name.display().to_string()
         } else {
@@ -134,7 +134,7 @@ impl Volume {
     }
 
     /// Everything that has a name, by its path.
-    pub fn walk(&self) -> BTreeMap<PathBuf, Ino> {
+    pub(crate) fn walk(&self) -> BTreeMap<PathBuf, Ino> {
         let mut paths = BTreeMap::new();
         let mut pending = vec![(PathBuf::new(), ROOT)];
         while let Some((path, directory)) = pending.pop() {

@@ -28,7 +28,7 @@ pub(crate) struct Tear {
 impl Volume {
     /// The file that a power failure could tear during a system call on `subject`: that inode if it is a file, or else
     /// the tearable file that was written last. `subject` is `None` for a call on names, such as a rename.
-    pub fn tearable(&self, subject: Option<Ino>) -> Option<Ino> {
+    pub(crate) fn tearable(&self, subject: Option<Ino>) -> Option<Ino> {
         if let Some(inode) = subject.and_then(|ino| self.get(ino).ok()).filter(|inode| inode.is_file()) {
             return if self.can_tear(inode) { subject } else { None };
         }
@@ -44,7 +44,7 @@ impl Volume {
     }
 
     /// Reduces the volume to what survives. Returns the evidence: each file that differs now, the largest loss first.
-    pub fn lose_power(&mut self, survival: Survival, tear: Option<Tear>) -> Vec<Value> {
+    pub(crate) fn lose_power(&mut self, survival: Survival, tear: Option<Tear>) -> Vec<Value> {
         let before = self.leaves();
         // `of(n)` gives independent choices for each number. Files use their inode numbers, so 0 is free for the
         // journal.

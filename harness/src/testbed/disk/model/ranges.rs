@@ -8,16 +8,16 @@ use std::ops::Range;
 pub(super) struct Ranges(BTreeMap<u64, u64>);
 
 impl Ranges {
-    pub fn contains(&self, number: u64) -> bool {
+    pub(super) fn contains(&self, number: u64) -> bool {
         self.0.range(..=number).next_back().is_some_and(|(_, end)| number < *end)
     }
 
     /// How many numbers of this range are in the set.
-    pub fn count(&self, range: Range<u64>) -> u64 {
+    pub(super) fn count(&self, range: Range<u64>) -> u64 {
         self.overlapping(&range).map(|(start, end)| end.min(range.end) - start.max(range.start)).sum()
     }
 
-    pub fn insert(&mut self, range: Range<u64>) {
+    pub(super) fn insert(&mut self, range: Range<u64>) {
         if range.is_empty() {
             return;
         }
@@ -28,7 +28,7 @@ impl Ranges {
         self.0.insert(start, end);
     }
 
-    pub fn remove(&mut self, range: Range<u64>) {
+    pub(super) fn remove(&mut self, range: Range<u64>) {
         for (start, end) in Vec::from_iter(self.overlapping(&range)) {
             self.0.remove(&start);
             self.0.extend([(start, range.start), (range.end, end)].into_iter().filter(|(start, end)| start < end));

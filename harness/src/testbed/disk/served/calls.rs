@@ -55,13 +55,13 @@ struct PatternCount {
 
 impl RecordedCall {
     /// A label that similar calls share, such as `append *.log`.
-    pub fn label(&self) -> String {
+    pub(crate) fn label(&self) -> String {
         let name = if self.call == Call::Write && self.needs_room { "append" } else { self.call.name() };
         format!("{name} {}", self.pattern)
     }
 
     /// The point that names this call in a plan.
-    pub fn point(&self) -> IoPoint {
+    pub(crate) fn point(&self) -> IoPoint {
         let mut point = IoPoint::after(self.call);
         point.file = Some(self.pattern.to_string());
         point.nth = self.nth;
@@ -70,12 +70,12 @@ impl RecordedCall {
     }
 
     /// The tear with this number just before this call, if anything can be torn then.
-    pub fn tear(&self, number: u32) -> Option<Tear> {
+    pub(crate) fn tear(&self, number: u32) -> Option<Tear> {
         self.tearable.map(|ino| Tear { ino, number })
     }
 
     /// How many of `calls` are of this kind, on a file with this pattern.
-    pub fn count(calls: &[Self], call: Call, pattern: &str) -> u32 {
+    pub(crate) fn count(calls: &[Self], call: Call, pattern: &str) -> u32 {
         let wildcard = Wildcard::new(pattern);
         calls
             .iter()
@@ -86,7 +86,7 @@ impl RecordedCall {
 
 impl Counter {
     /// Counts a call that follows the `earlier` ones and is about to have its effect on `volume`. Returns its record.
-    pub fn next(
+    pub(super) fn next(
         &mut self,
         earlier: &[RecordedCall],
         (call, io): (Call, &Io),

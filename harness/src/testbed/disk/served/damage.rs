@@ -36,7 +36,7 @@ struct TargetFiles<'a> {
 
 impl<'a> TargetFiles<'a> {
     /// Chooses the files that this fault damages.
-    pub fn choose(
+    pub(crate) fn choose(
         (kind, pattern): (&Kind, Option<&str>),
         volume: &'a mut Volume,
         protected: &Protected,

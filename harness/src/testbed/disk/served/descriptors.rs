@@ -24,17 +24,17 @@ struct Descriptor {
 }
 
 impl Descriptors {
-    pub fn open(&mut self, handle: u64, ino: Ino) {
+    pub(super) fn open(&mut self, handle: u64, ino: Ino) {
         self.open.insert(handle, Descriptor { ino, has_error: false, unsynced: BTreeMap::new() });
     }
 
     /// Forgets a handle. Returns the bytes of the synchronous writes whose threads were killed before their syncs.
-    pub fn close(&mut self, handle: u64) -> Vec<Range<u64>> {
+    pub(super) fn close(&mut self, handle: u64) -> Vec<Range<u64>> {
         self.open.remove(&handle).into_iter().flat_map(|descriptor| descriptor.unsynced.into_values()).collect()
     }
 
     /// Records a piece of a synchronous write. The kernel splits large ones.
-    pub fn wrote_synchronously(&mut self, handle: u64, thread: u32, bytes: Range<u64>) {
+    pub(crate) fn wrote_synchronously(&mut self, handle: u64, thread: u32, bytes: Range<u64>) {
         // All threads outside the machine have the id 0, so their syncs can't be paired, and cover the whole file.
         let Some(descriptor) = self.open.get_mut(&handle).filter(|_| thread != 0) else { return };
         let range = descriptor.unsynced.entry(thread).or_insert(bytes.clone());
@@ -42,19 +42,19 @@ impl Descriptors {
     }
 
     /// The bytes that a sync of this thread covers; `None` for the whole file.
-    pub fn take_range(&mut self, handle: u64, thread: u32) -> Option<Range<u64>> {
+    pub(crate) fn take_range(&mut self, handle: u64, thread: u32) -> Option<Range<u64>> {
         self.open.get_mut(&handle)?.unsynced.remove(&thread)
     }
 
     /// Records that a sync through this handle has returned an error. The other descriptions of its file get it later.
-    pub fn sync_failed(&mut self, handle: u64, ino: Ino) {
+    pub(crate) fn sync_failed(&mut self, handle: u64, ino: Ino) {
         for (other, descriptor) in self.open.iter_mut().filter(|(_, descriptor)| descriptor.ino == ino) {
             descriptor.has_error = *other != handle;
         }
     }
 
     /// Whether a sync through this handle has to report an earlier error.
-    pub fn take_error(&mut self, handle: u64) -> bool {
+    pub(crate) fn take_error(&mut self, handle: u64) -> bool {
         self.open.get_mut(&handle).is_some_and(|descriptor| std::mem::take(&mut descriptor.has_error))
     }
 }

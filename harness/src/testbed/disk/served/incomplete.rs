@@ -29,7 +29,7 @@ struct FailedWrite {
 
 impl IncompleteFiles {
     /// Records a call that has failed, or has been cut short.
-    pub fn record_failure(&mut self, io: &Io, volume: &Volume) {
+    pub(crate) fn record_failure(&mut self, io: &Io, volume: &Volume) {
         let Some(call) = io.call else { return };
         self.has_failure = true;
 
@@ -50,7 +50,7 @@ impl IncompleteFiles {
     }
 
     /// Records a call that no fault has affected.
-    pub fn record_success(&mut self, io: &Io) {
+    pub(crate) fn record_success(&mut self, io: &Io) {
         let Subject::Inode(ino) = io.subject else { return };
         let Some(failed) = self.files.get_mut(&ino) else { return };
 
@@ -76,12 +76,12 @@ impl IncompleteFiles {
     }
 
     /// Makes sure that the files are never reported intact.
-    pub fn assume_loss(&mut self) {
+    pub(crate) fn assume_loss(&mut self) {
         self.has_lost_data = true;
     }
 
     /// Whether all files are intact again after a failure. Returns `true` once, until the next failure.
-    pub fn take_repair(&mut self, volume: &Volume) -> bool {
+    pub(crate) fn take_repair(&mut self, volume: &Volume) -> bool {
         if !self.has_failure || self.has_lost_data {
             return false;
         }

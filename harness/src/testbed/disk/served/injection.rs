@@ -125,12 +125,12 @@ pub(super) struct Trap {
 
 impl Io {
     /// A call on an inode. `call` is `None` for a read, and `bytes` is `0..0` if the call has no range.
-    pub fn on(call: Option<Call>, ino: Ino, bytes: Range<u64>) -> Self {
+    pub(super) fn on(call: Option<Call>, ino: Ino, bytes: Range<u64>) -> Self {
         Self { call, subject: Subject::Inode(ino), origin: Origin::Program, bytes }
     }
 
     /// Whether a full disk would refuse the call.
-    pub fn needs_room(&self, volume: &Volume) -> bool {
+    pub(crate) fn needs_room(&self, volume: &Volume) -> bool {
         match (self.call, &self.subject) {
             (Some(Call::Write | Call::Allocate), Subject::Inode(ino)) => volume.needs_room(*ino, &self.bytes),
             (call, _) => matches!(call, Some(Call::Create | Call::Mkdir)),
@@ -138,21 +138,21 @@ impl Io {
     }
 
     /// Whether the program could see an error of the disk at this call. A sync with nothing to do can't fail.
-    pub fn can_fail(&self, volume: &Volume) -> bool {
+    pub(crate) fn can_fail(&self, volume: &Volume) -> bool {
         self.origin == Origin::Program && (self.call != Some(Call::Sync) || !self.has_nothing_to_sync(volume))
     }
 
     /// Whether a sync would have nothing to do. For the root directory, all files have to be synced.
-    pub fn has_nothing_to_sync(&self, volume: &Volume) -> bool {
+    pub(crate) fn has_nothing_to_sync(&self, volume: &Volume) -> bool {
         matches!(self.subject, Subject::Inode(ino) if volume.is_synced(ino) && (ino != ROOT || volume.is_clean()))
     }
 
     /// The file that a power failure just before the call could leave partly written.
-    pub fn tearable(&self, volume: &Volume) -> Option<Ino> {
+    pub(crate) fn tearable(&self, volume: &Volume) -> Option<Ino> {
         volume.tearable(if let Subject::Inode(ino) = self.subject { Some(ino) } else { None })
     }
 
-    pub fn paths(&self, volume: &Volume) -> Vec<String> {
+    pub(crate) fn paths(&self, volume: &Volume) -> Vec<String> {
         match &self.subject {
             Subject::Inode(ino) => vec![volume.path(*ino)],
             Subject::Names(names) => names.iter().map(|(directory, name)| volume.path_of((*directory, name))).collect(),
@@ -166,7 +166,7 @@ impl Injection {
     }
 
     /// The injection for a disk fault of a plan.
-    pub fn for_fault(kind: &Kind) -> Self {
+    pub(crate) fn for_fault(kind: &Kind) -> Self {
         let (effect, pattern) = match kind {
             Kind::DiskFull { free_bytes, .. } => (Effect::Full { room: free_bytes / PAGE }, &None),
             Kind::DiskSlow { delay_us, writes, .. } => {
@@ -185,7 +185,7 @@ impl Injection {
     }
 
     /// An error at a single call.
-    pub fn single_error(kind: &Kind, at: &IoPoint) -> Self {
+    pub(crate) fn single_error(kind: &Kind, at: &IoPoint) -> Self {
         let error = if matches!(kind, Kind::DiskFull { .. }) { Errno::ENOSPC } else { Errno::EIO };
         // This trap neither stalls nor crashes.
         let effect = Effect::SingleError { trap: Trap::new(at.clone(), 0, false), error, has_failed: false };
@@ -195,7 +195,7 @@ impl Injection {
     /// A power failure, without a stall, that is timed by the node's writes. For `Write::Any`, it strikes just before
     /// the next sync that has work to do, so that it can lose writes that were acknowledged too early. Otherwise it
     /// strikes just after the next creation of a file.
-    pub fn power_failure_at(write: Write) -> Self {
+    pub(crate) fn power_failure_at(write: Write) -> Self {
         let mut point = IoPoint::after(Call::Create);
         if write == Write::Any {
             point.call = Call::Sync;
@@ -206,7 +206,7 @@ impl Injection {
     }
 
     /// Counts a new call. If it is the awaited one, returns when to hold it.
-    pub fn try_trap(&mut self, io: &Io, volume: &Volume) -> Option<TrapTiming> {
+    pub(crate) fn try_trap(&mut self, io: &Io, volume: &Volume) -> Option<TrapTiming> {
         let Effect::Trap(trap) = &mut self.effect else { return None };
         if trap.trapped_paths.is_some() || trap.skips_empty_syncs && io.has_nothing_to_sync(volume) {
             return None;
@@ -222,14 +222,14 @@ impl Injection {
     }
 
     /// Begins to hold the trapped call. Returns for how long.
-    pub fn hold(&mut self) -> Option<Duration> {
+    pub(crate) fn hold(&mut self) -> Option<Duration> {
         let Effect::Trap(trap) = &mut self.effect else { return None };
         trap.held_since = Some(Instant::now());
         Some(trap.stall)
     }
 
     /// Ends the hold and returns what follows; `None` if the fault holds no call.
-    pub fn stop_holding(&mut self) -> Option<AfterStall> {
+    pub(crate) fn stop_holding(&mut self) -> Option<AfterStall> {
         let Effect::Trap(trap) = &mut self.effect else { return None };
         trap.held_for = Some(trap.held_since.take()?.elapsed());
         Some(if trap.crashes { AfterStall::Crash } else { AfterStall::Resume })
@@ -237,7 +237,7 @@ impl Injection {
 
     /// Handles a kill of the node by another fault. Unless this one has had its effect, it waits for the next such
     /// call.
-    pub fn handle_kill(&mut self) {
+    pub(crate) fn handle_kill(&mut self) {
         let would_crash = self.stop_holding() == Some(AfterStall::Crash);
         if let Effect::Trap(trap) = &mut self.effect
             && (would_crash || trap.held_for.is_none())
@@ -248,7 +248,7 @@ impl Injection {
     }
 
     /// Returns the time that the fault adds to a call, and counts that as a hit.
-    pub fn added_delay(&mut self, io: &Io, volume: &Volume) -> Duration {
+    pub(crate) fn added_delay(&mut self, io: &Io, volume: &Volume) -> Duration {
         match (&self.effect, io.call) {
             (&Effect::Slow { delay, .. }, Some(Call::Sync))
             | (&Effect::Slow { delay, writes: true }, Some(Call::Write)) => {
@@ -263,7 +263,7 @@ impl Injection {
 
     /// Decides whether the fault makes a call fail, and counts the hit. `protected` has the files that temblor wrote
     /// itself, which an [`Effect::Error`] spares. `retries` recognizes the kernel's read-ahead.
-    pub fn injected_failure(
+    pub(crate) fn injected_failure(
         &mut self,
         io: &Io,
         volume: &mut Volume,
@@ -341,12 +341,12 @@ impl Injection {
         Some(Failure::Error(Errno::EIO))
     }
 
-    pub fn has_caused_error(&self) -> bool {
+    pub(crate) fn has_caused_error(&self) -> bool {
         self.calls > 0 && matches!(self.effect, Effect::Full { .. } | Effect::Error { .. } | Effect::SingleError { .. })
     }
 
     /// Counts a hit on this file.
-    pub fn count_hit(&mut self, path: String) {
+    pub(crate) fn count_hit(&mut self, path: String) {
         self.calls += 1;
         if self.files.len() < NAMED_MAX || self.files.contains_key(&path) {
             *self.files.entry(path).or_default() += 1;
@@ -354,7 +354,7 @@ impl Injection {
     }
 
     /// What the fault has done; `None` if it had no effect.
-    pub fn evidence(self) -> Option<Value> {
+    pub(super) fn evidence(self) -> Option<Value> {
         if let Effect::Trap(trap) = self.effect {
             return trap.evidence();
         }

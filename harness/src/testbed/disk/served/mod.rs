@@ -86,7 +86,7 @@ pub(crate) struct ServedDisk {
 
 impl ServedDisk {
     /// An empty disk. It calls `wake`, from any thread, when it has new [`Notice`]s.
-    pub fn new(settings: DiskSettings, wake: impl Fn() + Send + 'static) -> io::Result<Self> {
+    pub(crate) fn new(settings: DiskSettings, wake: impl Fn() + Send + 'static) -> io::Result<Self> {
         map_large_buffers();
         let server = Arc::new(Server::new(settings, Box::new(wake)));
         let timer_server = Arc::clone(&server);
@@ -95,7 +95,7 @@ impl ServedDisk {
     }
 
     /// Serves the machine that this command starts. The thread ends with the machine.
-    pub fn connect(&self, command: &mut Command) -> io::Result<JoinHandle<()>> {
+    pub(crate) fn connect(&self, command: &mut Command) -> io::Result<JoinHandle<()>> {
         let mount =
             Mount::new(Arc::clone(&self.server), self.server.lock().begin_incarnation(), self.settings.revalidates);
         let (socket, thread) = serve(mount, command)?;
@@ -104,7 +104,7 @@ impl ServedDisk {
     }
 
     /// Serves the next mount that a machine sends on this socket, with the files of a copy. Returns whether one came.
-    pub fn remount(&self, socket: &UnixStream, copy: &DiskState) -> io::Result<bool> {
+    pub(crate) fn remount(&self, socket: &UnixStream, copy: &DiskState) -> io::Result<bool> {
         let Some(device) = mount::receive(socket) else { return Ok(false) };
         let state = &mut *self.server.lock();
         state.release(state.incarnation);
@@ -115,26 +115,26 @@ impl ServedDisk {
     }
 
     /// Whether the current mount has got any call.
-    pub fn is_used(&self) -> bool {
+    pub(crate) fn is_used(&self) -> bool {
         self.server.lock().is_used
     }
 
     /// How many pages have been read, from the first call of this function on.
-    pub fn pages_read(&self) -> usize {
+    pub(crate) fn pages_read(&self) -> usize {
         self.server.lock().footprint.get_or_insert_default().len()
     }
 
-    pub fn copy(&self) -> DiskState {
+    pub(crate) fn copy(&self) -> DiskState {
         self.server.lock().copy()
     }
 
     /// Takes the set of pages that have been read.
-    pub fn footprint(&self) -> Footprint {
+    pub(crate) fn footprint(&self) -> Footprint {
         self.server.lock().footprint.take().unwrap_or_default()
     }
 
     /// Lets the machine that this command starts read the disks of the nodes with these names.
-    pub fn show(disks: &[(String, &Self)], command: &mut Command) -> io::Result<()> {
+    pub(crate) fn show(disks: &[(String, &Self)], command: &mut Command) -> io::Result<()> {
         let mut sockets = BTreeMap::new();
         for (node, disk) in disks {
             sockets.insert(node, serve(view::View::new(Arc::clone(&disk.server)), command)?.0);
@@ -144,12 +144,12 @@ impl ServedDisk {
     }
 
     /// Whether the disk has no files.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.server.lock().volume.get(super::model::ROOT).is_ok_and(|root| root.entries.is_empty())
     }
 
     /// Moves the files of a folder to the disk, where they are durable.
-    pub fn import(&self, folder: &Path, protection: Protection) -> io::Result<()> {
+    pub(crate) fn import(&self, folder: &Path, protection: Protection) -> io::Result<()> {
         let state = &mut *self.server.lock();
         for ino in files::import(folder, &mut state.volume)? {
             Arc::make_mut(&mut state.protected).add(&state.volume, ino, protection);
@@ -158,12 +158,12 @@ impl ServedDisk {
     }
 
     /// Copies its files to an empty folder.
-    pub fn export(&self, folder: &Path) -> io::Result<()> {
+    pub(crate) fn export(&self, folder: &Path) -> io::Result<()> {
         files::export(&self.server.lock().volume, folder)
     }
 
     /// The length of a file, and at most `max_bytes` of it. No fault sees this read.
-    pub fn read(&self, path: &Path, from: u64, max_bytes: u64) -> Option<(u64, Vec<u8>)> {
+    pub(crate) fn read(&self, path: &Path, from: u64, max_bytes: u64) -> Option<(u64, Vec<u8>)> {
         let volume = &self.server.lock().volume;
         let ino = path
             .iter()
@@ -177,17 +177,17 @@ impl ServedDisk {
     }
 
     /// Replaces the disk's files with those of a copy.
-    pub fn restore(&self, copy: &DiskState) {
+    pub(crate) fn restore(&self, copy: &DiskState) {
         self.server.lock().restore(copy.independent_copy());
     }
 
     /// Records the disk's crash points in `points` from now on.
-    pub fn record(&self, points: CrashPoints) {
+    pub(crate) fn record(&self, points: CrashPoints) {
         self.server.lock().points = Some(points);
     }
 
     /// Records how far the run has got, and whether the faults of the plan begin to count calls now.
-    pub fn set_progress(&self, progress: Progress, begins_counting: bool) {
+    pub(crate) fn set_progress(&self, progress: Progress, begins_counting: bool) {
         if let Some(points) = &mut self.server.lock().points {
             points.progress = progress;
             if begins_counting {
@@ -197,81 +197,81 @@ impl ServedDisk {
     }
 
     /// Takes the disk's crash points, with a copy of its files and the memory of both, in bytes.
-    pub fn take_points(&self) -> Option<(CrashPoints, DiskState, u64)> {
+    pub(crate) fn take_points(&self) -> Option<(CrashPoints, DiskState, u64)> {
         let state = &mut *self.server.lock();
         let memory = state.memory();
         Some((state.points.take()?, state.copy(), memory))
     }
 
     /// The most memory that its files have taken, in bytes.
-    pub fn peak_memory(&self) -> u64 {
+    pub(crate) fn peak_memory(&self) -> u64 {
         self.server.lock().peak_memory
     }
 
     /// Takes the notices since the last call.
-    pub fn notices(&self) -> Vec<Notice> {
+    pub(crate) fn notices(&self) -> Vec<Notice> {
         std::mem::take(&mut self.server.lock().notices)
     }
 
     /// How often each file has got each call since the last call of this function.
-    pub fn calls(&self) -> BTreeMap<(Call, String), u64> {
+    pub(crate) fn calls(&self) -> BTreeMap<(Call, String), u64> {
         std::mem::take(&mut self.server.lock().calls)
     }
 
     /// Erases all files of a node that is down.
-    pub fn erase(&self) {
+    pub(crate) fn erase(&self) {
         let state = &mut *self.server.lock();
         state.volume.clear();
         state.volume.sync_all();
     }
 
     /// Begins a fault that acts on calls. With `at`, it makes only that one call fail.
-    pub fn begin(&self, fault: u32, kind: &Kind, at: Option<&IoPoint>) {
+    pub(crate) fn begin(&self, fault: u32, kind: &Kind, at: Option<&IoPoint>) {
         self.server
             .lock()
             .begin(fault, at.map_or_else(|| Injection::for_fault(kind), |at| Injection::single_error(kind, at)));
     }
 
     /// Freezes the disk at the next write of this kind, for a power failure.
-    pub fn await_write(&self, fault: u32, write: Write) {
+    pub(crate) fn await_write(&self, fault: u32, write: Write) {
         self.server.lock().begin(fault, Injection::power_failure_at(write));
     }
 
     /// Ends a fault. Returns its evidence, if it has hit a call. If it was holding that call for a crash, the disk now
     /// freezes.
-    pub fn end(&self, fault: u32) -> Option<Value> {
+    pub(crate) fn end(&self, fault: u32) -> Option<Value> {
         self.server.lock().end(fault)
     }
 
     /// Writes everything back now, as ext4 would in time. Under the POSIX profile, which promises no writeback, this
     /// does nothing.
-    pub fn write_back(&self) {
+    pub(crate) fn write_back(&self) {
         if self.settings.profile.is_ext4() {
             self.server.lock().volume.sync_all();
         }
     }
 
     /// Cuts the power, so that no further call has an effect.
-    pub fn cut_power(&self) {
+    pub(crate) fn cut_power(&self) {
         self.server.lock().cut_power();
     }
 
     /// Returns a function that ends the waiting calls of this incarnation. Call it once all its processes have got
     /// SIGKILL: they can't die until then.
-    pub fn release(&self) -> impl FnOnce() + use<> {
+    pub(crate) fn release(&self) -> impl FnOnce() + use<> {
         let server = Arc::clone(&self.server);
         let incarnation = self.server.lock().incarnation;
         move || server.lock().release(incarnation)
     }
 
     /// Ends the incarnation, once all processes of the node have ended.
-    pub fn end_incarnation(&self) {
+    pub(crate) fn end_incarnation(&self) {
         self.server.lock().end_incarnation();
     }
 
     /// Applies a fault's damage to the files of a node that is down, or only to a file with this pattern. Returns the
     /// evidence.
-    pub fn damage(&self, fault: u32, kind: &Kind, file: Option<&str>) -> Vec<Value> {
+    pub(crate) fn damage(&self, fault: u32, kind: &Kind, file: Option<&str>) -> Vec<Value> {
         let state = &mut *self.server.lock();
         let seed = seed_of_fault(self.settings.seed, fault);
         // Only a power failure has `keep_ppm`, the share of the unsynced data that survives.

@@ -103,7 +103,7 @@ pub(crate) struct CrashPoints {
 
 impl Period {
     /// What the node does then.
-    pub fn in_words(self) -> &'static str {
+    pub(crate) fn in_words(self) -> &'static str {
         match self {
             Self::FirstStart => "starts for the first time",
             Self::Service => "serves",
@@ -117,7 +117,7 @@ impl Period {
 
 impl CrashPoints {
     /// An empty recording that continues after these calls.
-    pub fn after(calls: &[RecordedCall], preparing_marker: PathBuf) -> Self {
+    pub(crate) fn after(calls: &[RecordedCall], preparing_marker: PathBuf) -> Self {
         Self { calls: calls.to_vec(), preparing_marker: Some(preparing_marker), ..Self::default() }
     }
 
@@ -143,7 +143,7 @@ impl CrashPoints {
     }
 
     /// The memory that the points take beside their pages, in bytes.
-    pub fn memory(&self) -> u64 {
+    pub(crate) fn memory(&self) -> u64 {
         self.cost + self.calls.len() as u64 * CALL_COST
     }
 

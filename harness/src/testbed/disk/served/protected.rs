@@ -17,12 +17,12 @@ pub(crate) enum Protection {
 pub(super) struct Protected(BTreeMap<String, Option<u64>>);
 
 impl Protected {
-    pub fn add(&mut self, volume: &Volume, ino: Ino, protection: Protection) {
+    pub(super) fn add(&mut self, volume: &Volume, ino: Ino, protection: Protection) {
         let written = volume.get(ino).ok().map(|inode| inode.written);
         self.0.insert(volume.path(ino), written.filter(|_| protection == Protection::UntilWritten));
     }
 
-    pub fn covers(&self, volume: &Volume, path: &str, ino: Ino) -> bool {
+    pub(crate) fn covers(&self, volume: &Volume, path: &str, ino: Ino) -> bool {
         match self.0.get(path) {
             Some(Some(written)) => volume.get(ino).is_ok_and(|inode| inode.written == *written),
             protected => protected.is_some(),

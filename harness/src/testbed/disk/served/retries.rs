@@ -40,7 +40,7 @@ struct Retry {
 
 impl Retries {
     /// Whether the kernel would hide the failure of this call.
-    pub fn is_read_ahead(&self, io: &Io) -> bool {
+    pub(crate) fn is_read_ahead(&self, io: &Io) -> bool {
         io.call.is_none()
             && io.origin == Origin::Cache
             && io.bytes.end - io.bytes.start > PAGE
@@ -53,7 +53,7 @@ impl Retries {
     }
 
     /// The error for a call, if it retries a failed one.
-    pub fn error_for(&mut self, io: &Io) -> Option<Errno> {
+    pub(crate) fn error_for(&mut self, io: &Io) -> Option<Errno> {
         let Subject::Inode(ino) = io.subject else { return None };
         let retry = self.expected.remove(&(ino, io.call))?;
         let is_retry = retry.bytes.contains(&io.bytes.start)
@@ -71,7 +71,7 @@ impl Retries {
     }
 
     /// Records a call that is no retry, with what a fault does to it.
-    pub fn observe(&mut self, io: &Io, failure: Option<&Failure>) {
+    pub(super) fn observe(&mut self, io: &Io, failure: Option<&Failure>) {
         let (&Subject::Inode(ino), start) = (&io.subject, io.bytes.start) else { return };
         let is_later_piece =
             io.call.is_some() && self.write_ends.remove(&ino) == Some(start) && start.is_multiple_of(SECTOR);

@@ -140,7 +140,7 @@ enum Timer {
 }
 
 impl Server {
-    pub fn new(settings: DiskSettings, wake: Box<dyn Fn() + Send>) -> Self {
+    pub(super) fn new(settings: DiskSettings, wake: Box<dyn Fn() + Send>) -> Self {
         let timer_wakeup = Arc::new(Condvar::new());
         let state = State {
             volume: Volume::new(settings.profile),
@@ -171,13 +171,13 @@ impl Server {
         Self { state: Mutex::new(state), timer_wakeup }
     }
 
-    pub fn lock(&self) -> MutexGuard<'_, State> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
         // Poisoning is ignored, because a panic ends temblor anyway.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Continues calls when their time is over, until the disk is closed.
-    pub fn run_timers(&self) {
+    pub(crate) fn run_timers(&self) {
         let mut state = self.lock();
         while state.mode != Mode::Closed {
             let next =
@@ -195,7 +195,7 @@ impl Server {
 
 impl State {
     /// Accepts a call from the mount with this number. A call from an earlier mount is dropped, and so fails.
-    pub fn call(&mut self, incarnation: u64, io: Option<Io>, operation: Operation) {
+    pub(crate) fn call(&mut self, incarnation: u64, io: Option<Io>, operation: Operation) {
         if incarnation == self.incarnation {
             self.is_used = true;
             self.has_synced |= io.as_ref().is_some_and(|io| io.call == Some(Call::Sync));
@@ -204,7 +204,7 @@ impl State {
     }
 
     /// Accepts a call of a suite on the folder of its server. No fault sees it, and its effect is durable at once.
-    pub fn call_from_suite(&mut self, incarnation: u64, operation: Operation) {
+    pub(crate) fn call_from_suite(&mut self, incarnation: u64, operation: Operation) {
         if incarnation == self.incarnation {
             let last_change = self.volume.latest_change();
             // Lift the limit of a disk-full fault for this call.
@@ -216,12 +216,12 @@ impl State {
         }
     }
 
-    pub fn copy(&self) -> DiskState {
+    pub(super) fn copy(&self) -> DiskState {
         DiskState { volume: self.volume.clone(), protected: Arc::clone(&self.protected) }
     }
 
     /// Replaces the files with those of a copy, and continues that copy's clock.
-    pub fn restore(&mut self, copy: DiskState) {
+    pub(crate) fn restore(&mut self, copy: DiskState) {
         // Set the clock's zero back by the copy's age. The copy aged on this host, so that instant exists.
         self.clock_zero = Instant::now().checked_sub(copy.volume.age()).expect("this host has served it for so long");
         self.volume = copy.volume;
@@ -232,12 +232,12 @@ impl State {
     }
 
     /// The memory of the disk's files and crash points, in bytes.
-    pub fn memory(&self) -> u64 {
+    pub(super) fn memory(&self) -> u64 {
         self.volume.memory() + self.points.as_ref().map_or(0, CrashPoints::memory)
     }
 
     /// Begins to serve a new mount, and returns its number.
-    pub fn begin_incarnation(&mut self) -> u64 {
+    pub(super) fn begin_incarnation(&mut self) -> u64 {
         self.retries = Retries::default();
         self.is_used = false;
         if let Some(mut points) = self.points.take() {
@@ -253,7 +253,7 @@ impl State {
     }
 
     /// Cuts the power: the volume's background writeback catches up to now, and no further call has an effect.
-    pub fn cut_power(&mut self) {
+    pub(crate) fn cut_power(&mut self) {
         if self.mode == Mode::Serving {
             self.freeze();
         } else if self.mode == Mode::Released && self.has_power {
@@ -264,7 +264,7 @@ impl State {
 
     /// Ends all waiting calls, so that a killed node can exit. Unless the power has failed, they have their effect,
     /// except for those that a fault has trapped.
-    pub fn release(&mut self, incarnation: u64) {
+    pub(crate) fn release(&mut self, incarnation: u64) {
         if incarnation != self.incarnation || self.mode == Mode::Closed {
             return;
         }
@@ -285,7 +285,7 @@ impl State {
     }
 
     /// Ends the current mount. The number changes, so that late calls from that mount are rejected.
-    pub fn end_incarnation(&mut self) {
+    pub(crate) fn end_incarnation(&mut self) {
         self.release(self.incarnation);
         self.incarnation += 1;
         // `unmount` completes synchronous writes and closes the files, which a power failure does not.
@@ -294,7 +294,7 @@ impl State {
         }
     }
 
-    pub fn close(&mut self) {
+    pub(super) fn close(&mut self) {
         self.has_power = false;
         self.release(self.incarnation);
         self.mode = Mode::Closed;
@@ -302,7 +302,7 @@ impl State {
     }
 
     /// Begins a fault.
-    pub fn begin(&mut self, fault: u32, injection: Injection) {
+    pub(super) fn begin(&mut self, fault: u32, injection: Injection) {
         match injection.effect {
             // `room` is the number of free pages; `None` without a disk-full fault. The smallest limit applies.
             Effect::Full { room } => self.volume.room = Some(self.volume.room.map_or(room, |left| left.min(room))),
@@ -314,7 +314,7 @@ impl State {
     }
 
     /// Ends a fault, and lets the calls that waited for it continue. Returns what the fault has done, if anything.
-    pub fn end(&mut self, fault: u32) -> Option<Value> {
+    pub(super) fn end(&mut self, fault: u32) -> Option<Value> {
         self.end_stall(fault);
         let injection = self.faults.remove(&fault)?;
         if matches!(injection.effect, Effect::Slow { .. }) {

@@ -34,28 +34,33 @@ pub(super) fn seed_of_fault(disk: u64, fault: u32) -> u64 {
 
 impl DiskState {
     /// What a kill leaves.
-    pub fn killed(&self) -> Self {
+    pub(crate) fn killed(&self) -> Self {
         let mut state = self.independent_copy();
         state.volume.unmount();
         state
     }
 
     /// What the power failure with this id leaves of a disk with this seed, and its evidence.
-    pub fn without_power(&self, (seed, fault): (u64, u32), keep_ppm: u32, tear: Option<Tear>) -> (Self, Vec<Value>) {
+    pub(crate) fn without_power(
+        &self,
+        (seed, fault): (u64, u32),
+        keep_ppm: u32,
+        tear: Option<Tear>,
+    ) -> (Self, Vec<Value>) {
         let mut state = self.independent_copy();
         let evidence = state.volume.lose_power(Survival::new(seed_of_fault(seed, fault), keep_ppm), tear);
         (state, evidence)
     }
 
     /// What a kill leaves, with this damage to a file of this kind.
-    pub fn damaged(&self, kind: &Kind, pattern: &str) -> Self {
+    pub(crate) fn damaged(&self, kind: &Kind, pattern: &str) -> Self {
         let mut state = self.killed();
         damage::apply((kind, Some(&format!("./{pattern}"))), &mut state.volume, &self.protected, 0);
         state
     }
 
     /// The patterns of the files in which its node has data.
-    pub fn kinds_of_files(&self) -> BTreeSet<String> {
+    pub(crate) fn kinds_of_files(&self) -> BTreeSet<String> {
         let has_data =
             |ino| self.volume.get(ino).is_ok_and(|inode| inode.is_file() && inode.file.live.end_of_data() > 0);
         let files = self.volume.walk().into_iter().map(|(path, ino)| (path.display().to_string(), ino));
@@ -64,31 +69,31 @@ impl DiskState {
     }
 
     /// A digest that is equal for equal files, and only for them.
-    pub fn digest(&self) -> Digest {
+    pub(crate) fn digest(&self) -> Digest {
         self.volume.digest()
     }
 
     /// A digest that is equal for equal names, sizes and permissions.
-    pub fn digest_of_metadata(&self) -> Digest {
+    pub(crate) fn digest_of_metadata(&self) -> Digest {
         self.volume.digest_of_metadata()
     }
 
     /// A digest that is equal if these pages are equal.
-    pub fn digest_of_pages(&self, pages: &Footprint) -> Digest {
+    pub(crate) fn digest_of_pages(&self, pages: &Footprint) -> Digest {
         self.volume.digest_of_pages(pages)
     }
 
     /// The size of its files without their holes.
-    pub fn data_bytes(&self) -> u64 {
+    pub(crate) fn data_bytes(&self) -> u64 {
         self.volume.data_bytes()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.volume.get(ROOT).is_ok_and(|root| root.entries.is_empty())
     }
 
     /// This state after a sync of all directories, and of the files whose paths `is_meant` accepts.
-    pub fn synced(&self, is_meant: impl Fn(&str) -> bool) -> Self {
+    pub(crate) fn synced(&self, is_meant: impl Fn(&str) -> bool) -> Self {
         let mut state = self.independent_copy();
         for (path, ino) in self.volume.walk() {
             if self.volume.get(ino).is_ok_and(|inode| inode.is_directory()) || is_meant(&path.to_string_lossy()) {
@@ -100,7 +105,7 @@ impl DiskState {
     }
 
     /// Copies its files to an empty folder.
-    pub fn export(&self, folder: &Path) -> io::Result<()> {
+    pub(crate) fn export(&self, folder: &Path) -> io::Result<()> {
         files::export(&self.volume, folder)
     }
 

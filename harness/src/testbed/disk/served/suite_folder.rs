@@ -40,7 +40,7 @@ pub(super) struct Callers {
 
 impl Callers {
     /// Whether a call comes from the suite. The kernel's own calls have no thread, and count as the server's.
-    pub fn is_from_suite(&self, thread: u32) -> bool {
+    pub(crate) fn is_from_suite(&self, thread: u32) -> bool {
         let network = fstatat(&self.processes, &*format!("{thread}/ns/net"), AtFlags::empty());
         network.is_ok_and(|network| network.st_ino != self.network)
     }
@@ -54,7 +54,7 @@ impl SuiteFolder {
 
 impl ServedDisk {
     /// Replaces the disk's files with copies of those in a folder, which are durable.
-    pub fn borrow(&self, folder: OwnedFd) -> io::Result<SuiteFolder> {
+    pub(crate) fn borrow(&self, folder: OwnedFd) -> io::Result<SuiteFolder> {
         let mut suite_folder = SuiteFolder { folder, files: BTreeMap::new(), last_import_change: 0 };
         let root = suite_folder.path();
         let host_entries = entries(&root)?;
@@ -81,7 +81,7 @@ impl ServedDisk {
     }
 
     /// Serves the mount with this device, for the server in this network namespace.
-    pub fn serve_suite_folder(&self, device: OwnedFd, network: &OwnedFd, processes: OwnedFd) -> io::Result<()> {
+    pub(crate) fn serve_suite_folder(&self, device: OwnedFd, network: &OwnedFd, processes: OwnedFd) -> io::Result<()> {
         let callers = Callers { processes, network: fstat(network)?.st_ino };
         let mount =
             Mount::new(Arc::clone(&self.server), self.server.lock().begin_incarnation(), self.settings.revalidates);
@@ -89,23 +89,23 @@ impl ServedDisk {
     }
 
     /// Whether a program has synced anything since the folder was copied to the disk.
-    pub fn has_synced(&self) -> bool {
+    pub(crate) fn has_synced(&self) -> bool {
         self.server.lock().has_synced
     }
 
-    pub fn has_unsynced_data(&self) -> bool {
+    pub(crate) fn has_unsynced_data(&self) -> bool {
         !self.server.lock().volume.is_clean()
     }
 
     /// Makes everything durable, as `sync(2)` does.
-    pub fn sync(&self) {
+    pub(crate) fn sync(&self) {
         let state = &mut *self.server.lock();
         state.volume.sync_all();
         state.has_synced = true;
     }
 
     /// Loses power after the end of a server that its suite has killed. Returns the evidence.
-    pub fn lose_unsynced(&self, seed: u64, keep_ppm: u32) -> Vec<Value> {
+    pub(crate) fn lose_unsynced(&self, seed: u64, keep_ppm: u32) -> Vec<Value> {
         let volume = &mut self.server.lock().volume;
         let before = volume.walk();
         let mut evidence = volume.lose_power(Survival::new(seed, keep_ppm), None);
@@ -121,7 +121,7 @@ impl ServedDisk {
     }
 
     /// Writes what has changed back to the folder. With `is_damaged`, any file may have changed.
-    pub fn copy_back(&self, suite_folder: &mut SuiteFolder, is_damaged: bool) -> io::Result<()> {
+    pub(crate) fn copy_back(&self, suite_folder: &mut SuiteFolder, is_damaged: bool) -> io::Result<()> {
         let volume = &self.server.lock().volume;
         let root = suite_folder.path();
         let current = volume.walk();

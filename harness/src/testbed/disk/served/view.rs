@@ -25,7 +25,7 @@ pub(super) struct View {
 }
 
 impl View {
-    pub fn new(server: Arc<Server>) -> Self {
+    pub(super) fn new(server: Arc<Server>) -> Self {
         Self { server, listings: Mutex::default() }
     }
 

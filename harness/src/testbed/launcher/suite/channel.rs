@@ -20,13 +20,13 @@ pub(super) struct Channel {
 }
 
 impl Channel {
-    pub fn connect(name: &str) -> io::Result<Self> {
+    pub(super) fn connect(name: &str) -> io::Result<Self> {
         let address = SocketAddr::from_abstract_name(name)?;
         let lines = BufReader::new(UnixStream::connect_addr(&address)?);
         Ok(Self { lines, descriptors: UnixStream::connect_addr(&address)?, orders: VecDeque::new() })
     }
 
-    pub fn ask(&mut self, report: &Report) -> io::Result<Reply> {
+    pub(super) fn ask(&mut self, report: &Report) -> io::Result<Reply> {
         self.lines.get_ref().write_all(&line(report))?;
         loop {
             match self.read()? {
@@ -37,7 +37,7 @@ impl Channel {
     }
 
     /// The next order, if one has come.
-    pub fn order(&mut self) -> io::Result<Option<(ServerId, Order)>> {
+    pub(super) fn order(&mut self) -> io::Result<Option<(ServerId, Order)>> {
         if let Some(order) = self.orders.pop_front() {
             return Ok(Some(order));
         }
@@ -52,15 +52,15 @@ impl Channel {
     }
 
     /// Whether an order may have been read already, so that polling would miss it.
-    pub fn has_backlog(&self) -> bool {
+    pub(crate) fn has_backlog(&self) -> bool {
         !self.orders.is_empty() || !self.lines.buffer().is_empty()
     }
 
-    pub fn send(&self, descriptor: impl AsFd) -> io::Result<()> {
+    pub(super) fn send(&self, descriptor: impl AsFd) -> io::Result<()> {
         send(self.descriptor_socket(), descriptor.as_fd())
     }
 
-    pub fn descriptor_socket(&self) -> RawFd {
+    pub(crate) fn descriptor_socket(&self) -> RawFd {
         self.descriptors.as_raw_fd()
     }
 

@@ -58,19 +58,19 @@ pub(super) fn overlap(one: &Path, other: &Path) -> bool {
 }
 
 impl DiskMount {
-    pub fn is_unused(&self) -> bool {
+    pub(crate) fn is_unused(&self) -> bool {
         self.unused_since.is_some()
     }
 
     /// Mounts the disk, and sends the controller what it needs to serve it.
-    pub fn mount(&self, channel: &Channel) -> Result<()> {
+    pub(super) fn mount(&self, channel: &Channel) -> Result<()> {
         mount_and_send(&self.folder, channel.descriptor_socket(), MsFlags::empty())
             .with_context(|| format!("failed to mount a disk on {}; see `temblor doctor`", self.folder.display()))?;
         Ok(channel.send(File::open("/proc")?)?)
     }
 
     /// Bind-mounts the open files into the mounted disk, which has to be served by now.
-    pub fn keep_open_files(&mut self) {
+    pub(crate) fn keep_open_files(&mut self) {
         self.open_files.retain(|(path, file)| {
             let source = format!("/proc/self/fd/{}", file.as_raw_fd());
             mount(Some(&*source), path, None::<&str>, MsFlags::MS_BIND, None::<&str>).is_ok()

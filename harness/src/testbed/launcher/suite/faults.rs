@@ -47,14 +47,14 @@ pub(super) enum Stage {
 
 impl Stage {
     /// Whether the main process runs the server's own code.
-    pub fn runs_server(&self) -> bool {
+    pub(crate) fn runs_server(&self) -> bool {
         matches!(self, Self::Running | Self::Paused { .. })
     }
 }
 
 impl Server {
     /// Whether [`Tracer::poll_servers`] has to check on this server.
-    pub fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         matches!(self.stage, Stage::Parked { .. } | Stage::Paused { since: Some(_), .. })
     }
 }

@@ -23,18 +23,18 @@ struct Killer {
 }
 
 impl Killers {
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Makes a thread that is about to send SIGKILL stop after that call.
-    pub fn add(&mut self, thread: Pid) {
+    pub(super) fn add(&mut self, thread: Pid) {
         interrupt(&[thread]);
         self.0.insert(thread, Killer { since: Instant::now(), next: None });
     }
 
     /// Lets a stopped thread of the suite continue, unless it has just sent SIGKILL.
-    pub fn handle_stop(&mut self, thread: Pid, event: i32, next: Continuation) {
+    pub(crate) fn handle_stop(&mut self, thread: Pid, event: i32, next: Continuation) {
         match self.0.get_mut(&thread) {
             Some(killer) if event != libc::PTRACE_EVENT_SECCOMP => killer.next = Some(next),
             _ => next.apply(thread),
@@ -43,7 +43,7 @@ impl Killers {
 
     /// Lets the held threads continue, and forgets those that have ended. While `is_server_dying`, a thread continues
     /// only after its timeout.
-    pub fn release(&mut self, is_server_dying: bool, is_alive: impl Fn(&Pid) -> bool) {
+    pub(crate) fn release(&mut self, is_server_dying: bool, is_alive: impl Fn(&Pid) -> bool) {
         self.0.retain(|thread, killer| match killer.next {
             Some(next) if !is_server_dying || killer.since.elapsed() > EXIT_TIMEOUT => {
                 next.apply(*thread);

@@ -155,7 +155,7 @@ pub(crate) struct ServerSetup {
 
 impl SuiteSpec {
     /// The command that runs a suite under the tracer.
-    pub fn command(&self, suite: Vec<String>) -> io::Result<Vec<String>> {
+    pub(crate) fn command(&self, suite: Vec<String>) -> io::Result<Vec<String>> {
         Ok([command_of(tracer::VERB, self)?, suite].concat())
     }
 }

@@ -22,14 +22,14 @@ pub(super) struct Output {
 }
 
 impl Output {
-    pub fn open() -> nix::Result<Self> {
+    pub(super) fn open() -> nix::Result<Self> {
         let (pipe, writer) = pipe2(OFlag::O_CLOEXEC)?;
         fcntl(&pipe, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
         Ok(Self { pipe: pipe.into(), writer, lines: CaseLines::default() })
     }
 
     /// Copies the new output to stderr. Returns the cases that have ended in it.
-    pub fn read(&mut self) -> Vec<CaseLine> {
+    pub(super) fn read(&mut self) -> Vec<CaseLine> {
         let mut cases = Vec::new();
         let mut chunk = [0; 16 << 10];
         for _ in 0..CHUNKS_MAX {

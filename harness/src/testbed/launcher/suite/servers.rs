@@ -106,7 +106,7 @@ impl Server {
 
     /// Whether the suite has removed what the server needs for a restart, or the server had an input that can be read
     /// only once.
-    pub fn is_abandoned(&self) -> bool {
+    pub(crate) fn is_abandoned(&self) -> bool {
         let is_stream = |path: PathBuf| DESCRIPTOR_PATHS.iter().any(|stream| path.starts_with(stream));
         !self.folder.iter().chain([&self.exec.folder]).all(|folder| folder.is_dir())
             || !self.input_files.iter().all(|input| input.exists())
@@ -115,7 +115,7 @@ impl Server {
     }
 
     /// Whether the server has its data folder on a disk, and all its processes have got SIGKILL.
-    pub fn is_dying_with_disk(&self) -> bool {
+    pub(crate) fn is_dying_with_disk(&self) -> bool {
         let is_killed = |process: &Pid| Status::of(*process).pending_signals() & raw::bit(libc::SIGKILL) != 0;
         self.folder.is_some() && self.processes.iter().all(is_killed)
     }

@@ -55,7 +55,7 @@ pub(in crate::testbed) struct Argument {
 
 impl ExecSpec {
     /// Stores this spec in the machine's memory. Returns the command of the stand-in that takes it from there.
-    pub fn command(&self, server: ServerId) -> io::Result<Vec<String>> {
+    pub(super) fn command(&self, server: ServerId) -> io::Result<Vec<String>> {
         let file = PathBuf::from(format!("/dev/shm/.temblor-server-{}-{server}", Pid::this()));
         serde_json::to_writer(io::BufWriter::new(File::create(&file)?), self)?;
         command_of(VERB, &Argument { file })

@@ -11,30 +11,30 @@ use super::raw;
 pub(super) struct Status(String);
 
 impl Status {
-    pub fn of(thread: Pid) -> Self {
+    pub(super) fn of(thread: Pid) -> Self {
         Self(String::from_utf8_lossy(&fs::read(format!("/proc/{thread}/status")).unwrap_or_default()).into_owned())
     }
 
-    pub fn pid(&self, key: &str) -> Pid {
+    pub(crate) fn pid(&self, key: &str) -> Pid {
         Pid::from_raw(self.number(key, 10) as i32)
     }
 
     /// A set of signals.
-    pub fn signals(&self, key: &str) -> u64 {
+    pub(crate) fn signals(&self, key: &str) -> u64 {
         self.number(key, 16)
     }
 
-    pub fn pending_signals(&self) -> u64 {
+    pub(crate) fn pending_signals(&self) -> u64 {
         self.signals("SigPnd") | self.signals("ShdPnd")
     }
 
     /// Whether the thread still runs, and doesn't block this signal.
-    pub fn accepts(&self, signal: i32) -> bool {
+    pub(crate) fn accepts(&self, signal: i32) -> bool {
         let is_alive = self.value("State").is_some_and(|state| !state.starts_with(['Z', 'X']));
         is_alive && self.signals("SigBlk") & raw::bit(signal) == 0
     }
 
-    pub fn umask(&self) -> u32 {
+    pub(crate) fn umask(&self) -> u32 {
         self.number("Umask", 8) as u32
     }
 

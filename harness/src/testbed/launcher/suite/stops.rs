@@ -15,7 +15,7 @@ pub(super) enum Continuation {
 }
 
 impl Continuation {
-    pub fn apply(self, thread: Pid) {
+    pub(super) fn apply(self, thread: Pid) {
         match self {
             Self::Run(signal) => resume(thread, signal),
             Self::StayStopped => keep_stopped(thread),

@@ -178,17 +178,17 @@ impl Tracer {
     }
 
     /// Reads the suite's output, and reports the test cases that have ended.
-    pub fn read_output(&mut self) -> Result<()> {
+    pub(crate) fn read_output(&mut self) -> Result<()> {
         self.output.read().into_iter().try_for_each(|case| self.report(&Report::Case(case)))
     }
 
     /// Sends a report to the controller, and waits for its reply.
-    pub fn ask(&mut self, report: &Report) -> Result<Reply> {
+    pub(super) fn ask(&mut self, report: &Report) -> Result<Reply> {
         let reply = self.channel.as_mut().map_or(Ok(Reply::Refused), |channel| channel.ask(report));
         reply.context("temblor no longer listens to the suite")
     }
 
-    pub fn report(&mut self, report: &Report) -> Result<()> {
+    pub(super) fn report(&mut self, report: &Report) -> Result<()> {
         self.ask(report).map(drop)
     }
 
@@ -265,7 +265,7 @@ impl Tracer {
     }
 
     /// The threads of a server, or with `None` those of the suite itself.
-    pub fn threads_of(&self, server: Option<ServerId>) -> Vec<Pid> {
+    pub(crate) fn threads_of(&self, server: Option<ServerId>) -> Vec<Pid> {
         self.threads.iter().filter(|(_, thread)| thread.server == server).map(|(pid, _)| *pid).collect()
     }
 }

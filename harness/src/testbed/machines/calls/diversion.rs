@@ -59,13 +59,13 @@ pub(super) struct Opening {
 
 impl Opening {
     /// Forwards the SYN to the server's mirror.
-    pub fn accept(&self) {
+    pub(super) fn accept(&self) {
         self.stage.store(PROXIED, Ordering::SeqCst);
         self.mirror.write(&self.frame);
     }
 
     /// Forwards the SYN to the server after the proxy has failed to connect, so that the server refuses it itself.
-    pub fn bypass(&self, error: &io::Error) {
+    pub(crate) fn bypass(&self, error: &io::Error) {
         self.stage
             .store(if error.kind() == io::ErrorKind::ConnectionRefused { REFUSED } else { DIRECT }, Ordering::SeqCst);
         self.machine.write(&self.frame);
@@ -85,19 +85,19 @@ impl Diversion {
     }
 
     /// Whether the proxy has the connection that `caller` has opened.
-    pub fn has(&self, caller: Endpoint, server: Endpoint) -> bool {
+    pub(crate) fn has(&self, caller: Endpoint, server: Endpoint) -> bool {
         self.flows
             .get(&(caller, server))
             .is_some_and(|flow| matches!(flow.stage.load(Ordering::SeqCst), CONNECTING | PROXIED))
     }
 
     /// Whether the server has refused that connection to the proxy.
-    pub fn was_refused(&self, caller: Endpoint, server: Endpoint) -> bool {
+    pub(crate) fn was_refused(&self, caller: Endpoint, server: Endpoint) -> bool {
         self.flows.get(&(caller, server)).is_some_and(|flow| flow.stage.load(Ordering::SeqCst) == REFUSED)
     }
 
     /// Takes a frame that has passed its link to this machine, if it is from a diverted caller. Returns whether it was.
-    pub fn intercept(&mut self, frame: &[u8], machine: &Arc<Tap>) -> bool {
+    pub(crate) fn intercept(&mut self, frame: &[u8], machine: &Arc<Tap>) -> bool {
         let Some(PacketHeaders { from, to, segment: Some(segment), .. }) = PacketHeaders::read(frame) else {
             return false;
         };
@@ -133,14 +133,17 @@ impl Diversion {
 
     /// Keeps a frame until its partition ends. A partition that holds packets keeps all frames. One that drops them
     /// keeps only the last, which wakes the connection afterwards.
-    pub fn block(&mut self, ends: (Endpoint, Endpoint), frame: &[u8], is_held: bool) {
+    pub(crate) fn block(&mut self, ends: (Endpoint, Endpoint), frame: &[u8], is_held: bool) {
         let frames = self.blocked.entry(ends).or_default();
         frames.truncate(if is_held { HELD_MAX - 1 } else { 0 });
         frames.push(frame.to_vec());
     }
 
     /// Removes the frames that no cut blocks any more, each with its sender and receiver.
-    pub fn unblock(&mut self, is_cut: impl Fn(Endpoint, Endpoint) -> bool) -> Vec<(Endpoint, Endpoint, Vec<u8>)> {
+    pub(crate) fn unblock(
+        &mut self,
+        is_cut: impl Fn(Endpoint, Endpoint) -> bool,
+    ) -> Vec<(Endpoint, Endpoint, Vec<u8>)> {
         let unblocked: BTreeMap<_, _>;
         (self.blocked, unblocked) =
             std::mem::take(&mut self.blocked).into_iter().partition(|((from, to), _)| is_cut(*from, *to));
@@ -151,7 +154,7 @@ impl Diversion {
     }
 
     /// Silences the mirror of a machine that has lost its power.
-    pub fn forget(&mut self, machine: usize) {
+    pub(crate) fn forget(&mut self, machine: usize) {
         self.flows.retain(|(caller, server), _| caller.machine != machine && server.machine != machine);
     }
 

@@ -56,7 +56,7 @@ struct MirrorSockets {
 
 impl CallProxy {
     /// Starts the proxy, with a second veth pair for each machine.
-    pub fn start(veths: Vec<Veth>, clock: RunClock) -> io::Result<(Self, Diversion)> {
+    pub(crate) fn start(veths: Vec<Veth>, clock: RunClock) -> io::Result<(Self, Diversion)> {
         let (namespaces, taps): (Vec<_>, Vec<_>) =
             veths.into_iter().map(|veth| (veth.namespace, Arc::new(veth.tap))).unzip();
         let proxy = Self { registry: Arc::default(), clock };
@@ -82,7 +82,7 @@ impl CallProxy {
     }
 
     /// Locks the registry, and updates its time.
-    pub fn registry(&self) -> MutexGuard<'_, Registry> {
+    pub(crate) fn registry(&self) -> MutexGuard<'_, Registry> {
         let mut registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
         registry.now_ns = self.clock.now_ns();
         registry

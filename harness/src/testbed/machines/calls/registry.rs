@@ -145,7 +145,7 @@ pub(super) struct ArmedFault {
 
 impl Registry {
     /// Executes an order for the fault `id`.
-    pub fn execute(&mut self, id: u32, order: CallOrder) {
+    pub(crate) fn execute(&mut self, id: u32, order: CallOrder) {
         match (order, self.faults.get_mut(&id)) {
             (CallOrder::Arm { fault, links, ports }, _) => {
                 self.faults.insert(id, ArmedFault { fault: *fault, links, ports, ..ArmedFault::default() });
@@ -157,13 +157,13 @@ impl Registry {
     }
 
     /// Records that an adapter gets a request of this type.
-    pub fn begin_operation(&mut self, kind: &str) {
+    pub(crate) fn begin_operation(&mut self, kind: &str) {
         self.operation += 1;
         self.during = Some(kind.to_owned());
     }
 
     /// Removes the healed faults that have finished or run out of time, and returns the notices since the last call.
-    pub fn take_notices(&mut self) -> Vec<CallNotice> {
+    pub(crate) fn take_notices(&mut self) -> Vec<CallNotice> {
         let Self { faults, notices, now_ns, .. } = self;
         faults.retain(|&id, armed| {
             let is_over = armed
@@ -282,12 +282,12 @@ impl Registry {
 
 impl OpenCall {
     /// Appends to the payload, up to [`CONTENT_MAX`] bytes.
-    pub fn add(&mut self, payload: &[u8]) {
+    pub(super) fn add(&mut self, payload: &[u8]) {
         self.content.extend(payload.iter().take(CONTENT_MAX - self.content.len()));
     }
 
     /// Records that a later part of the turn may change the server's data.
-    pub fn record_write(&mut self) {
+    pub(crate) fn record_write(&mut self) {
         self.identity.access = Access::Writes;
     }
 
@@ -343,7 +343,7 @@ impl ArmedFault {
     }
 
     /// Records that the caller has been waiting since this time. That stands as the evidence if it gives up first.
-    pub fn record_no_reply_since(&mut self, since_ns: u64) {
+    pub(crate) fn record_no_reply_since(&mut self, since_ns: u64) {
         self.has_pending_work = true;
         if let Some(hit) = self.hit.as_mut().filter(|hit| hit.got.is_none()) {
             hit.set_result(CallerResult::NoReply, since_ns);
@@ -351,7 +351,7 @@ impl ArmedFault {
     }
 
     /// Whether the fault was healed so long ago that it must act now to do so at all.
-    pub fn is_about_to_expire(&self, now_ns: u64) -> bool {
+    pub(crate) fn is_about_to_expire(&self, now_ns: u64) -> bool {
         self.healed_ns.is_some_and(|healed_ns| now_ns > healed_ns + HEALED_WAIT_NS / 2)
     }
 

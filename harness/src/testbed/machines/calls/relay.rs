@@ -73,22 +73,22 @@ pub(super) struct Relay {
 }
 
 impl Relay {
-    pub fn new(route: Route) -> Self {
+    pub(super) fn new(route: Route) -> Self {
         Self { route, ..Self::default() }
     }
 
     /// Whether there is room for more bytes from a side.
-    pub fn can_read(&self, side: usize) -> bool {
+    pub(crate) fn can_read(&self, side: usize) -> bool {
         let is_full = side == SERVER && self.target.as_ref().is_some_and(Target::is_full);
         self.ends[side].is_none() && self.output[1 - side].is_empty() && !is_full
     }
 
-    pub fn has_ended(&self, side: usize) -> bool {
+    pub(crate) fn has_ended(&self, side: usize) -> bool {
         self.ends[side].is_some()
     }
 
     /// Handles bytes from a side.
-    pub fn feed(&mut self, side: usize, bytes: &[u8], registry: &mut Registry) {
+    pub(super) fn feed(&mut self, side: usize, bytes: &[u8], registry: &mut Registry) {
         if side == CALLER && self.drops_caller_bytes() {
             self.has_dropped_calls = true;
             return;
@@ -111,7 +111,7 @@ impl Relay {
     }
 
     /// Handles an EOF or a reset from a side.
-    pub fn ended(&mut self, side: usize, end: End, registry: &mut Registry) {
+    pub(crate) fn ended(&mut self, side: usize, end: End, registry: &mut Registry) {
         self.is_broken[side] |= end == End::Reset;
         self.ends[side] = Some(if self.is_broken[side] { End::Reset } else { end });
         self.parse(registry, Parser::flush);
@@ -125,7 +125,7 @@ impl Relay {
     }
 
     /// Records that a side accepts no more bytes. What it has sent before can still be read.
-    pub fn write_failed(&mut self, side: usize) {
+    pub(crate) fn write_failed(&mut self, side: usize) {
         self.is_broken[side] = true;
         if self.has_ended(side) {
             self.ends[side] = Some(End::Reset);
@@ -134,13 +134,13 @@ impl Relay {
     }
 
     /// Records that the proxy has reset a side. That counts as a close, so the reset is not passed on to the other.
-    pub fn abandon(&mut self, side: usize) {
+    pub(crate) fn abandon(&mut self, side: usize) {
         self.is_broken[side] = true;
         self.ends[side].get_or_insert(End::Close);
     }
 
     /// How the proxy must end its connection to a side now; `None` if it stays open.
-    pub fn due_end(&self, side: usize) -> Option<End> {
+    pub(crate) fn due_end(&self, side: usize) -> Option<End> {
         if !self.output[side].is_empty() {
             return None;
         }
@@ -162,7 +162,7 @@ impl Relay {
 
     /// Handles timeouts and advances the fault. Returns whether this has to be called again soon, even without new
     /// bytes.
-    pub fn advance(&mut self, registry: &mut Registry) -> bool {
+    pub(crate) fn advance(&mut self, registry: &mut Registry) -> bool {
         let silent_ns = registry.now_ns.saturating_sub(self.last_sent_ns[CALLER]);
         let is_overdue = match self.parser.partial() {
             Some(Partial::Head) => silent_ns > HEAD_TIMEOUT_NS,
@@ -217,7 +217,7 @@ impl Relay {
 
     /// Ends the connection. If the fault has had no effect on the caller (`hit.got`), its `hit` is cleared, which makes
     /// it wait for another call.
-    pub fn finish(self, registry: &mut Registry) {
+    pub(super) fn finish(self, registry: &mut Registry) {
         if let Some(armed) = self.target.and_then(|target| registry.faults.get_mut(&target.id)) {
             armed.has_pending_work = false;
             armed.hit.take_if(|hit| hit.got.is_none());

@@ -83,7 +83,7 @@ pub(super) struct Target {
 }
 
 impl Target {
-    pub fn new(id: u32, fault: Call, head: &Head, number: u64) -> Self {
+    pub(super) fn new(id: u32, fault: Call, head: &Head, number: u64) -> Self {
         Self {
             id,
             is_head: head.identity.name().starts_with("HEAD /"),
@@ -96,7 +96,7 @@ impl Target {
     }
 
     /// Handles a later call. If it is the first stream within the turn that is hit, its reply is the one to wait for.
-    pub fn adopt(&mut self, head: &Head, registry: &mut Registry) {
+    pub(crate) fn adopt(&mut self, head: &Head, registry: &mut Registry) {
         self.awaits_turn = false;
         if self.stream.is_none() && head.stream.is_some() && self.answered_ns.is_none() {
             self.stream = head.stream;
@@ -108,14 +108,14 @@ impl Target {
 
     /// Waits for the reply to the caller's next turn instead, because only that completes the call's work. For example,
     /// the rows of a PostgreSQL `COPY` follow in a turn of their own.
-    pub fn move_to_next_turn(&mut self) {
+    pub(crate) fn move_to_next_turn(&mut self) {
         self.number += 1;
         self.awaits_turn = true;
         self.is_request_complete = false;
     }
 
     /// Follows an upgrade to HTTP/2, after which the reply comes on stream 1 (`UPGRADED`).
-    pub fn upgrade(&mut self, [to_caller, to_server]: &mut [Vec<u8>; 2]) {
+    pub(super) fn upgrade(&mut self, [to_caller, to_server]: &mut [Vec<u8>; 2]) {
         self.number = UNNUMBERED;
         self.stream = Some(UPGRADED);
         if let Response::Status(_) = self.fault.caller {
@@ -127,12 +127,12 @@ impl Target {
         }
     }
 
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.reply.len() > REPLY_MAX
     }
 
     /// Whether the fault has to wait for the end of the reply.
-    pub fn needs_whole_reply(&self) -> bool {
+    pub(crate) fn needs_whole_reply(&self) -> bool {
         // The end would never come if the buffer is full, or if the server waits for the caller's window to grow.
         let is_stalled =
             self.is_full() || self.stream.is_some() && self.passes_reply() && self.withheld_bytes > UNACKNOWLEDGED_MAX;
@@ -146,7 +146,7 @@ impl Target {
 
     /// Sends HTTP/2 window updates in the caller's place, so that the server can finish a long reply that the caller
     /// will never see. `turns` is the connection's parser, which builds the frames.
-    pub fn acknowledge(&mut self, turns: &Turns, to_server: &mut Vec<u8>) {
+    pub(super) fn acknowledge(&mut self, turns: &Turns, to_server: &mut Vec<u8>) {
         let bytes = self.withheld_bytes - self.acknowledged_bytes;
         let is_due = bytes > UNACKNOWLEDGED_MAX
             && self.fault.server == Delivery::Now
@@ -163,13 +163,13 @@ impl Target {
 
     /// Whether the server must not learn yet that the caller has gone. It might drop a late call, or a reply whose end
     /// the fault still waits for.
-    pub fn awaits_server(&self) -> bool {
+    pub(crate) fn awaits_server(&self) -> bool {
         !self.is_reply_complete
             && (self.fault.server == Delivery::Late || self.answered_ns.is_some() && !self.has_responded)
     }
 
     /// Whether to drop the caller's further bytes, since they come after the fault has ended its connection.
-    pub fn drops_caller_bytes(&self) -> bool {
+    pub(crate) fn drops_caller_bytes(&self) -> bool {
         if matches!(self.fault.caller, Response::Slices | Response::Reply) {
             return false;
         }
@@ -180,7 +180,7 @@ impl Target {
     }
 
     /// Forwards, withholds or drops bytes of the caller, as `fault.server` demands.
-    pub fn route_request(&mut self, bytes: &[u8], to_server: &mut Vec<u8>) {
+    pub(crate) fn route_request(&mut self, bytes: &[u8], to_server: &mut Vec<u8>) {
         if self.is_delivered {
             to_server.extend_from_slice(bytes);
         } else if self.fault.server == Delivery::Late {
@@ -190,13 +190,13 @@ impl Target {
     }
 
     /// Lets a late call arrive.
-    pub fn deliver(&mut self, to_server: &mut Vec<u8>) {
+    pub(super) fn deliver(&mut self, to_server: &mut Vec<u8>) {
         to_server.extend(std::mem::take(&mut self.withheld_request));
         self.is_delivered = true;
     }
 
     /// Records that the next bytes of the server are an HTTP/2 frame of the reply.
-    pub fn begin_frame(&mut self, is_last: bool, now_ns: u64) {
+    pub(crate) fn begin_frame(&mut self, is_last: bool, now_ns: u64) {
         self.answered_ns.get_or_insert(now_ns);
         // Withhold as early as possible, since gRPC only retries by itself if it has seen nothing of the reply. But a
         // caller may need replies to finish its request.
@@ -205,7 +205,7 @@ impl Target {
 
     /// Forwards bytes of the server that belong to earlier calls, and withholds the rest. `replies_ended` counts the
     /// replies that have ended on the connection.
-    pub fn route_reply(&mut self, bytes: &[u8], replies_ended: u64, to_caller: &mut Vec<u8>) {
+    pub(crate) fn route_reply(&mut self, bytes: &[u8], replies_ended: u64, to_caller: &mut Vec<u8>) {
         if self.has_responded {
             return;
         }
@@ -222,7 +222,7 @@ impl Target {
     }
 
     /// Records the status of the server's reply in the fault's evidence.
-    pub fn record_answer(&mut self, call: OpenCall, status: String, registry: &mut Registry) {
+    pub(crate) fn record_answer(&mut self, call: OpenCall, status: String, registry: &mut Registry) {
         if !self.is_delivered {
             return;
         }
@@ -234,7 +234,7 @@ impl Target {
     }
 
     /// Handles the end of the fault. Returns whether the connection can't go on, because bytes were dropped or faked.
-    pub fn handle_fault_end(&mut self, has_dropped_calls: bool, has_caller_ended: bool) -> bool {
+    pub(crate) fn handle_fault_end(&mut self, has_dropped_calls: bool, has_caller_ended: bool) -> bool {
         let has_dropped_reply = self.acknowledged_bytes > 0 || self.withheld_bytes > REPLY_MAX && !self.passes_reply();
         self.has_responded |= self.fault.server != Delivery::Now || has_dropped_calls || has_dropped_reply;
         self.is_reply_complete = true;
@@ -248,7 +248,7 @@ impl Target {
 
     /// Gives the caller the next part of the fault's response. Returns what it got, once that is all. `is_until_close`
     /// is whether only the end of the connection marks the end of the reply.
-    pub fn respond(&mut self, output: &mut Vec<u8>, now_ns: u64, is_until_close: bool) -> Option<CallerResult> {
+    pub(crate) fn respond(&mut self, output: &mut Vec<u8>, now_ns: u64, is_until_close: bool) -> Option<CallerResult> {
         let (got, end) = match self.fault.caller {
             Response::Status(status) => {
                 output.extend(error_reply(status, self.is_head));

@@ -33,7 +33,7 @@ struct Sender {
 
 impl Relay {
     /// Opens the ports. This thread has to be in the namespace.
-    pub fn open(published: &[PublishedPort], namespace: Namespace, readable: &Epoll) -> io::Result<Self> {
+    pub(super) fn open(published: &[PublishedPort], namespace: Namespace, readable: &Epoll) -> io::Result<Self> {
         let mut ports = Vec::new();
         for PublishedPort { port, server, .. } in published {
             for socket in bind_both(*port, UdpSocket::bind)? {
@@ -45,7 +45,7 @@ impl Relay {
     }
 
     /// Passes on one datagram from the socket with this number.
-    pub fn pass(&mut self, socket: usize, buffer: &mut [u8], readable: &Epoll) -> io::Result<()> {
+    pub(super) fn pass(&mut self, socket: usize, buffer: &mut [u8], readable: &Epoll) -> io::Result<()> {
         // A server's reply goes back to the sender.
         if let Some(index) = socket.checked_sub(self.ports.len()) {
             let Sender { address, port, to_server, .. } = &self.senders[index];

@@ -68,7 +68,7 @@ pub(super) struct Flows {
 }
 
 impl<'a> Packet<'a> {
-    pub fn read(frame: &'a [u8]) -> Option<Self> {
+    pub(super) fn read(frame: &'a [u8]) -> Option<Self> {
         let (ip_header, payload) = IpHeader::parse(frame)?;
         let segment = match ip_header.protocol {
             TCP => Some(Segment::read(payload, payload.len())?),
@@ -80,12 +80,12 @@ impl<'a> Packet<'a> {
     }
 
     /// The socket that has sent this packet from this machine.
-    pub fn sender(&self, machine: usize) -> Socket {
+    pub(crate) fn sender(&self, machine: usize) -> Socket {
         Socket { machine, protocol: self.protocol, local: self.from, peer: self.to }
     }
 
     /// Whether the packet is a SYN or a datagram.
-    pub fn may_begin_flow(&self) -> bool {
+    pub(crate) fn may_begin_flow(&self) -> bool {
         self.segment.is_none_or(|segment| segment.is_initial_syn)
     }
 
@@ -96,7 +96,7 @@ impl<'a> Packet<'a> {
 }
 
 impl Flows {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             flows: BTreeMap::new(),
             routes: BTreeMap::new(),
@@ -105,24 +105,24 @@ impl Flows {
         }
     }
 
-    pub fn has(&self, socket: &Socket) -> bool {
+    pub(super) fn has(&self, socket: &Socket) -> bool {
         self.routes.contains_key(socket)
     }
 
     /// The machine at the other end of a flow on the shared localhost.
-    pub fn peer_machine(&self, socket: &Socket) -> Option<usize> {
+    pub(crate) fn peer_machine(&self, socket: &Socket) -> Option<usize> {
         let (route, end) = self.routes.get(socket)?;
         self.flows[route].sockets[1 - end].map(|peer| peer.machine)
     }
 
     /// Adds a flow to a published port. `server` is its address on the network.
-    pub fn add_published(&mut self, client: Socket, server: SocketAddr) {
+    pub(crate) fn add_published(&mut self, client: Socket, server: SocketAddr) {
         let route = self.spare_route(client.protocol, (address(client.machine), 0).into(), server);
         self.insert(route, [Some(client), None]);
     }
 
     /// Adds a flow on the shared localhost, to a server on this machine. Both ends see the original addresses.
-    pub fn add_shared(&mut self, client: Socket, machine: usize) {
+    pub(crate) fn add_shared(&mut self, client: Socket, machine: usize) {
         self.remove_flow_of(&client);
         let mut server = Socket { machine, protocol: client.protocol, local: client.peer, peer: client.local };
         let ends = [on_network(client.machine, client.local), on_network(machine, client.peer)];
@@ -140,14 +140,14 @@ impl Flows {
     }
 
     /// A packet from the `lo` of a machine as it goes over the network; `None` if it belongs to no flow.
-    pub fn outgoing(&mut self, machine: usize, packet: &Packet<'_>) -> Option<Vec<u8>> {
+    pub(crate) fn outgoing(&mut self, machine: usize, packet: &Packet<'_>) -> Option<Vec<u8>> {
         let (route, end) = *self.routes.get(&packet.sender(machine))?;
         self.flows.get_mut(&route).expect("each route has its flow").record(end, packet);
         Some(packet.with_addresses(route.ends[end], route.ends[1 - end]))
     }
 
     /// A frame from the network as it goes to `lo`; `None` if it belongs to no flow.
-    pub fn incoming(&mut self, frame: &[u8]) -> Option<Vec<u8>> {
+    pub(super) fn incoming(&mut self, frame: &[u8]) -> Option<Vec<u8>> {
         let packet = Packet::read(frame)?;
         let (route, sender) = self.route_of(&packet)?;
         let flow = self.flows.get_mut(&route).expect("it was found");
@@ -157,7 +157,7 @@ impl Flows {
     }
 
     /// Forgets the flow whose addresses a program now uses on the network itself.
-    pub fn forget_conflicting_flow(&mut self, frame: &[u8]) {
+    pub(crate) fn forget_conflicting_flow(&mut self, frame: &[u8]) {
         if let Some((route, _)) =
             Packet::read(frame).filter(Packet::may_begin_flow).and_then(|packet| self.route_of(&packet))
         {

@@ -50,7 +50,7 @@ enum Ports {
 
 impl Localhost {
     /// Sets up the localhost of a machine. This thread has to be in the machine's namespace.
-    pub fn open(
+    pub(super) fn open(
         machine: usize,
         services: &NetworkServices,
         namespace: &Namespace,
@@ -73,7 +73,7 @@ impl Localhost {
     }
 
     /// Serves the next readable socket. Returns the length of a frame for the switch, if that gave one.
-    pub fn read(&self, buffer: &mut [u8], read_veth: impl FnOnce(&mut [u8]) -> Option<usize>) -> Option<usize> {
+    pub(super) fn read(&self, buffer: &mut [u8], read_veth: impl FnOnce(&mut [u8]) -> Option<usize>) -> Option<usize> {
         let mut events = [EpollEvent::empty()];
         self.readable.wait(&mut events, EpollTimeout::ZERO).ok().filter(|count| *count == 1)?;
         match (events[0].data(), &self.ports) {
@@ -110,7 +110,7 @@ impl Localhost {
     }
 
     /// Delivers a frame to `lo`. Returns whether there was room for it, or `None` if it is not for localhost.
-    pub fn write(&self, frame: &[u8]) -> Option<bool> {
+    pub(super) fn write(&self, frame: &[u8]) -> Option<bool> {
         let frame = match &self.ports {
             Ports::Published(published) => lock(&published.flows).incoming(frame),
             Ports::Shared(member) => member.incoming(frame),
@@ -119,7 +119,7 @@ impl Localhost {
     }
 
     /// The number of frames that `lo` has lost since the last call, because the buffer was full.
-    pub fn overrun(&self) -> u64 {
+    pub(crate) fn overrun(&self) -> u64 {
         self.loopback.overrun()
     }
 }

@@ -53,7 +53,7 @@ pub(super) struct PublishedPorts {
 
 impl PublishedPorts {
     /// Opens the ports. This thread has to be in the machine's namespace.
-    pub fn open(
+    pub(super) fn open(
         machine: usize,
         ports: &[PublishedPort],
         namespace: &Namespace,
@@ -78,7 +78,7 @@ impl PublishedPorts {
     }
 
     /// A frame from `lo` as it goes to its server.
-    pub fn outgoing(&self, frame: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn outgoing(&self, frame: &[u8]) -> Option<Vec<u8>> {
         let packet = Packet::read(frame)?;
         let is_localhost = packet.to.ip() == Ipv4Addr::LOCALHOST || packet.to.ip() == Ipv6Addr::LOCALHOST;
         let server = *self.servers.get(&packet.to.port()).filter(|_| is_localhost)?;

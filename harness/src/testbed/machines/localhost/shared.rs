@@ -57,7 +57,7 @@ pub(super) enum Destination {
 
 impl SharedLocalhost {
     /// Divides the ephemeral ports among `nodes` machines. With `has_launcher`, one more machine follows them.
-    pub fn new(nodes: usize, has_launcher: bool) -> Self {
+    pub(crate) fn new(nodes: usize, has_launcher: bool) -> Self {
         // A launcher may choose its servers' ports by asking for free ones, and should not get the same one twice.
         let end_of_nodes = EPHEMERAL_PORTS.end - if has_launcher { EPHEMERAL_PORTS.len() / 2 } else { 0 };
         let ports_per_node = (end_of_nodes - EPHEMERAL_PORTS.start) / nodes.max(1);
@@ -75,7 +75,7 @@ impl SharedLocalhost {
 
 impl Member {
     /// Takes over the `lo` of a machine. This thread has to be in its namespace.
-    pub fn join(localhost: Arc<SharedLocalhost>, machine: usize, loopback: &PacketSocket) -> io::Result<Self> {
+    pub(super) fn join(localhost: Arc<SharedLocalhost>, machine: usize, loopback: &PacketSocket) -> io::Result<Self> {
         let sock_diag = Arc::new(Netlink::open_sockets()?);
         check_lookups(&sock_diag)?;
 
@@ -98,7 +98,7 @@ impl Member {
     }
 
     /// Decides where a frame from `lo` goes.
-    pub fn route(&self, frame: &[u8]) -> Destination {
+    pub(crate) fn route(&self, frame: &[u8]) -> Destination {
         self.route_flow(frame).unwrap_or_else(|| {
             let mut frame = frame.to_vec();
             // Restore the true hardware address, so that the kernel accepts the frame this time.
@@ -133,12 +133,12 @@ impl Member {
     }
 
     /// A frame from the network as it goes to `lo`, if it is for localhost.
-    pub fn incoming(&self, frame: &[u8]) -> Option<Vec<u8>> {
+    pub(super) fn incoming(&self, frame: &[u8]) -> Option<Vec<u8>> {
         lock(&self.localhost.state).flows.incoming(frame)
     }
 
     /// Forgets the flow whose addresses this frame, which the machine sends on `eth0`, now uses.
-    pub fn forget_conflicting_flow(&self, frame: &[u8]) {
+    pub(crate) fn forget_conflicting_flow(&self, frame: &[u8]) {
         lock(&self.localhost.state).flows.forget_conflicting_flow(frame);
     }
 }

@@ -25,7 +25,7 @@ const CONTENDERS: u64 = 4;
 impl Script<'_> {
     /// Sends up to `count` requests to `nodes` in turn, within this time or at the workload's rate. Each call uses new
     /// registers, so that no write hides the loss of an earlier one.
-    pub fn send(&mut self, nodes: &[String], count: u64, within_us: Option<u64>, mix: RequestMix) {
+    pub(crate) fn send(&mut self, nodes: &[String], count: u64, within_us: Option<u64>, mix: RequestMix) {
         let are_writes = mix == RequestMix::WritesOnly;
         let write = self.builder.setting.main_request;
         let rate = u64::from(self.builder.options.rate);
@@ -109,7 +109,7 @@ impl Script<'_> {
     }
 
     /// Makes `count` writes at these nodes, and waits for the replies.
-    pub fn write(&mut self, nodes: &[String], count: u64) {
+    pub(crate) fn write(&mut self, nodes: &[String], count: u64) {
         self.send(nodes, count, None, RequestMix::WritesOnly);
         self.wait(Condition::Answered(nodes.to_vec()), None);
     }
@@ -158,7 +158,7 @@ impl Script<'_> {
 
     /// Deletes a key, if the workload can. Maintenance, such as a compaction, often mishandles a key whose latest
     /// change is a delete.
-    pub fn delete(&mut self) {
+    pub(crate) fn delete(&mut self) {
         let ask = match self.builder.setting.main_request {
             Ask::Write if self.builder.setting.deletes => Ask::Delete,
             Ask::Put => Ask::Remove,
@@ -174,12 +174,12 @@ impl Script<'_> {
     }
 
     /// Reads the keys of the episode and the oldest ones of the run at these nodes, and waits for the replies.
-    pub fn read(&mut self, nodes: &[String]) {
+    pub(crate) fn read(&mut self, nodes: &[String]) {
         self.read_from(self.first_operation, nodes);
     }
 
     /// Like [`Self::read`], for the keys of all operations from this position on.
-    pub fn read_from(&mut self, first_operation: usize, nodes: &[String]) {
+    pub(crate) fn read_from(&mut self, first_operation: usize, nodes: &[String]) {
         // The workload's kind of read, or its write if it has none.
         let read = self.builder.read_request();
         let operations = &self.builder.plan.operations;

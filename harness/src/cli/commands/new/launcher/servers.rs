@@ -95,7 +95,7 @@ impl Group {
     }
 
     /// The first port of each server, unless they may change from run to run or are not tied to nodes.
-    pub fn ports(&self) -> Option<Vec<u16>> {
+    pub(super) fn ports(&self) -> Option<Vec<u16>> {
         let ports =
             self.servers.iter().map(|server| Some(server.addresses.first()?.port())).collect::<Option<Vec<_>>>()?;
         let lowest = *ports.iter().min()?;

@@ -24,7 +24,7 @@ pub(super) struct Tables {
 }
 
 impl Tables {
-    pub fn of(args: &RunArgs, search: &SearchArgs, system: &System) -> Result<Self> {
+    pub(super) fn of(args: &RunArgs, search: &SearchArgs, system: &System) -> Result<Self> {
         let RunArgs {
             system: SystemArgs { algorithm: _, over, fanout, http },
             bug,
@@ -96,7 +96,7 @@ impl Tables {
         Ok(tables)
     }
 
-    pub fn into_file(self) -> Table {
+    pub(crate) fn into_file(self) -> Table {
         let Self { mut file, search, scenario } = self;
         set(&mut file, "canary", Some(false));
         set(&mut file, "search", Some(search));

@@ -93,13 +93,13 @@ impl LogNode {
     }
 
     /// The node's name without the number that Docker Compose adds for a first replica: `n2` for `n2-1`.
-    pub fn service(&self) -> Option<&str> {
+    pub(crate) fn service(&self) -> Option<&str> {
         let (service, replica) = self.name.rsplit_once(['-', '_'])?;
         (replica == "1").then_some(service)
     }
 
     /// Whether the user means this node, whose log has this file.
-    pub fn is_called(&self, name: &str, file: &Path) -> bool {
+    pub(crate) fn is_called(&self, name: &str, file: &Path) -> bool {
         self.name == name
             || self.service() == Some(name)
             || name.parse().is_ok_and(|number| self.number == Some(number))

@@ -37,7 +37,7 @@ pub(super) use serve;
 
 impl Mount {
     /// Creates the mount for an incarnation. With `revalidates`, the kernel does not cache attributes.
-    pub fn new(server: Arc<Server>, incarnation: u64, revalidates: bool) -> Self {
+    pub(crate) fn new(server: Arc<Server>, incarnation: u64, revalidates: bool) -> Self {
         let attribute_ttl = if revalidates { Duration::ZERO } else { CACHE_TTL };
         Self {
             server,
@@ -52,7 +52,7 @@ impl Mount {
     }
 
     /// Makes this a mount that a suite uses too. `callers` separates its calls from the server's.
-    pub fn shared_with(self, callers: Callers) -> Self {
+    pub(crate) fn shared_with(self, callers: Callers) -> Self {
         Self { callers: Some(callers), ..self }
     }
 

@@ -67,26 +67,26 @@ enum Message {
 
 impl Database {
     /// A parser for a client that begins with PostgreSQL's StartupMessage, or with a request for encryption.
-    pub fn of_client(first: &[u8]) -> Option<Self> {
+    pub(crate) fn of_client(first: &[u8]) -> Option<Self> {
         matches!(first, [0, 0, _, _, 0, 3, 0, ..] | [0, 0, 0, 8, 4, 0xD2, 0x16, _]).then(Self::default)
     }
 
     /// A parser for a server that begins with MySQL's greeting.
-    pub fn of_server(first: &[u8]) -> Option<Self> {
+    pub(crate) fn of_server(first: &[u8]) -> Option<Self> {
         let is_greeting = matches!(first, [length, 0, 0, 0, 10, ..] if usize::from(*length) + 4 == first.len());
         is_greeting.then(|| Self { is_mysql: true, ..Self::default() })
     }
 
-    pub fn owes_reply(&self) -> bool {
+    pub(crate) fn owes_reply(&self) -> bool {
         self.has_more_results || self.postgres.owes_reply()
     }
 
-    pub fn is_copying(&self) -> bool {
+    pub(crate) fn is_copying(&self) -> bool {
         self.postgres.is_copying
     }
 
     /// Parses bytes of the client.
-    pub fn request(&mut self, mut bytes: &[u8]) -> Progress {
+    pub(super) fn request(&mut self, mut bytes: &[u8]) -> Progress {
         let was_copying = self.is_copying();
         while let Some(message) = self.next_message(&mut bytes) {
             match if self.is_mysql { self.read_mysql(&message) } else { self.read_postgres(&message) } {
@@ -103,12 +103,12 @@ impl Database {
     }
 
     /// The operation of the messages so far, if it is known.
-    pub fn peek_operation(&self) -> Option<Operation> {
+    pub(crate) fn peek_operation(&self) -> Option<Operation> {
         self.operation(&mut self.transaction.clone())
     }
 
     /// Takes the operation of the messages so far, once the call is named. Later messages count as another operation.
-    pub fn take_operation(&mut self) -> Option<Operation> {
+    pub(crate) fn take_operation(&mut self) -> Option<Operation> {
         let mut transaction = std::mem::take(&mut self.transaction);
         let operation = self.operation(&mut transaction);
         self.transaction = transaction;
@@ -127,7 +127,7 @@ impl Database {
     }
 
     /// Parses bytes of the server. Returns whether the work goes on in the client's next turn.
-    pub fn reply(&mut self, bytes: &[u8]) -> bool {
+    pub(super) fn reply(&mut self, bytes: &[u8]) -> bool {
         if self.is_mysql {
             // The OK after a prepare has the id of the statement, which was stored under an empty name until now.
             if let (Some(statement), Some([0, id @ ..])) = (self.prepared.remove(&b""[..]), bytes.get(4..9)) {

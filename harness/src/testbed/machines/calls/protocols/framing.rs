@@ -23,7 +23,7 @@ pub(super) fn values<'h>(headers: &'h [Header<'_>], name: &'h str) -> impl Itera
 impl Body {
     /// The body of a message with these headers, or `otherwise` if they specify no framing; `None` if they make no
     /// sense.
-    pub fn of(headers: &[Header<'_>], otherwise: Self) -> Option<Self> {
+    pub(super) fn of(headers: &[Header<'_>], otherwise: Self) -> Option<Self> {
         if let Some(coding) = values(headers, "transfer-encoding").last() {
             return coding.to_ascii_lowercase().ends_with(b"chunked").then_some(Self::ChunkSize(Vec::new()));
         }
@@ -32,12 +32,12 @@ impl Body {
         str::from_utf8(first).ok()?.parse().ok().filter(|_| lengths.all(|other| other == first)).map(Self::Sized)
     }
 
-    pub fn is_complete(&self) -> bool {
+    pub(super) fn is_complete(&self) -> bool {
         matches!(self, Self::Sized(0))
     }
 
     /// The payload within the bytes that the next [`Body::take`] would consume.
-    pub fn payload<'b>(&self, bytes: &'b [u8]) -> &'b [u8] {
+    pub(crate) fn payload<'b>(&self, bytes: &'b [u8]) -> &'b [u8] {
         let left = match self {
             Self::Sized(left) => *left,
             Self::Chunk(left) => left.saturating_sub(2),
@@ -49,7 +49,7 @@ impl Body {
 
     /// Consumes the bytes that belong to the body, up to the end of its current part. Returns how many; `None` if they
     /// are malformed.
-    pub fn take(&mut self, bytes: &[u8]) -> Option<usize> {
+    pub(super) fn take(&mut self, bytes: &[u8]) -> Option<usize> {
         let count = match self {
             Self::UntilClose => bytes.len(),
             Self::Sized(left) | Self::Chunk(left) => {

@@ -116,7 +116,7 @@ impl Frame {
 }
 
 impl Http2 {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         let mut sides = <[Side; 2]>::default();
         // Skip the preface as if it were the payload of a frame of an unknown type.
         sides[CALLER].frame = Some((Frame { kind: u8::MAX, flags: 0, stream: 0 }, PREFACE_LENGTH));
@@ -128,13 +128,13 @@ impl Http2 {
 
     /// A parser for a connection that began as the HTTP/1.1 request with this name, whose reply comes on stream 1
     /// (RFC 7540, section 3.2).
-    pub fn upgraded(name: &str) -> Self {
+    pub(crate) fn upgraded(name: &str) -> Self {
         let stream = Stream { name: name.to_owned(), status: String::new(), has_unanswered_message: false };
         Self { open_streams: [(UPGRADED, stream)].into(), highest_stream: UPGRADED, ..Self::new() }
     }
 
     /// Emits the bytes of a side up to the end of a frame. Returns how many; `None` if they can't be read as HTTP/2.
-    pub fn feed<'b>(&mut self, side: usize, bytes: &'b [u8], events: &mut Vec<Event<'b>>) -> Option<usize> {
+    pub(super) fn feed<'b>(&mut self, side: usize, bytes: &'b [u8], events: &mut Vec<Event<'b>>) -> Option<usize> {
         // Split the bytes into the rest of a frame's header, up to `payload_start`, and payload.
         let sender = &mut self.sides[side];
         let payload_start = if sender.frame.is_some() { 0 } else { sender.read_header(bytes) };
@@ -187,7 +187,7 @@ impl Http2 {
 
     /// Forges frames that let the server send `bytes` more on a stream, for a reply that a fault withholds from the
     /// caller. Returns `None` while the caller is within a frame, since they can't be inserted there.
-    pub fn window_update(&self, stream: u32, bytes: u32) -> Option<Vec<u8>> {
+    pub(crate) fn window_update(&self, stream: u32, bytes: u32) -> Option<Vec<u8>> {
         let Side { header, frame, block, .. } = &self.sides[CALLER];
         if !header.is_empty() || frame.is_some() || block.is_some() {
             return None;

@@ -39,7 +39,7 @@ pub(super) struct Operation {
 
 impl Identity {
     /// The name of this call that matches the pattern, if any.
-    pub fn name_for(&self, pattern: Option<&str>, is_exact: bool) -> Option<&str> {
+    pub(crate) fn name_for(&self, pattern: Option<&str>, is_exact: bool) -> Option<&str> {
         let full = self.full_name.as_deref();
         let short = self.short_name.as_deref();
         match pattern {
@@ -56,16 +56,16 @@ impl Identity {
     }
 
     /// This identity, and the one that the first bytes show. A fault counts a call that fits either.
-    pub fn alternatives(&self) -> impl Iterator<Item = &Self> {
+    pub(crate) fn alternatives(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(self.by_first_bytes.as_deref())
     }
 
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         self.full_name.as_ref().or(self.short_name.as_ref()).expect("a call has one of its names")
     }
 
     /// The payload's shape, in the format of plans.
-    pub fn payload(&self) -> String {
+    pub(crate) fn payload(&self) -> String {
         format!("{:08x}", self.shape)
     }
 }

@@ -143,14 +143,14 @@ struct HeldRequest {
 }
 
 impl Head {
-    pub fn is_http1(&self) -> bool {
+    pub(crate) fn is_http1(&self) -> bool {
         self.line.is_some() && self.stream.is_none()
     }
 }
 
 impl Parser {
     /// Which part of a request the parser is waiting for, while it holds bytes back.
-    pub fn partial(&self) -> Option<Partial> {
+    pub(crate) fn partial(&self) -> Option<Partial> {
         match &self.heads[CALLER][..] {
             [] if self.turns.as_ref().is_some_and(Turns::holds_request) => Some(Partial::Turn),
             [] => self.held_request.as_ref().map(|_| Partial::Body),
@@ -160,20 +160,20 @@ impl Parser {
     }
 
     /// Whether only the end of the connection ends the present reply.
-    pub fn is_until_close(&self) -> bool {
+    pub(crate) fn is_until_close(&self) -> bool {
         matches!(self.bodies[SERVER], Some(Body::UntilClose))
     }
 
-    pub fn is_http(&self) -> bool {
+    pub(crate) fn is_http(&self) -> bool {
         self.turns.is_none()
     }
 
-    pub fn turns(&self) -> Option<&Turns> {
+    pub(super) fn turns(&self) -> Option<&Turns> {
         self.turns.as_ref()
     }
 
     /// Emits the bytes that are held back, without waiting for the rest of their request.
-    pub fn flush(&mut self, sink: &mut Sink<'_>) {
+    pub(super) fn flush(&mut self, sink: &mut Sink<'_>) {
         match self.partial() {
             Some(Partial::Body) => self.release_request(sink),
             Some(Partial::FirstLine | Partial::Head) => self.switch_to_turns(sink),
@@ -185,7 +185,7 @@ impl Parser {
     }
 
     /// Parses bytes of the caller, during the operation with this number.
-    pub fn request(&mut self, mut bytes: &[u8], operation: u64, sink: &mut Sink<'_>) {
+    pub(super) fn request(&mut self, mut bytes: &[u8], operation: u64, sink: &mut Sink<'_>) {
         self.operation = operation;
         while !bytes.is_empty() && self.is_http() {
             let has_body = self.bodies[CALLER].is_some();
@@ -203,7 +203,7 @@ impl Parser {
     }
 
     /// Parses bytes of the server.
-    pub fn reply(&mut self, mut bytes: &[u8], sink: &mut Sink<'_>) {
+    pub(super) fn reply(&mut self, mut bytes: &[u8], sink: &mut Sink<'_>) {
         // A call has to begin before its reply, even if its request is incomplete.
         self.release_request(sink);
         while !bytes.is_empty() && self.is_http() {

@@ -29,12 +29,12 @@ pub(super) struct Flow {
 }
 
 impl Flow {
-    pub fn owes_reply(&self) -> bool {
+    pub(crate) fn owes_reply(&self) -> bool {
         self.ready_messages_owed > 0 || self.is_copying
     }
 
     /// Parses the beginning of a message of the client. Returns what it means for the turn.
-    pub fn request(&mut self, message: &[u8]) -> Progress {
+    pub(super) fn request(&mut self, message: &[u8]) -> Progress {
         let kind = message[0];
         // SSLRequest or GSSENCRequest.
         self.awaits_encryption_reply = matches!(message, [0, 0, 0, 8, 4, 0xD2, 0x16, _]);
@@ -61,7 +61,7 @@ impl Flow {
     }
 
     /// Parses bytes of the server. Returns whether it has begun to wait for rows.
-    pub fn reply(&mut self, mut bytes: &[u8]) -> bool {
+    pub(super) fn reply(&mut self, mut bytes: &[u8]) -> bool {
         if std::mem::take(&mut self.awaits_encryption_reply) && bytes.len() == 1 {
             return false;
         }

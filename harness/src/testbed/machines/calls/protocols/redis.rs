@@ -37,7 +37,7 @@ pub(super) struct Pipeline {
 impl Pipeline {
     /// Parses all bytes of the turn so far. A client that sends a command along with MULTI usually sends EXEC too
     /// before it reads.
-    pub fn progress(&mut self, turn: &[u8]) -> Progress {
+    pub(crate) fn progress(&mut self, turn: &[u8]) -> Progress {
         while self.parsed_bytes < turn.len() {
             let mut rest = &turn[self.parsed_bytes..];
             let Some(name) = take_command(&mut rest) else {
@@ -64,7 +64,7 @@ fn take_command<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
 
 impl Redis {
     /// Parses bytes of the client; `None` if they don't begin with a command.
-    pub fn request(&mut self, mut bytes: &[u8]) -> Option<Operation> {
+    pub(super) fn request(&mut self, mut bytes: &[u8]) -> Option<Operation> {
         let mut names = Vec::new();
         let mut scripts = BTreeSet::new();
         let mut is_complete = false;

@@ -48,10 +48,10 @@ pub(super) struct Transaction {
 
 impl Statement {
     /// A prepared statement whose text the proxy has not seen.
-    pub const UNKNOWN: Self = Self { kind: "EXECUTE", may_write: true, shape: 0, fingerprint: 0 };
+    pub(super) const UNKNOWN: Self = Self { kind: "EXECUTE", may_write: true, shape: 0, fingerprint: 0 };
 
     /// The statements in a text. In MySQL, strings have escapes, and may have double quotes.
-    pub fn all_in(text: &[u8], is_mysql: bool) -> Vec<Self> {
+    pub(crate) fn all_in(text: &[u8], is_mysql: bool) -> Vec<Self> {
         let tokens = tokens(text, is_mysql);
         let fingerprint = of_bytes(text);
         let statements = tokens.split(|token| token == ";").filter(|tokens| !tokens.is_empty());
@@ -82,18 +82,18 @@ impl Statement {
     }
 
     /// Whether there are uncommitted writes after this statement. `had_writes` is whether there were any before.
-    pub fn leaves_writes(self, had_writes: bool) -> bool {
+    pub(crate) fn leaves_writes(self, had_writes: bool) -> bool {
         !["COMMIT", "ROLLBACK"].contains(&self.kind) && (had_writes || self.may_write)
     }
 
-    pub fn with_parameters(self, parameters: &[u8]) -> Self {
+    pub(crate) fn with_parameters(self, parameters: &[u8]) -> Self {
         Self { fingerprint: mix(self.fingerprint, &[of_bytes(parameters)]), ..self }
     }
 }
 
 impl Transaction {
     /// Updates the transaction with the statements of one call, at least one, and describes that call.
-    pub fn run(&mut self, statements: &[Statement]) -> Operation {
+    pub(super) fn run(&mut self, statements: &[Statement]) -> Operation {
         let mut committed = None;
         let mut access = Access::Reads;
         let mut fingerprint = 0;
@@ -131,7 +131,7 @@ impl Transaction {
     }
 
     /// Whether statements wait for a COMMIT.
-    pub fn has_begun(&self) -> bool {
+    pub(crate) fn has_begun(&self) -> bool {
         self.has_begun
     }
 

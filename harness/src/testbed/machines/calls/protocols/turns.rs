@@ -72,17 +72,17 @@ enum Protocol {
 
 impl Turns {
     /// Takes over from HTTP/1.1, with `unanswered_calls` of its calls unanswered.
-    pub fn new(unanswered_calls: usize) -> Self {
+    pub(crate) fn new(unanswered_calls: usize) -> Self {
         Self { unanswered_calls, ..Self::default() }
     }
 
     /// Takes over after an upgrade to HTTP/2, in which the request with this name has become stream 1.
-    pub fn upgraded(name: &str) -> Self {
+    pub(crate) fn upgraded(name: &str) -> Self {
         Self { prefix: "HTTP/2 ", protocol: Protocol::Http2(Box::new(Http2::upgraded(name))), ..Self::default() }
     }
 
     /// Whether bytes of the caller wait for the name of their call.
-    pub fn holds_request(&self) -> bool {
+    pub(crate) fn holds_request(&self) -> bool {
         self.held_request.as_ref().is_some_and(|held_request| !held_request.bytes_held.is_empty())
     }
 
@@ -97,16 +97,16 @@ impl Turns {
     }
 
     /// Whether its protocol shows that more of the reply is to come.
-    pub fn owes_reply(&self) -> bool {
+    pub(crate) fn owes_reply(&self) -> bool {
         matches!(&self.protocol, Protocol::Database(database) if database.owes_reply())
     }
 
     /// Whether a request may go on after the server has begun to reply.
-    pub fn has_pipelines(&self) -> bool {
+    pub(crate) fn has_pipelines(&self) -> bool {
         matches!(self.protocol, Protocol::Database(_) | Protocol::Redis(_))
     }
 
-    pub fn is_redis(&self) -> bool {
+    pub(crate) fn is_redis(&self) -> bool {
         matches!(self.protocol, Protocol::Redis(_))
     }
 
@@ -114,7 +114,7 @@ impl Turns {
         matches!(self.protocol, Protocol::Database(_))
     }
 
-    pub fn window_update(&self, stream: u32, bytes: u32) -> Option<Vec<u8>> {
+    pub(crate) fn window_update(&self, stream: u32, bytes: u32) -> Option<Vec<u8>> {
         if let Protocol::Http2(http2) = &self.protocol { http2.window_update(stream, bytes) } else { None }
     }
 
