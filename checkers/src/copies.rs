@@ -144,7 +144,7 @@ impl Comparison {
         round
             .parts()
             .into_iter()
-            .any(|part| round.holders(part).windows(2).any(|pair| pair[0].1.state != pair[1].1.state))
+            .any(|part| round.holders(part).array_windows().any(|[first, second]| first.1.state != second.1.state))
     }
 
     /// Whether two nodes had different copies of a part at the same position in the latest round.

@@ -36,7 +36,7 @@ fn a_node_alone_answers_every_request() {
         r#"{"id":5,"src":"c1","dest":"n0","body":{"type":"read","msg_id":5}}"#,
     ];
     let answers: Vec<String> = SYSTEMS.iter().map(|system| play(system, &script).stdout).collect();
-    assert!(answers.windows(2).all(|pair| pair[0] == pair[1]), "{answers:?}");
+    assert!(answers.array_windows().all(|[first, second]| first == second), "{answers:?}");
     expect![[r#"
         {"src":"n0","dest":"c0","body":{"type":"init_ok","in_reply_to":1}}
         {"src":"n0","dest":"c1","body":{"type":"topology_ok","in_reply_to":2}}

@@ -242,7 +242,7 @@ fn a_new_leader_commits_what_earlier_terms_left_with_a_no_op_of_its_own() {
     network.run_for(10 * MS);
     assert_eq!((commit_index(&network, at), network.log(at)), (3, vec![100]));
     let last = indications(&network, at, "append");
-    assert!(matches!(last.last(), Some(Indication::Append { index: 3, term, .. }) if *term == later));
+    std::assert_matches!(last.last(), Some(Indication::Append { index: 3, term, .. }) if *term == later);
 }
 
 #[test]

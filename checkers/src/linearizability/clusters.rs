@@ -97,6 +97,6 @@ mod tests {
         operations.push(TimedOperation { action: Action::Read(0), call: 200, end: 201 });
         assert_eq!(search(&Object::Register, &operations, 1_000_000).0, SearchResult::Order);
         operations.push(TimedOperation { action: Action::Read(7), call: 202, end: 203 });
-        assert!(matches!(search(&Object::Register, &operations, 1_000_000).0, SearchResult::Nothing(_)));
+        std::assert_matches!(search(&Object::Register, &operations, 1_000_000).0, SearchResult::Nothing(_));
     }
 }

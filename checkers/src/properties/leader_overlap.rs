@@ -94,7 +94,8 @@ impl Property for OneLeaderAtATime {
                 .iter()
                 .any(|activity| !activity.is_work() || activity.times.end - activity.times.start > excuses.bound_ns)
             {
-                finding.exercised += activities.windows(2).filter(|pair| pair[0].node != pair[1].node).count() as u64;
+                finding.exercised +=
+                    activities.array_windows().filter(|[first, second]| first.node != second.node).count() as u64;
             }
 
             // Sweep through the activities, and compare each with those of other nodes that have not ended yet.

@@ -72,7 +72,7 @@ fn a_correct_log_violates_nothing() {
         let lines = correct(&mut Dice(seed), batch_max);
         let place = |line: &Line| (line.node, line.incarnation, line.index, line.message.is_some());
         // Unless some node shows a batch, two parts of one look exactly like a fork.
-        if batch_max > 1 && !lines.windows(2).any(|two| place(&two[0]) == place(&two[1])) {
+        if batch_max > 1 && !lines.array_windows().any(|[first, second]| place(first) == place(second)) {
             continue;
         }
         assert_eq!(violated(&lines), [false; 3], "seed {seed}: {lines:?}");

@@ -89,5 +89,5 @@ fn clock_faults_that_were_not_applied_leave_room_for_one_that_excuses_a_lease() 
         c1 fail renew n1 {"key":0,"token":7,"lease_ms":9,"error_code":22}
         nemesis ok drained"#;
     let verdict = judge(Some(&header(1, &["lease-kept"])), &ops(&(lines.join("\n") + ending)), &Options::default());
-    assert!(matches!(find(&verdict, "lease-kept").standing, Standing::NotInForce(_)));
+    std::assert_matches!(find(&verdict, "lease-kept").standing, Standing::NotInForce(_));
 }

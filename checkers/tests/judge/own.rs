@@ -41,7 +41,7 @@ fn without_its_program_the_property_is_unknown() {
     for require in [None, Some(vec!["mine".to_owned()])] {
         let verdict = check(|| Ok(history.as_bytes()), &Options { require, ..Options::default() }).unwrap();
         assert_eq!((&*verdict.properties[0].property, verdict.properties[0].judgement), ("mine", Judgement::Unknown));
-        assert!(matches!(verdict.outcome, Outcome::Inconclusive(_)));
+        std::assert_matches!(verdict.outcome, Outcome::Inconclusive(_));
     }
 }
 
@@ -49,9 +49,9 @@ fn without_its_program_the_property_is_unknown() {
 fn valid_is_clean_only_if_the_run_has_earned_it() {
     let valid = r#"{"valid":true}"#;
     assert_eq!(answered(&history("ok", "ok"), valid).outcome, Outcome::Clean);
-    assert!(matches!(answered(&history("fail", "fail"), valid).outcome, Outcome::Nothing(_)));
-    assert!(matches!(answered(&history("ok", "info"), valid).outcome, Outcome::Inconclusive(_)));
-    assert!(matches!(answered(&history("ok", "ok"), r#"{"valid":true,"checked":0}"#).outcome, Outcome::Nothing(_)));
+    std::assert_matches!(answered(&history("fail", "fail"), valid).outcome, Outcome::Nothing(_));
+    std::assert_matches!(answered(&history("ok", "info"), valid).outcome, Outcome::Inconclusive(_));
+    std::assert_matches!(answered(&history("ok", "ok"), r#"{"valid":true,"checked":0}"#).outcome, Outcome::Nothing(_));
 }
 
 #[test]

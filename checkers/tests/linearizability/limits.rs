@@ -21,7 +21,7 @@ fn hundreds_may_be_open_at_a_time() {
         SearchResult::Order
     );
     let strange = at_once(writes.chain([Action::Read(401)]).collect());
-    assert!(matches!(search(&Object::Register, &strange, 1_000_000_000).0, SearchResult::Nothing(_)));
+    std::assert_matches!(search(&Object::Register, &strange, 1_000_000_000).0, SearchResult::Nothing(_));
 }
 
 #[test]
@@ -42,7 +42,7 @@ fn a_thousand_lost_writes_decide_nothing_by_themselves() {
     assert_eq!(search(&Object::Register, &operations, 100_000_000).0, SearchResult::Order);
     let last = TimedOperation { action: Action::Read(9), call: 50_000, end: 50_001 };
     operations.push(last);
-    assert!(matches!(search(&Object::Register, &operations, 100_000_000).0, SearchResult::Nothing(_)));
+    std::assert_matches!(search(&Object::Register, &operations, 100_000_000).0, SearchResult::Nothing(_));
 }
 
 /// Two clients append the same, and a write hides only the first. So the other append has to be the one that the first read sees, although it

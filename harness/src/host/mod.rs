@@ -17,7 +17,6 @@ pub(crate) mod proc_stat;
 pub(crate) mod programs;
 pub(crate) mod relay;
 pub(crate) mod size;
-pub(crate) mod sort;
 pub(crate) mod stop_signals;
 pub(crate) mod terminal;
 pub(crate) mod text;

@@ -165,7 +165,7 @@ fn follows(name: &str, next: &str) -> bool {
 
 /// Writes digits without the formatting machinery, which would cost as much as the rest of the line.
 pub(crate) fn write_number(out: &mut Vec<u8>, number: u64) {
-    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+    out.extend_from_slice(number.format_into(&mut core::fmt::NumBuffer::new()).as_bytes());
 }
 
 /// Capitalises the beginning of a sentence, but not names such as `m1`.

@@ -17,7 +17,6 @@ use temblor_checkers::verdict::Witness;
 
 use self::selection::{Importance, Selection};
 use crate::host::files::open_within;
-use crate::host::sort::StableSort;
 use crate::store::logs;
 use crate::store::record::facts::RunFile;
 
@@ -126,7 +125,7 @@ pub(crate) fn around(run: &Path, nodes: &[String], witness: &Witness, focus: Foc
     }
 
     // The sort is stable, so lines with equal times keep their order.
-    all.stable_sort_by_key(|line| line.time_ms);
+    all.sort_by_key(|line| line.time_ms);
     all
 }
 

@@ -320,7 +320,7 @@ mod tests {
     #[test]
     fn a_node_reports_what_it_did_and_nothing_in_the_harness_s_name() {
         assert_eq!(read(r#"{"type":"deliver","message":17,"pos":3}"#), Ok(Indication::Deliver(17, Some(3))));
-        assert!(matches!(read(r#"{"type":"own-idea","n":1}"#), Ok(Indication::Other(name, _)) if name == "own-idea"));
+        std::assert_matches!(read(r#"{"type":"own-idea","n":1}"#), Ok(Indication::Other(name, _)) if name == "own-idea");
         for name in ["start", "exit", "nonsense", "silent", "flood", "breach"] {
             let refused = read(&format!(r#"{{"type":"{name}","incarnation":2}}"#));
             assert_eq!(refused, Err(format!("{name}, which only temblor may report")));

@@ -277,6 +277,6 @@ mod tests {
         let mut services = Services::new(7);
         let mut next = || services.answer("lin-tso", 0, &json!({ "type": "ts", "msg_id": 1 }))?["ts"].as_u64();
         let stamps: Vec<_> = (0..50).map(|_| next()).collect();
-        assert!(stamps.windows(2).all(|two| two[0] < two[1]));
+        assert!(stamps.array_windows().all(|[first, second]| first < second));
     }
 }

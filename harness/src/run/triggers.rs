@@ -192,7 +192,7 @@ mod tests {
 
     /// A run whose only fault waits for 100 ms at most, for a snapshot at n2.
     fn waiting() -> (Triggers, Fixture) {
-        let next = json!({ "event": "snapshot", "node": "n2", "at_us": 0, "within_us": 100_000 });
+        let next = json!({ "event": "snapshot", "node": "n2", "from_us": 0, "within_us": 100_000 });
         let fault = json!({ "id": 7, "when": { "after": { "seen": { "next": next } } }, "fault": { "kill": { "node": "n1" } } });
         let mut fixture =
             Fixture::with_plan(Plan { faults: vec![serde_json::from_value(fault).unwrap()], ..Plan::default() });

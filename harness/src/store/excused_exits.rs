@@ -11,7 +11,6 @@ use temblor_checkers::status::crash_signal;
 use super::crashes;
 use super::error_line;
 use crate::host::pattern::template;
-use crate::host::sort::StableSort;
 use crate::host::text::{clipped, counted, harmless, wrap};
 
 /// The line above the list.
@@ -139,7 +138,7 @@ impl ExcusedExits {
             }
             None if listed_count < LISTED_MAX || new.is_overflow() => {
                 self.0.push(new);
-                self.0.stable_sort_by_key(|exit| (!exit.is_crash, exit.is_overflow()));
+                self.0.sort_by_key(|exit| (!exit.is_crash, exit.is_overflow()));
             }
             None => self.add(ExcusedExit { status: None, error: None, run: None, ..new }),
         }

@@ -4,8 +4,6 @@ use temblor_checkers::steps::Actor;
 use temblor_checkers::table::COMMIT_ON_QUORUM;
 use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing, Step, Verdict, Witness};
 
-use crate::host::sort::StableSort;
-
 /// A witness and its property.
 pub(crate) type Violation<'v> = (&'v PropertyVerdict, &'v Witness);
 
@@ -24,7 +22,7 @@ pub fn violations(verdict: &Verdict) -> Vec<Violation<'_>> {
 
     let mut all: Vec<Violation<'_>> =
         broken().flat_map(|property| property.witnesses.iter().map(move |witness| (property, witness))).collect();
-    all.stable_sort_by_key(|(property, witness)| {
+    all.sort_by_key(|(property, witness)| {
         let name = property.property.as_str();
         // If total order is broken, two swapped messages also have different positions, which breaks `gap-free-order`.
         let is_swap = name == "gap-free-order" && witness.shape == "swap";

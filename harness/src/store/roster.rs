@@ -9,7 +9,6 @@ use temblor_checkers::header::Header;
 use temblor_checkers::op::{Event, Kind};
 
 use super::export::moments::Op;
-use crate::host::sort::StableSort;
 
 /// What a history says about its nodes. Without a header it says nothing.
 #[derive(Debug, Default)]
@@ -114,7 +113,7 @@ impl Roster {
     /// All nodes, sorted by [`Self::sort_key`].
     pub(crate) fn by_role(&self) -> Vec<&RosterEntry> {
         let mut nodes = Vec::from_iter(0..self.nodes.len());
-        nodes.stable_sort_by_key(|node| self.sort_key(*node));
+        nodes.sort_by_key(|node| self.sort_key(*node));
         nodes.into_iter().map(|node| &self.nodes[node]).collect()
     }
 

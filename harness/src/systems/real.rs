@@ -26,7 +26,6 @@ use super::{Nodes, System};
 use crate::config::node_command::NodeCommand;
 use crate::config::options::{Executor, SystemArgs};
 use crate::host::exit::usage;
-use crate::host::sort::StableSort;
 use crate::host::terminal::TRY;
 use crate::host::text::{counted, suggested};
 use crate::store::event_logs::texts::PatternKey;
@@ -173,7 +172,7 @@ impl System {
                 });
             roles.push(NodeRole::new(&role.name, role.nodes.clone(), is_replica, role.faulty_max));
         }
-        roles.stable_sort_by_key(|role| setting.nodes.iter().position(|node| role.nodes.contains(node)));
+        roles.sort_by_key(|role| setting.nodes.iter().position(|node| role.nodes.contains(node)));
         roles
     }
 

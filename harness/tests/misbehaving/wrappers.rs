@@ -50,7 +50,7 @@ fn silenced(role: &str) -> Result<(), libtest_mimic::Failed> {
     let (_, history) = run(role, &json!({ "pause": { "node": "n1" } }));
     assert_eq!(completion_type(&history, "pause"), "ok");
     let times: Vec<u64> = history.iter().filter(|op| op["f"] == "term").filter_map(|op| op["time"].as_u64()).collect();
-    let longest = times.windows(2).map(|pair| pair[1] - pair[0]).max();
+    let longest = times.array_windows().map(|[first, second]| second - first).max();
     // The pipe's content is read within the pause.
     assert!(longest > Some(FOR_US * 1_000 * 3 / 4), "{role}: silent for {longest:?} ns");
     Ok(())

@@ -38,7 +38,8 @@ mod named {
 }
 
 // What needs a program or a description is only compiled.
-const _: fn(fn() -> Vec<Box<dyn Layer>>) -> ExitCode = temblor_node::serve;
+type Layers = Vec<Box<dyn Layer>>;
+const _: fn(fn() -> Layers) -> ExitCode = temblor_node::serve;
 const _: fn(&testing::Check) -> u64 = |check| {
     let Explored { states, with_lost_data, .. } = check.explore(500);
     states + with_lost_data

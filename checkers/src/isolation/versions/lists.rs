@@ -62,7 +62,7 @@ impl Versions<'_> {
         }
 
         // If an element was appended twice, we can't tell which append was read. A cautious analysis stops there.
-        let has_repeated_value = writes.0.windows(2).any(|pair| pair[0].0 == pair[1].0);
+        let has_repeated_value = writes.0.array_windows().any(|[first, second]| first.0 == second.0);
         if has_repeated_value
             && let Some(position) = longest.iter().position(|element| writes.possible(*element).len() > 1)
         {

@@ -104,6 +104,6 @@ impl Versions<'_> {
 
         // If two versions follow the same one, nothing shows which of them came first.
         bases.sort_unstable();
-        self.has_unknown_order[key as usize] = bases.windows(2).any(|pair| pair[0] == pair[1]);
+        self.has_unknown_order[key as usize] = bases.array_windows().any(|[first, second]| first == second);
     }
 }

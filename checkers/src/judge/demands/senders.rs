@@ -129,5 +129,5 @@ fn seems_blocked(traffic: &Traffic<'_>, times: &[u64]) -> bool {
 }
 
 fn longest_pause_ns(times: &[u64]) -> u64 {
-    times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or(0)
+    times.array_windows().map(|[first, second]| second - first).max().unwrap_or(0)
 }

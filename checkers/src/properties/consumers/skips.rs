@@ -82,7 +82,7 @@ pub(super) fn offset_stride(receivers: &[Receiver]) -> u64 {
     let mut offsets = Vec::from_iter(receivers.iter().flat_map(|receiver| first_deliveries(receiver).into_keys()));
     offsets.sort_unstable();
     offsets.dedup();
-    offsets.windows(2).map(|pair| pair[1] - pair[0]).min().unwrap_or(1)
+    offsets.array_windows().map(|[first, second]| second - first).min().unwrap_or(1)
 }
 
 /// The offsets that a receiver has skipped.

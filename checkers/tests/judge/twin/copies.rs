@@ -65,7 +65,8 @@ fn ends_ahead(own: &Said, its: &Said) -> bool {
 /// Both change only with their positions, meet at two positions, and never show what the other one has shown.
 fn differ_in_motion(own: &Said, its: &Said) -> bool {
     let follows = |said: &Said| {
-        said.windows(2).all(|two| content(&two[0]) == content(&two[1]) || position(&two[0]) != position(&two[1]))
+        said.array_windows()
+            .all(|[first, second]| content(first) == content(second) || position(first) != position(second))
     };
     let met = equal_positions(own, its);
     !is_still(own, its)

@@ -25,7 +25,6 @@ use crate::campaign::settings::file::DISK;
 use crate::campaign::triage::causes::distinct_failures;
 use crate::host::files::read_within;
 use crate::host::size::shown;
-use crate::host::sort::StableSort;
 use crate::host::text::counted;
 use crate::store::excused_exits::KEPT_EXITS_MAX;
 use crate::testbed::launcher::Workspace;
@@ -128,7 +127,7 @@ impl Quota {
         // A run stays until each of its failures has had its triage.
         runs.retain(|kept| kept.triages.len() >= kept.run.causes().len());
         // Marks are ordered from a pass to a violation. Among equals, the latest run goes first.
-        runs.stable_sort_by_key(|kept| (protected.contains(&kept.run.number), kept.run.mark));
+        runs.sort_by_key(|kept| (protected.contains(&kept.run.number), kept.run.mark));
 
         let with_data = runs.iter().filter(|kept| kept.data_bytes > 0);
         let mut order = Vec::from_iter(with_data.map(|kept| Removal { run_number: kept.run.number, is_whole: false }));

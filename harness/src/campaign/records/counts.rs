@@ -12,7 +12,6 @@ use super::record::RunLine;
 use super::run_groups::RunGroups;
 use super::run_numbers::RunNumbers;
 use crate::host::files::{read_text, replace};
-use crate::host::sort::StableSort;
 use crate::host::text::counted;
 
 /// After this many lines of runs, a journal only counts the runs that no report needs.
@@ -53,7 +52,7 @@ impl Timeline {
     /// Adds up neighbouring points until there are at most [`POINTS_MAX`].
     fn thin_out(&mut self) {
         while self.new.len() > POINTS_MAX {
-            self.new.stable_sort_by_key(|(at_ms, ..)| *at_ms);
+            self.new.sort_by_key(|(at_ms, ..)| *at_ms);
             // Points are merged in equal spans of time. Merging pairs would make the early ones ever coarser.
             let span_ms = self.new[self.new.len() - 1].0 / (POINTS_MAX as u64 / 2) + 1;
             let spans = self.new.chunk_by(|one, next| one.0 / span_ms == next.0 / span_ms);

@@ -5,7 +5,6 @@ use temblor_workloads::chance::{mix, of_bytes};
 use super::counts::{Counts, LINES_MAX};
 use super::record::{Line, RegressionLine, RunLine, TriageLine};
 use crate::campaign::settings::shard::Shard;
-use crate::host::sort::StableSort;
 
 /// The content of a journal, in a size that does not depend on the number of OK runs.
 #[derive(Clone, Debug, Default)]
@@ -97,10 +96,10 @@ impl Entries {
             _ => None,
         });
         let mut all = Vec::from_iter(single);
-        all.stable_sort_by_key(|runs| runs.line.number);
+        all.sort_by_key(|runs| runs.line.number);
         all.dedup_by_key(|runs| runs.line.number);
         all.extend(self.counts.groups.iter().map(|group| Runs { line: &group.sum, count: group.runs }));
-        all.stable_sort_by_key(|runs| runs.line.number);
+        all.sort_by_key(|runs| runs.line.number);
         all
     }
 
@@ -111,7 +110,7 @@ impl Entries {
             return self.counts.plans;
         }
         let mut plans = self.plans.clone();
-        plans.stable_sort_by_key(|(run_number, _)| *run_number);
+        plans.sort_by_key(|(run_number, _)| *run_number);
         plans.dedup_by_key(|(run_number, _)| *run_number);
         plans.iter().fold(0, |hash, (run_number, plan)| mix(hash, &[*run_number, *plan]))
     }

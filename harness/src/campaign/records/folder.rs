@@ -29,7 +29,6 @@ use crate::config::options::Keep;
 use crate::host::exit::usage;
 use crate::host::files::{RECORD_MAX, read_text, read_within, remove_folder, replace};
 use crate::host::paths::seen_from;
-use crate::host::sort::StableSort;
 use crate::store::folder;
 
 /// The name of the folder for temporary runs.
@@ -292,10 +291,10 @@ pub(crate) fn before(folder: &Path, campaign: &str) -> Vec<(String, Value)> {
     let Ok(own) = folder.canonicalize() else { return Vec::new() };
     let Some(Ok(siblings)) = own.parent().map(fs::read_dir) else { return Vec::new() };
 
-    // The names of folders begin with the time, so they sort chronologically. `stable_sort_by_key` is a stable sort.
+    // The names of folders begin with the time, so they sort chronologically. `sort_by_key` is a stable sort.
     let mut paths: Vec<PathBuf> = siblings.flatten().map(|entry| entry.path()).collect();
     paths.retain(|path| !path.is_symlink() && name(path) < name(&own));
-    paths.stable_sort_by_key(|path| Reverse(name(path)));
+    paths.sort_by_key(|path| Reverse(name(path)));
 
     let results = paths.iter().filter_map(|path| Some((name(path), read_json(path, "campaign.json")?)));
     results.filter(|(_, result)| result["name"] == campaign).take(EARLIER_CAMPAIGNS_MAX).collect()

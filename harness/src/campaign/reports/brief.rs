@@ -15,7 +15,6 @@ use crate::campaign::records::record::RetryOutcome;
 use crate::campaign::regression::earlier;
 use crate::campaign::search::report::SearchReport;
 use crate::host::exit::Exit;
-use crate::host::sort::StableSort;
 use crate::host::text::{clipped, counted, harmless, verdict_first, wrap};
 
 /// The most failures and regressions to show. New failures are all shown.
@@ -131,7 +130,7 @@ fn reproduction(failure: &FailureSummary, triage: &TriageState) -> Option<String
 /// The regressions that are not among the failures. Those that change the exit code come first.
 fn regressions(summary: &Summary) -> String {
     let mut regressions = summary.regressions.clone();
-    regressions.stable_sort_by_key(|line| matches!(line.outcome, RetryOutcome::Fixed | RetryOutcome::NotSeen));
+    regressions.sort_by_key(|line| matches!(line.outcome, RetryOutcome::Fixed | RetryOutcome::NotSeen));
     let mut lines = earlier::lines(&regressions, &summary.failures);
     if let more @ 1.. = lines.len().saturating_sub(SHOWN_MAX) {
         lines.truncate(SHOWN_MAX);

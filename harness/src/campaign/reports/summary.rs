@@ -31,7 +31,6 @@ use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::shard::Shard;
 use crate::campaign::triage::causes::{DistinctFailures, distinct_failures};
 use crate::host::exit::Exit;
-use crate::host::sort::StableSort;
 
 /// The format version of `campaign.json`.
 pub(crate) const FORMAT: u32 = 1;
@@ -335,7 +334,7 @@ fn results(counts: &BTreeMap<String, u64>, untested: u64) -> Vec<String> {
         counts.insert(UNTESTED.to_owned(), untested);
     }
     let mut results = Vec::from_iter(counts.iter().filter(|(_, count)| **count > 0));
-    results.stable_sort_by_key(|(result, _)| *result != RunMark::Ok.name());
+    results.sort_by_key(|(result, _)| *result != RunMark::Ok.name());
     results.into_iter().map(|(result, count)| format!("{count} {}", result_in_words(result))).collect()
 }
 
@@ -384,7 +383,7 @@ fn regressions(entries: &Entries, shards: &[Shard]) -> Vec<RegressionLine> {
     // The most informative line is sorted last, and wins: a
     // result, or else a reason other than "another shard".
     let mut all = Vec::from_iter(entries.regressions());
-    all.stable_sort_by_key(|line| (line.outcome != RetryOutcome::NotRun, line.state != RetryState::OtherShard));
+    all.sort_by_key(|line| (line.outcome != RetryOutcome::NotRun, line.state != RetryState::OtherShard));
 
     let has_all_shards = shards.len() > 1 && shards.len() as u64 == shards[0].of;
     last_by_name(all.into_iter().map(|line| {

@@ -275,10 +275,11 @@ fn maybe_storm(cell: &Cell, options: &Wishes, longest_us: Option<u64>, seed: u64
     if !is_allowed || !mix(seed, &[STORM_SALT]).is_multiple_of(if is_real { REAL_STORM_ONE_IN } else { STORM_ONE_IN }) {
         return Ok(None);
     }
-    let mut limits = StormLimits::default();
-    limits.keeps_length = !search.varies_length;
-    limits.keeps_rate = !search.varies_rate || is_real;
-    limits.length_max_us = longest_us;
+    let limits = StormLimits {
+        keeps_length: !search.varies_length,
+        keeps_rate: !search.varies_rate || is_real,
+        length_max_us: longest_us,
+    };
     let plan = storm(cell.executor, &cell.system, cell.nodes_of(seed), options, limits, seed)?;
     Ok(plan.map(|plan| with_cell_settings(cell, plan)))
 }

@@ -28,7 +28,6 @@ use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::Definition;
 use crate::host::files::read_within;
-use crate::host::sort::StableSort;
 use crate::host::text::{capitalised, clipped, counted, first_listed, harmless, wrap};
 use crate::report::html::safe_text;
 use crate::runner::sources::worklist::{Counts, Outcome, Row, Table};
@@ -203,7 +202,7 @@ impl SearchReport {
         // Of the rows that several shards have for an item, keep the best: one that was tried, then one of this build
         // (not `old`), then the most informative outcome. The sort is stable.
         let mut seen = BTreeSet::new();
-        rows.stable_sort_by_key(|row| (row.outcome == Outcome::NotTried, row.old, Reverse(row.outcome)));
+        rows.sort_by_key(|row| (row.outcome == Outcome::NotTried, row.old, Reverse(row.outcome)));
         rows.retain(|row| seen.insert((row.system.clone(), row.situation.clone(), row.item.clone())));
         self.worklist = Table::of(&rows);
 
@@ -261,7 +260,7 @@ impl SearchReport {
                     .map(|(at_ms, run_number, new)| (before_ms.saturating_add(*at_ms), *run_number, *new)),
             );
         }
-        self.new.stable_sort_by_key(|(at_ms, ..)| *at_ms);
+        self.new.sort_by_key(|(at_ms, ..)| *at_ms);
 
         // One line of the journal may stand for `count` similar runs.
         for Runs { line: run, count } in entries.runs() {

@@ -31,7 +31,6 @@ use crate::campaign::reports::summary::Summary;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::Definition;
 use crate::config::options::Executor;
-use crate::host::sort::StableSort;
 use crate::host::terminal::note;
 use crate::report::html::run::{self as page, REPORT};
 use crate::runner::replay::PastRun;
@@ -160,7 +159,7 @@ fn due<'a>(
     let Definition { cells, regressions: saved, name, .. } = context.definition;
     let mut all = regressions::load_for(cells, saved)?;
     // The regressions in scope are dealt out to the shards in turn, so all shards must see them in the same order.
-    all.stable_sort_by_key(|regression| (regression.needs_real_time(), regression.plan.length_us));
+    all.sort_by_key(|regression| (regression.needs_real_time(), regression.plan.length_us));
 
     let mut turn = 0;
     let mut due = Vec::new();
@@ -182,7 +181,7 @@ fn due<'a>(
     }
 
     let earlier_campaigns = folder::before(context.folder.path(), name);
-    due.stable_sort_by_key(|(regression, _)| Reverse(earlier::waited(&regression.name(), &earlier_campaigns)));
+    due.sort_by_key(|(regression, _)| Reverse(earlier::waited(&regression.name(), &earlier_campaigns)));
     Ok(due)
 }
 

@@ -43,15 +43,16 @@ pub(crate) fn configure(cell: &mut Cell, file: &CampaignFile, scenario: &Scenari
         .check_required(cell.executor, table.require.as_deref())
         .map_err(|error| Mistake::at(spanned, error.to_string()))?;
 
-    let mut transactions = temblor_workloads::workloads::Transactions::default();
-    transactions.keys = table.key_count.map(u32::from);
-    transactions.writes_per_key = table.max_writes_per_key.map(u32::from);
-    transactions.length_min = table.min_txn_length.map(|length| length.get().into());
-    transactions.length_max = table.max_txn_length.map(|length| length.get().into());
+    let transactions = temblor_workloads::workloads::Transactions {
+        keys: table.key_count.map(u32::from),
+        writes_per_key: table.max_writes_per_key.map(u32::from),
+        length_min: table.min_txn_length.map(|length| length.get().into()),
+        length_max: table.max_txn_length.map(|length| length.get().into()),
+        blind_writes: table.blind_writes,
+    };
     if transactions.length_min.zip(transactions.length_max).is_some_and(|(least, most)| least > most) {
         return Err(Mistake::at(spanned, "min-txn-length is greater than max-txn-length"));
     }
-    transactions.blind_writes = table.blind_writes;
 
     cell.wishes.latency = table.latency_dist;
     cell.wishes.requests = table.requests.map(u64::from);

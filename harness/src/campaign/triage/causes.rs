@@ -21,7 +21,6 @@ use crate::campaign::records::line_state::TriageState;
 use crate::campaign::records::migration::UNRECORDED;
 use crate::campaign::records::record::dropped;
 use crate::campaign::records::record::{FailureLine, RegressionLine, RetryOutcome, RunLine, TriageLine};
-use crate::host::sort::StableSort;
 use crate::runner::engine::cause::{Cause, Likeness};
 use crate::store::ranking::is_outage;
 
@@ -86,7 +85,7 @@ pub(crate) fn distinct_failures(
     let mut all = Vec::from_iter(groups.iter().map(|group| (group.summary(regressions), group)));
     // `back` names a regression that the failure resembles, and a count of zero means that only
     // a saved plan showed it.
-    all.stable_sort_by_key(|(failure, _)| {
+    all.sort_by_key(|(failure, _)| {
         let first_run = failure.runs.iter().min().copied();
         (!failure.is_new, failure.back.is_none(), failure.count == 0, is_outage(&failure.property), first_run)
     });
@@ -219,7 +218,7 @@ fn ordered_occurrences<'a>(cases: Vec<Case<'a>>, regressions: &'a [RegressionLin
     }
 
     occurrences.extend(cases.into_iter().map(|case| (case.identity(), Occurrence::Run(case))));
-    occurrences.stable_sort_by_key(|(identity, occurrence)| {
+    occurrences.sort_by_key(|(identity, occurrence)| {
         let is_new_cause = occurrence.explored_cause().is_some_and(|cause| new_causes.contains(cause));
         (is_new_cause, occurrence.grouping_order(identity))
     });

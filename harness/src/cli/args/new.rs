@@ -33,7 +33,7 @@ pub(crate) enum NewWhat {
     /// Create a small working node that communicates over stdin and stdout
     Node(NewNodeArgs),
     /// Create a description and an adapter for a real system
-    System(NewSystemArgs),
+    System(Box<NewSystemArgs>),
 }
 
 /// `temblor new node`

@@ -63,7 +63,7 @@ async fn check_nodes() -> Result<Vec<Diagnosis>> {
             Diagnosis::missing("run", format!("{error:#}"))
                 .enabled_by("temblor run retransmit --nodes 3 --nemesis none")
         });
-        checks.push(run.as_needed());
+        checks.push(run.required());
     }
     Ok(checks)
 }
@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn the_closing_line_names_what_is_in_the_way() {
         let (good, less) = (Diagnosis::ok("node", ""), Diagnosis::limited("timers", ""));
-        let bad = Diagnosis::missing("loopback", "").as_needed();
+        let bad = Diagnosis::missing("loopback", "").required();
         assert!(closing_line(std::slice::from_ref(&good)).starts_with("OK: "));
         assert_eq!(
             closing_line(&[good.clone(), less.clone()]),

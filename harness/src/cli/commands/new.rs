@@ -114,7 +114,7 @@ pub(super) fn new(args: &NewArgs) -> Result<Exit> {
             NodeKind::LinKv => node(args, &lin_kv(args.lang), store_instructions),
             NodeKind::Election => node(args, &election(args.lang), election_instructions),
         },
-        NewWhat::System(args) => match args {
+        NewWhat::System(args) => match &**args {
             NewSystemArgs { load: Some(_), .. } => system::with_commands(args),
             NewSystemArgs { launch: Some(command), .. } => launcher::system(args, command),
             _ if !args.servers.is_empty() => suite::system(args),

@@ -31,7 +31,7 @@ pub(crate) fn nodes_allowed() -> Vec<NodesAllowed> {
 
 /// Whether the limit of open files allows clusters of every size.
 pub(crate) fn open_files() -> Diagnosis {
-    of_limit(limit()).as_needed()
+    of_limit(limit()).required()
 }
 
 fn of_limit(limit: u64) -> Diagnosis {

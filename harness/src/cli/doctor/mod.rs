@@ -79,7 +79,7 @@ impl Diagnosis {
     }
 
     /// Marks the feature as one that runs on real processes need.
-    pub(crate) fn as_needed(self) -> Self {
+    pub(crate) fn required(self) -> Self {
         Self { needed: true, ..self }
     }
 
@@ -114,7 +114,7 @@ pub(crate) fn of_start_check(start_check: &StartCheck) -> Vec<Diagnosis> {
             Diagnosis::missing("pauses", reason.clone()).enabled_by("temblor run fifo --nemesis kill,partition")
         }
     };
-    vec![node.as_needed(), stop]
+    vec![node.required(), stop]
 }
 
 /// A duration in milliseconds, with one decimal.
@@ -150,10 +150,10 @@ mod tests {
     #[test]
     fn only_what_is_needed_and_missing_prevents_runs() {
         for (check, prevents) in [
-            (Diagnosis::missing("a", "").as_needed(), true),
+            (Diagnosis::missing("a", "").required(), true),
             (Diagnosis::missing("a", ""), false),
-            (Diagnosis::limited("a", "").as_needed(), false),
-            (Diagnosis::ok("a", "").as_needed(), false),
+            (Diagnosis::limited("a", "").required(), false),
+            (Diagnosis::ok("a", "").required(), false),
         ] {
             assert_eq!(check.prevents_runs(), prevents, "{check:?}");
         }

@@ -26,7 +26,7 @@ pub(crate) fn loopback() -> Diagnosis {
         (Err(error), _) => Diagnosis::missing("loopback", format!("connections over {MAIN_ADDRESS} fail: {error}"))
             .enabled_by("sudo ip link set lo up"),
     };
-    check.as_needed()
+    check.required()
 }
 
 /// Sends one byte over a connection to its listener.

@@ -29,11 +29,11 @@ pub(super) fn results(folder: &Path) -> Vec<Diagnosis> {
             return vec![
                 Diagnosis::missing("results", found)
                     .enabled_by(format!("chmod u+rwx {}", quoted_path(&existing_folder)))
-                    .as_needed(),
+                    .required(),
             ];
         }
     };
-    vec![space(folder, &existing_folder).as_needed(), syncs(scratch.path())]
+    vec![space(folder, &existing_folder).required(), syncs(scratch.path())]
 }
 
 /// The results folder or, if it does not exist yet, the nearest existing one above it.

@@ -8,8 +8,6 @@ use std::collections::BTreeSet;
 
 use temblor_checkers::verdict::Bar;
 
-use crate::host::sort::StableSort;
-
 /// An operation with the columns in which its bar begins and ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Placed<'a> {
@@ -28,6 +26,6 @@ pub(crate) fn place(bars: &[Bar]) -> (Vec<Placed<'_>>, usize) {
     let column = |at_ns: u64| times.partition_point(|time| *time < at_ns);
     let mut placed: Vec<Placed<'_>> =
         bars.iter().map(|bar| Placed { bar, from: column(bar.begin_ns), to: bar.end_ns.map(column) }).collect();
-    placed.stable_sort_by_key(|placed| (placed.from, placed.to));
+    placed.sort_by_key(|placed| (placed.from, placed.to));
     (placed, times.len())
 }

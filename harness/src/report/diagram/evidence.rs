@@ -26,7 +26,6 @@ use super::message_ids::MessageIds;
 use super::orders::{Track, TrackCollector};
 use super::payments::Payments;
 use super::{OrderOf, Table, messages_of};
-use crate::host::sort::StableSort;
 
 /// The most lines to read after the last step, to find the ends of the faults that are still in force.
 const FAULT_LOOKAHEAD: u64 = 100_000;
@@ -215,7 +214,7 @@ impl Collector {
         let tables = tables.into_iter().flatten().collect();
 
         self.ops.extend(self.events.into_ops());
-        self.ops.stable_sort_by_key(|op| op.index);
+        self.ops.sort_by_key(|op| op.index);
 
         let (faults, kills) = self.faults.into_all();
         let suspicion = self.empty_reads.cause();

@@ -7,7 +7,6 @@ use super::drawn_frame::DrawnFrame;
 use super::evidence::{HistoryExcerpt, OpMeaning, RelevantOp};
 use super::frames::Frames;
 use super::messages_of;
-use crate::host::sort::StableSort;
 use crate::store::roster::Roster;
 
 /// The most lanes that fit beside their notes.
@@ -48,7 +47,7 @@ pub(super) fn choose(
         add(&mut chosen, node, BYSTANDERS_MAX);
     }
 
-    chosen.stable_sort_by_key(|node| roster.sort_key(*node));
+    chosen.sort_by_key(|node| roster.sort_key(*node));
     chosen
 }
 

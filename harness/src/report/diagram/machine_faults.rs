@@ -10,7 +10,6 @@ use serde_json::Value;
 
 use super::faults::FaultSpan;
 use super::{Table, TableRow};
-use crate::host::sort::StableSort;
 use crate::host::text::{and_listed, capitalised, clipped, counted, harmless, seconds};
 
 /// The most clauses in the sentence of one fault.
@@ -108,7 +107,7 @@ pub(super) fn table(faults: &[&FaultSpan]) -> Option<Table> {
     for (fault, value) in faults.iter().filter_map(|fault| Some((fault, fault.completion_value.as_ref()?))) {
         let mut changed: Vec<FileChange<'_>> =
             changed_files(value).into_iter().filter(|loss| loss.file["bytes"].is_array()).collect();
-        changed.stable_sort_by_key(|loss| std::cmp::Reverse(loss.changed_bytes()));
+        changed.sort_by_key(|loss| std::cmp::Reverse(loss.changed_bytes()));
         for loss in changed {
             let cells = vec![format!("#{}", fault.id), loss.node.to_owned(), loss.path().to_owned(), loss.change()];
             rows.push(TableRow { cells, ..TableRow::default() });

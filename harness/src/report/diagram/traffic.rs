@@ -24,7 +24,6 @@ use super::evidence::{HistoryExcerpt, OpMeaning};
 use super::faults::FaultSpan;
 use super::frames::{self, TracedFrame};
 use super::{body, is_fault, lanes, values};
-use crate::host::sort::StableSort;
 use crate::store::roster::Roster;
 
 /// One line of the trace sums up a packet flow for at most this long, in ns. Lines are out of order by as much.
@@ -291,7 +290,7 @@ impl Traffic {
         }
 
         frames.dedup_by_key(|(_, frame)| frame);
-        frames.stable_sort_by_key(|(_, frame)| !self.is_lost_or_late(frame));
+        frames.sort_by_key(|(_, frame)| !self.is_lost_or_late(frame));
         frames.truncate(DRAWN_MAX);
         frames
     }
@@ -304,7 +303,7 @@ impl Traffic {
             !self.innocent_senders.contains(&frame.from) && !self.innocent_senders.contains(&frame.to)
         });
 
-        hits.stable_sort_by_key(|(_, frame)| (self.hit_priority(frame), frame.sent));
+        hits.sort_by_key(|(_, frame)| (self.hit_priority(frame), frame.sent));
         let Some((_, best)) = hits.first().copied() else { return hits };
 
         // Name further faults only if they explain as much as the best one, and hit at about the same time.

@@ -12,7 +12,6 @@ use temblor_checkers::op::{Kind, Process};
 use temblor_checkers::reader::{HistoryError, Reader};
 
 use super::safe_text;
-use crate::host::sort::StableSort;
 
 /// The number of slices.
 const SLICES: usize = 120;
@@ -87,7 +86,7 @@ pub(crate) fn read(input: impl Read) -> Result<LatencySeries, HistoryError> {
     for fault in timeline.in_force() {
         latency.add_fault(fault, latency.length_ns);
     }
-    latency.faults.stable_sort_by_key(|(_, from, to)| (*from, *to));
+    latency.faults.sort_by_key(|(_, from, to)| (*from, *to));
     Ok(latency)
 }
 

@@ -10,7 +10,6 @@ use temblor_checkers::steps::{Actor, Subject};
 use temblor_checkers::verdict::Witness;
 
 use super::{Focus, Logged};
-use crate::host::sort::StableSort;
 use crate::report::diagram::values;
 
 /// Lines from this long before the first step are shown, in ms.
@@ -149,7 +148,7 @@ impl Selection {
     /// Takes the lines that were read, and sorts them by why they may be worth showing.
     fn sort_lines(&mut self) -> SortedLines {
         let mut lines = std::mem::take(&mut self.lines);
-        lines.stable_sort_by_key(|(line, _)| line.time_ms);
+        lines.sort_by_key(|(line, _)| line.time_ms);
 
         let mut sorted = SortedLines::default();
         for (line, importance) in lines {

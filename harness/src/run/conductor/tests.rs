@@ -63,7 +63,7 @@ fn a_flap_whose_turn_comes_with_its_end_leaves_its_links_whole() {
     let history = history(flap, |conductor| {
         introduce(conductor);
         while conductor.wake(0) {}
-        assert!(matches!(conductor.commands()[..], [Command::DisturbLinks { .. }]));
+        std::assert_matches!(conductor.commands()[..], [Command::DisturbLinks { .. }]);
         // The harness is so late that the fault's end and its next turn are due at the same time.
         while conductor.wake(60 * MS) {}
         let orders = conductor.commands();

@@ -403,10 +403,12 @@ impl Sequences {
         for (sequence, (at_ns, times)) in &self.occurrences {
             let kinds =
                 sequence.to_be_bytes().into_iter().filter(|at| *at > 0).map(|at| &*self.kinds[usize::from(at) - 1]);
-            let mut spot = ObservedBehaviour::default();
-            spot.behaviour = kinds.collect::<Vec<_>>().join(", ");
-            spot.after_us = at_ns.saturating_sub(main_phase_ns) / 1_000;
-            spot.times = *times;
+            let spot = ObservedBehaviour {
+                behaviour: kinds.collect::<Vec<_>>().join(", "),
+                after_us: at_ns.saturating_sub(main_phase_ns) / 1_000,
+                times: *times,
+                ..ObservedBehaviour::default()
+            };
             sightings.push(FirstOccurrence { spot, scene_us: None });
         }
         Observed { sightings, ..Observed::default() }

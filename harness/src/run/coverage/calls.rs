@@ -188,14 +188,15 @@ impl<'a> Numbering<'a> {
 impl RecordedCall {
     /// The kind of this call under an `exact` name or a pattern, with any payload.
     fn kind(&self, name: &str, exact: bool) -> RemoteCall {
-        let mut kind = RemoteCall::default();
-        kind.roles = self.circumstances.roles.clone();
-        kind.port = self.seen.route.port;
-        // Kinds also differ by `during`, the type of the workload's latest request at the time of the call.
-        kind.during = self.seen.during.clone();
-        kind.name = name.to_owned();
-        kind.exact = exact;
-        kind
+        RemoteCall {
+            roles: self.circumstances.roles.clone(),
+            port: self.seen.route.port,
+            // Kinds also differ by `during`, the type of the workload's latest request at the time of the call.
+            during: self.seen.during.clone(),
+            name: name.to_owned(),
+            exact,
+            ..RemoteCall::default()
+        }
     }
 }
 
@@ -241,14 +242,13 @@ fn count_occurrence(
     call: &RecordedCall,
     mut kind: RemoteCall,
 ) -> (RemoteCall, Occurrence) {
-    let mut occurrence = Occurrence::default();
-    occurrence.position = count(counts, &kind);
+    let position = count(counts, &kind);
     kind.payload = Some(call.seen.identity.payload());
-    occurrence.nth = count(counts, &kind);
-    (kind, occurrence)
+    let nth = count(counts, &kind);
+    (kind, Occurrence { position, nth, ..Occurrence::default() })
 }
 
-/// Maps each name whose path has many siblings to a pattern, such as `GET /machine_commands/*`. The part that varies is
+/// Maps each name whose path has many siblings to a pattern, such as `GET /orders/*`. The part that varies is
 /// probably different in each run.
 fn patterns<'c>(calls: &[&'c RecordedCall]) -> BTreeMap<&'c str, String> {
     let names = BTreeSet::from_iter(calls.iter().map(|call| call.seen.identity.name()));

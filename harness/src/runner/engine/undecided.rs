@@ -9,7 +9,6 @@ use temblor_checkers::verdict::NEVER_STARTED;
 
 use super::outcome::{Doubt, RunOutcome, reason};
 use crate::host::pattern::{contains, template};
-use crate::host::sort::StableSort;
 use crate::host::text::{clipped, counted, harmless};
 use crate::store::crashes::{ExitError, errors_at_exits, logged_panic};
 use crate::store::excused_exits::list_with_runs;
@@ -210,7 +209,7 @@ impl NoVerdictRuns {
             }
             None if same_kind < LISTED_MAX || new.reason.why.is_empty() => {
                 self.0.push(new);
-                self.0.stable_sort_by_key(|group| (group.reason.doubt, group.reason.why.is_empty()));
+                self.0.sort_by_key(|group| (group.reason.doubt, group.reason.why.is_empty()));
             }
             None => self.add_group(Group { reason: NoVerdict::new(new.reason.doubt, ""), ..new }),
         }

@@ -135,7 +135,7 @@ impl EventLogs {
     fn has_common_counter(&self) -> bool {
         let mut numbers = Vec::from_iter(self.nodes.iter().flat_map(NodeLog::events).filter_map(EventKind::broadcast));
         numbers.sort_unstable();
-        numbers[0] <= FIRST_NUMBER && numbers.windows(2).all(|pair| pair[1] - pair[0] == 1)
+        numbers[0] <= FIRST_NUMBER && numbers.array_windows().all(|[first, second]| second - first == 1)
     }
 
     /// Whether deliveries count up by one, although no line has a first number.

@@ -49,7 +49,7 @@ impl Quotes {
         let has_separator = memchr::memchr2(b'\t', b'\n', file.as_bytes()).is_some();
         let file = if has_separator { &file.replace(['\t', '\n'], " ") } else { file };
         self.offsets.push(self.length);
-        for part in [file, "\t", itoa::Buffer::new().format(line), "\t", text, "\n"] {
+        for part in [file, "\t", line.format_into(&mut core::fmt::NumBuffer::new()), "\t", text, "\n"] {
             spool.write_all(part.as_bytes())?;
             self.length += part.len() as u64;
         }

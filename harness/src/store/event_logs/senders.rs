@@ -124,7 +124,7 @@ impl Sender {
     fn may_restart_numbers(&self) -> bool {
         // A gap may hide the first numbers of a segment, so with gaps any step back counts.
         let logged = Vec::from_iter(self.summaries.iter().filter_map(|summary| summary.numbers));
-        if self.has_gaps() && logged.windows(2).any(|pair| pair[1].first <= pair[0].last) {
+        if self.has_gaps() && logged.array_windows().any(|[first, second]| second.first <= first.last) {
             return true;
         }
 

@@ -19,7 +19,6 @@ use super::service::{Mount, Service, Source};
 use super::texts::{
     Replacements, has_listed_word, here_relative_path, is_in_list, literal_string, toml_string, words_of,
 };
-use crate::host::sort::StableSort;
 
 /// Words that suggest a path to which a daemon writes.
 const WRITTEN_WORDS: &str =
@@ -156,7 +155,7 @@ pub(super) fn storage(
     let mut translator = MountTranslator { service, replacements, host_files, notes, storage: Storage::default() };
     let mut mounts = Vec::from_iter(&service.mounts);
     // A folder has to be there before what is mounted in it.
-    mounts.stable_sort_by_key(|mount| &mount.target);
+    mounts.sort_by_key(|mount| &mount.target);
     for mount in mounts {
         translator.add(mount).map_err(|why| format!("services.{}, at {}: {why}", service.name, mount.target))?;
     }

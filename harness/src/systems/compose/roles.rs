@@ -10,7 +10,6 @@ use super::notes::{Level, Notes};
 use super::project::Project;
 use super::service::{Condition, Service, ServiceKind, Source};
 use super::texts::{Replacements, has_listed_word, is_in_list};
-use crate::host::sort::StableSort;
 use crate::systems::mentions::mentions;
 
 /// The limits of a description. Tests need one more role.
@@ -306,7 +305,7 @@ fn must_wait_for(service: &Service, other: &Service) -> bool {
 
 /// Puts a role's primary first. If one node must wait for another, all start in turn, in dependency order.
 fn order_nodes(role: &mut Role, notes: &mut Notes) {
-    role.nodes.stable_sort_by_key(|node| !has_listed_word(&node.service.name, LEADERS));
+    role.nodes.sort_by_key(|node| !has_listed_word(&node.service.name, LEADERS));
     let services = Vec::from_iter(role.nodes.iter().map(|node| node.service));
     if services.iter().any(|service| without_number(&service.name) != without_number(&services[0].name)) {
         let text = format!("in the same role as {}", services[0].name);

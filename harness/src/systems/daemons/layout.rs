@@ -12,7 +12,6 @@ use super::antithesis::Antithesis;
 use super::roles::{NodeSubset, Role};
 use super::test_commands::{Test, TestLayout};
 use super::{Description, LaunchedServer, ReplicaLayout, Upgrade};
-use crate::host::sort::StableSort;
 
 /// The cluster of one run, as the conductor sees it. Nodes are given by their positions in the plan.
 #[derive(Clone, Debug)]
@@ -166,7 +165,7 @@ impl Description {
     pub(crate) fn node_names(&self, count: u16) -> Vec<String> {
         let mut roles: Vec<(usize, &Role)> = self.roles.iter().enumerate().collect();
         // Roles without daemons come last.
-        roles.stable_sort_by_key(|(_, role)| (self.processes_of(role).next().is_none(), role.depth));
+        roles.sort_by_key(|(_, role)| (self.processes_of(role).next().is_none(), role.depth));
         let mut names = Vec::new();
         for (position, role) in roles {
             let size = if position == 0 { count } else { role.nodes.unwrap_or(3) };

@@ -8,7 +8,6 @@ use std::path::Path;
 use super::placeholders::{OTHERS, Placeholders};
 use super::roles::{Role, TOP};
 use super::{MemberView, Membership, RealSystem};
-use crate::host::sort::StableSort;
 use crate::testbed::machines::{address, address6};
 
 /// The state from which one node's placeholder values are computed.
@@ -41,7 +40,7 @@ impl RealSystem {
     pub(super) fn members(&self, role: &Role, names: &[String], view: &MemberView, viewer: usize) -> Vec<usize> {
         let is_member = |node: &usize| self.role(&names[*node]).name == role.name && !view.absent.contains(node);
         let mut members: Vec<usize> = (0..names.len()).filter(is_member).collect();
-        members.stable_sort_by_key(|node| *node == viewer && view.joined.contains_key(node));
+        members.sort_by_key(|node| *node == viewer && view.joined.contains_key(node));
         members
     }
 

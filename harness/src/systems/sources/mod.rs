@@ -22,7 +22,6 @@ use crate::host::exit::usage;
 use crate::host::files::{PLAN_MAX, open_regular, read_text};
 use crate::host::paths::{normalized, relative};
 use crate::host::size::shown;
-use crate::host::sort::StableSort;
 use crate::store::manifest::{FORMAT, Manifest};
 
 /// The most files to pack, and their total size in bytes.
@@ -298,7 +297,7 @@ impl Sources {
 /// Lists the files below a folder that are neither hidden nor generated. Stops once `visits` exceeds its limit.
 fn files_below(folder: &Path, visits: &mut usize) -> Vec<PathBuf> {
     let mut entries = Vec::from_iter(fs::read_dir(folder).into_iter().flatten().flatten());
-    entries.stable_sort_by_key(fs::DirEntry::file_name);
+    entries.sort_by_key(fs::DirEntry::file_name);
     *visits += entries.len();
 
     let mut files = Vec::new();

@@ -13,7 +13,6 @@ use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
 use super::{Omission, Sources, normalized, text_of};
-use crate::host::sort::StableSort;
 use crate::host::wildcard::Wildcard;
 use crate::store::checker::HERE;
 
@@ -97,7 +96,7 @@ impl Sources {
         collect_texts_and_commands(description, &mut Vec::new(), &mut texts, &mut commands);
 
         // Lookup folders and the system's programs come first, because they decide what else may be packed.
-        texts.stable_sort_by_key(|(purpose, _)| *purpose);
+        texts.sort_by_key(|(purpose, _)| *purpose);
         for (purpose, text) in texts {
             self.add_text(text, purpose);
         }

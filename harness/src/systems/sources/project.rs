@@ -15,7 +15,6 @@ use std::process::{Command, Stdio};
 
 use super::{BYTES_MAX, FILES_MAX, Omission, Sources, VISITS_MAX};
 use crate::host::files::open_regular;
-use crate::host::sort::StableSort;
 use crate::store::manifest::Project;
 
 /// The most that projects add to an archive, in bytes.
@@ -56,7 +55,7 @@ impl Sources {
         for (folder, project) in &self.project_files_by_root {
             // The list may be cut short. Hidden files go last, because a test is least likely to need them.
             let mut missing = Vec::from_iter(project.files.difference(&self.files));
-            missing.stable_sort_by_key(|path| self.omitted.get(*path) == Some(&Omission::Hidden));
+            missing.sort_by_key(|path| self.omitted.get(*path) == Some(&Omission::Hidden));
 
             projects.push(Project {
                 folder: relative_name(folder, root),

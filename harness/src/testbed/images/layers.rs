@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 
 use super::tree::remove;
 use super::{Image, Mount, MountKind, top};
-use crate::host::sort::StableSort;
 use crate::testbed::disk::directory::entries;
 
 /// What a layer has: the changes, with the work folder of overlayfs; or a whole copy of the image.
@@ -76,7 +75,7 @@ impl WritableLayers {
 
         let sizes = sizes.into_iter().filter(|(_, bytes)| *bytes > 0);
         let mut folders = Vec::from_iter(sizes.map(|((daemon, folder), bytes)| Written { daemon, folder, bytes }));
-        folders.stable_sort_by_key(|written| std::cmp::Reverse(written.bytes));
+        folders.sort_by_key(|written| std::cmp::Reverse(written.bytes));
         folders
     }
 

@@ -24,7 +24,6 @@ use super::container::{Container, Mount, MountKind};
 use super::layers::{COPY, READY_MARKER, UPPER, WORK};
 use super::tree::{copy, grant_owner_access, remove, resolve, resolve_parent};
 use super::{top, voidstar};
-use crate::host::sort::StableSort;
 use crate::host::text::quoted;
 use crate::testbed::machines::control::{CONTROL_INSIDE, SOCKET, STOP_FAULTS};
 use crate::testbed::machines::{BOOT_ID, RESOLV_CONF};
@@ -64,7 +63,7 @@ pub(super) fn enter(container: &Container) -> Result<()> {
 
     // Parents come first, so that they don't cover the mounts below them.
     let mut mounts = Vec::from_iter(&container.mounts);
-    mounts.stable_sort_by_key(|mount| mount.target.components().count());
+    mounts.sort_by_key(|mount| mount.target.components().count());
     for mount in mounts {
         add_mount(mount, root)?;
     }

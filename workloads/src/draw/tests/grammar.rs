@@ -186,7 +186,7 @@ fn some_scenes_are_quiet_and_some_plans_end_with_reads_and_a_restart() {
     for seed in 0..100 {
         let (plan, scenes) = draw_guided(&setting, &options, seed, &Guide::default()).unwrap();
         let times = Vec::from_iter(plan.operations.iter().filter_map(|operation| operation.when.earliest_us()));
-        let has_gap = times.windows(2).any(|two| two[1] - two[0] > SECOND * 3 / 4);
+        let has_gap = times.array_windows().any(|[first, second]| second - first > SECOND * 3 / 4);
         let is_quiet = scenes.iter().any(|scene| scene.values.contains(&SceneChoice::Quiet));
         assert!(has_gap || !is_quiet, "seed {seed}");
         quiet += u32::from(is_quiet);

@@ -14,7 +14,6 @@ use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::{Identity, Symptom, split_error, without_workload};
 use crate::campaign::records::line_state::{ANOTHER_BUG, ReplayFailure, Shrinking};
 use crate::campaign::records::record::{RegressionLine, RetryOutcome};
-use crate::host::sort::StableSort;
 use crate::runner::engine::cause::wording;
 use crate::store::crashes::FIRST_START;
 
@@ -167,7 +166,7 @@ impl<'g> Group<'g> {
 
     /// Puts the best example first.
     pub(super) fn sort_cases(&mut self) {
-        self.cases.stable_sort_by_key(ExampleRank::new);
+        self.cases.sort_by_key(ExampleRank::new);
     }
 
     /// The cases whose run tried an item that is to blame for the failure, each with that item. An item `is_blocked` if
@@ -210,7 +209,7 @@ impl<'g> Group<'g> {
     pub(super) fn wordings(&self, failure: usize, example: &str) -> Vec<Wording> {
         // Crashes and tests are told apart by their errors already.
         let mut cases = Vec::from_iter(self.cases.iter().filter(|case| case.cause.error.is_none()));
-        cases.stable_sort_by_key(|case| (case.is_dropped, case.run.number));
+        cases.sort_by_key(|case| (case.is_dropped, case.run.number));
 
         let mut all: BTreeMap<String, Wording> = BTreeMap::new();
         for case in cases {

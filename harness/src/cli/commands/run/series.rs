@@ -18,7 +18,6 @@ use crate::cli::commands::campaign::Detail;
 use crate::config::options::Executor;
 use crate::executor::processes::{Interrupts, provide_descriptors};
 use crate::host::exit::Exit;
-use crate::host::sort::StableSort;
 use crate::host::terminal::{answer, complain, note};
 use crate::host::text::{counted, wrap};
 use crate::report::excused_losses;
@@ -220,7 +219,7 @@ impl<'a> Series<'a> {
         let unexpected = Vec::from_iter(violations.others.iter().map(|(_, witness)| witness.sentence.clone()));
         run.reached.get_or_insert_default().expected = violations.expected_counts;
         for property in &mut run.record.verdict.properties {
-            property.witnesses.stable_sort_by_key(|witness| !unexpected.contains(&witness.sentence));
+            property.witnesses.sort_by_key(|witness| !unexpected.contains(&witness.sentence));
         }
         class
     }

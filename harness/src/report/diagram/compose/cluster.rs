@@ -8,7 +8,6 @@ use super::super::evidence::{HistoryExcerpt, RelevantOp};
 use super::super::faults::FaultSpan;
 use super::super::{Mark, MarkKind, Row, Span, SpanKind};
 use super::{RowEntry, RowSource};
-use crate::host::sort::StableSort;
 use crate::host::text::harmless;
 use crate::store::roster::Roster;
 
@@ -89,9 +88,9 @@ pub(super) fn changes(history: &HistoryExcerpt, rows: &[RowEntry]) -> Vec<String
     faults.retain(|(_, fault)| fault.changes_cluster || fault.process.is_some());
 
     // Prefer the faults that are steps of the witness, then name the chosen ones in the order of time.
-    faults.stable_sort_by_key(|(witness_step, _)| witness_step.is_none());
+    faults.sort_by_key(|(witness_step, _)| witness_step.is_none());
     faults.truncate(CAUSES_MAX);
-    faults.stable_sort_by_key(|(_, fault)| fault.began);
+    faults.sort_by_key(|(_, fault)| fault.began);
 
     faults.iter().filter_map(|(_, fault)| fault.cause_sentence(&history.nodes)).collect()
 }

@@ -16,7 +16,6 @@ use super::super::evidence::OpMeaning;
 use super::super::faults::FaultSpan;
 use super::super::{Mark, MarkKind, Row, Span, SpanKind, drawn_frame};
 use super::{DiagramDraft, RowEntry, RowSource, cluster};
-use crate::host::sort::StableSort;
 use crate::host::text::listed;
 
 /// The drawing also shows a fault that ended at most this long before the first step, in ns: its effects may last.
@@ -60,7 +59,7 @@ impl DiagramDraft<'_> {
         }
 
         // An action on any node may change what all of them store, so those nearest to a step are shown.
-        actions.stable_sort_by_key(|at| self.distance_to_witness_ns(self.history.faults[*at].begin_ns()));
+        actions.sort_by_key(|at| self.distance_to_witness_ns(self.history.faults[*at].begin_ns()));
         relevant.extend(actions.into_iter().take(ACTIONS_MAX));
         relevant
     }

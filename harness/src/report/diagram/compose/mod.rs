@@ -23,7 +23,6 @@ use super::evidence::{HistoryExcerpt, OpMeaning, RelevantOp};
 use super::frames::Frames;
 use super::traffic::{Traffic, UNTOUCHED};
 use super::{Diagram, Fate, Row, calls, lanes, machine_faults};
-use crate::host::sort::StableSort;
 use crate::store::roster::Roster;
 
 /// The most rows of a diagram; rows that are not steps are dropped first.
@@ -218,7 +217,7 @@ impl DiagramDraft<'_> {
         let exits: Vec<&RelevantOp> =
             self.history.ops().iter().filter(|op| matches!(op.what, OpMeaning::Exits(_))).collect();
         let mut entries = std::mem::take(&mut self.entries);
-        entries.stable_sort_by_key(|entry| (entry.row.time, self.tie_break(entry.source, &exits)));
+        entries.sort_by_key(|entry| (entry.row.time, self.tie_break(entry.source, &exits)));
         self.entries = entries;
     }
 

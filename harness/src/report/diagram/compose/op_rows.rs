@@ -9,7 +9,6 @@ use super::super::evidence::{HistoryExcerpt, OpMeaning, RelevantOp};
 use super::super::faults::FaultSpan;
 use super::super::{Mark, MarkKind, Row, drawn_frame, lanes};
 use super::{DiagramDraft, RowEntry, RowSource, cluster};
-use crate::host::sort::StableSort;
 use crate::host::text::{clipped, harmless};
 
 /// The greatest width of the label of an op that has no symbol of its own, in columns.
@@ -53,7 +52,7 @@ impl DiagramDraft<'_> {
             _ => None,
         });
         let mut events: Vec<_> = events.collect();
-        events.stable_sort_by_key(|(_, time, ..)| self.distance_to_witness_ns(*time));
+        events.sort_by_key(|(_, time, ..)| self.distance_to_witness_ns(*time));
 
         for (at, time, lane, name) in events.into_iter().take(EVENTS_MAX) {
             let marks = vec![Mark { lane, kind: MarkKind::Other, label: String::new() }];

@@ -6,7 +6,6 @@
 use super::super::evidence::OpMeaning;
 use super::super::{Arrangement, Holders, NodeOrder, OrderOf, messages_of};
 use super::{DiagramDraft, RowSource};
-use crate::host::sort::StableSort;
 
 impl DiagramDraft<'_> {
     /// The orders to compare, with those of broadcasts first; empty unless the violation is about an order.
@@ -26,7 +25,7 @@ impl DiagramDraft<'_> {
             }
         }
 
-        orders.stable_sort_by_key(|order| order.of == OrderOf::Deliveries);
+        orders.sort_by_key(|order| order.of == OrderOf::Deliveries);
         orders
     }
 

@@ -18,7 +18,6 @@ use super::super::elections::Elections;
 use super::super::faults::Faults;
 use super::super::payments::Payments;
 use super::super::probes::Probes;
-use crate::host::sort::StableSort;
 use crate::host::text::clipped;
 use crate::store::roster::Roster;
 
@@ -188,7 +187,7 @@ pub(super) fn read(input: impl Read) -> Result<Option<Acts>, HistoryError> {
     // Some algorithms don't report what their nodes broadcast. The clients' requests stand in for that.
     if !acts.all.iter().any(|act| matches!(act.what, ActKind::Broadcasts(_))) {
         acts.all.extend(std::mem::take(&mut acts.requested_broadcasts).into_values());
-        acts.all.stable_sort_by_key(|act| act.index);
+        acts.all.sort_by_key(|act| act.index);
     }
 
     acts.nodes = reader.names().iter().map(|(_, name)| name.to_owned()).collect();

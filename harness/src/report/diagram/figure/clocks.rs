@@ -15,7 +15,6 @@ use std::collections::BTreeMap;
 
 use super::super::{Table, TableRow};
 use super::acts::{ActKind, Acts};
-use crate::host::sort::StableSort;
 
 /// A node's Lamport timestamp and vector clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -110,7 +109,7 @@ fn relations(sent: &BTreeMap<u64, Clock>) -> String {
         }
     }
     if let Some(mut pair) = misleading_pair {
-        pair.stable_sort_by_key(|(_, clock)| clock.lamport);
+        pair.sort_by_key(|(_, clock)| clock.lamport);
         let [(low, small), (high, great)] = pair;
         text.push_str(&format!(
             "Lamport timestamps can't show that: m{low} has the timestamp {}, and m{high} has {}, as if m{low} had happened \

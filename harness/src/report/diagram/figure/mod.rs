@@ -18,7 +18,6 @@ use anyhow::Result;
 use temblor_checkers::verdict::{Bar, Witness};
 
 use super::{Diagram, Item, NodeOrder, OrderOf, Table, frames};
-use crate::host::sort::StableSort;
 use acts::{Act, ActKind, Acts};
 use phrases::FrameSubject;
 
@@ -75,7 +74,7 @@ pub(crate) fn draw(history: impl Read, trace: Option<Box<dyn Read + '_>>, focus:
 
     // Choose the messages among the frames that were sent up to the last act.
     let until_ns = acts.all.iter().map(|act| act.time).max().unwrap_or(0) + AFTERMATH_NS;
-    described.stable_sort_by_key(|(frame, _)| frame.sent);
+    described.sort_by_key(|(frame, _)| frame.sent);
     let drawn_count = described.partition_point(|(frame, _)| frame.sent <= until_ns);
     messages::add_timeouts(&mut acts, &described[..drawn_count]);
     let stamps = stamps::count(&mut acts, &described[..drawn_count]);

@@ -12,7 +12,6 @@ use super::super::faults::FaultSpan;
 use super::super::{Arrow, Diagram, Fate, Mark, MarkKind, Row, Span, SpanKind};
 use super::acts::{Act, ActKind, Acts};
 use super::messages::DrawnMessage;
-use crate::host::sort::StableSort;
 use crate::host::text::listed;
 
 /// A message that leaves within this time after a broadcast was sent by that broadcast, in ns.
@@ -60,7 +59,7 @@ pub(super) fn diagram(acts: &Acts, messages: &[DrawnMessage], violation: Option<
     add_faults(acts, &mut entries);
     entries.extend(closing_row(acts, violation));
 
-    entries.stable_sort_by_key(|entry| (entry.row.time, entry.order));
+    entries.sort_by_key(|entry| (entry.row.time, entry.order));
 
     let arrows = (0..messages.len()).filter_map(|at| arrow(acts, messages, at, &entries)).collect();
     let spans = spans(acts, &entries);

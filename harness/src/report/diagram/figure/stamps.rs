@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use super::super::frames::TracedFrame;
 use super::acts::{Act, ActKind, Acts};
 use super::described_frame::{DescribedFrame, is_virtual_time};
-use crate::host::sort::StableSort;
 
 /// Lamport's timestamp, and the node that gave it, which breaks ties.
 pub(super) type Stamp = (u64, usize);
@@ -77,7 +76,7 @@ fn sends_and_arrivals(frames: &[DescribedFrame]) -> Vec<(u64, FrameEnd, &TracedF
             events.extend(frame.arrived.map(|time| (time, FrameEnd::Arrival, frame)));
         }
     }
-    events.stable_sort_by_key(|(time, end, frame)| (*time, *end, frame.key.clone()));
+    events.sort_by_key(|(time, end, frame)| (*time, *end, frame.key.clone()));
     events
 }
 

@@ -10,7 +10,6 @@
 use std::collections::BTreeSet;
 
 use super::{IN_FLIGHT, LinkTraffic, NAMED_MAX, TraceDetail, Traffic, UNTOUCHED};
-use crate::host::sort::StableSort;
 use crate::host::text::{and_listed, capitalised, counted};
 use crate::report::diagram::evidence::HistoryExcerpt;
 use crate::report::diagram::frames::TracedFrame;
@@ -123,7 +122,7 @@ impl Traffic {
 
         // Among links that matter equally, those that were disturbed come first.
         let mut links: Vec<_> = self.links.iter().collect();
-        links.stable_sort_by_key(|(ends, link)| (self.link_priority(**ends), link.disturbed.is_empty()));
+        links.sort_by_key(|(ends, link)| (self.link_priority(**ends), link.disturbed.is_empty()));
         let counts_bytes = self.detail == TraceDetail::Flows;
 
         let mut rows = Vec::new();
@@ -156,7 +155,7 @@ impl Traffic {
 
         // Outcomes that kept a frame from arriving in time come first.
         let mut outcomes = Vec::from_iter(&link.disturbed);
-        outcomes.stable_sort_by_key(|(_, (_, frame))| (!self.is_lost_or_late(frame), frame.sent));
+        outcomes.sort_by_key(|(_, (_, frame))| (!self.is_lost_or_late(frame), frame.sent));
 
         let mut cells =
             Vec::from_iter(outcomes.iter().take(NAMED_MAX).map(|(outcome, (amount, _))| format!("{amount} {outcome}")));

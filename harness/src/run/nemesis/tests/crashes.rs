@@ -16,7 +16,7 @@ fn at_daemon(name: &str) -> Value {
 fn a_killed_node_restarts_only_after_its_exit_and_its_damage() {
     let mut rig = Rig::after(&at_n1("wipe"), &[Rig::heal]);
     rig.exit();
-    assert!(matches!(rig.orders()[..], [Command::DamageFiles { node: 0, .. }]));
+    std::assert_matches!(rig.orders()[..], [Command::DamageFiles { node: 0, .. }]);
 
     rig.damage();
     rig.ready();

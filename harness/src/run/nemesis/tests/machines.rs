@@ -25,7 +25,7 @@ fn an_error_outlasts_its_node_and_restarts_it_only_if_a_call_had_failed() {
 fn a_node_that_exits_again_after_its_restart_gets_no_further_start() {
     let mut rig = Rig::after(&disk_full(), &[FAILED, Rig::exit, RESTORED, Rig::ready]);
     rig.exit();
-    assert!(matches!(rig.notices.last(), Some(Notice::Explain { node: 0, .. })));
+    std::assert_matches!(rig.notices.last(), Some(Notice::Explain { node: 0, .. }));
     assert!(rig.orders().is_empty() && rig.nemesis.is_idle());
 }
 

@@ -78,7 +78,7 @@ fn a_command_whose_member_exits_is_repeated_on_the_next_one() {
     let mut rig = Rig::after(&json!({ "leave": { "node": "n1" } }), &[]);
     rig.exit_of(1);
     rig.tick();
-    assert!(matches!(rig.orders()[..], [Command::OnMachine { node: 2, admin: Admin::Remove(0), .. }]));
+    std::assert_matches!(rig.orders()[..], [Command::OnMachine { node: 2, admin: Admin::Remove(0), .. }]);
 
     rig.call(Nemesis::give_up_changes);
     assert_eq!(rig.ops(), "info leave");

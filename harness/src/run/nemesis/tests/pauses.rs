@@ -62,7 +62,7 @@ fn the_exit_of_another_node_leaves_a_node_stopped_and_a_second_pause_fails() {
 fn a_stutter_measures_its_stops_and_leaves_its_node_running() {
     let mut rig = Rig::after(&stutter(), &[STOPPED, Rig::tick, CONTINUED, Rig::tick, Rig::heal]);
     STOPPED(&mut rig);
-    assert!(matches!(rig.orders()[..], [Command::Resume { .. }]));
+    std::assert_matches!(rig.orders()[..], [Command::Resume { .. }]);
 
     rig.now_ns += 3_000;
     CONTINUED(&mut rig);

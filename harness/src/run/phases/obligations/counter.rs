@@ -43,7 +43,7 @@ impl Obligations {
     pub(super) fn lagging_counters(&self) -> usize {
         let Counter { sum: Some(sum), last_reads } = &self.counter else { return 0 };
         let values: Vec<Option<&i64>> = self.correct.iter().map(|node| last_reads.get(&node)).collect();
-        let do_all_agree = values.windows(2).all(|pair| pair[0] == pair[1]) && !values.contains(&None);
+        let do_all_agree = values.array_windows().all(|[first, second]| first == second) && !values.contains(&None);
         if do_all_agree { 0 } else { values.iter().filter(|value| **value != Some(sum)).count().max(1) }
     }
 }

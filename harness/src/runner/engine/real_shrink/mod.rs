@@ -289,8 +289,7 @@ impl Clues {
         mentioned.iter_mut().for_each(|mentioned| mentioned.end_us = clock.plan_us(mentioned.end_us));
 
         // Rank the faults by suspicion. All times are converted from the run's clock to the plan's.
-        let mut suspects = Suspects::default();
-        suspects.moments = clock.moments();
+        let mut suspects = Suspects { moments: clock.moments(), ..Suspects::default() };
         if let Some(violation) = all_violations.get(index) {
             let steps = violation.1.steps.iter().filter(|step| step.actor() != Actor::Nemesis);
             suspects.steps_us = steps.map(|step| clock.plan_us(step.time / 1_000)).collect();

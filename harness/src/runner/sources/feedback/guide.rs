@@ -8,7 +8,6 @@ use temblor_workloads::draw::{Guide, Revisit};
 use temblor_workloads::generator::Generator;
 
 use super::{BehaviourStats, Memory, file_of};
-use crate::host::sort::StableSort;
 
 /// This many scenes of a plan may take something from earlier ones.
 const REVISITS: usize = 40;
@@ -30,13 +29,14 @@ impl Memory {
 
     /// A guide that takes nothing from earlier runs but the time of a start.
     pub(crate) fn blind_guide(&self, rng: &mut Generator, can_serve_disks: bool) -> Guide {
-        let mut guide = Guide::default();
-
-        guide.start_us = self.start_us();
-        let has_first_start = guide.start_us.is_some() && rng.random_range(0..FIRST_START_ONE_IN) == 0;
-        guide.first_start = has_first_start.then(Revisit::default);
-        guide.serves_disks = can_serve_disks && rng.random_range(0..SERVED_DISKS_ONE_IN) == 0;
-        guide
+        let start_us = self.start_us();
+        let has_first_start = start_us.is_some() && rng.random_range(0..FIRST_START_ONE_IN) == 0;
+        Guide {
+            start_us,
+            first_start: has_first_start.then(Revisit::default),
+            serves_disks: can_serve_disks && rng.random_range(0..SERVED_DISKS_ONE_IN) == 0,
+            ..Guide::default()
+        }
     }
 
     /// The guide for the next plan.
@@ -53,7 +53,7 @@ impl Memory {
         let repeated = self.behaviours.values().filter(|stats| stats.runs > 1);
         let repeated = BTreeSet::from_iter(repeated.filter_map(|stats| file_of(&stats.spot.behaviour)));
         files.retain(|(file, _)| repeated.is_empty() || repeated.contains(file.as_str()));
-        files.stable_sort_by_key(|(_, (aimed, _))| *aimed);
+        files.sort_by_key(|(_, (aimed, _))| *aimed);
         guide.files = files.into_iter().map(|(file, _)| file.clone()).collect();
 
         guide.revisits = (0..REVISITS)
@@ -67,9 +67,8 @@ impl Memory {
         let weight = |stats: &BehaviourStats| {
             if stats.scene.is_some() { self.freshness(stats) / (stats.runs as f64).powi(2) } else { 0.0 }
         };
-        let mut revisit = Revisit::default();
-        revisit.scene = self.behaviours[&self.pick(rng, weight)?].scene.clone();
-        Some(revisit)
+        let scene = self.behaviours[&self.pick(rng, weight)?].scene.clone();
+        Some(Revisit { scene, spot: None })
     }
 
     /// A weight that falls from 1 the longer a behaviour has not been seen. It may be a line with a random word, or one

@@ -35,16 +35,14 @@ pub(super) struct Candidate {
 
 /// The kinds of file on the recorded disk, and the first call of each kind that can tear a write.
 pub(super) fn summary(captured: &Captured) -> DiskSummary {
-    let mut summary = DiskSummary::default();
-    summary.files = captured.last.kinds_of_files().into_iter().take(LISTED_MAX).collect();
+    let files = captured.last.kinds_of_files().into_iter().take(LISTED_MAX).collect();
     let mut seen = BTreeSet::new();
     let firsts = captured
         .points
         .calls
         .iter()
         .filter(|recorded| recorded.tearable.is_some() && seen.insert((recorded.call, &recorded.pattern)));
-    summary.tearable = firsts.take(LISTED_MAX).map(RecordedCall::point).collect();
-    summary
+    DiskSummary { files, tearable: firsts.take(LISTED_MAX).map(RecordedCall::point).collect() }
 }
 
 /// All crash states that the user's faults allow in the situation of this recording.

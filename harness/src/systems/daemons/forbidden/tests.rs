@@ -227,6 +227,6 @@ fn a_trace_is_reported_once_it_has_stopped_growing() {
         // The lines after a trace don't wait for it.
         assert!(events_after(0).iter().any(|event| matches!(event, LogEvent::LineMatch(_))));
         assert!(events_after(wait_ms - 1).is_empty());
-        assert!(matches!(events_after(wait_ms)[..], [LogEvent::ForbiddenMatch(_)]));
+        std::assert_matches!(events_after(wait_ms)[..], [LogEvent::ForbiddenMatch(_)]);
     }
 }

@@ -17,7 +17,6 @@ use toml::{Spanned, Value};
 
 use super::{Role, RoleTable, SetupStep, TOP};
 use crate::config::diagnostic::Mistake;
-use crate::host::sort::StableSort;
 use crate::systems::daemons::Description;
 use crate::systems::daemons::description::{Action, Adapter, File, Prepare, Process};
 use crate::systems::daemons::features::check_name;
@@ -269,7 +268,7 @@ impl Description {
             return Err(Mistake { message, span: after.map(Spanned::span) });
         }
 
-        roles.stable_sort_by_key(|role| {
+        roles.sort_by_key(|role| {
             let has_daemons = self.processes_of(role).next().is_some();
             Reverse((has_daemons, role.name == TOP, role.depth, role.adapter.is_some()))
         });

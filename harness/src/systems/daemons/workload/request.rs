@@ -12,7 +12,6 @@ use temblor_workloads::plan::RequestTemplate;
 use toml::Spanned;
 
 use crate::config::diagnostic::Mistake;
-use crate::host::sort::StableSort;
 
 /// A request as the description has it.
 pub(super) type Request = BTreeMap<Spanned<String>, toml::Value>;
@@ -27,7 +26,7 @@ const LITERALLY: &str = "to send it literally, wrap it in { one_of = [...] }";
 /// Validates a request, and converts it into a template. Its keys keep the order in which they were written.
 pub(super) fn template(request: &Spanned<Request>) -> Result<RequestTemplate, Mistake> {
     let mut entries = Vec::from_iter(request.get_ref());
-    entries.stable_sort_by_key(|(key, _)| key.span().start);
+    entries.sort_by_key(|(key, _)| key.span().start);
     let mut fields = Map::new();
     for (key, value) in entries {
         let name = key.get_ref();

@@ -201,13 +201,15 @@ impl Registry {
             // call's full name instead of a pattern).
             let is_due = armed.matching_calls == fault.nth || armed.matching_calls > fault.nth && !fault.exact;
             if is_due && is_connection_free && chosen.is_none() {
-                let mut hit = Hit::default();
-                hit.from = route.from;
-                hit.to = route.to;
-                hit.port = route.port;
-                hit.name = name.to_owned();
-                hit.full_name = head.identity.full_name.clone().filter(|full| full != name);
-                hit.at_ns = self.now_ns;
+                let hit = Hit {
+                    from: route.from,
+                    to: route.to,
+                    port: route.port,
+                    name: name.to_owned(),
+                    full_name: head.identity.full_name.clone().filter(|full| full != name),
+                    at_ns: self.now_ns,
+                    ..Hit::default()
+                };
 
                 armed.hit = Some(hit);
                 // The connection has yet to delay or drop a call that the server must not get now.
