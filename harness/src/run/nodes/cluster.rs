@@ -69,6 +69,9 @@ impl Nodes {
 
     /// Lets the name of this node mean the current leader of its role, until the heal. The two names change places.
     pub(in crate::run) fn swap_with_leader(&mut self, node: usize, run: &Run<'_>) {
+        if run.phases.has_heal_begun {
+            return;
+        }
         let role = run.layout.role_of(node);
         if let Some(leader) = self.leader_of(role) {
             self.swapped.insert(role, (node, leader));
