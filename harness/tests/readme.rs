@@ -244,7 +244,7 @@ fn layers(algorithm: &Algorithm) -> String {
         let first = names.find(|name| name.starts_with(char::is_uppercase)).unwrap_or_default();
         let is_one =
             |file: &str| (file.contains("/machines/") || file.contains("/crdts/")) && !file.ends_with("mod.rs");
-        let head = format!("pub struct {first} {{");
+        let head = format!(" struct {first} {{");
         let replicated = sources.iter().find(|(text, file)| is_one(file) && text.contains(&head));
         replicated.map_or(own.clone(), |(_, file)| format!("{own} of {}", link(first, file)))
     };

@@ -14,7 +14,8 @@ const POST: &str = "POST /orders/17?token=secret HTTP/1.1\r\nAuthorization: secr
 const GET: &str = "GET /a HTTP/1.1\r\n\r\n";
 const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 
-fn armed(fault: Value) -> Registry {
+fn armed(mut fault: Value) -> Registry {
+    fault["links"] = json!([["n1", "n2"]]);
     let mut registry = Registry::default();
     registry.execute(
         1,
