@@ -8,7 +8,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::verdict::NEVER_STARTED;
+/// The beginning of the reason for a run whose nodes were never ready.
+pub const NEVER_STARTED: &str = "the system never started";
 
 /// Starts the sentence of a run that tested too little.
 const HARDLY_TESTED: &str = "the run was hardly tested";

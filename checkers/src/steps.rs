@@ -1,10 +1,6 @@
 //! What a witness and its steps mean, for programs. Their sentences are for people, and may change.
 
-use std::collections::BTreeSet;
-
-use crate::ledger::faults::Moment;
-use crate::op::{Event, Kind, Message, Op, Process};
-use crate::verdict::{Step, Witness};
+use crate::op::Message;
 
 /// What a witness says about a group of messages, or a test, an assertion or a program that has failed. Empty for all
 /// other witnesses.
@@ -66,57 +62,4 @@ pub enum Subject {
     Entry(u64),
     /// A charge, by its number.
     Charge(u64),
-}
-
-impl Witness {
-    /// The program's own id of each of the [`messages`](Self::messages). Empty if the program numbers them.
-    pub fn ids(&self) -> impl Iterator<Item = (Message, &str)> {
-        self.messages.iter().copied().zip(self.message_ids.iter().map(String::as_str))
-    }
-
-    /// The subjects of all steps.
-    pub fn subjects(&self) -> impl Iterator<Item = &Subject> {
-        self.steps.iter().flat_map(|step| &step.subjects)
-    }
-
-    /// The numbers of the subjects of one kind: `numbers(Subject::Term)`.
-    pub fn numbers(&self, kind: fn(u64) -> Subject) -> BTreeSet<u64> {
-        let number = |subject: &Subject| match *subject {
-            Subject::Value(n) | Subject::Term(n) | Subject::Entry(n) | Subject::Charge(n) => Some(n),
-            Subject::Node(_) => None,
-        };
-        self.subjects().filter_map(|subject| number(subject).filter(|number| kind(*number) == *subject)).collect()
-    }
-}
-
-impl Step {
-    /// A step with its words, but without an action or subjects.
-    pub(crate) fn at(Moment { index, time }: Moment, process: String, what: String, fact: String) -> Self {
-        Self { index, time, process, what, fact, action: Action::Other, subjects: Vec::new() }
-    }
-
-    /// The step for an op, with the action and the subject that the op alone shows.
-    pub fn of(op: &Op, process: String, what: String, fact: String) -> Self {
-        let (action, subject) = match (op.process, &op.event) {
-            (_, Event::Broadcast(message)) => (Action::Broadcasts(*message), None),
-            (_, Event::Deliver { message, .. }) => (Action::Delivers(*message), None),
-            (_, Event::Leader { term }) => (Action::Other, Some(Subject::Term(*term))),
-            (Process::Nemesis, Event::Other(other)) if other.f == "drained" => (Action::Drains, None),
-            (Process::Client(_), Event::Other(other)) if other.f == "add" && op.kind == Kind::Invoke => (
-                Action::Other,
-                other.value.get("element").unwrap_or(&other.value["delta"]).as_u64().map(Subject::Value),
-            ),
-            _ => (Action::Other, None),
-        };
-        Self { index: op.index, time: op.time, process, what, fact, action, subjects: subject.into_iter().collect() }
-    }
-
-    /// The client, node or nemesis that acted.
-    pub fn actor(&self) -> Actor<'_> {
-        match (self.process.as_str(), self.process.strip_prefix("client ").map(str::parse)) {
-            ("nemesis", _) => Actor::Nemesis,
-            (_, Some(Ok(client))) => Actor::Client(client),
-            (node, _) => Actor::Node(node),
-        }
-    }
 }

@@ -3,17 +3,19 @@
 //! Fields marked `#[serde(skip)]` are not in `verdict.json`, so they are empty in a verdict that was read from JSON.
 //! To get them, check the history again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::faults::Moment;
 use crate::header::Condition;
 use crate::logs::Owed;
 use crate::messaging::{Gaps, GroupCount};
+use crate::op::{Event, Kind, Message, Op, Process};
 use crate::outage::Outage;
 use crate::reason::Reason;
 use crate::statistics::Statistics;
-use crate::steps::{Action, Details, Subject};
+use crate::steps::{Action, Actor, Details, Subject};
 
 /// The format version of `verdict.json`.
 pub const FORMAT: u32 = 1;
@@ -223,9 +225,6 @@ pub struct DownNodes {
     pub back_since_ns: BTreeMap<String, u64>,
 }
 
-/// The beginning of the reason for a run whose nodes were never ready.
-pub const NEVER_STARTED: &str = "the system never started";
-
 /// The beginning of the `reason` of a property that holds only because something was excused, or never demanded.
 pub(crate) const NOT_PROVEN: &str = "not proven: ";
 
@@ -242,6 +241,59 @@ pub const OTHER_WORKLOAD: &str = "its workload did not run";
 /// The name of a system in a verdict, with the profile of its disks: `etcd (ext4 disks)`.
 pub(crate) fn with_disk(system: String, profile: Option<String>) -> String {
     profile.map_or(system.clone(), |profile| format!("{system} ({profile} disks)"))
+}
+
+impl Witness {
+    /// The program's own id of each of the [`messages`](Self::messages). Empty if the program numbers them.
+    pub fn ids(&self) -> impl Iterator<Item = (Message, &str)> {
+        self.messages.iter().copied().zip(self.message_ids.iter().map(String::as_str))
+    }
+
+    /// The subjects of all steps.
+    pub fn subjects(&self) -> impl Iterator<Item = &Subject> {
+        self.steps.iter().flat_map(|step| &step.subjects)
+    }
+
+    /// The numbers of the subjects of one kind: `numbers(Subject::Term)`.
+    pub fn numbers(&self, kind: fn(u64) -> Subject) -> BTreeSet<u64> {
+        let number = |subject: &Subject| match *subject {
+            Subject::Value(n) | Subject::Term(n) | Subject::Entry(n) | Subject::Charge(n) => Some(n),
+            Subject::Node(_) => None,
+        };
+        self.subjects().filter_map(|subject| number(subject).filter(|number| kind(*number) == *subject)).collect()
+    }
+}
+
+impl Step {
+    /// A step with its words, but without an action or subjects.
+    pub(crate) fn at(Moment { index, time }: Moment, process: String, what: String, fact: String) -> Self {
+        Self { index, time, process, what, fact, action: Action::Other, subjects: Vec::new() }
+    }
+
+    /// The step for an op, with the action and the subject that the op alone shows.
+    pub fn of(op: &Op, process: String, what: String, fact: String) -> Self {
+        let (action, subject) = match (op.process, &op.event) {
+            (_, Event::Broadcast(message)) => (Action::Broadcasts(*message), None),
+            (_, Event::Deliver { message, .. }) => (Action::Delivers(*message), None),
+            (_, Event::Leader { term }) => (Action::Other, Some(Subject::Term(*term))),
+            (Process::Nemesis, Event::Other(other)) if other.f == "drained" => (Action::Drains, None),
+            (Process::Client(_), Event::Other(other)) if other.f == "add" && op.kind == Kind::Invoke => (
+                Action::Other,
+                other.value.get("element").unwrap_or(&other.value["delta"]).as_u64().map(Subject::Value),
+            ),
+            _ => (Action::Other, None),
+        };
+        Self { index: op.index, time: op.time, process, what, fact, action, subjects: subject.into_iter().collect() }
+    }
+
+    /// The client, node or nemesis that acted.
+    pub fn actor(&self) -> Actor<'_> {
+        match (self.process.as_str(), self.process.strip_prefix("client ").map(str::parse)) {
+            ("nemesis", _) => Actor::Nemesis,
+            (_, Some(Ok(client))) => Actor::Client(client),
+            (node, _) => Actor::Node(node),
+        }
+    }
 }
 
 impl Verdict {

@@ -1,6 +1,5 @@
 //! The faults by name and class, and whether a model allows them.
 
-mod call;
 mod effects;
 mod table;
 #[cfg(test)]
@@ -15,7 +14,8 @@ use traits::{
     ONLY_BY_NAME, Traits,
 };
 
-pub use call::{Call, Delivery, Hold, Response};
+// `plan::Call` is a call on a disk, so this one is exported here.
+pub use crate::plan::call::{Call, Delivery, Hold, Response};
 pub use table::FAULTS;
 
 /// One row of [`FAULTS`].

@@ -9,6 +9,7 @@
 mod aim;
 mod ask;
 mod behaviour;
+pub(crate) mod call;
 mod disk;
 mod kind;
 mod numbers;

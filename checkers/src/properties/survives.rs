@@ -11,9 +11,9 @@ use crate::logs::without_ids;
 use crate::op::Node;
 use crate::proof::{CitedOp, Proof};
 use crate::property::{Finding, HistoryEnd, Misbehaviour, NodeReport, Property, ReportContent};
+use crate::reason::NEVER_STARTED;
 use crate::steps::Details;
 use crate::tally::{KEPT, Tally, ViolationKind};
-use crate::verdict::NEVER_STARTED;
 
 /// The shape of a failure before the first start was complete. Many correct systems don't survive a fault then.
 pub(super) const FIRST_START: &str = "first-start";

@@ -107,7 +107,7 @@ fn what_happened_is_counted() {
             indeterminate: 2,
             broadcasts: 1,
             deliveries: 2,
-            bites: {
+            hits: {
                 "kill": 1,
                 "link": 1,
                 "pause": 1,

@@ -291,7 +291,8 @@ fn number(word: &str, letter: char) -> Option<u64> {
 /// The verdict on these ops, both readings.
 pub(super) fn judge(header: Option<&Header>, ops: &[Op], options: &Options) -> Verdict {
     let names = names(header.map_or(4, |h| h.nodes.len()));
-    let mut judge = Judge::new(header.cloned(), options).expect("tests name known properties");
+    let first_line = header.map(|header| with_guarantees(header, ops));
+    let mut judge = Judge::new(first_line, options).expect("tests name known properties");
     ops.iter().for_each(|op| judge.op(op, &names));
     let mut findings = judge.finish(&names, Tail::Whole);
     for op in ops {
@@ -303,6 +304,16 @@ pub(super) fn judge(header: Option<&Header>, ops: &[Op], options: &Options) -> V
     let verdict = findings.into_verdict(&names);
     crate::judge::claims::assert_true(&verdict, header, ops);
     verdict
+}
+
+/// A script has its guarantees in its `run` op, which in a history is the header too.
+fn with_guarantees(header: &Header, ops: &[Op]) -> Header {
+    let written = ops.iter().find_map(|op| match &op.event {
+        Event::Other(other) if other.f == "run" => other.value.get("guarantees"),
+        _ => None,
+    });
+    let guarantees = written.map(|value| serde_json::from_value(value.clone()).expect("the guarantees are valid"));
+    Header { guarantees: guarantees.or_else(|| header.guarantees.clone()), ..header.clone() }
 }
 
 /// A verdict in words, without its LF if it is a single line, so that it fits beside its history.

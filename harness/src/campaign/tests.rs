@@ -4,7 +4,7 @@ use std::path::Path;
 
 use expect_test::expect;
 use serde_json::{Value, json};
-use temblor_checkers::verdict::NEVER_STARTED;
+use temblor_checkers::reason::NEVER_STARTED;
 
 use crate::campaign::records::migration;
 use crate::campaign::records::outline::Outline;

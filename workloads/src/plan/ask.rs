@@ -95,7 +95,7 @@ requests! {
     Cas: cas, Write, true, 2;
     /// Add its number to a set.
     Add: add, Add, false, 4;
-    /// Increase a counter ([`Ask::delta`]).
+    /// Increase a counter (`Ask::delta`).
     Increment: increment, Increment, false, 4;
     /// Increase or decrease a counter.
     Change: change, Change, false, 4;

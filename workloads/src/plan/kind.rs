@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::call::Call;
 use super::{AroundLeader, Bite, Crash, IoPoint, Link, PartitionMode, PlannedFate};
-use crate::faults::Call;
 
 /// The longest time in a plan, us: a year.
 pub const TIME_MAX_US: u64 = 366 * 24 * 3_600 * 1_000_000;

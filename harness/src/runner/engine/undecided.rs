@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use temblor_checkers::reason::NEVER_STARTED;
 use temblor_checkers::reason::Reason;
 use temblor_checkers::table::{self, PropertyKind};
-use temblor_checkers::verdict::NEVER_STARTED;
 
 use super::outcome::{Doubt, RunOutcome, reason};
 use crate::host::pattern::{contains, template};

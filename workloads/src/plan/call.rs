@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::plan::{Link, Number};
+use super::{Link, Number};
 
 /// The longest pattern, in bytes.
 const NAME_MAX: usize = 1_000;
