@@ -14,45 +14,17 @@ pub const TIME_MAX_US: u64 = 366 * 24 * 3_600 * 1_000_000;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Kind {
-    /// SIGKILL: `{"kill":{"node":"n2"}}`. If the model allows it, the node restarts after `for_us` or at the heal.
-    Kill {
-        /// A node's name, or `leader`.
-        node: String,
-    },
-    /// SIGKILL to every running node: `{"kill-all":{}}`. They restart as after a kill.
-    KillAll {},
-    /// SIGKILL, then an immediate restart: `{"restart":{"node":"n2"}}`.
-    Restart {
-        /// A node's name, or `leader`.
-        node: String,
-    },
-    /// One node after the other is killed and restarted: `{"rolling-restart":{"down_us":50000,"up_us":200000}}`.
-    RollingRestart {
-        /// How long each is down, us.
-        down_us: u64,
-        /// How long each is up before the next one's turn, us.
-        up_us: u64,
-    },
-    /// The node is killed several times, each time soon after its restart:
-    /// `{"crash-loop":{"node":"n2","kills":4,"down_us":1000,"up_us":5000}}`.
-    CrashLoop {
-        /// A node's name, or `leader`.
-        node: String,
-        /// How often the node is killed, from 1.
-        kills: u32,
-        /// How long the node is down each time, us.
-        down_us: u64,
-        /// How long the node is up in between, us.
-        up_us: u64,
-    },
-    /// The node is killed, restarted, and killed again before it can have recovered.
-    CrashDuringRecovery {
-        /// A node's name, or `leader`.
-        node: String,
-        /// How long the node is down each time, us.
-        down_us: u64,
-        /// How long the node is up in between, us.
-        up_us: u64,
+    /// Nodes lose their power at once: `{"power-failure":{"nodes":["n1","n2"]}}`. They restart as after a kill.
+    PowerFailure {
+        /// The nodes' names, or `leader`. Absent: all.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        nodes: Vec<String>,
+        /// How much of their unsynced data survives, in millionths.
+        #[serde(default)]
+        keep_ppm: u32,
+        /// The longest wait for a write of the first node, us.
+        #[serde(default, skip_serializing_if = "is_zero")]
+        wait_us: u64,
     },
     /// SIGKILL; only a part of the node's unsynced data survives:
     /// `{"lose-unsynced":{"node":"n2","keep_ppm":500000,"wait_us":100000}}`. The node restarts as after a kill.
@@ -94,146 +66,6 @@ pub enum Kind {
     Wipe {
         /// A node's name, or `leader`.
         node: String,
-    },
-    /// SIGSTOP, and SIGCONT after `for_us`: `{"pause":{"node":"n2"}}`.
-    Pause {
-        /// A node's name, or `leader`.
-        node: String,
-    },
-    /// Directed link cuts: `{"partition":{"shape":"isolate-one","mode":"drop","cut":[["n1","n2"]]}}`.
-    Partition {
-        /// A label for the shape of the cut.
-        #[serde(default, skip_serializing_if = "String::is_empty")]
-        shape: String,
-        /// What happens to blocked frames.
-        #[serde(default)]
-        mode: PartitionMode,
-        /// The cut links, each `[from, to]`.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        cut: Vec<Link>,
-        /// Instead of `cut`: the links between the leader's group and the rest, when the fault is due.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        around_leader: Option<AroundLeader>,
-    },
-    /// Each frame is lost with this probability: `{"loss":{"chance_ppm":200000,"links":[["n1","n2"]]}}`.
-    Loss {
-        /// The probability in millionths.
-        chance_ppm: u32,
-        /// The links.
-        links: Vec<Link>,
-    },
-    /// Each frame is sent twice with this probability.
-    Duplicate {
-        /// The probability in millionths.
-        chance_ppm: u32,
-        /// The links.
-        links: Vec<Link>,
-    },
-    /// Each frame is delayed by the same time; the link keeps its order.
-    Delay {
-        /// How long, us.
-        delay_us: u64,
-        /// The links.
-        links: Vec<Link>,
-    },
-    /// Each frame is delayed by a random time; the link keeps its order.
-    Jitter {
-        /// The longest delay, us.
-        delay_max_us: u64,
-        /// If not 0: the mean of an exponential distribution, us. Most frames take less, a few much longer.
-        #[serde(default, skip_serializing_if = "is_zero")]
-        mean_us: u64,
-        /// The links.
-        links: Vec<Link>,
-    },
-    /// A frame is delayed with this probability, and later frames overtake it.
-    Reorder {
-        /// The probability in millionths.
-        chance_ppm: u32,
-        /// The delay, us.
-        delay_us: u64,
-        /// The links.
-        links: Vec<Link>,
-    },
-    /// Each link carries a limited number of bytes per second. Any further frames wait.
-    Rate {
-        /// Bytes per second, from 1.
-        bytes_per_second: u64,
-        /// The links.
-        links: Vec<Link>,
-    },
-    /// The links are cut and restored in turns, beginning with a cut. A cut drops frames.
-    Flap {
-        /// How long the links work, us, from 1.
-        up_us: u64,
-        /// How long the links are cut, us, from 1.
-        down_us: u64,
-        /// The links.
-        links: Vec<Link>,
-    },
-    /// All open connections are reset, and the data in flight is lost. This takes no time.
-    ResetConnections {
-        /// The links.
-        links: Vec<Link>,
-    },
-    /// The receiver's end of each connection closes. The sender's end stays open, but its data is lost. When the fault
-    /// is healed, the sender's end is reset.
-    HalfOpen {
-        /// The links.
-        links: Vec<Link>,
-    },
-    /// Like `half-open`, but healing it resets nothing: `{"silent-drop":{"links":[["n1","n2"]]}}`. The end that opened a
-    /// connection is reset when it next sends anything, even a keepalive.
-    SilentDrop {
-        /// The links.
-        links: Vec<Link>,
-    },
-    /// One remote call is lost, delayed, or gets a wrong reply.
-    Call(Call),
-    /// Single frames are lost, duplicated or delayed. This describes the effects of faults frame by frame.
-    Bites {
-        /// The frames and their outcomes.
-        frames: Vec<Bite>,
-        /// Nodes whose other frames are lost, because the node had not sent them when it was killed.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        silent: Vec<String>,
-    },
-    /// Alternating SIGSTOP and SIGCONT: `{"stutter":{"node":"n2","stopped_us":20000,"running_us":5000}}`.
-    Stutter {
-        /// A node's name, or `leader`.
-        node: String,
-        /// How long the node is stopped, us, from 1.
-        stopped_us: u64,
-        /// How long the node runs in between, us, from 1.
-        running_us: u64,
-    },
-    /// SIGTERM to the daemons of a real system: `{"shutdown":{"node":"n2"}}`. The node restarts as after a kill.
-    Shutdown {
-        /// A node's name, or `leader`.
-        node: String,
-    },
-    /// A command of the description runs on a node's machine, for at most `for_us`:
-    /// `{"action":{"name":"compact","node":"n2"}}`.
-    Action {
-        /// The action's name in the description.
-        name: String,
-        /// A node's name, or `leader`.
-        node: String,
-        /// The other node that the command may name. Absent: the next one.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        peer: Option<String>,
-    },
-    /// Nodes lose their power at once: `{"power-failure":{"nodes":["n1","n2"]}}`. They restart as after a kill.
-    PowerFailure {
-        /// The nodes' names, or `leader`. Absent: all.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        nodes: Vec<String>,
-        /// How much of their unsynced data survives, in millionths.
-        #[serde(default)]
-        keep_ppm: u32,
-        /// The longest wait for a write of the first node, us.
-        #[serde(default, skip_serializing_if = "is_zero")]
-        wait_us: u64,
     },
     /// Writes that need more room fail with ENOSPC: `{"disk-full":{"node":"n2"}}`.
     DiskFull {
@@ -320,6 +152,174 @@ pub enum Kind {
         offset_us: i64,
         /// How long each turn lasts, us, from 1.
         period_us: u64,
+    },
+    /// SIGKILL: `{"kill":{"node":"n2"}}`. If the model allows it, the node restarts after `for_us` or at the heal.
+    Kill {
+        /// A node's name, or `leader`.
+        node: String,
+    },
+    /// SIGKILL to every running node: `{"kill-all":{}}`. They restart as after a kill.
+    KillAll {},
+    /// SIGKILL, then an immediate restart: `{"restart":{"node":"n2"}}`.
+    Restart {
+        /// A node's name, or `leader`.
+        node: String,
+    },
+    /// One node after the other is killed and restarted: `{"rolling-restart":{"down_us":50000,"up_us":200000}}`.
+    RollingRestart {
+        /// How long each is down, us.
+        down_us: u64,
+        /// How long each is up before the next one's turn, us.
+        up_us: u64,
+    },
+    /// The node is killed several times, each time soon after its restart:
+    /// `{"crash-loop":{"node":"n2","kills":4,"down_us":1000,"up_us":5000}}`.
+    CrashLoop {
+        /// A node's name, or `leader`.
+        node: String,
+        /// How often the node is killed, from 1.
+        kills: u32,
+        /// How long the node is down each time, us.
+        down_us: u64,
+        /// How long the node is up in between, us.
+        up_us: u64,
+    },
+    /// The node is killed, restarted, and killed again before it can have recovered.
+    CrashDuringRecovery {
+        /// A node's name, or `leader`.
+        node: String,
+        /// How long the node is down each time, us.
+        down_us: u64,
+        /// How long the node is up in between, us.
+        up_us: u64,
+    },
+    /// SIGSTOP, and SIGCONT after `for_us`: `{"pause":{"node":"n2"}}`.
+    Pause {
+        /// A node's name, or `leader`.
+        node: String,
+    },
+    /// Alternating SIGSTOP and SIGCONT: `{"stutter":{"node":"n2","stopped_us":20000,"running_us":5000}}`.
+    Stutter {
+        /// A node's name, or `leader`.
+        node: String,
+        /// How long the node is stopped, us, from 1.
+        stopped_us: u64,
+        /// How long the node runs in between, us, from 1.
+        running_us: u64,
+    },
+    /// Directed link cuts: `{"partition":{"shape":"isolate-one","mode":"drop","cut":[["n1","n2"]]}}`.
+    Partition {
+        /// A label for the shape of the cut.
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        shape: String,
+        /// What happens to blocked frames.
+        #[serde(default)]
+        mode: PartitionMode,
+        /// The cut links, each `[from, to]`.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        cut: Vec<Link>,
+        /// Instead of `cut`: the links between the leader's group and the rest, when the fault is due.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        around_leader: Option<AroundLeader>,
+    },
+    /// The receiver's end of each connection closes. The sender's end stays open, but its data is lost. When the fault
+    /// is healed, the sender's end is reset.
+    HalfOpen {
+        /// The links.
+        links: Vec<Link>,
+    },
+    /// All open connections are reset, and the data in flight is lost. This takes no time.
+    ResetConnections {
+        /// The links.
+        links: Vec<Link>,
+    },
+    /// Like `half-open`, but healing it resets nothing: `{"silent-drop":{"links":[["n1","n2"]]}}`. The end that opened a
+    /// connection is reset when it next sends anything, even a keepalive.
+    SilentDrop {
+        /// The links.
+        links: Vec<Link>,
+    },
+    /// One remote call is lost, delayed, or gets a wrong reply.
+    Call(Call),
+    /// Single frames are lost, duplicated or delayed. This describes the effects of faults frame by frame.
+    Bites {
+        /// The frames and their outcomes.
+        frames: Vec<Bite>,
+        /// Nodes whose other frames are lost, because the node had not sent them when it was killed.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        silent: Vec<String>,
+    },
+    /// Each frame is delayed by the same time; the link keeps its order.
+    Delay {
+        /// How long, us.
+        delay_us: u64,
+        /// The links.
+        links: Vec<Link>,
+    },
+    /// Each frame is sent twice with this probability.
+    Duplicate {
+        /// The probability in millionths.
+        chance_ppm: u32,
+        /// The links.
+        links: Vec<Link>,
+    },
+    /// The links are cut and restored in turns, beginning with a cut. A cut drops frames.
+    Flap {
+        /// How long the links work, us, from 1.
+        up_us: u64,
+        /// How long the links are cut, us, from 1.
+        down_us: u64,
+        /// The links.
+        links: Vec<Link>,
+    },
+    /// Each frame is delayed by a random time; the link keeps its order.
+    Jitter {
+        /// The longest delay, us.
+        delay_max_us: u64,
+        /// If not 0: the mean of an exponential distribution, us. Most frames take less, a few much longer.
+        #[serde(default, skip_serializing_if = "is_zero")]
+        mean_us: u64,
+        /// The links.
+        links: Vec<Link>,
+    },
+    /// Each frame is lost with this probability: `{"loss":{"chance_ppm":200000,"links":[["n1","n2"]]}}`.
+    Loss {
+        /// The probability in millionths.
+        chance_ppm: u32,
+        /// The links.
+        links: Vec<Link>,
+    },
+    /// Each link carries a limited number of bytes per second. Any further frames wait.
+    Rate {
+        /// Bytes per second, from 1.
+        bytes_per_second: u64,
+        /// The links.
+        links: Vec<Link>,
+    },
+    /// A frame is delayed with this probability, and later frames overtake it.
+    Reorder {
+        /// The probability in millionths.
+        chance_ppm: u32,
+        /// The delay, us.
+        delay_us: u64,
+        /// The links.
+        links: Vec<Link>,
+    },
+    /// A command of the description runs on a node's machine, for at most `for_us`:
+    /// `{"action":{"name":"compact","node":"n2"}}`.
+    Action {
+        /// The action's name in the description.
+        name: String,
+        /// A node's name, or `leader`.
+        node: String,
+        /// The other node that the command may name. Absent: the next one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        peer: Option<String>,
+    },
+    /// SIGTERM to the daemons of a real system: `{"shutdown":{"node":"n2"}}`. The node restarts as after a kill.
+    Shutdown {
+        /// A node's name, or `leader`.
+        node: String,
     },
     /// A member is removed, and its disk erased: `{"leave":{"node":"n2"}}`. It joins again after `for_us`, or else
     /// stays out.
