@@ -2,7 +2,7 @@
 //! often nodes crash and restart. Safety never depends on time; progress does (partial synchrony).
 //!
 //! Each algorithm has the message types, the state and the names of its source. They only share links, storage and the handling
-//! of clients ([`crate::replication`]). All use fair-loss links and repeat their messages. Clocks are only failure detectors,
+//! of clients (`crate::replication`). All use fair-loss links and repeat their messages. Clocks are only failure detectors,
 //! for liveness.
 
 mod ballot;

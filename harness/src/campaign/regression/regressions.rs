@@ -43,7 +43,7 @@ pub(crate) const NEEDS_FAULTS: &str = ": faults";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Regression {
-    /// [`FORMAT`].
+    /// `FORMAT`.
     pub format: u32,
     /// The violated property.
     pub property: String,

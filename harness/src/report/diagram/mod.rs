@@ -77,7 +77,7 @@ pub struct Diagram {
     pub tables: Vec<Table>,
     /// A cause that is more likely than any fault, in words.
     pub suspicion: Option<String>,
-    /// Sentences on the effects of faults that no arrow shows: on the nodes' [`traffic`], disks and clocks. Empty if
+    /// Sentences on the effects of faults that no arrow shows: on the nodes' traffic, disks and clocks. Empty if
     /// the arrows show them all.
     pub obstacles: Vec<String>,
     /// A hint on how the nodes could name their messages, to get a more precise diagram.

@@ -26,7 +26,7 @@
 //! `append/3/17` and `appended/3/17` (a quorum has entry 17, and knows of no later leader); `commit/3/17` (to be delivered).
 //!
 //! The clients are the nodes themselves: each sends its own open requests to the known leader again and again, until they are
-//! delivered ([`crate::replication`]). A leader without a quorum does not step down (thesis, 6.2): its clients wait no longer
+//! delivered (`crate::replication`). A leader without a quorum does not step down (thesis, 6.2): its clients wait no longer
 //! than those of a node without a leader, and nothing is acknowledged before it is committed.
 //!
 //! Each rule, the function that implements it, and its test in `node/tests/raft.rs`:

@@ -29,7 +29,7 @@
 //! (Michael, Ports, Sharma and Szekeres 2017, "Recovering Shared Objects Without Stable Storage"). **State transfer** of a later
 //! view: the paper has a replica drop what is not committed and then ask, which is a loss if the view changes in between; here
 //! the log stays until the new one is there. **Clients** are the nodes themselves, and instead of a client table there is the
-//! (sender, incarnation, number) of each command: [`crate::replication`]. Views count from 1; view v's primary is node v modulo n.
+//! (sender, incarnation, number) of each command: `crate::replication`. Views count from 1; view v's primary is node v modulo n.
 //!
 //! A request only counts as accepted once it is delivered here, because nothing else survives a crash.
 //!

@@ -30,7 +30,7 @@
 //! accepted a later epoch.
 //!
 //! The clients are the nodes themselves: each sends its own open requests to its leader again and again, until they are
-//! delivered ([`crate::replication`]).
+//! delivered (`crate::replication`).
 //!
 //! Each rule, the function that implements it, and its test in `node/tests/zab.rs`, or the planted bug that breaks
 //! it, whose demonstration is a test:
