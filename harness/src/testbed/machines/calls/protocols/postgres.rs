@@ -42,6 +42,10 @@ impl Flow {
         if COPY_MESSAGES.contains(&kind) && !self.owes_reply() && !self.is_unsynced {
             return Progress::Unanswered;
         }
+        // A Flush after a Sync has nothing to flush. psycopg sends one, which may arrive after the Sync's reply.
+        if kind == b'H' && !self.is_unsynced && !self.is_copying {
+            return Progress::Unanswered;
+        }
         let ends_copy = kind != b'd' && COPY_MESSAGES.contains(&kind);
         let follows_copy = std::mem::replace(&mut self.follows_copy, ends_copy && self.is_copying);
         match kind {

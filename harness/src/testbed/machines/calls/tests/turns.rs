@@ -102,6 +102,19 @@ fn a_commit_before_a_flush_is_done_without_the_sync() {
 }
 
 #[test]
+fn a_flush_after_the_reply_to_a_sync_does_not_hide_the_next_call() {
+    let synced = |text: &str| {
+        vec![postgres(b'P', &format!("\0{text}\0\0")), postgres(b'B', "\0\0"), postgres(b'E', ""), SYNC.to_vec()]
+    };
+    let exchanges = logged_in(vec![
+        (synced("BEGIN"), READY.as_bytes()),
+        (synced("INSERT INTO t"), READY.as_bytes()),
+        ([vec![b"H\0\0\0\x04".to_vec()], synced("COMMIT")].concat(), READY.as_bytes()),
+    ]);
+    assert_eq!(hit_by(&exact("COMMIT (INSERT)"), "", &exchanges), Some(3));
+}
+
+#[test]
 fn an_empty_packet_of_mysql_is_whole() {
     let exchanges =
         [(vec![vec![0, 0, 0, 3]], MYSQL_OK), (vec![mysql(0x19, "\x07\0\0\0"), mysql(3, "DELETE")], MYSQL_OK)];
