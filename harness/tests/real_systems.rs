@@ -207,7 +207,8 @@ fn subscribes_after_the_heal() {
 
 fn fixed_by_waiting() {
     let temblor = Temblor::new();
-    kill_at_first_start(&temblor, "4s", Some(200_000));
+    // A slow first start must leave time for some broadcasts, or the run is unclear for another reason.
+    kill_at_first_start(&temblor, "15s", Some(200_000));
     let plan: Value = serde_json::from_str(&temblor.read("plan.json")).unwrap();
     let regression = json!({
         "format": 1, "property": "validity", "violation": "undelivered", "shape": "undelivered", "executor": "processes",

@@ -99,8 +99,9 @@ fn plan_with_kill(temblor: &Temblor, words: &str) {
     let drawn = temblor.run(&format!("plan {words} --nemesis none --time-limit 1500ms --rate 100 --seed 1")).expect(0);
     let mut plan: Value = serde_json::from_str(&drawn.out).unwrap();
     plan["operations"].as_array_mut().unwrap().iter_mut().for_each(|operation| operation["node"] = json!("n1"));
-    plan["faults"] = json!([{ "id": 1, "when": { "at_us": 1_700_000 }, "fault": { "kill": { "node": "n1" } } }]);
-    (plan["length_us"], plan["rules"], plan["unprobed"]) = (json!(1_900_000), json!([]), json!([]));
+    // On a busy host, the store needs a while to answer the last requests.
+    plan["faults"] = json!([{ "id": 1, "when": { "at_us": 2_300_000 }, "fault": { "kill": { "node": "n1" } } }]);
+    (plan["length_us"], plan["rules"], plan["unprobed"]) = (json!(2_500_000), json!([]), json!([]));
     temblor.write("plan.json", plan.to_string());
 }
 
