@@ -42,7 +42,7 @@ pub fn decode<R: Read>(mut input: R) -> io::Result<impl Read> {
 
     let bytes = io::Cursor::new(mark).chain(input);
     let text = DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(bytes);
-    Ok(Checked { text, is_utf16, window: [b'\n'; WINDOW_BYTES], error: None })
+    Ok(Checked::new(text, is_utf16))
 }
 
 /// The text of a file in which every character counts, such as a description or a plan.
@@ -68,6 +68,13 @@ pub fn decode_lossy(input: impl Read) -> io::Result<String> {
     let mut text = Vec::new();
     decode(input)?.read_to_end(&mut text)?;
     Ok(String::from_utf8_lossy(&text).into_owned())
+}
+
+/// Whether some whole lines of a log are in UTF-16, with or without a mark. A log that is read while it grows can't be
+/// decoded: each start of its program may append to it in another encoding.
+pub fn has_utf16(lines: &[u8]) -> bool {
+    let text = if let [0xFF, 0xFE, text @ ..] | [0xFE, 0xFF, text @ ..] = lines { text } else { lines };
+    io::copy(&mut Checked::new(text, false), &mut io::sink()).is_err()
 }
 
 /// An error at the character that follows `before`.
@@ -102,6 +109,10 @@ impl<R: Read> Read for Checked<R> {
 }
 
 impl<R> Checked<R> {
+    fn new(text: R, is_utf16: bool) -> Self {
+        Self { text, is_utf16, window: [b'\n'; WINDOW_BYTES], error: None }
+    }
+
     fn error_in_window(&self) -> Option<EncodingError> {
         match self.window {
             // A line begins with ASCII characters that have a NUL each. A run of NULs or a C string never looks so.
@@ -167,6 +178,7 @@ mod tests {
         ];
         for log in logs {
             assert_eq!(decoded(log), Ok(log.into()));
+            assert!(!has_utf16(log));
         }
     }
 

@@ -91,7 +91,7 @@ pub struct Skipped {
 }
 
 /// Why a history can't be converted.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub struct ImportError {
     /// The line of the file, from 1, if one is to blame.
     pub line: Option<u64>,
@@ -211,8 +211,6 @@ impl fmt::Display for ImportError {
         }
     }
 }
-
-impl std::error::Error for ImportError {}
 
 impl fmt::Display for Skipped {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -5,6 +5,7 @@ use std::fs;
 use serde_json::json;
 
 use crate::command::{Ended, Temblor};
+use crate::runner::Need;
 
 const DESCRIPTION: &str = "format = 1\nabout = 'café'\nnodes = 1\ntest = [{ name = 'up', command = ['true'] }]\n\
                            process = [{ name = 'store', command = ['sleep', '600'] }]\n";
@@ -151,4 +152,22 @@ fn a_log_may_have_any_bytes() {
     temblor.write("n3.log", b"sta\0\0\0\0\0\0\0\0rting\n");
     let ended = temblor.shell(&format!("temblor check n1.log n2.log n3.log {PATTERNS}")).expect(0);
     crate::described::assert_says(&ended, "4 deliveries");
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn a_run_does_not_pass_on_a_log_in_utf16() {
+    let temblor = Temblor::new();
+    temblor.write("s.toml", DESCRIPTION.replace("'sleep', '600'", "'sh', '-c', 'cat {here}/output; exec sleep 600'"));
+    let run = |output: Vec<u8>, code| {
+        temblor.write("output", output);
+        temblor.run_in_time("run s.toml --nemesis none --time-limit 300ms", code)
+    };
+    run(b"caf\xe9\n\0\0\0\0payload h\0e\0l\0l\0o\0\n".to_vec(), 0);
+
+    let crash = "panic: out of range\n";
+    let [marked, ..] = with_marks(crash);
+    for output in [little_endian(crash), big_endian(crash), marked] {
+        crate::described::assert_says(&run(output, 5), "n1 writes n1.store.log in UTF-16");
+    }
 }

@@ -94,6 +94,11 @@ impl ProcessExecutor<'_> {
                 }
                 // Once the run is over, the conductor takes no more inputs.
                 _ if self.log_collector.is_run_over => {}
+                LogEvent::Utf16 => {
+                    let path = self.node_handles[node].logs[log_index].1.path();
+                    let file = path.file_name().unwrap_or_default().display().to_string();
+                    self.report(Input::LogInUtf16 { node, file });
+                }
                 LogEvent::Event(event) => {
                     let indication = Indication::Other("event".to_owned(), serde_json::json!({ "name": event }));
                     self.report(Input::Output { node, output: NodeOutput::Indication(indication) });

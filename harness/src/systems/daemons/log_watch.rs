@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use temblor_checkers::colours::without_colours;
+use temblor_checkers::encoding::has_utf16;
 use toml::Spanned;
 
 use super::forbidden::{Forbidden, ForbiddenMatch};
@@ -75,6 +76,8 @@ pub(crate) enum LogEvent {
     Line(String),
     /// The file was replaced, perhaps before all of it was read.
     Rotated,
+    /// Some lines are in UTF-16, so no pattern and no forbidden text can match them.
+    Utf16,
 }
 
 /// A line that matches a pattern.
@@ -206,8 +209,12 @@ impl LogReader {
             counter.poll();
         }
         while self.tail.at < file_length
-            && let Some(text) = self.next_piece(extent, disk)
+            && let Some(bytes) = self.next_piece(extent, disk)
         {
+            if has_utf16(&bytes) {
+                log_events.push(LogEvent::Utf16);
+            }
+            let text = decoded(&bytes);
             let first_new_event = log_events.len();
             self.search(&text, extent, now, &mut log_events);
             let piece = Piece {
@@ -245,8 +252,8 @@ impl LogReader {
     }
 
     /// Reads the next piece of the log, and advances past the part that is ready to be searched. Returns that part.
-    fn next_piece(&mut self, extent: Extent, disk: Option<&ServedDisk>) -> Option<String> {
-        let bytes = self.tail.read(self.tail.at, PIECE_BYTES, disk);
+    fn next_piece(&mut self, extent: Extent, disk: Option<&ServedDisk>) -> Option<Vec<u8>> {
+        let mut bytes = self.tail.read(self.tail.at, PIECE_BYTES, disk);
         let is_full = bytes.len() as u64 == PIECE_BYTES;
         let mut end = after_last_newline(&bytes);
         let may_continue = extent == Extent::Piece || is_full;
@@ -260,11 +267,9 @@ impl LogReader {
         if is_overlong || is_end_of_log {
             end = bytes.len();
         }
-        self.tail.advance(&bytes[..end]);
-        if end == 0 {
-            return None;
-        }
-        Some(decoded(&bytes[..end]).into_owned())
+        bytes.truncate(end);
+        self.tail.advance(&bytes);
+        (end > 0).then_some(bytes)
     }
 
     /// Where the last of these lines starts, if it may be a forbidden line whose message is in the next line. Such a
