@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Times README's two commands in a fresh clone, from an empty build folder. Each revision takes a quarter of an hour on two cores.
 #   first_verdict.sh [REVISION]...      HEAD by default; the later revisions are compared with the first
-# REVISION:plain builds without .cargo/rustc. The output of the commands goes to stderr.
+# The output of the commands goes to stderr.
 set -euo pipefail
 shopt -s inherit_errexit
 checkout=$(realpath "$(dirname "$0")/../..")
@@ -18,9 +18,7 @@ seconds() {
 for revision in "${@:-HEAD}"; do
   git clone --quiet --no-checkout "$checkout" "$scratch/clone"
   cd "$scratch/clone"
-  git checkout --quiet --detach "$(git -C "$checkout" rev-parse "${revision%:plain}")"
-  unset RUSTC_WORKSPACE_WRAPPER
-  [[ $revision != *:plain ]] || export RUSTC_WORKSPACE_WRAPPER=
+  git checkout --quiet --detach "$(git -C "$checkout" rev-parse "$revision")"
   cargo fetch --quiet --locked
   verdict=$(seconds cargo run -- run fifo --nemesis partition,kill,pause --seed 7)
   build=$(seconds cargo test --workspace --no-run)

@@ -12,8 +12,6 @@ use temblor_workloads::faults::FAULTS;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::workloads::WORKLOADS;
 
-use crate::command::Temblor;
-
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the package stands in the workspace").to_owned()
 }
@@ -201,21 +199,6 @@ fn the_program_has_its_dependencies_with_the_features_that_tests_need() {
 #[apply(trial!)]
 fn readme_names_the_oldest_rust_that_ci_builds_with() {
     assert!(read("README.md").contains(concat!("Rust ", env!("CARGO_PKG_RUST_VERSION"), " or later")));
-}
-
-#[apply(trial!)]
-fn the_compiler_wrapper_falls_back_to_a_plain_build_if_its_passes_are_refused() {
-    let temblor = Temblor::new();
-    temblor.write("accepts", "#!/bin/sh\necho \"$@\"\n");
-    temblor.write("refuses", "#!/bin/sh\ncase \"$*\" in *passes=*) exit 1 ;; esac\necho \"$@\"\n");
-    temblor.shell("chmod +x accepts refuses").expect(0);
-    let arguments_of = |compiler: &str| {
-        let wrapper = root().join(".cargo/rustc");
-        let command = format!("CARGO_PKG_NAME=temblor-node '{}' ./{compiler} -C codegen-units=1", wrapper.display());
-        temblor.shell(&command).expect(0).out
-    };
-    assert!(arguments_of("accepts").contains(" -C passes="));
-    assert_eq!(arguments_of("refuses"), "-C codegen-units=1\n");
 }
 
 #[apply(trial!)]
