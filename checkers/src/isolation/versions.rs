@@ -204,8 +204,8 @@ impl<'a> Versions<'a> {
         // Each entry is a version and a read of it whose transaction then wrote the key. Two of one version are a lost
         // update.
         read_versions.sort_unstable();
-        for pair in read_versions.windows(2).filter(|pair| pair[0].0 == pair[1].0) {
-            self.anomalies.add(Anomaly::LostUpdate { read: pair[0].1, other: pair[1].1 });
+        for [first, second] in read_versions.array_windows().filter(|[first, second]| first.0 == second.0) {
+            self.anomalies.add(Anomaly::LostUpdate { read: first.1, other: second.1 });
         }
     }
 }

@@ -103,8 +103,8 @@ impl Scope<'_> {
         self.steps.iter().any(|step| fault.was_active_between(step, step))
             || self
                 .steps
-                .windows(2)
-                .any(|pair| pair[0].process == pair[1].process && fault.was_active_between(&pair[0], &pair[1]))
+                .array_windows()
+                .any(|[step, next]| step.process == next.process && fault.was_active_between(step, next))
     }
 }
 

@@ -127,8 +127,8 @@ impl Property for OneLeaderAtATime {
 /// stepped down.
 fn assumed_step_down_doubt(end: &HistoryEnd<'_>) -> Option<String> {
     let work_periods = &end.ledger.tenures.work_periods;
-    let has_rival = |pair: &&[WorkPeriod]| pair[0].node != pair[1].node && pair[0].group == pair[1].group;
-    let work_period = &work_periods.windows(2).filter(has_rival).find(|pair| pair[0].is_end_assumed)?[0];
+    let has_rival = |[period, next]: &&[WorkPeriod; 2]| period.node != next.node && period.group == next.group;
+    let [work_period, _] = work_periods.array_windows().filter(has_rival).find(|[period, _]| period.is_end_assumed)?;
     Some(format!("{} claimed to lead again, and nothing shows whether it had stepped down", end.name(work_period.node)))
 }
 

@@ -116,7 +116,7 @@ impl Plan {
         let checks = self.scenes.iter().filter(|scene| scene.check == Some(SceneCheck::Recovered));
         let begins = checks.map(|scene| scene.at_us).filter(|at_us| (1..self.length_us).contains(at_us));
         let bounds = Vec::from_iter([0].into_iter().chain(begins).chain([self.length_us]));
-        bounds.windows(2).map(|pair| pair[0]..pair[1]).collect()
+        bounds.array_windows().map(|&[from_us, until_us]| from_us..until_us).collect()
     }
 
     /// How many scenes have begun by this time.

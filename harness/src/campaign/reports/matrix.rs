@@ -35,7 +35,7 @@ impl<'a> Matrix<'a> {
 
         // The systems become the columns if their names begin with the same word, and fit side by side.
         let first_word = |system: &str| system.split(' ').next().map(str::to_owned);
-        let are_alike = systems.windows(2).all(|pair| first_word(pair[0]) == first_word(pair[1]));
+        let are_alike = systems.array_windows().all(|[system, next]| first_word(system) == first_word(next));
         let is_turned =
             systems.len() > 1 && are_alike && systems.iter().map(|name| 2 + columns(name)).sum::<usize>() <= WIDTH;
         let (rows, heads) = if is_turned { (faults, systems) } else { (systems, faults) };

@@ -122,7 +122,7 @@ pub(super) fn likeliest_port(project: &Project, node: &Node) -> Option<u16> {
     let command = Vec::from_iter(words.iter().map(String::as_str));
 
     // A port that is set explicitly: by an option, in a mounted file or in a variable.
-    let option = command.windows(2).find(|pair| pair[0] == "--port").and_then(|pair| leading_port(pair[1]));
+    let option = command.array_windows().find(|[flag, _]| *flag == "--port").and_then(|[_, port]| leading_port(port));
     if let Some(port) = option.or(service.configured_port).or_else(|| port_from_settings(service, &command)) {
         return Some(port);
     }

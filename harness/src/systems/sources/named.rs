@@ -142,8 +142,8 @@ impl Sources {
         }
 
         // As in `python -m package.module`.
-        for pair in command.windows(2).filter(|pair| pair[0] == "-m") {
-            self.add_module(&pair[1], folder);
+        for [_, module] in command.array_windows().filter(|[flag, _]| flag == "-m") {
+            self.add_module(module, folder);
         }
 
         if !is_test {

@@ -294,7 +294,7 @@ fn declared_cuts(
     let mut cuts = NodesByReason::new();
     for (position, cut) in settings.cuts.iter().enumerate() {
         // A cut between two files of one log was applied while they were read.
-        if inputs.logs.iter().flat_map(|log| log.paths.windows(2)).any(|files| cut.is_between(&files[0], &files[1])) {
+        if inputs.logs.iter().flat_map(|log| log.paths.array_windows()).any(|[file, next]| cut.is_between(file, next)) {
             continue;
         }
 

@@ -148,9 +148,9 @@ impl Transaction {
 
 /// Whether a SELECT has INTO, or calls a function that is not known to only read.
 fn select_may_write(tokens: &[String]) -> bool {
-    tokens.windows(2).any(|pair| {
-        let is_call = pair[1] == "(" && pair[0] != "(";
-        pair[0] == "INTO" || is_call && find_word(READ_ONLY_WORDS, &pair[0]).is_none()
+    tokens.array_windows().any(|[token, next]| {
+        let is_call = next == "(" && token != "(";
+        token == "INTO" || is_call && find_word(READ_ONLY_WORDS, token).is_none()
     })
 }
 
