@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use temblor_checkers::faults::{FaultKind, FaultOp};
 use temblor_checkers::table::CHECKERS;
 use temblor_node::algorithms::ALGORITHMS;
 use temblor_node::bugs::BUGS;
 use temblor_workloads::demonstrations::DEMONSTRATIONS;
-use temblor_workloads::faults::FAULTS;
+use temblor_workloads::faults::{FAULTS, is_pause};
 use temblor_workloads::plan::Plan;
 use temblor_workloads::workloads::WORKLOADS;
 
@@ -199,6 +200,15 @@ fn the_program_has_its_dependencies_with_the_features_that_tests_need() {
 #[apply(trial!)]
 fn readme_names_the_oldest_rust_that_ci_builds_with() {
     assert!(read("README.md").contains(concat!("Rust ", env!("CARGO_PKG_RUST_VERSION"), " or later")));
+}
+
+/// The checkers share no code with the table. They would blame a node for its silence in a pause that they don't know.
+#[apply(trial!)]
+fn the_checkers_know_every_pause() {
+    for fault in FAULTS {
+        let kind = FaultOp::new(fault.name, 1, fault.class).kind();
+        assert_eq!(matches!(kind, FaultKind::Pause | FaultKind::Stutter), is_pause(fault.name), "{}", fault.name);
+    }
 }
 
 #[apply(trial!)]

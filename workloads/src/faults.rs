@@ -40,6 +40,10 @@ pub struct FaultEntry {
 }
 
 impl FaultEntry {
+    fn is_pause(&self) -> bool {
+        self.class == "pause"
+    }
+
     /// Whether the fault has any of these traits.
     pub(crate) fn has(&self, any: Traits) -> bool {
         self.traits.has(any)
@@ -137,6 +141,11 @@ pub(crate) const VERSION: &str = "version";
 /// The fault with this name.
 pub fn find(name: &str) -> Option<&'static FaultEntry> {
     FAULTS.iter().find(|fault| fault.name == name)
+}
+
+/// Whether the fault with this name stops a whole node, once or repeatedly.
+pub fn is_pause(name: &str) -> bool {
+    find(name).is_some_and(FaultEntry::is_pause)
 }
 
 /// The fault's name, as in the table.

@@ -132,7 +132,7 @@ pub(crate) fn bitten(plan: &Plan, trace: impl Read, usual_ns: u64) -> std::io::R
 }
 
 fn kills_or_pauses(kind: &Kind) -> bool {
-    kind.is_crash() || matches!(kind, Kind::Pause { .. } | Kind::Stutter { .. })
+    kind.is_crash() || kind.paused_node().is_some()
 }
 
 /// A fault that applies `rules` throughout the run. The `silent` nodes lose every frame that has no rule.
@@ -167,7 +167,7 @@ fn pin_process_fault(fault: &mut Fault, moments: &Moments, frames: &[Frame], us:
             Some(killed_ns) => fault.when = kill_trigger(node, moments, frames, us(*killed_ns)),
             None => return false,
         },
-        Kind::Pause { .. } | Kind::Stutter { .. } => {
+        kind if kind.paused_node().is_some() => {
             fault.when = When::AtUs(us(*began_ns));
             fault.for_us = ended_ns.map(|ended_ns| ended_ns.saturating_sub(*began_ns) / 1_000);
         }

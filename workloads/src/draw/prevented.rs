@@ -40,7 +40,8 @@ pub(super) fn prevents(plan: &Plan, kill: &Fault, fault: &Fault) -> bool {
     }
 
     match &fault.fault {
-        Kind::Kill { node: other } | Kind::Pause { node: other } | Kind::Stutter { node: other, .. } => other == node,
+        Kind::Kill { node: other } => other == node,
+        kind if let Some(other) = kind.paused_node() => other == node,
         kind => !kind.links().is_empty() && kind.links().iter().all(|(from, to)| from == node || to == node),
     }
 }

@@ -70,12 +70,7 @@ impl Timeline<'_> {
 
     /// Whether `node` is paused at some moment of `time`.
     pub(crate) fn is_paused(&self, node: &str, time: Range<u64>) -> bool {
-        self.plan.faults.iter().any(|fault| match &fault.fault {
-            Kind::Pause { node: paused } | Kind::Stutter { node: paused, .. } => {
-                paused == node && overlaps(fault, &time)
-            }
-            _ => false,
-        })
+        self.plan.faults.iter().any(|fault| fault.fault.paused_node() == Some(node) && overlaps(fault, &time))
     }
 
     /// Whether a node is neither down nor paused during `time`. A pause of the leader counts, since any node may lead.

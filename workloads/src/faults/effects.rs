@@ -47,6 +47,11 @@ impl Kind {
         self.has(CRASHES) || matches!(self, Kind::StallAtIo { crash: Some(_), .. })
     }
 
+    /// The node that the fault stops, once or repeatedly, or `leader`.
+    pub fn paused_node(&self) -> Option<&str> {
+        self.target().filter(|_| self.entry().is_pause())
+    }
+
     /// The single node that the fault kills, or `leader`.
     pub fn victim(&self) -> Option<&str> {
         match self {

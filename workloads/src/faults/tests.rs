@@ -2,6 +2,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
+use super::traits::ON_LINKS;
 use super::{FAULTS, name_of};
 use crate::plan::Kind;
 
@@ -30,8 +31,8 @@ fn the_keys_of_a_call_keep_their_order() {
 }
 
 #[test]
-fn a_fault_that_is_chosen_by_name_is_opt_in_and_keeps_its_name_in_files_and_when_simplified() {
-    for row in FAULTS.iter().filter(|fault| fault.is_only_by_name()) {
+fn a_link_fault_that_is_chosen_by_name_is_opt_in_and_keeps_its_name_in_files_and_when_simplified() {
+    for row in FAULTS.iter().filter(|fault| fault.is_only_by_name() && fault.traits.has(ON_LINKS)) {
         assert!(row.is_opt_in());
         let mut kind = Kind::disturbance(row.name, vec![("n1".to_owned(), "n2".to_owned())], |_| 1);
         kind.simplify();

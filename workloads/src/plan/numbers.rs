@@ -49,7 +49,34 @@ impl Kind {
                 check_offset(*offset_us).and(check_phases([("period_us", *period_us)]))
             }
             Kind::Call(call) => call.check(),
-            _ => Ok(()),
+            // No wildcard, so that the compiler asks for the checks of a new fault. It may need an arm in `simplify` too.
+            Kind::Rate { .. }
+            | Kind::ClockDrift { .. }
+            | Kind::DiskFull { .. }
+            | Kind::LoseUnsynced { .. }
+            | Kind::TornWrite { .. }
+            | Kind::TruncateTail { .. }
+            | Kind::Bitflip { .. }
+            | Kind::Wipe { .. }
+            | Kind::Kill { .. }
+            | Kind::KillAll {}
+            | Kind::Restart { .. }
+            | Kind::RollingRestart { .. }
+            | Kind::CrashLoop { .. }
+            | Kind::CrashDuringRecovery { .. }
+            | Kind::Pause { .. }
+            | Kind::Partition { .. }
+            | Kind::HalfOpen { .. }
+            | Kind::ResetConnections { .. }
+            | Kind::SilentDrop { .. }
+            | Kind::Bites { .. }
+            | Kind::Action { .. }
+            | Kind::Shutdown { .. }
+            | Kind::Leave { .. }
+            | Kind::Join { .. }
+            | Kind::Replace { .. }
+            | Kind::Upgrade { .. }
+            | Kind::Downgrade { .. } => Ok(()),
         }
     }
 

@@ -12,6 +12,7 @@ use temblor_checkers::faults::{
     CallHit, Effect, EndedBy, FaultChange, FaultInterval, FaultKind, FaultOp, FaultTimeline, Moment,
 };
 use temblor_checkers::op::{Event, Kind, Names, Node, Op, Other, Process};
+use temblor_workloads::faults::is_pause;
 
 use crate::host::text::{clipped, counted, harmless, listed};
 
@@ -273,7 +274,7 @@ impl FaultSpan {
 
     /// Whether the fault stops a node, once or repeatedly.
     pub(crate) fn pauses(&self) -> bool {
-        matches!(self.f.as_str(), "pause" | "stutter")
+        is_pause(&self.f)
     }
 
     /// Whether the fault impairs the clock or disk of a node that keeps running.

@@ -61,7 +61,7 @@ impl Nemesis {
                 self.rollout.is_blocked(fault, &self.running, cx) || self.rollout.prepare_for(fault, cx)
             }
             Kind::Join { .. } => false,
-            Kind::Pause { .. } | Kind::Stutter { .. } if self.awaits_resume(fault, cx) => true,
+            kind if kind.paused_node().is_some() && self.awaits_resume(fault, cx) => true,
             _ => awaits_restart(fault, cx),
         }
     }

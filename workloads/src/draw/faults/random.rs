@@ -8,7 +8,7 @@
 use crate::draw::faults::links::Strength;
 use crate::draw::timeline::is_blocking;
 use crate::draw::{Latency, PlanBuilder, overlaps};
-use crate::faults::ACTION;
+use crate::faults::{ACTION, is_pause};
 use crate::plan::{Kind, When};
 
 /// A faulty or healed period lasts at least this long, us, if the run is long enough.
@@ -40,7 +40,7 @@ impl PlanBuilder<'_> {
         let nodes_restart = self.setting.nodes_restart();
         for name in enabled.into_iter().filter(|name| nodes_restart || *name != "kill") {
             // Only a link fault or an action gets a second series, and only if there are more than two nodes.
-            let may_overlap_itself = !matches!(name, "pause" | "stutter")
+            let may_overlap_itself = !is_pause(name)
                 && !self.is_crash_with_restart(name)
                 && !self.is_degradation(name)
                 && self.plan.nodes.len() > 2;
@@ -150,7 +150,7 @@ impl PlanBuilder<'_> {
         let healed_max_us = (length_us >> self.rng.random_range(0..4)).max(healed_min_us);
 
         // Bound the faulty periods.
-        let is_short = matches!(name, "pause" | "stutter") && patience_us.is_none();
+        let is_short = is_pause(name) && patience_us.is_none();
         let faulty_min_us = if is_short { PAUSE_MIN_US.min(shortest_us) } else { shortest_us };
         let longest_us = patience_us.map_or(PERIOD_MAX_US, |patience_us| 4 * patience_us);
         let faulty_max_us = (length_us / 2).clamp(shortest_us, longest_us.max(shortest_us));

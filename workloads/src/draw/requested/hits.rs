@@ -35,10 +35,11 @@ impl Timeline<'_> {
                     self.plan.nodes.iter().filter(|node| kind.victim().is_none_or(|victim| victim == *node));
                 begin_us < self.plan.length_us && nodes_hit.any(is_up)
             }
-            Kind::Pause { node } | Kind::Stutter { node, .. } => {
+            kind if let Some(node) = kind.paused_node() => {
                 let visible_until = begin_us.saturating_add(PAUSE_VISIBLE_US);
                 // The pause must name a node, rather than whoever leads, and find it up.
-                let finds_node = self.plan.nodes.contains(node) && !self.is_down(node, begin_us..visible_until);
+                let finds_node =
+                    self.plan.nodes.iter().any(|name| name == node) && !self.is_down(node, begin_us..visible_until);
                 // A pause of the leader may have stopped this node already.
                 let finds_node = finds_node && !self.is_paused(LEADER, begin_us..begin_us + 1);
                 finds_node && begin_us < end_us && self.victims.death_us(node) > visible_until
@@ -91,7 +92,7 @@ impl Timeline<'_> {
                     self.plan.nodes.iter().filter(|node| kind.victim().is_none_or(|victim| victim == *node));
                 self.setting.nodes_restart() && nodes_hit.any(|node| self.keeps_down(fault, node, time.clone()))
             }
-            Kind::Pause { .. } | Kind::Stutter { .. } => overlaps(fault, &time),
+            kind if kind.paused_node().is_some() => overlaps(fault, &time),
             kind => is_blocking(kind) && overlaps(fault, &time),
         }
     }

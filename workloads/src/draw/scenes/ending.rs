@@ -161,9 +161,7 @@ fn trim_overlaps(mut time: Range<u64>, others: &[Range<u64>]) -> Range<u64> {
 /// Makes the pauses of each node disjoint, since two parts of a scene may have paused it at the same time. The
 /// shorter pause is trimmed or removed.
 pub(super) fn separate_pauses(plan: &mut Plan) {
-    let mut pauses = Vec::from_iter(
-        plan.faults.iter_mut().filter(|fault| matches!(fault.fault, Kind::Pause { .. } | Kind::Stutter { .. })),
-    );
+    let mut pauses = Vec::from_iter(plan.faults.iter_mut().filter(|fault| fault.fault.paused_node().is_some()));
     pauses.sort_by_key(|fault| Reverse(fault.for_us));
 
     let mut paused_times = BTreeMap::<String, Vec<Range<u64>>>::new();

@@ -139,7 +139,7 @@ fn scores_for_loss(loss: &LostMessage<'_>, suspects: &[Suspect], faults: &[Fault
         let fault = &faults[suspect.position];
         let kind_factor = match fault.f.as_str() {
             "loss" => DISRUPTIVE,
-            "pause" | "pause-process" | "stutter" => PAUSE_FOR_LOSS,
+            name if fault.pauses() || name == "pause-process" => PAUSE_FOR_LOSS,
             _ => kind_weight(fault),
         };
         scores.push(loss.place_weight(suspect, fault) * kind_factor * loss.time_weight(suspect, earlier_faults));
