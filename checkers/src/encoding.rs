@@ -3,12 +3,16 @@
 //! A byte order mark selects UTF-8 or UTF-16, and a file without one is UTF-8. Nothing is guessed. `encoding_rs_io`
 //! does the decoding, and this module refuses the two kinds of input that it would pass on garbled.
 
+mod utf16;
+
 use std::io::{self, Read};
 
 use encoding_rs_io::DecodeReaderBytesBuilder;
 
-/// How many bytes it takes to recognise an [`EncodingError`].
-const WINDOW_BYTES: usize = 7;
+use utf16::Detector;
+
+/// U+FFFD in UTF-8.
+const REPLACEMENT: [u8; 3] = [0xEF, 0xBF, 0xBD];
 
 /// Why the bytes of a file can't be read as text. It arrives inside an [`io::Error`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -25,8 +29,9 @@ pub enum EncodingError {
 struct Checked<R> {
     text: R,
     is_utf16: bool,
-    /// The latest bytes. The text begins as if after a line break.
-    window: [u8; WINDOW_BYTES],
+    /// The latest bytes of a text that was in UTF-16.
+    window: [u8; REPLACEMENT.len()],
+    detector: Detector,
     error: Option<EncodingError>,
 }
 
@@ -42,7 +47,7 @@ pub fn decode<R: Read>(mut input: R) -> io::Result<impl Read> {
 
     let bytes = io::Cursor::new(mark).chain(input);
     let text = DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(bytes);
-    Ok(Checked::new(text, is_utf16))
+    Ok(Checked { text, is_utf16, window: [0; _], detector: Detector::default(), error: None })
 }
 
 /// The text of a file in which every character counts, such as a description or a plan.
@@ -73,8 +78,8 @@ pub fn decode_lossy(input: impl Read) -> io::Result<String> {
 /// Whether some whole lines of a log are in UTF-16, with or without a mark. A log that is read while it grows can't be
 /// decoded: each start of its program may append to it in another encoding.
 pub fn has_utf16(lines: &[u8]) -> bool {
-    let text = if let [0xFF, 0xFE, text @ ..] | [0xFE, 0xFF, text @ ..] = lines { text } else { lines };
-    io::copy(&mut Checked::new(text, false), &mut io::sink()).is_err()
+    let mut detector = Detector::default();
+    detector.find(lines).is_some() || detector.finish()
 }
 
 /// An error at the character that follows `before`.
@@ -91,38 +96,31 @@ impl<R: Read> Read for Checked<R> {
             return Err(error.into());
         }
         let count = self.text.read(buffer)?;
+        let Some((at, error)) = self.first_error(&buffer[..count]) else {
+            let is_end = count == 0 && !buffer.is_empty();
+            return if is_end && self.detector.finish() { Err(EncodingError::Unmarked.into()) } else { Ok(count) };
+        };
 
-        // In UTF-8, every error ends with a NUL. Without one, only the last bytes matter, for the next read.
-        let is_plain = !self.is_utf16 && memchr::memchr(0, &buffer[..count]).is_none();
-        let first = if is_plain { count.saturating_sub(WINDOW_BYTES) } else { 0 };
-        for (at, byte) in buffer[..count].iter().enumerate().skip(first) {
-            self.window.copy_within(1.., 0);
-            self.window[WINDOW_BYTES - 1] = *byte;
-            self.error = self.error_in_window();
-            if let Some(error) = self.error {
-                // The text before the error comes first, so that the caller knows its place.
-                return if at > 0 { Ok(at) } else { Err(error.into()) };
-            }
-        }
-        Ok(count)
+        // The text before the error comes first, so that the caller knows its place.
+        self.error = Some(error);
+        if at > 0 { Ok(at) } else { Err(error.into()) }
     }
 }
 
 impl<R> Checked<R> {
-    fn new(text: R, is_utf16: bool) -> Self {
-        Self { text, is_utf16, window: [b'\n'; WINDOW_BYTES], error: None }
-    }
-
-    fn error_in_window(&self) -> Option<EncodingError> {
-        match self.window {
-            // A line begins with ASCII characters that have a NUL each. A run of NULs or a C string never looks so.
-            [b'\n', b' '..=b'~', 0, b'\t'..=b'~', 0, b'\t'..=b'~', 0]
-            | [_, b'\n', 0, b' '..=b'~', 0, b'\t'..=b'~', 0]
-            // The mark of UTF-32 in big-endian order. The other order decodes to the line above.
-            | [_, b'\n', 0, 0, 0xFE, 0xFF, 0] => Some(EncodingError::Unmarked),
-            [.., 0xEF, 0xBF, 0xBD] if self.is_utf16 => Some(EncodingError::BrokenUtf16),
-            _ => None,
+    /// The first error in the next bytes of the text, with its position.
+    fn first_error(&mut self, bytes: &[u8]) -> Option<(usize, EncodingError)> {
+        if let Some(at) = self.detector.find(bytes) {
+            return Some((at, EncodingError::Unmarked));
         }
+        if !self.is_utf16 {
+            return None;
+        }
+        let at = bytes.iter().position(|byte| {
+            self.window = [self.window[1], self.window[2], *byte];
+            self.window == REPLACEMENT
+        })?;
+        Some((at, EncodingError::BrokenUtf16))
     }
 }
 
@@ -168,12 +166,15 @@ mod tests {
 
     #[test]
     fn other_bytes_pass_unchanged() {
-        let logs: [&[u8]; 6] = [
+        let logs: [&[u8]; 9] = [
             b"caf\xe9 \xef\xbf\xbd\n",
             b"\0\0\0\0\0\0\0\0got 1\n",
             b"got 1\n\0\0\0\0\0\0\0\0got 2\ngo\0\0\0\0\n\0\0\0",
             b"got 1\n\0\n\0\n\0got 2\n\0",
             b"payload h\0e\0l\0l\0o\0\ngot 1\n",
+            b"payload: h\0e\0l\0l\0o\0 \0w\0o\0r\0l\0d\0\ngot 1\n",
+            b"started\ncmdline: ./srv\0--id\x002\0\n",
+            b"got 1\na\0b\0c\0\ngot 2\n",
             b"\xff",
         ];
         for log in logs {
@@ -185,11 +186,22 @@ mod tests {
     #[test]
     fn utf16_without_a_mark_and_utf32_are_refused() {
         for order in BYTE_ORDERS {
-            for text in ["b 1\n", "\r\ngot 1", "é\ngot 1\n"] {
-                assert_eq!(decoded(&utf16(text, order)), Err(EncodingError::Unmarked), "{text}");
+            let texts = [
+                "b 1\n",
+                "\r\ngot 1",
+                "é\ngot 1\n",
+                "\tgot 1\r\n",
+                "\x1b[32mgot\x1b[0m 1\n起動\n",
+                "起動\n信息 got 1\n準備\n",
+                "😀 got 1\n",
+            ];
+            for text in texts {
+                let appended = |text: &str| [&b"the first line\n"[..], &utf16(text, order)].concat();
+                for bytes in [utf16(text, order), appended(text), appended(&format!("\u{feff}{text}"))] {
+                    assert_eq!(decoded(&bytes), Err(EncodingError::Unmarked), "{text}");
+                    assert!(has_utf16(&bytes), "{text}");
+                }
             }
-            let appended = [&b"the first line\n"[..], &utf16("got 1\r\n", order)].concat();
-            assert_eq!(decoded(&appended), Err(EncodingError::Unmarked));
         }
         for order in [u32::to_le_bytes, u32::to_be_bytes] {
             let bytes = Vec::from_iter("\u{feff}got 1\n".chars().map(u32::from).flat_map(order));

@@ -168,6 +168,22 @@ fn a_run_does_not_pass_on_a_log_in_utf16() {
     let crash = "panic: out of range\n";
     let [marked, ..] = with_marks(crash);
     for output in [little_endian(crash), big_endian(crash), marked] {
-        crate::described::assert_says(&run(output, 5), "n1 writes n1.store.log in UTF-16");
+        crate::described::assert_says(&run(output, 5), "n1.store.log is in UTF-16");
+    }
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn a_run_does_not_pass_if_utf16_comes_after_its_end() {
+    let temblor = Temblor::new();
+    temblor.write("app.sh", "trap 'cat $1; exit' TERM; echo won 1; while :; do sleep 0.05; done");
+    temblor.write(
+        "s.toml",
+        "format = 1\nabout = 'a leader'\nnodes = 1\nmodel.settle = '200ms'\npromises.logs = ['one-leader-per-term']\n\
+         process = [{ name = 'app', command = ['sh', '{here}/app.sh', '{here}/output'], leader = ['won <term>'] }]\n",
+    );
+    for (output, code) in [(b"won 2\n".to_vec(), 0), (little_endian("won 2\n"), 5)] {
+        temblor.write("output", output);
+        temblor.run_in_time("run s.toml --nemesis none --time-limit 500ms", code);
     }
 }

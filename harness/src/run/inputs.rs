@@ -128,8 +128,6 @@ pub enum Input {
     SharedSocket,
     /// A node has logged a line.
     LogLine { node: usize, line: String },
-    /// A node writes this log in UTF-16, in which temblor would miss its events and its crashes.
-    LogInUtf16 { node: usize, file: String },
     /// A node has logged a crash, or a line that the description forbids.
     ForbiddenLine { node: usize, hit: ForbiddenMatch },
     /// The stack trace of a programming error that is no crash.

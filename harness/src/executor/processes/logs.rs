@@ -92,13 +92,12 @@ impl ProcessExecutor<'_> {
                         self.record_log_gap(node, daemon, None);
                     }
                 }
-                // Once the run is over, the conductor takes no more inputs.
-                _ if self.log_collector.is_run_over => {}
                 LogEvent::Utf16 => {
                     let path = self.node_handles[node].logs[log_index].1.path();
-                    let file = path.file_name().unwrap_or_default().display().to_string();
-                    self.report(Input::LogInUtf16 { node, file });
+                    self.log_in_utf16.get_or_insert_with(|| path.to_owned());
                 }
+                // Once the run is over, the conductor takes no more inputs.
+                _ if self.log_collector.is_run_over => {}
                 LogEvent::Event(event) => {
                     let indication = Indication::Other("event".to_owned(), serde_json::json!({ "name": event }));
                     self.report(Input::Output { node, output: NodeOutput::Indication(indication) });

@@ -53,6 +53,7 @@ mod writes;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow};
 use serde_json::Value;
@@ -140,7 +141,7 @@ pub struct RunEnd {
     pub(crate) facts: RunFacts,
     /// The behaviours that a real system has shown, which guide a search. They are too large for `run.json`.
     pub(crate) observed: Option<Observed>,
-    /// Why writing the history or the trace failed, if it did.
+    /// Why the history or the trace is incomplete, if it is.
     pub failure: Option<anyhow::Error>,
 }
 
@@ -187,6 +188,8 @@ struct ProcessExecutor<'a> {
     misbehaviours: Vec<(usize, String)>,
     /// Notes on a launcher that failed, and on what the kernel refused to do for a fault.
     failure_notes: Vec<String>,
+    /// The first log that has text in UTF-16, in which no event and no crash can be seen.
+    log_in_utf16: Option<PathBuf>,
     /// Requests of nodes to Maelstrom's built-in services, such as `lin-kv`.
     services: Calls,
     /// The events found in the daemons' logs. They join the history after the run.
@@ -286,6 +289,7 @@ pub(crate) async fn run_in(
         free_space: FreeSpace::of(setup.folder.path()),
         misbehaviours: Vec::new(),
         failure_notes: Vec::new(),
+        log_in_utf16: None,
         services: Calls::new(plan),
         log_collector: LogCollector::new(match &launch.real {
             // A continued run lacks the logs of its past.

@@ -94,6 +94,10 @@ impl ProcessExecutor<'_> {
             (None, Err(error)) => Some(write_failure(self.setup, "history.jsonl", &error.to_string())),
             (None, Ok(_)) => trace_failure.map(|error| write_failure(self.setup, "messages.jsonl", &error)),
         };
+        let failure = failure.or_else(|| {
+            let log = self.log_in_utf16?;
+            Some(anyhow!("{} is in UTF-16, which temblor can't search; make its program log in UTF-8", log.display()))
+        });
         let notes = [report.notes, notes].concat();
         Ok(RunEnd { is_aborted: report.aborted, notes, error_note, facts, observed, failure })
     }

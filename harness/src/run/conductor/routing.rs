@@ -74,10 +74,6 @@ impl Conductor<'_> {
             Input::DiskOverflowed { node, what } => {
                 self.end_by_harness(&format!("the disk of {} {what}", self.run.name(node)))
             }
-            Input::LogInUtf16 { node, file } => {
-                let name = self.run.name(node);
-                self.end_by_harness(&format!("{name} writes {file} in UTF-16; make it log in UTF-8"))
-            }
             Input::Delayed(delay_ns) => self.lag_samples.add_delay(delay_ns),
             Input::LagMeasured(lateness) => self.handle_lag_report(lateness),
             // The nodes ran on while the harness was suspended, so due entries came late: the run proves nothing.

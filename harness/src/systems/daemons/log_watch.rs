@@ -209,12 +209,8 @@ impl LogReader {
             counter.poll();
         }
         while self.tail.at < file_length
-            && let Some(bytes) = self.next_piece(extent, disk)
+            && let Some(text) = self.next_piece(extent, disk, &mut log_events)
         {
-            if has_utf16(&bytes) {
-                log_events.push(LogEvent::Utf16);
-            }
-            let text = decoded(&bytes);
             let first_new_event = log_events.len();
             self.search(&text, extent, now, &mut log_events);
             let piece = Piece {
@@ -252,8 +248,8 @@ impl LogReader {
     }
 
     /// Reads the next piece of the log, and advances past the part that is ready to be searched. Returns that part.
-    fn next_piece(&mut self, extent: Extent, disk: Option<&ServedDisk>) -> Option<Vec<u8>> {
-        let mut bytes = self.tail.read(self.tail.at, PIECE_BYTES, disk);
+    fn next_piece(&mut self, extent: Extent, disk: Option<&ServedDisk>, events: &mut Vec<LogEvent>) -> Option<String> {
+        let bytes = self.tail.read(self.tail.at, PIECE_BYTES, disk);
         let is_full = bytes.len() as u64 == PIECE_BYTES;
         let mut end = after_last_newline(&bytes);
         let may_continue = extent == Extent::Piece || is_full;
@@ -267,9 +263,15 @@ impl LogReader {
         if is_overlong || is_end_of_log {
             end = bytes.len();
         }
-        bytes.truncate(end);
-        self.tail.advance(&bytes);
-        (end > 0).then_some(bytes)
+        self.tail.advance(&bytes[..end]);
+        if end == 0 {
+            return None;
+        }
+        // The byte after the last line break may belong to it.
+        if has_utf16(&bytes[..bytes.len().min(end + 1)]) {
+            events.push(LogEvent::Utf16);
+        }
+        Some(decoded(&bytes[..end]).into_owned())
     }
 
     /// Where the last of these lines starts, if it may be a forbidden line whose message is in the next line. Such a

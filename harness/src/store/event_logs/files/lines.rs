@@ -96,11 +96,6 @@ impl Lines {
     }
 }
 
-/// Whether a line has NULs between its characters, as in UTF-16 or UTF-32. A power failure leaves longer runs of them.
-pub(super) fn has_wide_characters(line: &str) -> bool {
-    line.trim_matches('\0').contains('\0') && !line.contains("\0\0\0\0")
-}
-
 /// Whether a path can be read only once.
 pub(super) fn is_pipe(path: &Path) -> bool {
     path == Path::new("-") || path.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo())

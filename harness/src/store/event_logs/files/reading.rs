@@ -18,14 +18,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use temblor_checkers::colours::without_colours;
-use temblor_checkers::encoding::EncodingError;
 
 pub(super) use self::nodes::LogNode;
 use self::nodes::reader_for;
 use super::excerpts::{self, Timeline, WrappedLine};
 use super::inputs::{Inputs, Log, distinct, number_in};
 use super::leader_hints::LeaderHints;
-use super::lines::{Lines, has_wide_characters};
+use super::lines::Lines;
 use super::{Settings, first_line, is_encoding_error};
 use crate::host::exit::usage;
 use crate::host::terminal::progress;
@@ -321,10 +320,8 @@ impl<'a> Reading<'a> {
 
         let failed = || format!("failed to read {}", path.display());
         let mut lines = Lines::open(path).with_context(failed)?;
-        let earlier_events = self.event_count;
         let mut lines_without_event = 0;
         let mut first_without_event = None;
-        let mut wide_lines = 0;
         // `end` says whether the line is complete, was shortened, or lacks its newline.
         while let Some(end) = lines.advance().with_context(failed)? {
             cursor.line = lines.number;
@@ -351,19 +348,11 @@ impl<'a> Reading<'a> {
                 if is_excerpt {
                     self.look_for_hidden_events(text, cursor);
                 }
-                if self.event_count == earlier_events && has_wide_characters(text) {
-                    wide_lines += 1;
-                }
                 lines_without_event += 1;
                 first_without_event.get_or_insert(cursor.line);
             }
             self.apply_cuts_at_line(cursor);
             self.show_progress(cursor);
-        }
-
-        // The decoder only recognises UTF-16 without a mark by lines that begin in ASCII.
-        if self.event_count == earlier_events && wide_lines > 0 && 2 * wide_lines >= lines_without_event {
-            return Err(EncodingError::Unmarked).with_context(failed);
         }
 
         if let Some(first) = first_without_event
