@@ -310,12 +310,36 @@ fn a_failure_is_not_fixed_while_its_property_is_not_proven() {
     temblor.violate_in_time("run my.toml --nemesis none --time-limit 0.5");
     temblor.run("regressions add results/latest").expect(0);
 
-    // The program stops sending before the message that it loses.
+    // The program falls silent before the end of the run.
     let verify = "regressions verify --close --new-plans 1";
-    rewrite(4, 5);
+    rewrite(12, 0);
     assert_says(&temblor.run(verify).expect(3), "it passed in 8 runs, but validity is not proven");
 
     rewrite(999, 0);
+    assert_says(&temblor.run(verify).expect(0), "fixed and closed");
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn a_slower_sender_is_no_fix_but_backpressure_is() {
+    let temblor = Temblor::new();
+    // The queue has room for five messages of each burst.
+    let rewrite = |burst: u32, when_full: &str| {
+        let send =
+            format!("echo sent $m; if [ $n -le 5 ]; then echo confirmed $m; echo got $m; else echo {when_full} $m; fi");
+        let bursts = format!("for n in $(seq {burst}); do m=$b-$n; {send}; done; sleep 0.2");
+        temblor.write("app.sh", format!("for b in $(seq 999); do {bursts}; done"));
+    };
+    peer(&temblor, "'sh', '{here}/app.sh'", &format!("{FLUSHED}\n{OUTCOMES}"));
+    rewrite(12, "confirmed");
+    temblor.violate_in_time("run my.toml --nemesis none --time-limit 0.5");
+    temblor.run("regressions add results/latest").expect(0);
+
+    let verify = "regressions verify --close --new-plans 1";
+    rewrite(1, "confirmed");
+    assert_says(&temblor.run(verify).expect(3), "its load is too light");
+
+    rewrite(12, "gave up");
     assert_says(&temblor.run(verify).expect(0), "fixed and closed");
 }
 
