@@ -321,6 +321,11 @@ fn written() {
     assert!(description.contains(r#"command = ["sleep", "1000"]"#), "{description}");
     // Acknowledged data must be on disk, and only the end of all nodes shows it.
     temblor.run("plan store-test/store.toml --nemesis kill-all --seed 1").expect(0);
+    temblor.run("new system cluster -- sleep {peers}").expect(0);
+    for (name, nodes) in [("store", json!(["n1"])), ("cluster", json!(["n1", "n2", "n3"]))] {
+        let plan = temblor.run(&format!("plan {name}-test/{name}.toml --seed 1")).expect(0).out;
+        assert_eq!(serde_json::from_str::<Value>(&plan).unwrap()["nodes"], nodes);
+    }
     let ended = temblor.run("run store").expect(2);
     assert!(ended.said().contains("did you mean store-test/store.toml?"), "{}", ended.err);
     temblor.run("new system store -- sleep 1000").expect(2);
@@ -365,7 +370,7 @@ fn works_at_once(language: &str, build: &[&str]) {
     if !build.is_empty() {
         own_node::build(&temblor.file("store-test"), build);
     }
-    let words = "run store-test/store.toml --node-count 1 --nemesis none --time-limit 2s --seed 1";
+    let words = "run store-test/store.toml --nemesis none --time-limit 2s --seed 1";
     let ended = temblor.run_in_time(words, 0);
     assert!(ended.out_has("linearizable         held (") && !ended.out_has("held, but"), "{}", ended.out);
 }

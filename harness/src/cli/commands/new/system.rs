@@ -96,6 +96,8 @@ pub(super) fn system(args: &NewSystemArgs) -> Result<Exit> {
         ("%PROGRAMS%", toml_strings(&programs)),
         ("%COMMAND%", toml_strings(&command)),
         ("%PORT%", port(&command).unwrap_or(8080).to_string()),
+        ("%NODES%", if is_cluster(&command) { "3" } else { "1" }.to_owned()),
+        ("%FAULTS%", first_faults(&command).to_owned()),
     ];
     if let Some(test) = test {
         return with_test(&folder, &description, &command, test, &values);
@@ -108,7 +110,8 @@ pub(super) fn system(args: &NewSystemArgs) -> Result<Exit> {
     let source = shell_word(&folder.join(fill_template(source_file, &values)));
     let campaign = shell_word(&folder.join(CAMPAIGN_FILE));
     let build = build_step(&folder, build);
-    let nodes_hint = "This starts three nodes. For a standalone server, add `nodes = 1` below `about`.\n\n";
+    let faults = first_faults(&command);
+    let nodes_hint = "This starts one node, because the command names no peers. For a cluster, set `nodes`.\n\n";
     let nodes_hint = if is_cluster(&command) { "" } else { nodes_hint };
     answer(&format!(
         "Edit these two files to match your system:\n\
@@ -116,7 +119,7 @@ pub(super) fn system(args: &NewSystemArgs) -> Result<Exit> {
          \x20 {source}   how each request reaches the system\n\n\
          {nodes_hint}Run the system first without faults, then with some:\n\
          {build}\x20 temblor run {description} --nemesis none\n\
-         \x20 temblor run {description} --nemesis partition,kill,pause\n\n\
+         \x20 temblor run {description} --nemesis {faults}\n\n\
          Then search it for bugs, here or in CI:\n\
          \x20 temblor campaign {campaign}\n"
     ))?;
@@ -246,12 +249,7 @@ fn with_test(
     let ready = port(command).map_or_else(|| format!("# {}", ready_check(8080)), ready_check);
     let localhost = port(command).map_or("# localhost = [8080]".to_owned(), |port| format!("localhost = [{port}]"));
     let is_cluster = is_cluster(command);
-    let test_values = [
-        ("%LOCALHOST%", format!("{localhost:<41}")),
-        ("%TEST%", keys),
-        ("%READY%", ready),
-        ("%NODES%", if is_cluster { "3" } else { "1" }.to_owned()),
-    ];
+    let test_values = [("%LOCALHOST%", format!("{localhost:<41}")), ("%TEST%", keys), ("%READY%", ready)];
     let values = [&test_values, values].concat();
 
     let common = common_files(include_str!("../../templates/system/tests.toml"), SYSTEM_CAMPAIGN);
@@ -383,6 +381,11 @@ pub(super) fn relocate_path(folder: &Path, path: &str) -> Result<String> {
 /// Whether a command has a placeholder for other nodes. Servers that don't know each other are no cluster.
 fn is_cluster(command: &[String]) -> bool {
     command.iter().any(|word| ["{peers", "{others.", "{first."].iter().any(|list| word.contains(list)))
+}
+
+/// The faults to try first. A single node can't be partitioned.
+fn first_faults(command: &[String]) -> &'static str {
+    if is_cluster(command) { "partition,kill,pause" } else { "kill,pause" }
 }
 
 /// The first number in the command that can be a port.
