@@ -87,7 +87,10 @@ impl TraceReader {
     /// Removes the traces that have stopped growing, in the order of the log.
     pub(crate) fn take_finished(&mut self, now: Instant) -> Vec<Trace> {
         self.take(&|trace| {
-            now.duration_since(trace.last_read) >= if trace.is_incomplete { WAIT_IF_INCOMPLETE } else { WAIT }
+            // Between a heading and its trace, Python may still have to import the module that prints it.
+            let has_not_begun = trace.runtime == Runtime::Python && trace.chain.is_empty();
+            let wait = if trace.is_incomplete || has_not_begun { WAIT_IF_INCOMPLETE } else { WAIT };
+            now.duration_since(trace.last_read) >= wait
         })
     }
 

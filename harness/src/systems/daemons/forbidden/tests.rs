@@ -230,3 +230,21 @@ fn a_trace_is_reported_once_it_has_stopped_growing() {
         std::assert_matches!(events_after(wait_ms)[..], [LogEvent::ForbiddenMatch(_)]);
     }
 }
+
+#[test]
+fn a_heading_of_python_waits_for_a_slow_trace() {
+    let mut file = tempfile::NamedTempFile::new().unwrap();
+    let mut reader = LogReader::new(file.path().to_owned(), Vec::new()).forbidding(crashes());
+    let start = Instant::now();
+    let mut matches_after = |ms| {
+        let events = reader.read_events_at(Extent::Piece, None, start + Duration::from_millis(ms));
+        Vec::from_iter(events.into_iter().filter(|event| matches!(event, LogEvent::ForbiddenMatch(_))))
+    };
+
+    writeln!(file, "Exception occurred during processing of request from ('127.0.0.1', 54262)").unwrap();
+    assert!(matches_after(0).is_empty() && matches_after(1_999).is_empty());
+
+    writeln!(file, "Traceback (most recent call last):\n  File \"app.py\", line 23, in handle\nKeyError: 'term'").unwrap();
+    assert!(matches_after(1_999).is_empty());
+    std::assert_matches!(&matches_after(2_099)[..], [LogEvent::ForbiddenMatch(hit)] if hit.excuse.is_none());
+}
