@@ -138,9 +138,9 @@ fn order_by_shared_step<T: Ord>(steps: &[BTreeSet<T>]) -> Vec<(usize, Option<usi
 
 /// The example of each distinct failure that has had its triage.
 pub(crate) fn examples(entries: &Entries) -> Vec<Example<'_>> {
-    let best_cases =
-        groups(&entries.runs(), entries, &[]).into_iter().filter_map(|group| group.cases.into_iter().next());
-    best_cases.filter_map(Case::into_example).collect()
+    // A run enters the journal before its triage does, so the best case may have none yet.
+    let groups = groups(&entries.runs(), entries, &[]).into_iter();
+    groups.filter_map(|group| group.cases.into_iter().find_map(Case::into_example)).collect()
 }
 
 /// The next outlier of each failure: a run that may fail without a fault that the failure was shown to need, and so may

@@ -54,6 +54,27 @@ fn each_once(runs: &[RunLine]) -> Vec<Runs<'_>> {
 }
 
 #[test]
+fn a_better_run_that_awaits_its_triage_leaves_the_failure_an_example() {
+    let failure = json!({ "property": "linearizable", "shape": "unwritten", "sentence": "" });
+    let run = |k: u64, took_ms: u64| {
+        json!({ "line": "run", "k": k, "system": "shop", "under": "all", "nodes": 1, "executor": "processes", "workload": "lin-kv",
+            "seed": k, "plan": "", "mark": "violation", "why": "", "ops": 1, "exercised": {}, "bites": {}, "took_ms": took_ms,
+            "at_ms": 1, "failure": failure, "reached": { "restarts": 0, "skipped_faults": 0, "causes": [failure] } })
+    };
+    let triage = |k: u64| {
+        json!({ "line": "triage", "k": k, "reproduced": null, "shape": "unwritten", "size": [1, 1], "sentence": "",
+            "folder": null, "regression": "shop-linearizable", "percent": 0, "symptoms": [], "needs": [] })
+    };
+    let example_runs = |lines: &[serde_json::Value]| {
+        let entries: Entries = lines.iter().cloned().map(stored).collect();
+        Vec::from_iter(examples(&entries).iter().map(|example| example.run.number))
+    };
+    let lines = [run(0, 900), run(1, 500), triage(0), triage(1)];
+    assert_eq!(example_runs(&lines[..3]), [0]);
+    assert_eq!(example_runs(&lines), [1]);
+}
+
+#[test]
 fn a_late_anomaly_is_listed_before_crashes_and_outages() {
     let rows: [Row<'_>; 3] = [
         (1, "survives", &["survives"], &[]),
