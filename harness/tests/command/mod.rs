@@ -11,7 +11,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::Once;
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -243,6 +243,15 @@ impl Drop for Serving {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
+    }
+}
+
+impl Drop for Running {
+    /// A test that fails must not leave its search running beside the others.
+    fn drop(&mut self) {
+        if self.status.try_recv() == Err(TryRecvError::Empty) && thread::panicking() {
+            let _ = kill(self.pid, Signal::SIGKILL);
+        }
     }
 }
 
