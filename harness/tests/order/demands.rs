@@ -320,17 +320,20 @@ fn a_failure_is_not_fixed_while_its_property_is_not_proven() {
 }
 
 #[apply(trial!)]
-#[needs(Need::Machines)]
+#[needs(Need::PYTHON, Need::Machines)]
 fn a_slower_sender_is_no_fix_but_backpressure_is() {
     let temblor = Temblor::new();
-    // The queue has room for five messages of each burst.
+    temblor.write("bursts.py", include_str!("bursts.py"));
     let rewrite = |burst: u32, when_full: &str| {
-        let send =
-            format!("echo sent $m; if [ $n -le 5 ]; then echo confirmed $m; echo got $m; else echo {when_full} $m; fi");
-        let bursts = format!("for n in $(seq {burst}); do m=$b-$n; {send}; done; sleep 0.2");
-        temblor.write("app.sh", format!("for b in $(seq 999); do {bursts}; done"));
+        peer(
+            &temblor,
+            &format!("'python3', '{{here}}/bursts.py', '{burst}', '{when_full}'"),
+            &format!(
+                "{FLUSHED}
+{OUTCOMES}"
+            ),
+        );
     };
-    peer(&temblor, "'sh', '{here}/app.sh'", &format!("{FLUSHED}\n{OUTCOMES}"));
     rewrite(12, "confirmed");
     temblor.violate_in_time("run my.toml --nemesis none --time-limit 0.5");
     temblor.run("regressions add results/latest").expect(0);

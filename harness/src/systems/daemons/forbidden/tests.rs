@@ -244,7 +244,8 @@ fn a_heading_of_python_waits_for_a_slow_trace() {
     writeln!(file, "Exception occurred during processing of request from ('127.0.0.1', 54262)").unwrap();
     assert!(matches_after(0).is_empty() && matches_after(1_999).is_empty());
 
-    writeln!(file, "Traceback (most recent call last):\n  File \"app.py\", line 23, in handle\nKeyError: 'term'").unwrap();
+    writeln!(file, "Traceback (most recent call last):\n  File \"app.py\", line 23, in handle\nKeyError: 'term'")
+        .unwrap();
     assert!(matches_after(1_999).is_empty());
     std::assert_matches!(&matches_after(2_099)[..], [LogEvent::ForbiddenMatch(hit)] if hit.excuse.is_none());
 }
