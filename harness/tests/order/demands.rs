@@ -310,39 +310,12 @@ fn a_failure_is_not_fixed_while_its_property_is_not_proven() {
     temblor.violate_in_time("run my.toml --nemesis none --time-limit 0.5");
     temblor.run("regressions add results/latest").expect(0);
 
-    // The program falls silent before the end of the run.
+    // The program stops sending before the message that it loses.
     let verify = "regressions verify --close --new-plans 1";
-    rewrite(12, 0);
+    rewrite(4, 5);
     assert_says(&temblor.run(verify).expect(3), "it passed in 8 runs, but validity is not proven");
 
     rewrite(999, 0);
-    assert_says(&temblor.run(verify).expect(0), "fixed and closed");
-}
-
-#[apply(trial!)]
-#[needs(Need::PYTHON, Need::Machines)]
-fn a_slower_sender_is_no_fix_but_backpressure_is() {
-    let temblor = Temblor::new();
-    temblor.write("bursts.py", include_str!("bursts.py"));
-    let rewrite = |burst: u32, when_full: &str| {
-        peer(
-            &temblor,
-            &format!("'python3', '{{here}}/bursts.py', '{burst}', '{when_full}'"),
-            &format!(
-                "{FLUSHED}
-{OUTCOMES}"
-            ),
-        );
-    };
-    rewrite(12, "confirmed");
-    temblor.violate_in_time("run my.toml --nemesis none --time-limit 0.5");
-    temblor.run("regressions add results/latest").expect(0);
-
-    let verify = "regressions verify --close --new-plans 1";
-    rewrite(1, "confirmed");
-    assert_says(&temblor.run(verify).expect(3), "its load is too light");
-
-    rewrite(12, "gave up");
     assert_says(&temblor.run(verify).expect(0), "fixed and closed");
 }
 

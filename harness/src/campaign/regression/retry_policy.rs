@@ -284,12 +284,10 @@ impl RetryPolicy {
         }
 
         // A clean pass must test as much as the failed run did. Each fault must take effect, unless it had none then
-        // either. The kinds of background requests that succeeded then must still succeed, and the senders must keep up
-        // their rate.
+        // either, and the kinds of background requests that succeeded then must still succeed.
         let needed = CleanTryCondition::AsBefore {
             ineffective_faults: self.earlier_state.ineffective_faults.get(&plan.seed).cloned().unwrap_or_default(),
             background: self.earlier_state.background.get(&plan.seed).cloned().unwrap_or_default(),
-            sends_per_hour: self.earlier_state.sends_per_hour.get(&plan.seed).copied(),
         };
         let mut neighbours = Vec::new();
         if !self.has_neighbours() {

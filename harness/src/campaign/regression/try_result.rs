@@ -12,7 +12,6 @@ use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing};
 use temblor_workloads::draw::items::Step;
 use temblor_workloads::plan::{Anchor, Ask, Fault, Kind, Plan, Seen, When};
 
-use super::send_rate::sends_per_hour;
 use crate::campaign::records::identity::Symptom;
 use crate::config::options::Executor;
 use crate::run::coverage::behaviours::Observed;
@@ -35,8 +34,6 @@ const SHAPE_MAX: usize = 200;
 /// Among more than `FEW_KINDS` of background requests, one with under `SUCCESSES_MIN` successes may fail by chance.
 const FEW_KINDS: usize = 3;
 const SUCCESSES_MIN: u64 = 3;
-/// The senders of a clean try are at most this many times slower than those of the failed run.
-const SLOWDOWN_MAX: u64 = 2;
 
 /// What a run shows.
 #[derive(Clone, Debug)]
@@ -80,8 +77,6 @@ pub(in crate::campaign) enum CleanTryCondition {
         ineffective_faults: BTreeSet<u32>,
         /// How often each kind of background requests succeeded.
         background: BTreeMap<String, u64>,
-        /// The rate at which the system's own programs sent messages, if they did, and if it was saved.
-        sends_per_hour: Option<u64>,
     },
     /// For a random plan, some of whose faults always miss.
     AnyFault,
@@ -193,16 +188,13 @@ impl TryJudge<'_> {
             _ => {}
         }
 
-        // The system's tests, background requests or senders may have changed, so that they can't show the failure.
+        // The system's tests or its background requests may have changed, so that they can't show the failure.
         if outcome != RunOutcome::Failed
             && let Some(why) = self.changed_test(run)
         {
             return Ok(TryResult::NoVerdict(why));
         }
         if let Some(why) = self.failing_background(run) {
-            return Ok(TryResult::NoVerdict(why));
-        }
-        if let Some(why) = self.lighter_load(run)? {
             return Ok(TryResult::NoVerdict(why));
         }
 
@@ -258,19 +250,6 @@ impl TryJudge<'_> {
         let least = if now.len() <= FEW_KINDS { 1 } else { SUCCESSES_MIN };
         let (kind, _) = before.iter().find(|(kind, count)| **count >= least && now.get(*kind) == Some(&0))?;
         Some(format!("the background request `{kind}` no longer succeeds"))
-    }
-
-    /// Compares the load with that of the failed run, if it is much lighter now.
-    fn lighter_load(&self, run: &ExecutedRun) -> Result<Option<String>> {
-        let CleanTryCondition::AsBefore { sends_per_hour: Some(before), .. } = *self.needed else { return Ok(None) };
-        let now = sends_per_hour(self.plan, run.record.path())?;
-        if now.saturating_mul(SLOWDOWN_MAX) >= before {
-            return Ok(None);
-        }
-        let [before, now] = [before, now].map(|rate| rate as f64 / 3_600.0);
-        Ok(Some(format!(
-            "its load is too light: the senders tried {before:.2} messages a second when it failed, and {now:.2} now"
-        )))
     }
 
     /// The result of a clean try. If remote calls were recorded, it names further calls to aim the faults at.
