@@ -166,13 +166,15 @@ mod tests {
 
     #[test]
     fn other_bytes_pass_unchanged() {
-        let logs: [&[u8]; 9] = [
+        let logs: [&[u8]; 11] = [
             b"caf\xe9 \xef\xbf\xbd\n",
             b"\0\0\0\0\0\0\0\0got 1\n",
             b"got 1\n\0\0\0\0\0\0\0\0got 2\ngo\0\0\0\0\n\0\0\0",
             b"got 1\n\0\n\0\n\0got 2\n\0",
             b"payload h\0e\0l\0l\0o\0\ngot 1\n",
             b"payload: h\0e\0l\0l\0o\0 \0w\0o\0r\0l\0d\0\ngot 1\n",
+            "→ payload: h\0e\0l\0l\0o\0\ngot 1\n".as_bytes(),
+            "信息 h\0e\0l\0l\0o\0\ngot 1\n".as_bytes(),
             b"started\ncmdline: ./srv\0--id\x002\0\n",
             b"got 1\na\0b\0c\0\ngot 2\n",
             b"\xff",

@@ -63,7 +63,6 @@ impl Detector {
 
 impl Line {
     fn push(&mut self, byte: u8) {
-        let is_ascii_text = |byte| matches!(byte, b' '..=b'~' | b'\t' | b'\n' | b'\r' | 0x1B);
         let alternates =
             if byte == 0 { is_ascii_text(self.last_byte) } else { is_ascii_text(byte) && self.last_byte == 0 };
         self.alternating = if alternates { self.alternating + 1 } else { 1 };
@@ -77,7 +76,13 @@ impl Line {
 
     /// Whether the line has text in UTF-16, and does not begin like a line in UTF-8 that only quotes it.
     fn is_suspect(&self) -> bool {
-        self.has_wide_text && !self.first_bytes.iter().all(|byte| (1..0x80).contains(byte))
+        self.has_wide_text && !self.begins_in_utf8()
+    }
+
+    fn begins_in_utf8(&self) -> bool {
+        // An error without a length is a character that goes on after these bytes.
+        let is_invalid = str::from_utf8(&self.first_bytes).is_err_and(|error| error.error_len().is_some());
+        !is_invalid && !self.first_bytes.contains(&0)
     }
 
     fn is_utf16(&self) -> bool {
@@ -86,4 +91,9 @@ impl Line {
         let ends_in_utf16 = self.last_byte == b'\n' && self.alternating > 1 && self.length.is_multiple_of(2);
         begins_in_utf16 || ends_in_utf16 && self.is_suspect() || self.first_bytes == UTF32_MARK
     }
+}
+
+/// Whether a byte is a printable ASCII character, white space, or the beginning of a colour code.
+fn is_ascii_text(byte: u8) -> bool {
+    matches!(byte, b' '..=b'~' | b'\t' | b'\n' | b'\r' | 0x1B)
 }
