@@ -111,7 +111,7 @@ pub(super) fn system(args: &NewSystemArgs) -> Result<Exit> {
     let campaign = shell_word(&folder.join(CAMPAIGN_FILE));
     let build = build_step(&folder, build);
     let faults = first_faults(&command);
-    let nodes_hint = "This starts one node, because the command names no peers. For a cluster, set `nodes`.\n\n";
+    let nodes_hint = "This starts one node, because the command names no peers.\nFor a cluster, set `nodes`.\n\n";
     let nodes_hint = if is_cluster(&command) { "" } else { nodes_hint };
     answer(&format!(
         "Edit these two files to match your system:\n\
@@ -253,14 +253,7 @@ fn with_test(
     let values = [&test_values, values].concat();
 
     let common = common_files(include_str!("../../templates/system/tests.toml"), SYSTEM_CAMPAIGN);
-    let mut files = Vec::new();
-    for &(name, text, is_executable) in common.iter().chain(REPLICA_FILES) {
-        // A single node can't be partitioned.
-        let text =
-            if is_cluster { text.to_owned() } else { text.replace("\"partition\", ", "").replace("partition,", "") };
-        files.push((fill_template(name, &values), fill_template(&text, &values), is_executable));
-    }
-    write_all(folder, files)?;
+    write_all(folder, fill_files(&[&common, REPLICA_FILES].concat(), &values))?;
 
     let description = shell_word(&folder.join(description));
     let ready_hint = if port(command).is_some() {
