@@ -158,7 +158,8 @@ fn a_log_may_have_any_bytes() {
 #[needs(Need::Machines)]
 fn a_run_does_not_pass_on_a_log_in_utf16() {
     let temblor = Temblor::new();
-    temblor.write("s.toml", DESCRIPTION.replace("'sleep', '600'", "'sh', '-c', 'cat {here}/output; exec sleep 600'"));
+    let command = "'sh', '-c', 'cat {here}/output; : >logged; exec sleep 600'";
+    temblor.write("s.toml", DESCRIPTION.replace("'sleep', '600'", command) + "ready = ['test', '-e', 'logged']\n");
     let run = |output: Vec<u8>, code| {
         temblor.write("output", output);
         temblor.run_in_time("run s.toml --nemesis none --time-limit 300ms", code)
