@@ -16,6 +16,7 @@ mod external;
 mod grammar;
 mod items;
 mod machines;
+mod needs;
 mod requested;
 mod roles;
 mod scenes;

@@ -9,7 +9,7 @@ use super::{Plan, When};
 
 /// The beginning of a scene, which lasts until the next one. The plan's clock stops here until all nodes are ready and
 /// a write has succeeded.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scene {
     /// When the scene begins, us.
